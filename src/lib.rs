@@ -37,4 +37,4 @@ pub mod storage;
 pub mod xds;
 
 #[cfg(feature = "planted-bugs")]
-pub mod planted;
+pub mod injected_bugs;

@@ -5,12 +5,12 @@ mod applications;
 pub mod audit;
 mod auth_file;
 mod authenticator;
+mod authorizer;
 mod credentials;
+mod denied_writes;
 mod grpc_token;
 mod password_hash;
 mod rate_limiter;
-mod refused_writes;
-mod write_rights;
 
 use std::fmt::{self, Display};
 use std::sync::Arc;
@@ -19,12 +19,12 @@ pub use accounts::Accounts;
 use applications::AllowedApplications;
 pub use auth_file::{ANONYMOUS, check_token_name};
 pub use authenticator::{AuthError, AuthVersion, Authenticator};
+pub use authorizer::{Forbidden, WriteAuthorizer, WriteIntent};
 use credentials::CredentialKind;
+pub use denied_writes::DeniedWrite;
 pub use grpc_token::GrpcToken;
 pub use password_hash::{SecretError, hash};
 pub use rate_limiter::RateLimiter;
-pub use refused_writes::DeniedWrite;
-pub use write_rights::{Forbidden, WriteAuthorizer, WriteIntent};
 
 /// Roles in ascending order of privilege. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]

@@ -2,9 +2,9 @@
 
 mod eureka_servers;
 mod health;
-mod look;
 mod reasons;
 mod status;
+mod survey;
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use self::health::{first_problem, relies_on_leader};
-use self::look::ClusterSurvey;
 use self::reasons::reasons;
+use self::survey::ClusterSurvey;
 use super::admin_client::AdminClient;
 use super::node_id::node_id;
 use super::nodes::NodesArgs;

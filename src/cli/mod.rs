@@ -5,7 +5,6 @@ mod cluster;
 mod config;
 #[cfg(test)]
 mod examples;
-mod habits;
 mod hash;
 mod help_examples;
 mod manual;
@@ -13,6 +12,7 @@ mod node_id;
 mod recover;
 mod restore;
 mod serve;
+mod suggestions;
 
 use std::any::TypeId;
 use std::ffi::OsString;
@@ -83,7 +83,7 @@ pub fn run_with(argv: impl IntoIterator<Item = OsString>, formats: StorageFormat
     let mut root_command = help_examples::attach(command());
     let matches = root_command.try_get_matches_from_mut(&argv).unwrap_or_else(|error| {
         let argv: Vec<String> = argv.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-        habits::with_suggestion(error, &argv, &root_command).exit()
+        suggestions::with_suggestion(error, &argv, &root_command).exit()
     });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let outcome = match cli.subcommand {

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::allowance::{ResponseRateLimiter, max_udp_response_bytes};
+use super::rate_limit::{ResponseRateLimiter, max_udp_response_bytes};
 use super::responder::{MAX_QUERY_BYTES, QueryContext, Responder, Transport, truncated_response};
 
 /// Maximum concurrent TCP connections. Further connections wait in the accept queue.

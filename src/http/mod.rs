@@ -12,21 +12,21 @@
 //! `watch`, `state`, and the shared helpers.
 
 mod admin;
-mod answer;
+mod authorization;
 mod base_options;
 mod error;
+mod etag;
 mod eureka;
 mod ip_address;
 mod middleware;
-mod permitted;
 mod request;
 mod request_body;
+mod response;
 mod route_table;
 mod routing;
 mod server;
 mod service;
 mod state;
-mod tag;
 mod watch;
 mod write;
 
@@ -38,4 +38,4 @@ pub use routing::{Destination, RouteMatch};
 pub use server::listen::{PortSecurity, serve};
 pub use service::HttpService;
 pub use state::{AppState, ClusterInfo};
-pub use watch::hold::encode_awaited_delta;
+pub use watch::long_poll::encode_awaited_delta;

@@ -10,9 +10,9 @@ use rs_registry_support::input::gunzip;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::http::answer::{HttpResponse, json as json_answer};
 use crate::http::error::HttpError;
 use crate::http::request;
+use crate::http::response::{HttpResponse, json as json_answer};
 use crate::http::state::AppState;
 
 /// Maximum length of a parse error in a response.

@@ -9,11 +9,11 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Method, Request, StatusCode, header};
 
 use crate::auth::WriteAuthorizer;
-use crate::http::answer::{HttpResponse, empty, not_utf8, redirect, text, with_header};
+use crate::http::response::{HttpResponse, empty, not_utf8, redirect, text, with_header};
 use crate::http::routing::{Destination, RouteMatch, is_eureka, is_prefix};
 use crate::http::state::AppState;
 use crate::http::watch::catch_up;
-use crate::http::watch::hold::{LastSentIndex, LongPoll};
+use crate::http::watch::long_poll::{LastSentIndex, LongPoll};
 use crate::http::{admin, eureka, request};
 use crate::readers::{InFlightRead, ReaderTracker};
 use crate::serving::ClientKind;

@@ -8,8 +8,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::bootstrap::bootstrap_or_join;
-use super::optional_parts::TaskSupervisor;
-use super::raise_format::upgrade_format;
+use super::format_upgrade::upgrade_format;
+use super::supervisor::TaskSupervisor;
 use crate::config::Config;
 use crate::lessor::{self, Lessor};
 use crate::outgoing::{Outgoing, checkpoint_progress};

@@ -10,20 +10,20 @@ mod bootstrap;
 mod critical_tasks;
 mod data_dir;
 mod file_limit;
-#[cfg(test)]
-mod leading_node;
+mod format_upgrade;
 mod listeners;
 mod node_core;
-mod optional_parts;
 mod peer_reachability;
 mod plain_peers;
 mod port_security;
 mod preflight;
-mod raise_format;
 mod recover;
 mod restore;
 mod security;
+mod supervisor;
 mod systemd;
+#[cfg(test)]
+mod test_leader;
 mod tls_peers;
 mod warnings;
 
@@ -33,8 +33,6 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use data_dir::DataDir;
-#[cfg(test)]
-pub use leading_node::single_node_leader;
 pub use node_core::{NodeCore, NodeDependencies};
 pub use peer_reachability::peer_reachability_warning;
 use plain_peers::PlainPeerConnector;
@@ -46,6 +44,8 @@ use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::{WallClock, blocking};
 use rs_registry_support::tls;
 use rs_registry_support::trace::{OtlpSink, ServiceIdentity, Traces};
+#[cfg(test)]
+pub use test_leader::single_node_leader;
 use tls_peers::TlsPeerConnector;
 use tokio::net::TcpListener;
 use tokio::sync::watch;

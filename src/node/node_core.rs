@@ -14,7 +14,7 @@ use tonic::transport::server::{Connected, Server};
 
 use super::background::BackgroundTasks;
 use super::critical_tasks::{first_panic, unexpected_exit};
-use super::optional_parts::TaskSupervisor;
+use super::supervisor::TaskSupervisor;
 use super::warnings::publish_warnings;
 use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};

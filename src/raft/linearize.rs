@@ -33,7 +33,7 @@ impl Linearizer {
     /// [`NoQuorum`] on timeout or if this node has failed.
     pub async fn wait(&self) -> Result<(), NoQuorum> {
         #[cfg(feature = "planted-bugs")]
-        if crate::planted::is_injected(crate::planted::InjectedBug::SkipsReadIndex) {
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::SkipsReadIndex) {
             return Ok(());
         }
         let deadline = Instant::now() + self.timeout;

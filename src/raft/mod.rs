@@ -6,6 +6,7 @@
 //! explains readiness blockers, and `recovery` handles backup, restore and state verification.
 
 mod admission;
+mod blockers;
 mod compaction;
 mod consensus;
 mod diagnosis;
@@ -15,7 +16,6 @@ mod leadership;
 mod linearize;
 mod log;
 mod membership;
-mod obstacles;
 mod panics;
 pub mod peer_service;
 mod peers;
@@ -31,6 +31,7 @@ mod transport;
 mod types;
 
 pub use admission::{AdmissionOutcome, await_admission};
+pub use blockers::{BlockerKind, ReadinessBlocker, ReadinessBlockers};
 pub use consensus::{
     CommittedBatch, Consensus, ConsensusError, Freshness, Leader, RaftStatus, RestoreError, Role, WriteError,
 };
@@ -44,7 +45,6 @@ pub use membership::{
     MembershipChange, MembershipError, VoterChange, auto_join, replace_lost_node, sync_peers_with_membership,
     voter_count_warning, warn_about_two_voters,
 };
-pub use obstacles::{BlockerKind, ReadinessBlocker, ReadinessBlockers};
 pub use peers::{
     ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ForwardError, NodeReport, PeerDescription,
     PeerPollResult, Peers, handle_readers_request,

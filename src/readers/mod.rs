@@ -4,29 +4,29 @@
 //! Tracking is in memory and per node. A reader is identified by its cookie, or otherwise by its address and
 //! `User-Agent`. It expires after two poll intervals without a read.
 
-mod followers;
+mod address_index;
+mod caching;
+mod fetch_history;
 mod identity;
 mod info;
-mod keeping;
-mod pace;
-mod residents;
 mod shard;
+mod subscribers;
 #[cfg(test)]
 mod tests;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub use followers::SubscriberGuard;
-use followers::{RECONNECT_GRACE, Subscribers};
+use address_index::{AddressIndex, InstancesByAddress};
+pub use caching::{CacheBehavior, is_tool};
+use fetch_history::{DEFAULT_FETCH_INTERVAL, Tick};
 pub use identity::{ReadRequester, ReaderId};
 pub use info::{Interest, ReaderInfo, ReaderQuery, ReaderSelection};
-pub use keeping::{CacheBehavior, is_tool};
-use pace::{DEFAULT_FETCH_INTERVAL, Tick};
-use residents::{AddressIndex, InstancesByAddress};
 use rs_registry_core::view::View;
 use rs_registry_support::runtime::lock;
 use shard::{InterestState, ReadRequest, ReadSlot, ReaderShard, TrackedReader};
+pub use subscribers::SubscriberGuard;
+use subscribers::{RECONNECT_GRACE, Subscribers};
 use tokio::time::Instant;
 
 /// Maximum number of readers tracked per node.

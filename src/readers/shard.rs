@@ -7,10 +7,10 @@ use std::time::Duration;
 use arcstr::ArcStr;
 use foldhash::fast::RandomState;
 
+use super::caching::CacheBehavior;
+use super::fetch_history::{DEFAULT_FETCH_INTERVAL, FetchHistory, FetchRecord, IdentifiedBy, Tick};
 use super::identity::{ReadRequester, ReaderId};
 use super::info::Interest;
-use super::keeping::CacheBehavior;
-use super::pace::{DEFAULT_FETCH_INTERVAL, FetchHistory, FetchRecord, IdentifiedBy, Tick};
 
 /// Maximum number of interests tracked per reader. Beyond that, the least recently read is evicted.
 const MAX_INTERESTS: usize = 16;

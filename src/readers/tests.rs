@@ -273,7 +273,8 @@ fn tracked_interests_are_bounded() {
 #[test]
 fn reader_size_is_small() {
     // Includes the fetch history.
-    let size = size_of::<TrackedReader>() + pace::SINGLE_PROCESS_HISTORY_LEN * size_of::<pace::FetchRecord>();
+    let size = size_of::<TrackedReader>()
+        + fetch_history::SINGLE_PROCESS_HISTORY_LEN * size_of::<fetch_history::FetchRecord>();
     assert!(size <= 184, "{size}");
 }
 

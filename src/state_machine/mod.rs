@@ -6,11 +6,11 @@ pub mod checkpoints;
 mod command_counts;
 mod dirty;
 mod duplicate_ids;
+mod flush;
 mod loading;
 mod log_clock;
 mod position;
 pub(crate) mod state;
-mod storing;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -231,7 +231,7 @@ impl StateMachine {
         let state = self.state();
         let capture_snapshot = (state.header(), state.registry.snapshot());
         #[cfg(feature = "planted-bugs")]
-        let capture_snapshot = crate::planted::mutate_snapshot(capture_snapshot);
+        let capture_snapshot = crate::injected_bugs::mutate_snapshot(capture_snapshot);
         capture_snapshot
     }
 
@@ -268,13 +268,13 @@ impl StateMachine {
                 let (cluster_id, format) = (state.registry.cluster_id(), state.registry.format());
                 let (stamped_ms, commands) = batch.decode_with_authors().map_err(io::Error::other)?;
                 #[cfg(feature = "planted-bugs")]
-                let stamped_ms = crate::planted::apply_time(stamped_ms);
+                let stamped_ms = crate::injected_bugs::apply_time(stamped_ms);
                 state.registry.advance_time(stamped_ms, &mut changes);
                 self.0.log_clock.set(state.registry.now_ms());
                 outcomes.reserve_exact(commands.len());
                 for (command, author) in commands {
                     #[cfg(feature = "planted-bugs")]
-                    let command = crate::planted::mutate_command(command, &state.registry);
+                    let command = crate::injected_bugs::mutate_command(command, &state.registry);
                     let counter = command.properties().counter;
                     let first_change = changes.len();
                     state.registry.set_author(author.clone());
@@ -347,7 +347,7 @@ impl StateMachine {
     /// so that a disk error rejects the snapshot instead of stopping Raft.
     pub(crate) async fn mark_copied(&self, snapshot: &LoadedSnapshot) -> io::Result<()> {
         #[cfg(feature = "planted-bugs")]
-        if crate::planted::is_injected(crate::planted::InjectedBug::TrustsCopies) {
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::TrustsCopies) {
             return Ok(());
         }
         let (file, index) = (self.0.provenance.clone(), snapshot.state.applied_index());

@@ -3,7 +3,7 @@
 use rs_registry_core::registry::Registration;
 
 use super::client::XdsClient;
-use super::cluster_traits::{BalancingPolicy, ClusterOptions};
+use super::cluster_options::{BalancingPolicy, ClusterOptions};
 use super::message::api_config_source::ApiType;
 use super::message::cluster::{DiscoveryType, LbPolicy};
 use super::message::config_source::ApiVersion;

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use rs_registry_core::registry::{Endpoint, Host, InstanceSummary, Registration, Status};
 
 use super::client::XdsClient;
-use super::cluster_traits::{TLS_KEY, string_struct};
+use super::cluster_options::{TLS_KEY, string_struct};
 use super::message::lb_endpoint::HealthStatus;
 use super::message::{
     self, Address, ClusterLoadAssignment, LbEndpoint, Locality, LocalityLbEndpoints, Metadata, SocketAddress,

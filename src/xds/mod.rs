@@ -8,7 +8,7 @@
 
 mod catalog;
 mod client;
-mod cluster_traits;
+mod cluster_options;
 mod clusters;
 mod delta;
 mod endpoints;
@@ -22,10 +22,10 @@ mod scope;
 mod service;
 mod state_of_the_world;
 mod stream;
+mod subscribed_name;
 mod subscription;
 #[cfg(test)]
 mod tests;
-mod wanted_name;
 mod warming;
 
 pub use catalog::{ResourceCatalog, ResourceSource};

@@ -10,8 +10,8 @@ use super::catalog::ResourceSource;
 use super::message::Node;
 use super::name;
 use super::resource_type::ResourceType;
+use super::subscribed_name::TooManyNames;
 use super::subscription::{Nack, TypeSubscription};
-use super::wanted_name::TooManyNames;
 
 /// Maximum resource types per stream. Envoy has about a dozen.
 const MAX_RESOURCE_TYPES: usize = 32;

@@ -11,7 +11,7 @@ use super::catalog::{EncodedResource, ResourceSource};
 use super::message::RpcStatus;
 use super::name;
 use super::resource_type::ResourceType;
-use super::wanted_name::{MAX_NAMES, SentState, SubscribedName, TooManyNames, check_name_limits};
+use super::subscribed_name::{MAX_NAMES, SentState, SubscribedName, TooManyNames, check_name_limits};
 
 /// Larger responses are split. gRPC clients accept up to 4 MiB.
 const MAX_RESPONSE_BYTES: usize = 1024 * 1024;

@@ -5,7 +5,7 @@
 //!   to the next node when one fails, and read at all nodes. No renewal may get a 404, and no instance may be missing
 //!   from a read or be registered twice. A few instances are registered before each fault and never renewed:
 //!   afterwards they must be gone from every node.
-//! - Tests of full and failing disks count registrations ([`registering::Registering`]): in the end every node must
+//! - Tests of full and failing disks count registrations ([`register::Registering`]): in the end every node must
 //!   have all that any node acknowledged.
 //! - [`contended`] checks that the operations of many clients on a few instances are linearizable.
 //!

@@ -80,13 +80,13 @@ fn truncated_lists_show_how_many_more_there_are() {
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn a_limited_user_can_act_only_on_their_own_applications() {
     let dir = tempfile::tempdir().expect("failed to create temp dir");
-    let (file, hash) = (dir.path().join("auth.toml"), users::hash_secret(users::PASSWORD));
+    let (file, hash) = (dir.path().join("auth.toml"), people::hash_secret(people::PASSWORD));
     let user =
         |name, role| format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n");
     let users = format!("{}{}applications = [\"SHOP-*\"]\n", user("admin", "admin"), user("team", "write"));
     fs::write(&file, users).expect("failed to write auth file");
-    let cluster = Cluster::start_prepared(1, |specs| users::enable_auth(&mut specs[0], &file));
+    let cluster = Cluster::start_prepared(1, |specs| people::enable_auth(&mut specs[0], &file));
     let mut params = script_params(&cluster);
-    params["password"] = users::PASSWORD.into();
+    params["password"] = people::PASSWORD.into();
     run_browser_script("permissions.js", &params);
 }

@@ -336,12 +336,12 @@ fn eureka_servers_are_shown_with_their_state() {
 fn changes_show_user_names_and_read_role_cannot_write() {
     let dir = tempfile::tempdir().expect("a directory");
     let links = "Metrics=https://metrics.internal/?app={app},Logs=https://logs.internal/?q={app}+{id}";
-    let cluster = users::node(&dir.path().join("auth.toml"), &["--dashboard-links", links]);
-    let (addr, writer) = (cluster.addrs()[0], users::basic("writer", users::PASSWORD));
+    let cluster = people::node(&dir.path().join("auth.toml"), &["--dashboard-links", links]);
+    let (addr, writer) = (cluster.addrs()[0], people::basic("writer", people::PASSWORD));
     let document = Document::new("ROLES", "i-1");
     assert_eq!(document.register().with(&writer).expect(addr).status, 204);
     let mut script_params = script_params(&cluster);
-    script_params["password"] = users::PASSWORD.into();
+    script_params["password"] = people::PASSWORD.into();
     run_browser_script("roles.js", &script_params);
 }
 

@@ -1,6 +1,6 @@
 //! Validates the invariant checks themselves: they must detect every injected bug.
 
-use rs_registry::planted::InjectedBug;
+use rs_registry::injected_bugs::InjectedBug;
 
 use super::disk::DiskBug;
 use super::events::{Corruption, FaultKind};

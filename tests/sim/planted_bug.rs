@@ -1,7 +1,7 @@
 //! Bugs that can be injected into a run, to verify that the invariant checks detect them.
 
 #[cfg(feature = "planted-bugs")]
-use rs_registry::planted::{self, InjectedBug};
+use rs_registry::injected_bugs::{self, InjectedBug};
 #[cfg(not(feature = "planted-bugs"))]
 use rs_registry::state_machine::StateMachine;
 
@@ -43,7 +43,7 @@ impl BugInjection {
     #[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "programs are as they are"))]
     pub fn activate_for(self, node: NodeId, clock_ms: i64) {
         #[cfg(feature = "planted-bugs")]
-        planted::inject(self.bug_for(node), clock_ms);
+        injected_bugs::inject(self.bug_for(node), clock_ms);
     }
 
     #[cfg(feature = "planted-bugs")]
@@ -57,7 +57,7 @@ impl BugInjection {
 }
 
 #[cfg(feature = "planted-bugs")]
-pub use planted::{corrupt, is_corrupt};
+pub use injected_bugs::{corrupt, is_corrupt};
 
 #[cfg(not(feature = "planted-bugs"))]
 pub fn corrupt(_: &StateMachine) {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::look::ClusterSurvey;
 use super::status::ClusterStatus;
+use super::survey::ClusterSurvey;
 use crate::raft::{NodeId, NodeReport};
 
 /// A member within this many entries of the leader counts as caught up. Under load there is always some lag.

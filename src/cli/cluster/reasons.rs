@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::health::state_divergence;
-use super::look::ClusterSurvey;
+use super::survey::ClusterSurvey;
 use crate::cli::table::{plain, table};
 use crate::raft::{NodeId, NodeReport};
 

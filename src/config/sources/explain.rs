@@ -11,7 +11,7 @@ use super::error::ConfigError;
 use super::flags::ConfigFlags;
 use super::merge_sources;
 use super::setting_names::settings;
-use super::value_forms::ValueSyntax;
+use super::value_syntax::ValueSyntax;
 use crate::config::{Config, EurekaPeers, InitialCluster, Webhooks};
 
 /// Validation rejects credentials in this URL, but they must still be redacted from the output.

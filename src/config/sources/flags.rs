@@ -6,7 +6,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 use super::setting_names::settings;
-use super::value_forms::ValueSyntax;
+use super::value_syntax::ValueSyntax;
 use crate::config::Config;
 
 /// Raw values of the flags on the command line. Add to a clap command with `#[command(flatten)]`.

@@ -11,7 +11,7 @@ use rs_registry_support::input::{TomlFile, TomlLayout, unquoted};
 use super::error::ConfigError;
 use super::flags::ConfigFlags;
 use super::setting_names::{env_var_name, flag_name};
-use super::value_forms::ValueSyntax;
+use super::value_syntax::ValueSyntax;
 use crate::config::traces::otel_settings;
 
 /// The values from one source, with the metadata that identifies the source in errors.

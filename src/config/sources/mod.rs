@@ -10,7 +10,7 @@ mod layer;
 mod setting_names;
 #[cfg(test)]
 mod tests;
-mod value_forms;
+mod value_syntax;
 mod variables;
 
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use self::layer::ConfigLayer;
 pub use self::variables::{env_var_warnings, process_env_vars};
 use super::Config;
 pub(super) use super::sources::setting_names::settings;
-pub(super) use super::sources::value_forms::ValueSyntax;
+pub(super) use super::sources::value_syntax::ValueSyntax;
 
 impl Config {
     /// Loads and validates the configuration. Precedence, highest first: `flags`, `environment`, `file`,

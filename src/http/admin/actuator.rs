@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use serde_json::json;
 
 use crate::http::admin::probes;
-use crate::http::answer::{HttpResponse, json as json_answer};
+use crate::http::response::{HttpResponse, json as json_answer};
 use crate::http::state::AppState;
 
 /// `GET /actuator`: the endpoint index. Links omit the host, because a proxy may expose a different one.

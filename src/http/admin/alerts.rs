@@ -20,10 +20,10 @@ use crate::auth::audit::Requester;
 use crate::health::{Evaluation, HealthMonitor, MAX_KEY_BYTES, update_command};
 use crate::http::admin::applications::as_json;
 use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
-use crate::http::answer::{HttpResponse, empty, json as json_answer};
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
 use crate::http::request_body;
+use crate::http::response::{HttpResponse, empty, json as json_answer};
 use crate::http::state::AppState;
 
 pub const DEFAULT_LIMIT: usize = 100;

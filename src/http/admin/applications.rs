@@ -15,9 +15,9 @@ use crate::http::admin::alerts::{DEFAULT_LIMIT, with_monitor};
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
 use crate::http::admin::troubles::Troubles;
-use crate::http::answer::{HttpResponse, empty, json as json_answer, text};
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
+use crate::http::response::{HttpResponse, empty, json as json_answer, text};
 use crate::http::state::AppState;
 
 #[derive(Serialize)]

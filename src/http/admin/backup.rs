@@ -16,9 +16,9 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{HttpResponse, json as json_answer, with_header};
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
+use crate::http::response::{HttpResponse, json as json_answer, with_header};
 use crate::http::state::AppState;
 use crate::raft::CapturedState;
 use crate::storage::low_priority;

@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 use crate::http::admin::probes::{disk_failures, not_ready_reason};
 use crate::http::admin::{eureka_peers, self_preservation};
-use crate::http::answer::{HttpResponse, empty, json as json_answer, text};
 use crate::http::request;
 use crate::http::request::QueryParameters;
+use crate::http::response::{HttpResponse, empty, json as json_answer, text};
 use crate::http::state::AppState;
 use crate::raft::{self, Role, VoterChange};
 use crate::storage::DiskPart;

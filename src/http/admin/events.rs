@@ -22,10 +22,10 @@ use crate::auth::{Principal, Role};
 use crate::dashboard::{ClusterSummary, CounterTotals, Rates};
 use crate::http::admin::alerts::DEFAULT_LIMIT;
 use crate::http::admin::dashboard::with_nosniff;
-use crate::http::admin::live::FeedState;
+use crate::http::admin::dashboard_feed::FeedState;
 use crate::http::admin::troubles::Troubles;
 use crate::http::admin::{cluster, probes};
-use crate::http::answer::{HttpResponse, empty, text, with_header};
+use crate::http::response::{HttpResponse, empty, text, with_header};
 use crate::http::state::AppState;
 
 /// Short enough that proxies do not treat the connection as idle.

@@ -14,7 +14,7 @@ use crate::http::admin::{
     actuator, applications, backup, cluster, dashboard, events, instances, lanes, membership, overrides,
     probes, prometheus, readers, sign_out, troubles,
 };
-use crate::http::answer::{HttpResponse, empty, not_utf8};
+use crate::http::response::{HttpResponse, empty, not_utf8};
 use crate::http::route_table::NodeAction;
 use crate::http::routing::RouteMatch;
 use crate::http::state::AppState;

@@ -10,9 +10,9 @@ use tokio::time::timeout;
 
 use crate::dashboard::{InstanceQuery, detail, events, list_instances};
 use crate::http::admin::dashboard::with_nosniff;
-use crate::http::answer::{HttpResponse, empty, json as json_answer, text, with_header};
 use crate::http::error::HttpError;
 use crate::http::request::{self, QueryParameters};
+use crate::http::response::{HttpResponse, empty, json as json_answer, text, with_header};
 use crate::http::state::AppState;
 
 /// Maximum time a request waits for a permit before it is rejected.

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
-use crate::http::answer::{HttpResponse, empty, text};
+use crate::http::response::{HttpResponse, empty, text};
 use crate::http::state::AppState;
 
 #[derive(Debug, Serialize)]

@@ -8,9 +8,9 @@ use serde_json::json;
 
 use crate::auth::audit::Requester;
 use crate::config::HostPort;
-use crate::http::answer::{HttpResponse, json as json_answer};
 use crate::http::error::HttpError;
 use crate::http::request_body;
+use crate::http::response::{HttpResponse, json as json_answer};
 use crate::http::state::AppState;
 use crate::raft::propose::ProposeError;
 use crate::raft::{MembershipChange, MembershipError, NodeId};

@@ -11,10 +11,10 @@ use tokio::time::timeout;
 use crate::dashboard::override_list;
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
-use crate::http::answer::{HttpResponse, empty, json as json_answer, text};
 use crate::http::error::HttpError;
 use crate::http::eureka::read;
 use crate::http::request::QueryParameters;
+use crate::http::response::{HttpResponse, empty, json as json_answer, text};
 use crate::http::state::AppState;
 
 /// Lists the overrides, optionally filtered by `?app=`.

@@ -2,8 +2,8 @@
 
 use axum::http::StatusCode;
 
-use crate::http::answer::{HttpResponse, text};
 use crate::http::request::QueryParameters;
+use crate::http::response::{HttpResponse, text};
 use crate::http::state::AppState;
 use crate::raft::{BlockerKind, ReadinessBlocker, readiness_blockers};
 use crate::serving::ClientKind;

@@ -17,9 +17,9 @@ use tokio::time::timeout;
 
 use crate::changes::InstanceFilter;
 use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
-use crate::http::answer::{HttpResponse, empty, text};
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
+use crate::http::response::{HttpResponse, empty, text};
 use crate::http::state::AppState;
 use crate::http::watch::watchers::candidates;
 use crate::serving::ClientKind;

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::http::admin::dashboard::with_nosniff;
-use crate::http::answer::{HttpResponse, json as json_answer};
 use crate::http::request::QueryParameters;
+use crate::http::response::{HttpResponse, json as json_answer};
 use crate::http::state::AppState;
 use crate::raft::{ClusterReaders, NodeId};
 use crate::readers::{Interest, ReaderInfo, ReaderQuery};

@@ -4,8 +4,8 @@
 use axum::http::request::Parts;
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{HttpResponse, redirect, unauthorized};
 use crate::http::request::QueryParameters;
+use crate::http::response::{HttpResponse, redirect, unauthorized};
 
 /// Shown when the user cancels the login prompt.
 const SIGNED_OUT_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title><h1>You are signed out.</h1>\

@@ -11,8 +11,8 @@ use crate::auth::audit::Requester;
 use crate::health::{ActiveAlert, AlertKind, AlertList};
 use crate::http::admin::alerts::{self, DEFAULT_LIMIT, with_monitor};
 use crate::http::admin::applications::as_json;
-use crate::http::answer::HttpResponse;
 use crate::http::request_body;
+use crate::http::response::HttpResponse;
 use crate::http::state::AppState;
 
 #[derive(Serialize)]

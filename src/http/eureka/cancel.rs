@@ -6,10 +6,10 @@ use rs_registry_core::command::Command;
 use rs_registry_core::registry::CommandOutcome;
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{HttpResponse, empty};
 use crate::http::error::HttpError;
 use crate::http::request;
 use crate::http::request::{InstancePath, QueryParameters};
+use crate::http::response::{HttpResponse, empty};
 use crate::http::state::AppState;
 
 pub async fn cancel(

@@ -8,14 +8,14 @@ use axum::http::{Request, StatusCode, header};
 use rs_registry_core::view::FetchKind;
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{HttpResponse, empty, not_utf8};
 use crate::http::error::HttpError;
 use crate::http::eureka::read::Resource;
 use crate::http::eureka::{
-    cancel, metadata, read, refusals, register, renew, replication, status, status_page,
+    cancel, metadata, read, register, rejection_log, renew, replication, status, status_page,
 };
 use crate::http::request::{self, InstancePath, QueryParameters};
 use crate::http::request_body;
+use crate::http::response::{HttpResponse, empty, not_utf8};
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::RouteMatch;
 use crate::http::state::AppState;
@@ -46,7 +46,8 @@ async fn dispatch(
     // Like Eureka, validate Content-Type before Accept.
     let has_body = matches!(action, EurekaAction::Register | EurekaAction::Replicate);
     if has_body && headers.contains_key(header::CONTENT_TYPE) {
-        request_body::format(headers).inspect_err(|error| refusals::log(&requester, &name, "", error))?;
+        request_body::format(headers)
+            .inspect_err(|error| rejection_log::log(&requester, &name, "", error))?;
     }
     let format = request::format(headers)?;
     let path = head.uri.path();

@@ -8,9 +8,9 @@ use rs_registry_core::eureka::check_metadata_names;
 use rs_registry_core::registry::{CommandOutcome, Metadata};
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{HttpResponse, empty};
 use crate::http::error::HttpError;
 use crate::http::request::{InstancePath, QueryParameters};
+use crate::http::response::{HttpResponse, empty};
 use crate::http::state::AppState;
 
 /// `lane_metadata` is set by the instance's lane and cannot be overwritten.

@@ -9,12 +9,12 @@ use rs_registry_core::view::{FetchKind, LaneLayers, LaneSelection, Page, View};
 use rs_registry_support::metrics::CacheCounters;
 use rs_registry_support::runtime::{MAX_INLINE_INSTANCES, blocking};
 
-use crate::http::answer::{HttpResponse, empty, not_modified, page};
 use crate::http::error::HttpError;
+use crate::http::etag::{INDEX_HEADER, matches_if_none_match};
 use crate::http::request;
 use crate::http::request::{InstancePath, QueryParameters};
+use crate::http::response::{HttpResponse, empty, not_modified, page};
 use crate::http::state::AppState;
-use crate::http::tag::{INDEX_HEADER, matches_if_none_match};
 use crate::raft::Freshness;
 use crate::serving::ClientKind;
 

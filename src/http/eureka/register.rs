@@ -8,9 +8,9 @@ use rs_registry_core::eureka::{ValidatedInstance, WireFormat, charset, decode_do
 use rs_registry_core::registry::{LaneName, MAX_INSTANCE_BYTES, Origin};
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{HttpResponse, empty};
 use crate::http::error::HttpError;
-use crate::http::eureka::refusals;
+use crate::http::eureka::rejection_log;
+use crate::http::response::{HttpResponse, empty};
 use crate::http::state::AppState;
 use crate::http::{ip_address, request, request_body};
 
@@ -25,7 +25,7 @@ pub async fn register(
     body: Body,
 ) -> Result<HttpResponse, HttpError> {
     let registration = parse_registration(state, app, lane, headers, format, body).await;
-    let registration = registration.inspect_err(|error| refusals::log(requester, app, "", error))?;
+    let registration = registration.inspect_err(|error| rejection_log::log(requester, app, "", error))?;
     state.misconfigurations.check(&registration);
     let origin = request::origin(headers);
     let command = Command::Register {

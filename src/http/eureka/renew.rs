@@ -8,9 +8,9 @@ use rs_registry_core::eureka::{WireFormat, instance_document};
 use rs_registry_core::registry::{CommandOutcome, LaneName, Origin, Status};
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{HttpResponse, empty, text};
 use crate::http::error::HttpError;
 use crate::http::request::{self, AfterIdle, InstancePath, QueryParameters};
+use crate::http::response::{HttpResponse, empty, text};
 use crate::http::state::AppState;
 
 pub async fn renew(
@@ -39,7 +39,7 @@ pub async fn renew(
         origin,
     };
     #[cfg(feature = "planted-bugs")]
-    if crate::planted::rejects_renewal_locally(&command, &state.state_machine) {
+    if crate::injected_bugs::rejects_renewal_locally(&command, &state.state_machine) {
         return Ok(empty(StatusCode::NOT_FOUND));
     }
     let deferrable = origin == Origin::Client && head.extensions.get::<AfterIdle>().is_some();

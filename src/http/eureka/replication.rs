@@ -14,10 +14,10 @@ use rs_registry_core::registry::{
 use rs_registry_support::metrics::ReplicatedItems;
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{HttpResponse, text};
 use crate::http::error::HttpError;
-use crate::http::eureka::refusals;
+use crate::http::eureka::rejection_log;
 use crate::http::request_body;
+use crate::http::response::{HttpResponse, text};
 use crate::http::state::AppState;
 
 /// rs-registry extension: marks a batch as an import instead of peer replication.
@@ -44,7 +44,7 @@ pub async fn replicate(
     body: Body,
 ) -> Result<HttpResponse, HttpError> {
     let items = read_items(state, headers, body).await;
-    let mut items = items.inspect_err(|error| refusals::log(requester, "", "", error))?;
+    let mut items = items.inspect_err(|error| rejection_log::log(requester, "", "", error))?;
     if let Some(lane) = lane {
         items.iter_mut().for_each(|item| move_to_lane(item, lane));
     }
@@ -118,7 +118,7 @@ fn validate(state: &AppState, requester: &Requester, mut item: BatchItem, origin
     let (action, command) = match command(&item, instance, origin) {
         Ok(parsed) => parsed,
         Err(ItemRejection { status, reason }) => {
-            refusals::log(requester, &item.app, &item.id, &reason);
+            rejection_log::log(requester, &item.app, &item.id, &reason);
             return ValidatedItem::Rejected(status, None);
         }
     };

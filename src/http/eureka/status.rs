@@ -12,9 +12,9 @@ use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{HttpResponse, empty};
 use crate::http::error::HttpError;
 use crate::http::request::{self, InstancePath, QueryParameters};
+use crate::http::response::{HttpResponse, empty};
 use crate::http::state::AppState;
 use crate::http::watch::drain;
 

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use rs_registry_core::eureka::WireFormat;
 use serde_json::json;
 
-use crate::http::answer::{HttpResponse, json as json_answer, text};
+use crate::http::response::{HttpResponse, json as json_answer, text};
 use crate::http::state::AppState;
 
 pub fn status(state: &AppState, format: WireFormat) -> HttpResponse {

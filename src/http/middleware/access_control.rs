@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::auth::audit::Requester;
 use crate::auth::{AuthError, AuthVersion, Authenticator, Principal, RateLimiter, Role, WriteAuthorizer};
 use crate::config::Config;
-use crate::http::answer::{HttpResponse, empty, text, unauthorized, with_header};
+use crate::http::response::{HttpResponse, empty, text, unauthorized, with_header};
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{Destination, RouteMatch};
 use crate::http::server::client_stream::ConnectedClient;

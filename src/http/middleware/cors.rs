@@ -3,7 +3,7 @@
 use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 
 use crate::config::{CommaList, CorsOrigin};
-use crate::http::answer::{HttpResponse, empty, with_header};
+use crate::http::response::{HttpResponse, empty, with_header};
 
 const READ_METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD");
 const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(

@@ -2,8 +2,8 @@
 
 pub mod access_control;
 pub mod cors;
-pub mod counted;
-pub mod pace;
-pub mod plain_path;
+pub mod idle_marker;
+pub mod instrumented;
+pub mod normalize_path;
 pub mod request_span;
 pub mod wrong_url;

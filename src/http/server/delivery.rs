@@ -14,8 +14,8 @@ use rs_registry_support::runtime::lock;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-use crate::http::answer::HttpResponse;
-use crate::http::tag::{INDEX_HEADER, etag_index};
+use crate::http::etag::{INDEX_HEADER, etag_index};
+use crate::http::response::HttpResponse;
 use crate::http::watch::reader_cookie::ReaderCookie;
 use crate::http::watch::version::RegistryVersion;
 use crate::http::watch::watchers::WatchProgress;

@@ -22,23 +22,23 @@ use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::{BasePath, Config};
-use crate::http::answer::LongPollDuration;
 use crate::http::middleware::access_control::AccessControl;
 use crate::http::middleware::cors::Cors;
-use crate::http::middleware::counted::InstrumentedService;
-use crate::http::middleware::pace::IdleMarker;
-use crate::http::middleware::plain_path::NormalizePath;
+use crate::http::middleware::idle_marker::IdleMarker;
+use crate::http::middleware::instrumented::InstrumentedService;
+use crate::http::middleware::normalize_path::NormalizePath;
 use crate::http::middleware::wrong_url;
 use crate::http::request::SingleRequestSlot;
+use crate::http::response::LongPollDuration;
 use crate::http::routing::RouteMatch;
 use crate::http::server::client_stream::{ClientStream, ConnectedClient};
 use crate::http::server::delivery::{FlushTrackingStream, PendingDelivery, TrackedBody};
 use crate::http::server::http2::Http2Port;
 use crate::http::server::linger::LingeringStream;
-use crate::http::server::other_protocol;
 use crate::http::server::preface::MaybeHttp1;
+use crate::http::server::protocol_mismatch;
 use crate::http::service::HttpService;
-use crate::http::watch::hold::LastSentIndex;
+use crate::http::watch::long_poll::LastSentIndex;
 use crate::http::watch::reading::{self, ReaderIdentity};
 
 /// Limit for the request line and headers combined.
@@ -139,14 +139,14 @@ impl ClientPort {
             let stream = ClientStream::new(stream);
             let client = ConnectedClient { from, connection: stream.connection() };
             let stream = SniffingStream::new(stream, move |first| {
-                other_protocol::log_if_tls(first, from);
+                protocol_mismatch::log_if_tls(first, from);
                 Ok(())
             });
             return self.serve_any_version(is_single_request, stream, client, watcher).await;
         };
-        match tokio::time::timeout(HANDSHAKE_TIMEOUT, other_protocol::starts_with_tls(&stream)).await {
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, protocol_mismatch::starts_with_tls(&stream)).await {
             Ok(true) => {}
-            Ok(false) => return other_protocol::reject_plaintext(stream, from).await,
+            Ok(false) => return protocol_mismatch::reject_plaintext(stream, from).await,
             Err(_) => {
                 return tracing::debug!(target: "rs_registry::http::connection::listen", "timed out waiting for TLS client hello");
             }

@@ -5,5 +5,5 @@ mod delivery;
 mod http2;
 mod linger;
 pub mod listen;
-mod other_protocol;
 mod preface;
+mod protocol_mismatch;

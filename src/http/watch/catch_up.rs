@@ -9,8 +9,8 @@ use axum::http::{HeaderMap, header};
 use tokio::time::{Instant, sleep};
 
 use crate::http::error::HttpError;
+use crate::http::etag::etag_index;
 use crate::http::state::AppState;
-use crate::http::tag::etag_index;
 use crate::http::watch::reader_cookie::ReaderCookie;
 
 /// Maximum catch-up wait. A healthy node lags by only milliseconds.

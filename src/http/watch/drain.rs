@@ -3,7 +3,7 @@
 
 mod advice;
 mod callers;
-mod late_answer;
+mod keep_alive;
 mod peer_wait;
 mod run;
 
@@ -23,10 +23,10 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{HttpResponse, LongPollDuration, empty, json as json_answer, text, with_header};
 use crate::http::error::HttpError;
 use crate::http::request::{QueryParameters, key, reason};
 use crate::http::request_body;
+use crate::http::response::{HttpResponse, LongPollDuration, empty, json as json_answer, text, with_header};
 use crate::http::state::AppState;
 
 /// Spring Cloud LoadBalancer caches instances for 35 seconds.
@@ -80,7 +80,7 @@ pub async fn drain_one(
     if drain.is_empty() {
         return Ok(empty(StatusCode::NOT_FOUND));
     }
-    Ok(late_answer::with_keep_alive(run_to_completion(drain)).await)
+    Ok(keep_alive::with_keep_alive(run_to_completion(drain)).await)
 }
 
 async fn run_to_completion(mut drain: Drain) -> HttpResponse {

@@ -2,8 +2,8 @@
 
 pub mod catch_up;
 pub mod drain;
-pub mod held_requests;
-pub mod hold;
+pub mod long_poll;
+pub mod long_polls;
 pub mod reader_cookie;
 pub mod reading;
 pub mod version;

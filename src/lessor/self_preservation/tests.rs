@@ -1,6 +1,6 @@
 //! Self-preservation tests in simulated time; see [`Simulation`].
 
-mod world;
+mod simulation;
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use rs_registry_core::registry::LeaseOwner;
 use rs_registry_core::registry::arbitrary::key_of;
-use world::{DURATION_MS, HOLD_MS, INTERVAL_MS, SLACK_MS, Simulation, TICK_MS, settings};
+use simulation::{DURATION_MS, HOLD_MS, INTERVAL_MS, SLACK_MS, Simulation, TICK_MS, settings};
 
 use super::*;
 

@@ -5,11 +5,11 @@
 //! [reconstructs](resume) a peer's backlog from the registry. Replicated and imported changes are not
 //! forwarded. Neither are lanes, which belong to this cluster's developers or to another site.
 
-mod answer;
 mod client_action;
 mod items;
 mod outbox;
 mod renewals;
+mod response;
 mod resume;
 mod sender;
 mod status;

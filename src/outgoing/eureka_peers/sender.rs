@@ -19,11 +19,11 @@ use rs_registry_support::runtime::millis;
 use tokio::time::{Instant, timeout_at};
 
 use super::EurekaPeer;
-use super::answer::{BatchResult, FollowUp, SentItem, follow_up};
 use super::client_action::ClientAction;
 use super::items::items;
 use super::outbox::{Outbox, OutboxEntry};
 use super::renewals::RenewalScanner;
+use super::response::{BatchResult, FollowUp, SentItem, follow_up};
 use super::resume::BacklogSnapshot;
 use super::status::QueueStatus;
 use crate::changes::{ChangeKind, FeedPosition};

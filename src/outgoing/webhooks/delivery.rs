@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::answer::{DeliveryFailure, DeliveryFailureKind, MAX_RETRY_AFTER};
 use super::message::{WebhookEvent, batch_len};
+use super::response::{DeliveryFailure, DeliveryFailureKind, MAX_RETRY_AFTER};
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);

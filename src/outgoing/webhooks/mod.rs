@@ -1,10 +1,10 @@
 //! Delivers instance changes to the configured webhooks; it contacts no other URL. The change feed serves as
 //! the delivery queue.
 
-mod answer;
 mod delivery;
 mod format;
 mod message;
+mod response;
 mod resume;
 mod sender;
 mod signature;

@@ -14,9 +14,9 @@ use rs_registry_support::metrics::WarningKind;
 use rs_registry_support::runtime::WallClock;
 use tokio::time::timeout;
 
-use super::answer::{DeliveryFailure, DeliveryFailureKind, check_response};
 use super::delivery::{DeliveryOutcome, WebhookSender, deliver_all};
 use super::message::{WebhookEvent, request_id};
+use super::response::{DeliveryFailure, DeliveryFailureKind, check_response};
 use super::resume::{ResumePoint, initial_progress};
 use super::{CHECKPOINT_INTERVAL, Webhook};
 use crate::changes::PositionOutOfRange;

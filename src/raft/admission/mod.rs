@@ -10,7 +10,7 @@
 //!   and votes only in later terms and only for candidates at least as up to date as that majority.
 //! - If all logs are empty, no cluster exists yet and the nodes may bootstrap one.
 
-mod asking;
-mod judging;
+mod decision;
+mod probe;
 
-pub use asking::{AdmissionOutcome, await_admission};
+pub use probe::{AdmissionOutcome, await_admission};

@@ -41,9 +41,9 @@ use rs_registry_support::runtime::blocking;
 pub use status::{RaftStatus, Role};
 pub use write::{CommittedBatch, WriteError};
 
+use super::blockers::ReadinessBlockers;
 use super::identity::ClusterIdentity;
 use super::log::NodeLog;
-use super::obstacles::ReadinessBlockers;
 use super::panics::PanicMonitor;
 use super::transport::{AddressBook, LogRetention, NetworkFactory, PeerConnector};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};

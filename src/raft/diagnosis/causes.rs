@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::raft::blockers::{BlockerKind, ReadinessBlocker};
 use crate::raft::consensus::Consensus;
-use crate::raft::obstacles::{BlockerKind, ReadinessBlocker};
 use crate::raft::peers::{NodeReport, PeerPollResult, Peers};
 use crate::raft::types::NodeId;
 

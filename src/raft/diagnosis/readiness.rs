@@ -3,8 +3,8 @@
 use openraft::async_runtime::watch::WatchReceiver;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
+use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::Consensus;
-use crate::raft::obstacles::BlockerKind;
 use crate::raft::peers::{NodeReport, Peers};
 use crate::storage::DiskPart;
 

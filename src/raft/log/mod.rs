@@ -4,13 +4,13 @@
 //! format. `writer` appends records to the `active_segment` and reports when they are durable. `torn_tail`
 //! repairs the end of the log after a crash.
 
+mod active_segment;
 mod contents;
 mod error;
 mod files;
-mod last_file;
 mod record;
 mod store;
-mod torn_end;
+mod torn_tail;
 mod writer;
 
 pub use error::LogError;

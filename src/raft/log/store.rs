@@ -21,7 +21,7 @@ use super::contents::{LogContents, entry_size};
 use super::files::{LogFile, OpenSegments, io_error, log_files};
 use super::record::{LogRecord, StoredVote};
 use super::writer::{LogWriter, PendingWrites, SyncReply};
-use super::{LogError, torn_end};
+use super::{LogError, torn_tail};
 use crate::raft::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig, entry_from_message, log_id_to_message};
 use crate::storage::{DiskFailures, DiskPart};
 
@@ -89,7 +89,7 @@ impl LogStore {
         metrics: &Metrics,
     ) -> Result<Self, LogError> {
         fs::create_dir_all(dir).map_err(|cause| io_error("create", dir, cause))?;
-        torn_end::truncate_torn_tail(dir)?;
+        torn_tail::truncate_torn_tail(dir)?;
         let files = log_files(dir)?;
         let log = BufferedLog::read(dir, &files, file_bytes as u64)?;
         let failures = DiskFailures::default();

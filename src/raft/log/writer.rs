@@ -19,8 +19,8 @@ use rs_registry_support::runtime::lock;
 use rs_registry_support::trace::Span;
 use tokio::sync::{Notify, oneshot};
 
+use super::active_segment::ActiveSegment;
 use super::files::{OpenSegments, file_name, log_files};
-use super::last_file::ActiveSegment;
 use super::{LogError, files};
 use crate::raft::types::TypeConfig;
 use crate::storage::{DiskFailures, DiskPart, FdExhaustion};

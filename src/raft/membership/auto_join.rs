@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::message::{MembershipChange, MembershipError};
+use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::Consensus;
-use crate::raft::obstacles::BlockerKind;
 use crate::raft::peers::{NodeReport, Peers};
 use crate::raft::types::NodeId;
 

@@ -10,8 +10,8 @@ use tonic::Request;
 
 use super::change::await_commit;
 use super::message::MembershipError;
+use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::{Consensus, Leader, MAX_CAUGHT_UP_LAG, RaftStatus, Role};
-use crate::raft::obstacles::BlockerKind;
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
 use crate::raft::rpc::peer::join_response::Result as Answer;

@@ -1,6 +1,6 @@
 //! The other nodes of the cluster: one connection each for non-Raft RPCs, and their latest poll results.
 
-mod askers;
+mod callers;
 mod description;
 mod forwarding;
 mod intervals;
@@ -11,7 +11,7 @@ mod report;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use askers::DescribeCallers;
+use callers::DescribeCallers;
 pub use description::PeerDescription;
 pub use forwarding::ForwardError;
 use intervals::MaxPollInterval;

@@ -149,7 +149,7 @@ impl Proposal {
     /// Whether the caller has stopped waiting or its client has disconnected.
     fn is_abandoned(&self) -> bool {
         #[cfg(feature = "planted-bugs")]
-        if crate::planted::is_injected(crate::planted::InjectedBug::ProposesAbandonedWrites) {
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::ProposesAbandonedWrites) {
             return false;
         }
         self.reply.is_closed() || self.request.client.is_disconnected()

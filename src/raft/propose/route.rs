@@ -193,7 +193,7 @@ impl BatchRouter {
     fn stamp(&self) -> i64 {
         let (log_clock, wall_ms) = (self.machine.log_clock(), self.wall_clock.epoch_ms());
         #[cfg(feature = "planted-bugs")]
-        if crate::planted::is_injected(crate::planted::InjectedBug::FreezesLogTime) {
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::FreezesLogTime) {
             return wall_ms;
         }
         if let Some(ahead_ms) = log_clock.ahead_of_ms(wall_ms)

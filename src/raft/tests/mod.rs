@@ -2,12 +2,12 @@
 
 mod checkpoints;
 mod committed;
-mod half_made;
+mod failures;
+mod joint_consensus;
 mod log_clock;
 mod released_formats;
 mod restore;
 mod snapshots;
-mod stopped;
 mod stored_state;
 mod suite;
 

@@ -3,6 +3,7 @@
 //! The messages are generated from `proto/`. Decoding validates names, statuses and all other values, so
 //! corrupt input yields a [`DecodeError`] instead of reaching the registry.
 
+mod churn;
 mod command;
 pub mod message;
 mod outcome;
@@ -12,8 +13,8 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod trace_context;
-mod turnover;
 
+pub use churn::{decode_churn, decode_legacy_alert, encode_churn, encode_legacy_alert};
 pub use command::{EncodedBatch, EncodedCommands, decode_cluster_ids, encode_cluster_ids};
 pub use outcome::{decode_outcome, encode_outcome};
 pub use peer_progress::{decode_peer_progress, encode_peer_progress};
@@ -23,7 +24,6 @@ pub use state::{
     encode_delta_entry, encode_lease, encode_operator_override, encode_registration, encode_removal,
 };
 pub use trace_context::TraceContext;
-pub use turnover::{decode_churn, decode_legacy_alert, encode_churn, encode_legacy_alert};
 
 pub use crate::registry::DecodeError;
 use crate::registry::{AppName, InstanceId, InstanceKey};

@@ -26,7 +26,6 @@ mod envelope;
 mod error;
 mod error_body;
 mod format;
-mod instance_rules;
 mod json;
 mod negotiate;
 pub mod option_names;
@@ -34,7 +33,8 @@ mod replication;
 mod status_counts;
 #[cfg(test)]
 mod tests;
-mod vocabulary;
+mod validation;
+mod wire_names;
 mod xml;
 
 pub use decode::{decode_document, decode_document_with_charset};
@@ -47,10 +47,6 @@ pub use envelope::{
 pub use error::{DecodeError, MAX_DEPTH, MAX_DOCUMENT_BYTES};
 pub use error_body::cannot_parse_body;
 pub use format::{RequestFormat, WireFormat};
-pub use instance_rules::{
-    InvalidRegistration, MAX_DURATION_SECS, MAX_RENEWAL_INTERVAL_SECS, MAX_VIP_NAMES, ValidatedInstance,
-    stored_size,
-};
 pub use negotiate::{
     NotAcceptable, UnsupportedMediaType, accepts_gzip, charset, request_format, response_format,
 };
@@ -70,6 +66,10 @@ pub use replication::outgoing_batch::{
 pub use status_counts::{InvalidHashcode, StatusCounts};
 #[cfg(test)]
 pub use tests::{arbitrary, samples};
+pub use validation::{
+    InvalidRegistration, MAX_DURATION_SECS, MAX_RENEWAL_INTERVAL_SECS, MAX_VIP_NAMES, ValidatedInstance,
+    stored_size,
+};
 pub use xml::names::{
     MAX_ELEMENT_NAME_CHARS, MetadataNameTooLong, check_metadata_names, encode as element_name,
 };

@@ -2,8 +2,8 @@
 //! `InstanceResource`, except as listed in docs/differences.md.
 
 use super::author::{Author, OverrideLifetime};
-use super::changing::UpdateOptions;
 use super::lease::{LeaseOwner, Registration};
+use super::mutation::UpdateOptions;
 use super::name::InstanceKey;
 use super::status::{Origin, Status, effective_status};
 use super::{Change, ChangeCause, CommandOutcome, Registry};

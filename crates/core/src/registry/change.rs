@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::alert_record::AlertEvent;
 use super::health_state::HealthKey;
-use super::kept_overrides::OperatorOverride;
 use super::lease::{Lease, Registration};
 use super::name::{AppName, InstanceKey};
+use super::operator_overrides::OperatorOverride;
 use super::self_preservation::{PreservationScope, SelfPreservation};
 use super::status::Origin;
 

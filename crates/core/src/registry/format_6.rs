@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::Registry;
 use super::alert_record::{APPLICATION_LABEL, Acknowledgment, AlertRecord, Notification, Severity};
 use super::app_history::{AppHistory, Exit, ExpiredInstance};
+use super::churn::InstanceChurn;
 use super::health_state::HealthState;
-use super::known_troubles::LegacyAlert;
-use super::turnover::InstanceChurn;
+use super::legacy_alerts::LegacyAlert;
 
 /// The kind of a notification that format 6 recorded, which has neither kind nor severity.
 const UNKNOWN_ALERT_KIND: &str = "unknown";

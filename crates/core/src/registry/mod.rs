@@ -10,7 +10,7 @@ mod apply;
 pub mod arbitrary;
 mod author;
 mod change;
-mod changing;
+mod churn;
 mod cluster_id;
 mod decode_error;
 mod delta;
@@ -22,26 +22,26 @@ mod health_state;
 mod instance;
 pub mod instance_message;
 mod instances;
-mod kept_overrides;
-mod known_troubles;
 mod lane;
 mod lease;
 mod lease_terms;
+mod legacy_alerts;
 mod load;
 mod misconfiguration;
+mod mutation;
 mod name;
+mod operator_overrides;
 mod outcome;
-mod overriding;
+mod overrides;
 mod peer_progress;
 mod raw_fields;
-mod registering;
+mod register;
 mod secrets;
 mod self_preservation;
 mod state_hash;
 mod status;
 #[cfg(test)]
 mod tests;
-mod turnover;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,6 +54,7 @@ pub use alert_record::{
 pub use app_history::{AppHistory, ExpiredInstance, MIN_INSTANCES, RECENT_MS, STARTUP_GRACE_MS};
 pub use author::{Author, MAX_REASON_BYTES, OverrideLifetime, OverrideOrigin};
 pub use change::{Change, ChangeCause};
+pub use churn::{InstanceChurn, LostInstance, replaced_after_ms};
 pub use decode_error::DecodeError;
 pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
 pub use encoded_instance::{DeclaredStatus, EncodedInstance, InstanceSummary, VipAddresses};
@@ -61,27 +62,26 @@ pub use endpoint::{Endpoint, Host, scoped_ipv6};
 pub use health_state::{HealthKey, HealthRecord, HealthState, MAX_ALERT_RECORDS};
 pub use instance::*;
 use instances::InstanceMap;
-use kept_overrides::OperatorOverrides;
-pub use kept_overrides::{
-    MAX_OPERATOR_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES, OperatorOverride,
-};
-use known_troubles::LegacyAlerts;
-pub use known_troubles::{
-    LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES,
-};
 pub use lane::{LaneApp, LaneName, LaneNameError};
 pub use lease::{Action, Lease, LeaseOwner, Registration};
 pub use lease_terms::LeaseTerms;
+use legacy_alerts::LegacyAlerts;
+pub use legacy_alerts::{
+    LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES,
+};
 pub use load::{RegistryLoadError, RegistrySnapshot};
 pub use misconfiguration::{Misconfiguration, duplicate_addresses};
 pub use name::{AppName, InstanceId, InstanceKey, MAX_NAME_BYTES, NameError, check_name};
+use operator_overrides::OperatorOverrides;
+pub use operator_overrides::{
+    MAX_OPERATOR_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES, OperatorOverride,
+};
 pub use outcome::{CommandOutcome, MAX_CONFLICT_BYTES, bound_conflicts};
 pub use peer_progress::{MAX_EUREKA_PEERS, PeerProgress, WEBHOOK_PROGRESS_PREFIX};
 pub use secrets::{REDACTED, redact_urls, redact_value};
 pub use self_preservation::{OverdueStats, PreservationScope, SelfPreservation};
 pub use state_hash::StateHash;
 pub use status::{Origin, Status, effective_status};
-pub use turnover::{InstanceChurn, LostInstance, replaced_after_ms};
 
 use crate::cluster::{ClusterIds, StorageFormat};
 

@@ -8,16 +8,16 @@ use prost::Message;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::author::OverrideOrigin;
+use super::churn::LostInstance;
 use super::delta::DeltaEntry;
 use super::encoded_instance::EncodedInstance;
 use super::health_state::HealthRecord;
-use super::kept_overrides::OperatorOverride;
-use super::known_troubles::LegacyAlert;
 use super::lease::{Action, LeaseOwner, Registration};
+use super::legacy_alerts::LegacyAlert;
 use super::name::{AppName, InstanceId, InstanceKey};
+use super::operator_overrides::OperatorOverride;
 use super::peer_progress::PeerProgress;
 use super::self_preservation::{PreservationScope, SelfPreservation};
-use super::turnover::LostInstance;
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 use crate::encoding::message;
 

@@ -37,7 +37,7 @@ mod name_index;
 mod page;
 mod per_format;
 mod pieces;
-mod renewable;
+mod renewal_index;
 mod selection;
 #[cfg(test)]
 mod tests;
@@ -62,7 +62,7 @@ pub use name_index::normalized;
 pub use page::{Page, PageChunks};
 use per_format::PerFormat;
 use pieces::Piece;
-use renewable::RenewalIndex;
+use renewal_index::RenewalIndex;
 use vip::VipIndex;
 
 use crate::eureka::{StatusCounts, WireFormat};

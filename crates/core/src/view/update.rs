@@ -7,7 +7,7 @@ use super::application::AppView;
 use super::instance::InstanceView;
 use super::last_changes::AppChangeIndexes;
 use super::per_format::PerFormat;
-use super::renewable::RenewalIndex;
+use super::renewal_index::RenewalIndex;
 use super::vip::VipCounts;
 use crate::registry::{AppName, Change, InstanceKey, Registration, Registry};
 

@@ -17,7 +17,7 @@ use super::counters::{
 use super::dns::DnsQueryCounters;
 use super::gauges::{EurekaPeerGauges, Gauges, SelfPreservationScope};
 use super::http::HttpMetrics;
-use super::labelled::LabeledFamily;
+use super::labeled::LabeledFamily;
 use super::process::ProcessStats;
 use super::text_format::{ExpositionFormat, to_prometheus};
 use super::xds::{XdsMetrics, XdsNackCounters};

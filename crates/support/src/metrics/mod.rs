@@ -11,7 +11,7 @@ mod dns;
 mod gauges;
 mod histogram;
 mod http;
-mod labelled;
+mod labeled;
 mod process;
 mod text_format;
 mod warnings;

@@ -5,20 +5,20 @@
 
 mod client_port;
 mod expiry;
-mod outdated_certificate;
 mod own_certificate;
 mod peers;
 mod pem;
-mod plain_or_tls;
-mod refused_certificate;
+mod rejected_certificate;
+mod sniff;
+mod validity;
 
 pub use client_port::{ClientTls, load_client_tls};
 pub use expiry::{expired_certificates, warn_before_expiry};
-pub use outdated_certificate::describe_validity_error;
 pub use peers::{PeerTls, PeerTlsConfigs, PeerTlsFiles, load_peer_tls, parse_roots};
 pub use pem::CertKeyFiles;
-pub use plain_or_tls::{SniffingStream, is_plaintext_peer, is_tls, tls_error};
-pub use refused_certificate::{RemoteSide, log_if_certificate_rejected};
+pub use rejected_certificate::{RemoteSide, log_if_certificate_rejected};
+pub use sniff::{SniffingStream, is_plaintext_peer, is_tls, tls_error};
+pub use validity::describe_validity_error;
 
 /// Why a certificate or key failed to load. Each message is a single line that includes the fix.
 #[derive(Debug, thiserror::Error)]

@@ -12,7 +12,7 @@ use super::fleet::Fleet;
 use super::join_tasks;
 use super::pace::Pacer;
 use super::request::RawRequest;
-use super::tally::RequestStats;
+use super::stats::RequestStats;
 use super::window::MeasurementWindow;
 
 /// Delay after a failure, to avoid flooding a server that is refusing connections.

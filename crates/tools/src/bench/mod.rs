@@ -21,10 +21,10 @@ mod register;
 mod renew;
 mod visible;
 
-mod alarm;
 mod pace;
+mod precise_timer;
 mod schedule;
-mod tally;
+mod stats;
 mod window;
 
 mod connection;

@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::alarm::PreciseTimer;
+use super::precise_timer::PreciseTimer;
 use super::schedule::RateSchedule;
 use super::window::MeasurementWindow;
 

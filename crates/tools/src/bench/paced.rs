@@ -6,16 +6,16 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::alarm::PreciseTimer;
 use super::connection::{BenchConnection, ResponseSummary};
 use super::drive::FAILURE_BACKOFF;
 use super::error::BenchError;
 use super::fleet::Fleet;
 use super::join_tasks;
+use super::precise_timer::PreciseTimer;
 use super::report::ReportRow;
 use super::request::{self, RawRequest};
 use super::schedule::ClientSchedule;
-use super::tally::RequestStats;
+use super::stats::RequestStats;
 use super::window::MeasurementWindow;
 
 /// Clients that share a connection for one kind of request. Each client uses one connection for renewals and

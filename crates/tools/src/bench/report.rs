@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::fleet::CleanupSummary;
 use super::plan::BenchPlan;
-use super::tally::RequestStats;
+use super::stats::RequestStats;
 
 /// Statistics for one request type or one propagation delay.
 #[derive(Debug)]

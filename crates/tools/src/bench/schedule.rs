@@ -83,7 +83,7 @@ impl ClientSchedule {
 
 #[cfg(test)]
 mod tests {
-    use super::super::alarm::PreciseTimer;
+    use super::super::precise_timer::PreciseTimer;
     use super::super::window::{MeasurementWindow, StopFlag};
     use super::*;
 

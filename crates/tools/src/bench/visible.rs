@@ -7,14 +7,14 @@ use futures_util::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::alarm::PreciseTimer;
 use super::connection::{BenchConnection, RequestFailure, ResponseSummary};
 use super::drive::FAILURE_BACKOFF;
 use super::error::BenchError;
 use super::fleet::Fleet;
 use super::pace::Pacer;
+use super::precise_timer::PreciseTimer;
 use super::report::ReportRow;
-use super::tally::RequestStats;
+use super::stats::RequestStats;
 use super::window::MeasurementWindow;
 use super::{join_tasks, request};
 

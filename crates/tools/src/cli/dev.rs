@@ -1,8 +1,8 @@
 //! `dev`: runs a local development cluster with one process per node.
 
-mod board;
 mod child;
 mod directory;
+mod monitor;
 mod output;
 mod ports;
 mod restart;
@@ -17,9 +17,9 @@ use rs_registry_support::input::integer_in_range;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use self::board::ClusterMonitor;
 use self::child::{NodeProcess, StopRequest, SupervisorExit};
 use self::directory::ClusterDir;
+use self::monitor::ClusterMonitor;
 use self::output::Console;
 use self::ports::NodePlan;
 use self::status::StatusClient;

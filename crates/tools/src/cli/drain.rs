@@ -19,11 +19,11 @@ use self::peers::{PeerWait, peer_duration};
 use self::progress::{ProgressLine, describe_pending_callers, describe_progress};
 use self::selection::{DrainTarget, MetadataMatch, select};
 use super::admin_client::{AdminClient, AdminResponse, MAX_RESPONSE_BYTES, REQUEST_TIMEOUT};
-use super::instances::{encode_segment, shown};
+use super::instances::{encode_segment, listing};
 use super::no_quorum::why_unavailable;
 use super::nodes::NodesArgs;
 use super::signals::StopSignals;
-use super::{missing, print, print_to_stderr};
+use super::{not_found, print, print_to_stderr};
 
 /// Take instances out of service and wait until no caller uses them, so they can be stopped safely
 ///
@@ -147,14 +147,14 @@ async fn resolve_instances(client: &AdminClient, args: &DrainArgs) -> anyhow::Re
     let path = format!("/eureka/apps{app}?consistency=linearizable");
     let response = client.request(Method::GET, &path, None).await?;
     if let (StatusCode::NOT_FOUND, Some(app)) = (response.status, &args.app) {
-        bail!(missing::message(client, app, None).await);
+        bail!(not_found::message(client, app, None).await);
     }
     let document = response.into_body()?;
     let selection = select(&document, args.instance.as_deref(), &args.matches);
     if selection.instances.is_empty() {
-        let ids: Vec<String> = shown::instances(&document).into_iter().map(shown::id).collect();
+        let ids: Vec<String> = listing::instances(&document).into_iter().map(listing::id).collect();
         match (&args.app, &args.instance) {
-            (Some(app), Some(id)) => bail!(missing::no_instance(app, id, ids.iter().map(String::as_str))),
+            (Some(app), Some(id)) => bail!(not_found::no_instance(app, id, ids.iter().map(String::as_str))),
             _ => bail!("no instance matches this metadata"),
         }
     }

@@ -2,10 +2,10 @@
 
 mod changes;
 mod lanes;
+mod legacy_alerts;
+pub(super) mod listing;
 mod overrides;
 mod readers;
-pub(super) mod shown;
-mod troubles;
 
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
@@ -16,11 +16,11 @@ use serde::Deserialize;
 use serde_json::Value;
 
 pub(super) use self::changes::format_duration;
-use self::shown::{instances, table};
+use self::listing::{instances, table};
 use super::admin_client::AdminClient;
 use super::alerts::{AlertList, checked_duration};
 use super::nodes::NodesArgs;
-use super::{missing, print};
+use super::{not_found, print};
 
 /// List instances, alerts, readers, changes, overrides or lanes
 #[derive(Debug, Args)]
@@ -147,7 +147,7 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
     let as_table: fn(&Value) -> String = |body| table(&instances(body));
     // Application names are uppercase, so they cannot collide with these keywords.
     let (path, text): (String, fn(&Value) -> String) = match (args.app.as_deref(), &args.instance) {
-        (Some("troubles"), _) => ("/api/troubles".to_owned(), troubles::text),
+        (Some("troubles"), _) => ("/api/troubles".to_owned(), legacy_alerts::text),
         (Some("readers"), _) => (format!("/api/readers?{}", filter_param("name")), readers::text),
         (Some("changes"), _) => (format!("/api/changes?limit=200&{}", filter_param("app")), changes::text),
         (Some("overrides"), _) => (format!("/api/overrides?{}", filter_param("app")), overrides::text),
@@ -239,9 +239,9 @@ fn send_request(
             RequestSubject::Nodes => {
                 bail!("{path} was not found; check that --urls points to a node running this version")
             }
-            RequestSubject::Application(app) => bail!(missing::message(client, app, None).await),
+            RequestSubject::Application(app) => bail!(not_found::message(client, app, None).await),
             RequestSubject::Instance(app, instance) => {
-                bail!(missing::message(client, app, Some(instance)).await)
+                bail!(not_found::message(client, app, Some(instance)).await)
             }
         }
     })

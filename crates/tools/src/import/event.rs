@@ -6,7 +6,7 @@ use rs_registry_support::http_client::ServerUrl;
 
 use super::merge::STALE_GRACE_PERIOD;
 use super::source::SourceError;
-use super::tally::ImportStats;
+use super::stats::ImportStats;
 use super::writer::WriteError;
 
 #[derive(Debug)]

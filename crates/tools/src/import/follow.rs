@@ -13,7 +13,7 @@ use super::listed::SkippedInstances;
 use super::merge::{ImportReconciler, TaskOutcome};
 use super::once::{Import, rejection_reason};
 use super::source::{ImportSource, SourceError, SourceListing};
-use super::tally::ImportStats;
+use super::stats::ImportStats;
 use super::writer::BatchWriter;
 
 /// Renewals that fall due within one tick are batched.

@@ -1,8 +1,8 @@
 //! Reconciles the sources' instances with this cluster and decides what to write. It has no I/O and no clock:
 //! the caller supplies the listings, the write results and the time.
 
-mod answers;
 mod entry;
+mod outcome;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use rs_registry_core::eureka::StatusCounts;
 use rs_registry_core::registry::{InstanceKey, Status};
 
-pub use self::answers::TaskOutcome;
 use self::entry::{ImportEntry, LocalState, SourceClaim};
+pub use self::outcome::TaskOutcome;
 use super::listed::SourceInstance;
 use super::renewals::RenewalSchedule;
 use super::source::SourceListing;

@@ -14,7 +14,7 @@ mod merge;
 mod once;
 mod renewals;
 mod source;
-mod tally;
+mod stats;
 mod task;
 mod writer;
 
@@ -25,5 +25,5 @@ pub use follow::ContinuousImport;
 pub use listed::SkippedInstances;
 pub use once::{Import, ImportError, SourceOutcome};
 pub use source::{ImportSource, SourceError};
-pub use tally::ImportStats;
+pub use stats::ImportStats;
 pub use writer::{BatchWriter, NodeError, WriteError};

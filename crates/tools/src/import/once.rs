@@ -12,7 +12,7 @@ use super::dump::Dump;
 use super::listed::SkippedInstances;
 use super::merge::{ImportReconciler, TaskOutcome};
 use super::source::{ImportSource, SourceError, SourceListing};
-use super::tally::ImportStats;
+use super::stats::ImportStats;
 use super::writer::{BatchWriter, WriteError};
 
 /// The data read from the sources, and the result of writing it.

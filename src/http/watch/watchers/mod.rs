@@ -3,27 +3,27 @@
 //! A watcher that cannot resume from its position gets a `reset` and a full snapshot instead of an error, so
 //! there is no error path for clients to forget.
 
-mod begin;
 mod candidates;
 mod frames;
 mod poll;
 mod poll_body;
 mod progress;
+mod request;
 pub mod snapshot;
+mod snapshot_body;
 mod stream;
-mod whole;
 
 use std::sync::Arc;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
-use begin::WatchRequest;
 pub use candidates::candidates;
 pub use progress::WatchProgress;
+use request::WatchRequest;
 
 use crate::changes::{FeedPosition, QualifiedPosition};
-use crate::http::answer::{HttpResponse, empty, text, with_header};
 use crate::http::request::{SingleRequestSlot, joined_header};
+use crate::http::response::{HttpResponse, empty, text, with_header};
 use crate::http::state::AppState;
 use crate::serving::ClientKind;
 

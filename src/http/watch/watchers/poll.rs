@@ -9,16 +9,16 @@ use futures_util::StreamExt;
 use rs_registry_support::metrics::GaugeGuard;
 use tokio::time::{Instant, timeout_at};
 
-use super::begin::{CATCH_UP_TIMEOUT, CatchUpOutcome, WatchRequest, WatchStart, catch_up_to};
 use super::marked;
 use super::poll_body::{BODY_END, event, head};
 use super::progress::WatchProgress;
-use super::whole::SnapshotBody;
+use super::request::{CATCH_UP_TIMEOUT, CatchUpOutcome, WatchRequest, WatchStart, catch_up_to};
+use super::snapshot_body::SnapshotBody;
 use crate::changes::{
     ChangeFeed, ChangeListener, ChangeRecord, FeedPosition, InstanceFilter, PositionOutOfRange, WatchAction,
 };
-use crate::http::answer::{HttpResponse, LongPollDuration, text, with_header};
 use crate::http::error::HttpError;
+use crate::http::response::{HttpResponse, LongPollDuration, text, with_header};
 use crate::http::state::AppState;
 use crate::serving::ClientKind;
 

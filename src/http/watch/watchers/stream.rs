@@ -11,8 +11,8 @@ use futures_util::{StreamExt, stream};
 use rs_registry_support::metrics::GaugeGuard;
 use tokio::time::{Instant, sleep_until};
 
-use super::begin::{CatchUpOutcome, WatchRequest, WatchStart, catch_up_to};
 use super::progress::WatchProgress;
+use super::request::{CatchUpOutcome, WatchRequest, WatchStart, catch_up_to};
 use super::snapshot::SnapshotCursor;
 use super::{frames, marked, reconnect_jitter_ms};
 use crate::changes::{ChangeListener, FeedPosition, PositionOutOfRange};

@@ -1,7 +1,7 @@
 //! Log tests covering restarts, torn writes and corruption.
 
-mod damage;
-mod few_files;
+mod corruption;
+mod fd_exhaustion;
 mod reopening;
 
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 
 use super::value::Value;
 use crate::eureka::error::DecodeError;
-use crate::eureka::vocabulary::CLASS_KEY;
+use crate::eureka::wire_names::CLASS_KEY;
 use crate::registry::Metadata;
 
 /// Decodes key-value pairs. Numbers, booleans and null are stringified; objects and arrays stay raw JSON.

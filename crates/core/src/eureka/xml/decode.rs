@@ -6,7 +6,7 @@ use super::names;
 use super::reader::{XmlNode, XmlReader, attribute};
 use crate::eureka::document::{self, DeclaredDataCenter, InstanceDocument};
 use crate::eureka::error::DecodeError;
-use crate::eureka::vocabulary::CLASS_KEY;
+use crate::eureka::wire_names::CLASS_KEY;
 use crate::registry::{DataCenter, Metadata, Port};
 
 /// Decodes the instance at the document root.

@@ -1,7 +1,7 @@
 //! View tests and their shared fixtures.
+mod against_registry;
 mod delta;
 mod endpoints;
-mod followed;
 mod incremental;
 mod instance;
 mod java_client;

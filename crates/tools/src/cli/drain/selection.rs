@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::cli::instances::shown;
+use crate::cli::instances::listing;
 use crate::cli::table::plain;
 
 /// A condition on an instance's metadata.
@@ -48,10 +48,10 @@ pub struct DrainSelection {
 pub fn select(document: &Value, id: Option<&str>, matches: &[MetadataMatch]) -> DrainSelection {
     let mut selection = DrainSelection::default();
     let mut still_up = BTreeSet::new();
-    for instance in shown::instances(document) {
+    for instance in listing::instances(document) {
         let text = |name: &str| instance[name].as_str().unwrap_or_default().to_owned();
         let app = text("app");
-        let instance_id = shown::id(instance);
+        let instance_id = listing::id(instance);
         let is_selected = match id {
             Some(id) => instance_id == id,
             None => matches.iter().all(|condition| is_met(condition, &instance["metadata"])),

@@ -1,4 +1,4 @@
 //! Tests for import reconciliation.
 mod against_model;
 mod model;
-mod of_sources;
+mod multiple_sources;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, header};
 
+use crate::http::etag::etag_index;
 use crate::http::routing::RouteMatch;
-use crate::http::tag::etag_index;
 use crate::http::watch::reader_cookie::ReaderCookie;
 
 /// Headers that indicate a proxy, which may share one connection among several clients.

@@ -10,7 +10,7 @@ use futures_util::stream;
 use http_body_util::BodyExt;
 use tokio::time::timeout;
 
-use crate::http::answer::{HttpResponse, LongPollDuration, text};
+use crate::http::response::{HttpResponse, LongPollDuration, text};
 
 /// Common proxies have an idle timeout of at least 30 s.
 const FIRST_BYTE_DEADLINE: Duration = Duration::from_secs(25);
@@ -59,7 +59,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::http::answer::json as json_answer;
+    use crate::http::response::json as json_answer;
 
     async fn response(status: StatusCode, after_secs: u64) -> HttpResponse {
         with_keep_alive(async move {

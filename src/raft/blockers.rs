@@ -81,7 +81,7 @@ impl ReadinessBlockers {
         let text = text.into();
         // Shutdown is logged elsewhere.
         if self.set_unlogged(kind, text.clone()) && kind != BlockerKind::ShuttingDown {
-            tracing::warn!(obstacle = kind.as_str(), "{text}");
+            tracing::warn!(target: "rs_registry::raft::obstacles", obstacle = kind.as_str(), "{text}");
         }
     }
 
@@ -94,7 +94,7 @@ impl ReadinessBlockers {
     pub fn clear(&self, kind: BlockerKind) {
         let previous = self.lock().remove(&kind);
         if previous.is_some() {
-            tracing::info!(obstacle = kind.as_str(), "readiness blocker cleared");
+            tracing::info!(target: "rs_registry::raft::obstacles", obstacle = kind.as_str(), "readiness blocker cleared");
         }
     }
 

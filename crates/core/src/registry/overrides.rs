@@ -14,10 +14,10 @@
 use std::sync::Arc;
 
 use super::author::{OverrideLifetime, OverrideOrigin};
-use super::changing::UpdateOptions;
-use super::kept_overrides::OperatorOverride;
 use super::lease::Registration;
+use super::mutation::UpdateOptions;
 use super::name::InstanceKey;
+use super::operator_overrides::OperatorOverride;
 use super::status::{Origin, Status};
 use super::{Change, ChangeCause, CommandOutcome, Registry};
 use crate::cluster::StorageFormat;

@@ -11,8 +11,8 @@ use pin_project_lite::pin_project;
 use rs_registry_support::metrics::{Metrics, RouteLabel};
 use rs_registry_support::trace::{Span, in_span};
 
-use crate::http::answer::LongPollDuration;
 use crate::http::middleware::request_span;
+use crate::http::response::LongPollDuration;
 use crate::http::routing::RouteMatch;
 
 /// Per-connection service that resolves the route, passes it to the handler with the request, and records

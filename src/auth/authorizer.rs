@@ -7,7 +7,7 @@ use rs_registry_support::input::printable;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::WallClock;
 
-use super::refused_writes::{DeniedWrite, DeniedWriteTracker};
+use super::denied_writes::{DeniedWrite, DeniedWriteTracker};
 use super::{AllowedApplications, Principal, Role, join_truncated};
 
 /// A write to be authorized.

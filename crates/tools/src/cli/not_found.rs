@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::admin_client::AdminClient;
 use super::instances::encode_segment;
-use super::instances::shown::{id, instances};
+use super::instances::listing::{id, instances};
 
 /// Builds the error message for an unknown name, querying the nodes for similar names.
 pub async fn message(client: &AdminClient, app: &str, instance: Option<&str>) -> String {

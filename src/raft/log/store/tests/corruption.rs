@@ -200,7 +200,7 @@ async fn preallocated_segment(last_bytes: usize) -> (PathBuf, Vec<u8>, usize, us
     assert_eq!(std::fs::metadata(file).unwrap().len() as usize, bytes.len(), "the file grew");
     drop(log);
     assert!(
-        torn_end::decodes_completely(&std::fs::read(file).unwrap()),
+        torn_tail::decodes_completely(&std::fs::read(file).unwrap()),
         "a clean shutdown left trailing zeros"
     );
     (file.clone(), bytes, synced, end)
@@ -220,9 +220,9 @@ async fn sealed_segments_have_no_trailing_zeros() {
     let (last, others) = files.split_last().unwrap();
     assert!(others.len() > 1);
     for file in others {
-        assert!(torn_end::decodes_completely(&std::fs::read(file).unwrap()), "{}", file.display());
+        assert!(torn_tail::decodes_completely(&std::fs::read(file).unwrap()), "{}", file.display());
     }
-    assert!(!torn_end::decodes_completely(&std::fs::read(last).unwrap()));
+    assert!(!torn_tail::decodes_completely(&std::fs::read(last).unwrap()));
     // Copying the open files simulates a killed process.
     let killed = tempfile::tempdir().unwrap();
     for file in &files {
@@ -252,6 +252,6 @@ async fn any_corruption_in_sealed_segment_is_an_error() {
 
 /// Finds the record boundaries: the prefix lengths that decode completely.
 fn record_ends(bytes: &[u8]) -> Vec<usize> {
-    let complete = |length: &usize| torn_end::decodes_completely(&bytes[..*length]);
+    let complete = |length: &usize| torn_tail::decodes_completely(&bytes[..*length]);
     (1..=bytes.len()).filter(complete).collect()
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustls::{CertificateError, Error};
 
 use super::expiry::describe_expired;
-use super::plain_or_tls::tls_error;
+use super::sniff::tls_error;
 
 /// If `error` is about an expired or not-yet-valid certificate, describes the problem and the fix. The text
 /// is phrased to follow "the certificate of …".

@@ -24,7 +24,7 @@ use crate::http::request::{self, joined_header};
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{Destination, RouteMatch};
 use crate::http::state::AppState;
-use crate::http::watch::held_requests::{DeltaEncoding, LongPolls};
+use crate::http::watch::long_polls::{DeltaEncoding, LongPolls};
 use crate::serving::ClientKind;
 
 /// Why a long poll ended.

@@ -30,7 +30,7 @@ impl Consensus {
             };
             if peers.describe_at(self.node_id(), &known).await.is_ok() {
                 tracing::info!(
-                    known,
+                    target: "rs_registry::raft::membership::own_address", known,
                     own,
                     "node is reachable at a membership address that differs from its peer_addr"
                 );
@@ -38,12 +38,14 @@ impl Consensus {
                 continue;
             }
             match self.request_address_change(peers, own).await {
-                Ok(summary) => tracing::info!(known, "{summary}"),
+                Ok(summary) => {
+                    tracing::info!(target: "rs_registry::raft::membership::own_address", known, "{summary}")
+                }
                 Err(error) => {
                     let reason = error.to_string();
                     if reason != last_reason {
                         tracing::warn!(
-                            "this node is unreachable at its membership address {known}, and the update to \
+                            target: "rs_registry::raft::membership::own_address", "this node is unreachable at its membership address {known}, and the update to \
                              its peer_addr {own} failed: {reason}; if this persists, run rs-registry \
                              cluster set-address {}={own}",
                             self.node_id()

@@ -12,13 +12,13 @@ use rs_registry_core::encoding::DecodeError;
 use tokio::time::Instant;
 use tonic::{Code, Request};
 
-use super::judging::{
+use super::decision::{
     AdmissionDecision, LeaderProgress, LocalLogState, PeerLogState, ProbeResult, decide_admission,
     intact_peers_cluster_id, is_in_use,
 };
+use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::{AdmissionState, Consensus, Leader};
 use crate::raft::incoming::{IncomingError, stopped};
-use crate::raft::obstacles::BlockerKind;
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
 use crate::raft::transport::PeerConnection;
@@ -94,7 +94,7 @@ pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap
             }
             AdmissionDecision::NoCluster { unreachable: silent } if may_bootstrap => {
                 if !silent.is_empty() {
-                    tracing::warn!(?silent, "bootstrapping cluster without a response from some nodes");
+                    tracing::warn!(target: "rs_registry::raft::admission::asking", ?silent, "bootstrapping cluster without a response from some nodes");
                 }
                 consensus.open_admission(None, 0);
                 consensus.enable_campaign_when_caught_up().await;

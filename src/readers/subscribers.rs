@@ -9,10 +9,10 @@ use std::time::Duration;
 use foldhash::fast::RandomState;
 use tokio::time::Instant;
 
+use super::address_index::InstancesByAddress;
 use super::identity::{ReadRequester, ReaderId};
 use super::info::{Interest, ReaderInfo};
 use super::lock;
-use super::residents::InstancesByAddress;
 
 /// A disconnected subscriber is expected to reconnect to some node within this time. Until then, it may
 /// still call the instances that it has cached.
