@@ -29,7 +29,7 @@ import { alertDenial } from "./permissions.js";
  * @property {{who: string, since_ms: number} | null} acknowledgment
  * @property {{who: string, reason: string, until_ms: number} | null} silence
  *
- * @typedef {object} Health The response of `/api/alerts`.
+ * @typedef {object} Health The response of `GET /api/alerts`.
  * @property {number} now_ms
  * @property {Headline} headline
  * @property {Headline} baseline
@@ -209,7 +209,7 @@ function clearLabel({ kind, expired, labels: { application } }) {
 }
 
 /**
- * The `/api/instances` parameters that select an alert's instances.
+ * The `GET /api/instances` parameters that select an alert's instances.
  * @param {Alert} alert
  * @returns {Record<string, string>}
  */
