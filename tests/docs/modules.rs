@@ -12,7 +12,7 @@ const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "cra
 /// The generated protobuf messages sit below the conversion code, so they count as a separate module.
 const MESSAGES_MODULE: &str = "encoding::message";
 /// Test-only files, which may depend on anything.
-const TEST_ONLY_FILES: [&str; 5] = ["tests", "arbitrary", "samples", "planted", "round_trip"];
+const TEST_ONLY_FILES: [&str; 5] = ["tests", "arbitrary", "samples", "injected_bugs", "round_trip"];
 
 type DependencyGraph = BTreeMap<String, BTreeSet<String>>;
 
@@ -96,12 +96,12 @@ fn is_test_only(attribute: TokenStream) -> bool {
 /// Parses the diagram's edges and the base modules. Any module may use a base module, and each base module
 /// may only use those listed before it.
 fn documented_dependencies() -> (DependencyGraph, Vec<String>) {
-    let section = PAGE.split("\n## Rooms\n").nth(1).expect("module section");
+    let section = PAGE.split("\n## Modules\n").nth(1).expect("module section");
     let diagram = section.split("```mermaid\nflowchart").nth(1).and_then(|rest| rest.split("```").next());
     let lines = diagram.expect("module diagram").lines().filter_map(|line| line.split_once("-->"));
     let list = |names: &str| names.split('&').map(|name| name.trim().to_owned()).collect::<BTreeSet<_>>();
     let edges = lines.map(|(from, to)| (from.trim().to_owned(), list(to))).collect();
-    let base = section.lines().find(|line| line.starts_with("Every room may use")).expect("base module list");
+    let base = section.lines().find(|line| line.starts_with("Every module may use")).expect("base module list");
     (edges, base.split('`').skip(1).step_by(2).map(str::to_owned).collect())
 }
 
