@@ -101,7 +101,8 @@ fn documented_dependencies() -> (DependencyGraph, Vec<String>) {
     let lines = diagram.expect("module diagram").lines().filter_map(|line| line.split_once("-->"));
     let list = |names: &str| names.split('&').map(|name| name.trim().to_owned()).collect::<BTreeSet<_>>();
     let edges = lines.map(|(from, to)| (from.trim().to_owned(), list(to))).collect();
-    let base = section.lines().find(|line| line.starts_with("Every module may use")).expect("base module list");
+    let base =
+        section.lines().find(|line| line.starts_with("Every module may use")).expect("base module list");
     (edges, base.split('`').skip(1).step_by(2).map(str::to_owned).collect())
 }
 

@@ -16,6 +16,7 @@ pub mod encoding;
 pub mod eureka;
 mod lock;
 pub mod registry;
+pub mod trace_context;
 pub mod view;
 
 pub use lock::lock;

@@ -8,13 +8,14 @@ use prost::Message;
 
 use super::peer_progress::{decode_peer_progress, encode_peer_progress};
 use super::self_preservation::{overdue_stats, overdue_stats_to_message, scope};
-use super::{DecodeError, TraceContext, message, parse_key};
+use super::{DecodeError, message, parse_key};
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat, StorageFormatRange};
 use crate::command::{Command, RequiredFormat};
 use crate::registry::instance_message::{
     optional_status, pairs, pairs_to_message, status, status_to_message,
 };
 use crate::registry::{AppName, Author, EncodedInstance, InstanceKey, LegacyAlertDetails, Origin};
+use crate::trace_context::TraceContext;
 
 /// An encoded `Batch` without its timestamp, which the leader adds.
 #[derive(Debug, Default)]

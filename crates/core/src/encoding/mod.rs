@@ -12,7 +12,6 @@ mod self_preservation;
 mod state;
 #[cfg(test)]
 mod tests;
-mod trace_context;
 
 pub use churn::{decode_churn, decode_legacy_alert, encode_churn, encode_legacy_alert};
 pub use command::{EncodedBatch, EncodedCommands, decode_cluster_ids, encode_cluster_ids};
@@ -23,7 +22,6 @@ pub use state::{
     KeyDecoder, decode_delta_entry, decode_lease, decode_operator_override, decode_registration,
     encode_delta_entry, encode_lease, encode_operator_override, encode_registration, encode_removal,
 };
-pub use trace_context::TraceContext;
 
 pub use crate::registry::DecodeError;
 use crate::registry::{AppName, InstanceId, InstanceKey};

@@ -1,6 +1,6 @@
 //! Trace and span IDs, following W3C Trace Context.
 
-pub use rs_registry_core::encoding::TraceContext;
+pub use rs_registry_core::trace_context::TraceContext;
 
 /// A request's parsed `traceparent` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
