@@ -188,9 +188,9 @@ class Served {
   #text = element("span", {});
   element = element("li", {}, this.#name, " ", this.#text);
 
-  show({ by, name, called, others }) {
+  show({ by, name, called, others, has_more_others: hasMore }) {
     setText(this.#name, name);
-    const shared = others.length === 0 ? "" : `, including instances of ${others.slice(0, 3).join(", ")}${others.length > 3 ? ` and ${others.length - 3} more` : ""}`;
+    const shared = others.length === 0 ? "" : `, including instances of ${others.slice(0, 3).join(", ")}${others.length > 3 ? ` and ${hasMore ? "over " : ""}${others.length - 3} more` : ""}`;
     setText(this.#text, `${BY[by]}: ${called === 0 ? "none" : count(called)}${shared}`);
     this.element.dataset.share = called === 0 ? "some" : "all";
   }
@@ -202,13 +202,13 @@ class Finding {
   #shown = "";
   element = element("li", {}, this.#text, " ", this.#ids);
 
-  show({ text, ids }) {
+  show({ text, ids, more_ids: omitted }) {
     setText(this.#text, text);
-    const signature = ids.join();
+    const signature = [...ids, omitted].join();
     if (signature === this.#shown) return;
     this.#shown = signature;
     const links = ids.slice(0, 3).flatMap((id, place) => [place > 0 ? ", " : "", element("a", { href: linkToInstance(app, id), data: { instance: JSON.stringify([app, id]) } }, id)]);
-    this.#ids.replaceChildren(...links, ids.length > 3 ? ` and ${ids.length - 3} more` : "");
+    this.#ids.replaceChildren(...links, ids.length > 3 ? ` and ${ids.length - 3 + omitted} more` : "");
   }
 }
 

@@ -51,7 +51,10 @@ impl ClusterSnapshot {
     }
 
     fn advice_or(&self, default: &str) -> String {
-        if self.advice.is_empty() { default.to_owned() } else { self.advice.join(" ") }
+        if self.advice.is_empty() {
+            return default.to_owned();
+        }
+        self.advice.iter().map(|advice| sentence(advice)).collect::<Vec<_>>().join(" ")
     }
 }
 
@@ -163,11 +166,13 @@ fn own_readiness(cluster: &ClusterSnapshot, node: &NodeSnapshot) -> Option<Alert
     let reason = node.not_ready.as_ref()?;
     let address =
         cluster.nodes.get(&leader).and_then(|it| it.http_addr.as_ref()).map(|addr| format!(" ({addr})"));
-    let description = format!(
-        "{} What this node shows may be stale; node {leader}{} is the leader.",
-        sentence(reason),
-        address.unwrap_or_default()
-    );
+    // During an election, the other nodes may still name this node as their leader.
+    let leader_hint = if leader == cluster.node_id {
+        String::new()
+    } else {
+        format!("; node {leader}{} is the leader", address.unwrap_or_default())
+    };
+    let description = format!("{} What this node shows may be stale{leader_hint}.", sentence(reason));
     let alert = node_alert(AlertKind::NodeNotReady, Severity::Critical, cluster.node_id, "is not ready")
         .keyed("not_ready");
     Some(alert.explain(description, cluster.advice_or("Check this node's log.")))
@@ -274,4 +279,24 @@ fn version_skew(cluster: &ClusterSnapshot) -> Option<Alert> {
 fn sentence(text: &str) -> String {
     let mut letters = text.trim_end_matches('.').chars();
     letters.next().map(|first| format!("{}{}.", first.to_uppercase(), letters.as_str())).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn not_ready_alert_separates_advice_and_does_not_name_itself_as_leader() {
+        let own = NodeSnapshot { not_ready: Some("no leader known".to_owned()), ..NodeSnapshot::default() };
+        let follower = NodeSnapshot { leader: Some(1), ..NodeSnapshot::default() };
+        let cluster = ClusterSnapshot {
+            node_id: 1,
+            nodes: BTreeMap::from([(1, own.clone()), (2, follower)]),
+            advice: vec!["node 3 is unreachable".to_owned(), "restart it".to_owned()],
+            ..ClusterSnapshot::default()
+        };
+        let alert = own_readiness(&cluster, &own).unwrap();
+        assert_eq!(alert.description, "No leader known. What this node shows may be stale.");
+        assert_eq!(alert.next_step, "Node 3 is unreachable. Restart it.");
+    }
 }

@@ -19,6 +19,8 @@ const MAX_SHARING_APPLICATIONS: usize = 100;
 pub struct ReachabilityWarning {
     pub text: String,
     pub ids: Vec<String>,
+    /// The number of affected instances that `ids` omits.
+    pub more_ids: usize,
     /// Whether clients fail to discover or call instances that are up.
     pub is_missed: bool,
 }
@@ -32,6 +34,8 @@ pub struct LookupName {
     pub called: usize,
     /// Other applications with instances under the same VIP.
     pub others: BTreeSet<String>,
+    /// Whether `others` is incomplete.
+    pub has_more_others: bool,
 }
 
 /// Whether an instance is reachable only from its own host. This is fine if all instances are local.
@@ -60,8 +64,9 @@ pub fn warnings(
     let mut add_warning = |ids: Vec<&ScannedInstance<'_>>, is_missed: bool, text: &dyn Fn(&str) -> String| {
         if !ids.is_empty() {
             let number = format!("{} of {}", ids.len(), routable.len());
+            let more_ids = ids.len().saturating_sub(MAX_LISTED_INSTANCES);
             let ids = ids.iter().take(MAX_LISTED_INSTANCES).map(|scanned| scanned.id.to_string()).collect();
-            warnings.push(ReachabilityWarning { text: text(&number), ids, is_missed });
+            warnings.push(ReachabilityWarning { text: text(&number), ids, more_ids, is_missed });
         }
     };
     let name = app.to_lowercase();
@@ -151,8 +156,13 @@ impl<'a> LookupNameCounter<'a> {
         app: &'a str,
         instances: impl IntoIterator<Item = &'s ScannedInstance<'v>>,
     ) -> Self {
-        let new =
-            |by, name: &str| LookupName { by, name: name.to_owned(), called: 0, others: BTreeSet::new() };
+        let new = |by, name: &str| LookupName {
+            by,
+            name: name.to_owned(),
+            called: 0,
+            others: BTreeSet::new(),
+            has_more_others: false,
+        };
         // Spring Cloud uses the application name as the VIP.
         let default_vip = app.to_lowercase();
         let mut vips = BTreeMap::from([(default_vip.clone(), new("vip", &default_vip))]);
@@ -183,8 +193,13 @@ impl<'a> LookupNameCounter<'a> {
             for name in names(address) {
                 let Some(lookup_names) = lookup_names.get_mut(&name) else { continue };
                 lookup_names.called += 1;
-                if !is_same_app && lookup_names.others.len() < MAX_SHARING_APPLICATIONS {
+                if is_same_app || lookup_names.others.contains(scanned.app.as_str()) {
+                    continue;
+                }
+                if lookup_names.others.len() < MAX_SHARING_APPLICATIONS {
                     lookup_names.others.insert(scanned.app.to_string());
+                } else {
+                    lookup_names.has_more_others = true;
                 }
             }
         }

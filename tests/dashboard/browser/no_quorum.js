@@ -40,7 +40,7 @@ await browse(
     await go(page, "#");
     // The advice of `cluster status`.
     await page.waitForFunction(async () => {
-      const advice = (await (await fetch("api/cluster")).json()).obstacles.map(({ text }) => text).join(" ");
+      const advice = (await (await fetch("api/cluster")).json()).obstacles.map(({ text }) => `${text[0].toUpperCase()}${text.slice(1).replace(/\.+$/, "")}.`).join(" ");
       return advice !== "" && document.querySelector("#alerts .next-step").textContent === `Next step: ${advice}`;
     }, { polling: 300 });
     await picture(page, "advice");
