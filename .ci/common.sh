@@ -70,7 +70,7 @@ clippy() {
     cargo clippy --workspace --all-targets -- -D warnings
     # --all-targets leaves out the targets with `test = false`.
     cargo clippy --workspace --test '*' -- -D warnings
-    cargo clippy --workspace --features rs-registry/planted-bugs --lib --test sim -- -D warnings
+    cargo clippy --workspace --features rs-registry/injected-bugs --lib --test sim -- -D warnings
 }
 
 # simulate FIRST_SEED SEEDS: all tests of the simulation.

@@ -1,5 +1,5 @@
 //! Injected bugs that the simulation must detect, to prove that it would catch real ones. They are compiled
-//! only with the `planted-bugs` feature and have no effect unless enabled on the current thread.
+//! only with the `injected-bugs` feature and have no effect unless enabled on the current thread.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use rs_registry_core::registry::{InstanceKey, Registry, RegistryLoadError, Regis
 use crate::state_machine::StateMachine;
 
 #[cfg(not(tokio_unstable))]
-compile_error!("the planted-bugs feature is only for the simulation; build it with tests/sim/run.sh");
+compile_error!("the injected-bugs feature is only for the simulation; build it with tests/sim/run.sh");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InjectedBug {

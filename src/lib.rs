@@ -36,5 +36,5 @@ pub mod state_machine;
 pub mod storage;
 pub mod xds;
 
-#[cfg(feature = "planted-bugs")]
+#[cfg(feature = "injected-bugs")]
 pub mod injected_bugs;

@@ -148,8 +148,8 @@ impl EventLog {
             ChangeKind::Instance { cause: ChangeCause::AddressLost, .. } => return,
             ChangeKind::Instance { key, before, after, cause, .. } => (key, before, after, cause),
             ChangeKind::Alert(_) => return,
-            ChangeKind::SelfPreservation { scope, active: in_force } => {
-                let event = in_force.map_or(EventKind::PreservationDeactivated, |active| {
+            ChangeKind::SelfPreservation { scope, active: held } => {
+                let event = held.map_or(EventKind::PreservationDeactivated, |active| {
                     EventKind::PreservationActivated {
                         overdue: active.stats.overdue,
                         leases: active.stats.leases,

@@ -181,17 +181,17 @@ impl ChangeHistory {
         let mut number = 0;
         for (change_index, change) in changes.iter().enumerate() {
             let kind = match change {
-                Change::Put { key, registration, previous: former, cause } => ChangeKind::Instance {
+                Change::Put { key, registration, previous, cause } => ChangeKind::Instance {
                     outage: outages.remove(&change_index),
                     key: key.clone(),
-                    before: former.clone(),
+                    before: previous.clone(),
                     after: Some(registration.clone()),
                     cause: *cause,
                 },
-                Change::Removed { key, previous: former, cause } => ChangeKind::Instance {
+                Change::Removed { key, previous, cause } => ChangeKind::Instance {
                     outage: outages.remove(&change_index),
                     key: key.clone(),
-                    before: Some(former.clone()),
+                    before: Some(previous.clone()),
                     after: None,
                     cause: *cause,
                 },

@@ -34,10 +34,10 @@ impl OutageDetector {
         let mut losses = HashMap::new();
         for (change_index, change) in changes.iter().enumerate() {
             let (key, before, after) = match change {
-                Change::Put { key, previous: former, registration, .. } => {
-                    (key, former.as_deref(), Some(&**registration))
+                Change::Put { key, previous, registration, .. } => {
+                    (key, previous.as_deref(), Some(&**registration))
                 }
-                Change::Removed { key, previous: former, .. } => (key, Some(&**former), None),
+                Change::Removed { key, previous, .. } => (key, Some(&**previous), None),
                 _ => continue,
             };
             let count = self.0.entry(key.app.clone()).or_default();

@@ -28,8 +28,8 @@ pub async fn publish_warnings(state: Arc<AppState>) {
     }
 }
 
-fn denied_writes(rights: &WriteAuthorizer) -> Option<String> {
-    let denied = rights.recent_denials();
+fn denied_writes(authorizer: &WriteAuthorizer) -> Option<String> {
+    let denied = authorizer.recent_denials();
     let last = denied.first()?;
     let count: u64 = denied.iter().map(|it| it.count).sum();
     let outcome = if last.is_enforced { "denied" } else { "allowed without permission" };

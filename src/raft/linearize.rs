@@ -32,7 +32,7 @@ impl Linearizer {
     /// # Errors
     /// [`NoQuorum`] on timeout or if this node has failed.
     pub async fn wait(&self) -> Result<(), NoQuorum> {
-        #[cfg(feature = "planted-bugs")]
+        #[cfg(feature = "injected-bugs")]
         if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::SkipsReadIndex) {
             return Ok(());
         }

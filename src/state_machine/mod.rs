@@ -177,7 +177,7 @@ impl StateMachine {
         f(&self.state().registry)
     }
 
-    #[cfg(feature = "planted-bugs")]
+    #[cfg(feature = "injected-bugs")]
     pub(crate) fn with_registry_mut<T>(&self, change: impl FnOnce(&mut Registry) -> T) -> T {
         change(&mut self.state().registry)
     }
@@ -230,7 +230,7 @@ impl StateMachine {
     pub(crate) fn capture_snapshot(&self) -> (StateHeader, RegistrySnapshot) {
         let state = self.state();
         let capture_snapshot = (state.header(), state.registry.snapshot());
-        #[cfg(feature = "planted-bugs")]
+        #[cfg(feature = "injected-bugs")]
         let capture_snapshot = crate::injected_bugs::mutate_snapshot(capture_snapshot);
         capture_snapshot
     }
@@ -267,13 +267,13 @@ impl StateMachine {
             EntryContent::Commands(batch) => {
                 let (cluster_id, format) = (state.registry.cluster_id(), state.registry.format());
                 let (stamped_ms, commands) = batch.decode_with_authors().map_err(io::Error::other)?;
-                #[cfg(feature = "planted-bugs")]
+                #[cfg(feature = "injected-bugs")]
                 let stamped_ms = crate::injected_bugs::apply_time(stamped_ms);
                 state.registry.advance_time(stamped_ms, &mut changes);
                 self.0.log_clock.set(state.registry.now_ms());
                 outcomes.reserve_exact(commands.len());
                 for (command, author) in commands {
-                    #[cfg(feature = "planted-bugs")]
+                    #[cfg(feature = "injected-bugs")]
                     let command = crate::injected_bugs::mutate_command(command, &state.registry);
                     let counter = command.properties().counter;
                     let first_change = changes.len();
@@ -346,7 +346,7 @@ impl StateMachine {
     /// Durably records that another node's snapshot is about to be installed. This is separate from `install`
     /// so that a disk error rejects the snapshot instead of stopping Raft.
     pub(crate) async fn mark_copied(&self, snapshot: &LoadedSnapshot) -> io::Result<()> {
-        #[cfg(feature = "planted-bugs")]
+        #[cfg(feature = "injected-bugs")]
         if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::TrustsCopies) {
             return Ok(());
         }

@@ -90,7 +90,7 @@ fn collect(tokens: TokenStream, modules: &mut BTreeSet<String>) {
 
 fn is_test_only(attribute: TokenStream) -> bool {
     let text = attribute.to_string().replace(' ', "");
-    text == "cfg(test)" || text == "cfg(feature=\"planted-bugs\")"
+    text == "cfg(test)" || text == "cfg(feature=\"injected-bugs\")"
 }
 
 /// Parses the diagram's edges and the base modules. Any module may use a base module, and each base module

@@ -2,9 +2,9 @@
 
 use rs_registry::injected_bugs::InjectedBug;
 
+use super::bug_injection::BugInjection;
 use super::disk::DiskBug;
 use super::events::{Corruption, FaultKind};
-use super::planted_bug::BugInjection;
 use super::world;
 
 /// Each bug must be detected within this many seeds. Some surface only if a power cut hits at the right time.

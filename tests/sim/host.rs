@@ -29,10 +29,10 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use super::bug_injection::{self, BugInjection};
 use super::data_dir;
 use super::disk::{DiskContents, SimDisk};
 use super::paused_runtime::paused_runtime;
-use super::planted_bug::{self, BugInjection};
 use super::wire::{NodeId, SimConnector, SimNetwork, id_in_cluster, peer_addr};
 
 /// The wall clock at the start of a run, in milliseconds since the Unix epoch.
@@ -244,12 +244,12 @@ impl SimHost {
     }
 
     pub fn corrupt_state(&self) {
-        planted_bug::corrupt(self.machine().expect("a running node"));
+        bug_injection::corrupt(self.machine().expect("a running node"));
     }
 
     /// Whether the state contains the injected corruption, either directly or through a snapshot.
     pub fn has_corrupt_state(&self) -> bool {
-        self.machine().is_some_and(planted_bug::is_corrupt)
+        self.machine().is_some_and(bug_injection::is_corrupt)
     }
 
     /// Whether the node reports a state mismatch that no majority resolves.

@@ -11,6 +11,7 @@
 //! - `SEED=7` runs one seed and prints its full trace.
 //! - `FAULTS=usual,empty_disk` selects the fault groups.
 
+mod bug_injection;
 mod client;
 mod committed;
 mod corruption;
@@ -18,12 +19,11 @@ mod data_dir;
 mod disk;
 mod events;
 mod faults;
-#[cfg(feature = "planted-bugs")]
+#[cfg(feature = "injected-bugs")]
 mod finds_bugs;
 mod host;
 mod last_word;
 mod paused_runtime;
-mod planted_bug;
 mod rules;
 mod wire;
 mod world;
@@ -35,8 +35,8 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Instant;
 
+use bug_injection::BugInjection;
 use events::{Corruption, FaultKind};
-use planted_bug::BugInjection;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;

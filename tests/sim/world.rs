@@ -11,13 +11,13 @@ use rs_registry_support::runtime::simulate;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
 
+use super::bug_injection::BugInjection;
 use super::client::{ClientContext, ClientRequest, SimClient};
 use super::committed::CommittedLog;
 use super::events::{self, FaultKind};
 use super::faults::FaultInjector;
 use super::host::{SimHost, SimResponse, SimSocket};
 use super::paused_runtime::paused_runtime;
-use super::planted_bug::BugInjection;
 use super::rules::{InvariantChecker, LATE_DISCONNECT_PREFIX, STEADY_PREFIX};
 use super::wire::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 
@@ -49,7 +49,7 @@ pub struct RunResult {
     /// The number of nodes that had compared their state with a peer by the end of the run.
     pub compared: usize,
     /// The nodes that stopped because their state diverged.
-    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "only with bugs of the program"))]
+    #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "only with bugs of the program"))]
     pub stopped: Vec<NodeId>,
     /// The number of times a node was outvoted and quarantined its state.
     pub quarantines: usize,

@@ -12,7 +12,7 @@ const MAX_HEALTHY_LAG: u64 = 1_000;
 /// Returns the first problem, if any. `committed` is the log index that every member must have applied.
 pub fn first_problem(survey: &ClusterSurvey, committed: u64) -> Option<String> {
     let Some(leader) = survey.status.leader_id else {
-        let reason = survey.status.obstacles.first().map(|reason| format!(": {}", reason.text));
+        let reason = survey.status.blockers.first().map(|reason| format!(": {}", reason.text));
         return Some(format!("no leader is known{}", reason.unwrap_or_default()));
     };
     let leader_report = match survey.members.get(&leader) {
@@ -66,7 +66,7 @@ pub fn state_divergence(survey: &ClusterSurvey) -> Option<String> {
 
 /// A problem reported despite there being a leader: a duplicate node, or a node that cannot reach the leader.
 fn reported_problem(survey: &ClusterSurvey, leader: NodeId) -> Option<String> {
-    if let Some(duplicate) = survey.status.obstacles.iter().find(|reason| reason.code == "runs_twice") {
+    if let Some(duplicate) = survey.status.blockers.iter().find(|reason| reason.code == "runs_twice") {
         return Some(duplicate.text.clone());
     }
     survey.urls.iter().filter_map(|(_, response)| response.as_ref().ok()).find_map(|status| {
@@ -179,7 +179,7 @@ mod tests {
             it["obstacles"] = json!([{"code": "runs_twice", "text": "node 3 runs twice"}]);
         }));
         assert_eq!(first_problem(&survey, 0).unwrap(), "node 3 runs twice");
-        survey.status.obstacles.clear();
+        survey.status.blockers.clear();
         let follower = status(|it| {
             it["node_id"] = json!(2);
             it["members_asked"] = json!(true);

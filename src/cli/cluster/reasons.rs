@@ -22,7 +22,7 @@ pub fn reasons(survey: &ClusterSurvey) -> String {
     let mut texts: Vec<&str> = Vec::new();
     let statuses =
         survey.urls.iter().filter_map(|(_, response)| response.as_ref().ok()).chain([&survey.status]);
-    for reason in statuses.flat_map(|status| &status.obstacles) {
+    for reason in statuses.flat_map(|status| &status.blockers) {
         if !texts.contains(&reason.text.as_str()) {
             texts.push(&reason.text);
         }
@@ -93,7 +93,7 @@ mod tests {
         survey.status.not_ready = Some("no leader known".to_owned());
         survey.members.insert(1, Ok(survey.status.report()));
         let reason = json!({"code": "no_quorum", "text": "there is no quorum"});
-        survey.status.obstacles = vec![serde_json::from_value(reason).unwrap()];
+        survey.status.blockers = vec![serde_json::from_value(reason).unwrap()];
         survey.urls = vec![
             ("h:8761".to_owned(), Ok(survey.status.clone())),
             ("h:8762".to_owned(), Err("cannot reach h:8762".to_owned())),

@@ -36,7 +36,8 @@ pub struct ClusterStatus {
     #[serde(default)]
     pub not_ready: Option<String>,
     #[serde(default)]
-    pub obstacles: Vec<BlockerSummary>,
+    #[serde(rename = "obstacles")]
+    pub blockers: Vec<BlockerSummary>,
     /// Whether the node queried the other members before responding.
     #[serde(default)]
     pub members_asked: bool,

@@ -87,7 +87,7 @@ impl ClusterSurvey {
                 "term": status.term,
                 "last_log_index": status.last_log_index,
                 "not_ready": status.not_ready,
-                "obstacles": status.obstacles,
+                "obstacles": status.blockers,
             }),
             Err(error) => json!({"url": authority, "error": error}),
         });

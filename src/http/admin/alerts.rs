@@ -212,8 +212,8 @@ pub async fn clear(state: &AppState, app: &str, requester: &Requester) -> Result
     let commands = if state.state_machine.format() >= StorageFormat::ALERTS {
         vec![Command::ClearApplication { app }]
     } else {
-        let (app, turnover) = state.state_machine.with_registry(|registry| registry.churn(app));
-        turnover
+        let (app, churn) = state.state_machine.with_registry(|registry| registry.churn(app));
+        churn
             .lost()
             .map(|(id, _)| Command::ForgetLostInstance { key: InstanceKey::new(app.clone(), id.clone()) })
             .collect()

@@ -38,7 +38,7 @@ pub async fn renew(
         reported: reported.filter(|_| origin == Origin::Client),
         origin,
     };
-    #[cfg(feature = "planted-bugs")]
+    #[cfg(feature = "injected-bugs")]
     if crate::injected_bugs::rejects_renewal_locally(&command, &state.state_machine) {
         return Ok(empty(StatusCode::NOT_FOUND));
     }

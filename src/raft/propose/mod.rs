@@ -148,7 +148,7 @@ struct Proposal {
 impl Proposal {
     /// Whether the caller has stopped waiting or its client has disconnected.
     fn is_abandoned(&self) -> bool {
-        #[cfg(feature = "planted-bugs")]
+        #[cfg(feature = "injected-bugs")]
         if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::ProposesAbandonedWrites) {
             return false;
         }

@@ -192,7 +192,7 @@ impl BatchRouter {
     /// The timestamp for the next batch, in epoch milliseconds.
     fn stamp(&self) -> i64 {
         let (log_clock, wall_ms) = (self.machine.log_clock(), self.wall_clock.epoch_ms());
-        #[cfg(feature = "planted-bugs")]
+        #[cfg(feature = "injected-bugs")]
         if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::FreezesLogTime) {
             return wall_ms;
         }

@@ -59,8 +59,8 @@ fn grpc_client_gets_cluster_for_unknown_name_unless_it_had_instances() {
                 ResourceSource { catalog: &catalog, view: &view, client: &client, changed_since: &|_| None };
             source.resource(&resource_type, name, had_instances).is_some()
         };
-        assert_eq!([exists("nobody", true, false), exists("nobody", true, true)], [true, false]);
-        assert!(!exists("nobody", false, false), "Envoy should get no cluster and return 503");
+        assert_eq!([exists("unknown", true, false), exists("unknown", true, true)], [true, false]);
+        assert!(!exists("unknown", false, false), "Envoy should get no cluster and return 503");
         assert!(exists("a:8080", true, true) && exists("a-vip:8080", true, true));
     }
 }

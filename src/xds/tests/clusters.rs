@@ -32,10 +32,10 @@ fn clusters_and_listeners_are_removed_with_last_instance_except_for_node_js() {
     for resource_type in [ResourceType::Clusters, ResourceType::Listeners] {
         let exists = |name, client: &XdsClient| resource(&view, client, &resource_type, name).is_some();
         for client in [client("", false), client("", true)] {
-            assert_eq!([exists("a-vip", &client), exists("nobody", &client)], [true, false]);
+            assert_eq!([exists("a-vip", &client), exists("unknown", &client)], [true, false]);
         }
         let node_js = XdsClient::new(&node, false);
-        assert_eq!([exists("a-vip", &node_js), exists("nobody", &node_js)], [true; 2]);
+        assert_eq!([exists("a-vip", &node_js), exists("unknown", &node_js)], [true; 2]);
     }
 }
 

@@ -23,7 +23,7 @@ use super::scope::WatchScope;
 use super::*;
 
 /// Three applications, a VIP address and an unregistered name.
-const NAMES: [&str; 5] = ["A", "B", "C", "a-vip", "nobody"];
+const NAMES: [&str; 5] = ["A", "B", "C", "a-vip", "unknown"];
 
 /// A test instance with the fields that affect endpoints.
 #[derive(Debug, Clone)]

@@ -31,7 +31,7 @@ fn stream_watches_only_its_subscribed_names() {
     };
     assert_eq!(woken_by(&["a"]), "A, VIP a");
     assert_eq!(woken_by(&["b", "A", "a"]), "A, B, VIP a, VIP b");
-    assert_eq!(woken_by(&["nobody", "A-Vip"]), "A-VIP, NOBODY, VIP a-vip, VIP nobody");
+    assert_eq!(woken_by(&["unknown", "A-Vip"]), "A-VIP, UNKNOWN, VIP a-vip, VIP unknown");
     assert_eq!(woken_by(&[]), "", "all");
     let many: Vec<String> = (0..100).map(|n| n.to_string()).collect();
     assert_eq!(woken_by(&many.iter().map(String::as_str).collect::<Vec<_>>()), "", "all");
@@ -46,8 +46,8 @@ fn interest_lists_the_subscribed_applications() {
     let interest = |names: &[&str]| scope(&view, names).interest();
     assert_eq!(interest(&["a"]), Interest::Applications("A".into()));
     assert_eq!(interest(&["a-vip"]), Interest::Vip("a-vip".into()));
-    assert_eq!(interest(&["nobody"]), Interest::Applications("NOBODY".into()));
-    assert_eq!(interest(&["a-vip", "b", "nobody"]), Interest::Applications("A+B+NOBODY".into()));
+    assert_eq!(interest(&["unknown"]), Interest::Applications("UNKNOWN".into()));
+    assert_eq!(interest(&["a-vip", "b", "unknown"]), Interest::Applications("A+B+UNKNOWN".into()));
     assert_eq!(interest(&[]), Interest::Everything);
 }
 
@@ -59,7 +59,7 @@ fn last_change_ignores_unrelated_applications() {
     );
     let before = view(&[one.clone(), other.clone()]);
     let after = before.update(&[other.put()], 2);
-    for name in ["a", "A:grpc", "a-vip", "nobody"] {
+    for name in ["a", "A:grpc", "a-vip", "unknown"] {
         let scope = scope(&before, &[name]);
         assert_eq!([scope.last_change(&before), scope.last_change(&after)], [1, 1], "{name}");
     }

@@ -126,7 +126,7 @@ fn request(resource_type: &ResourceType, names: &[&str], nonce: &str) -> Discove
 fn first_request_gets_immediate_response_even_if_registry_is_empty() {
     let other = ResourceType::from_url("type.googleapis.com/envoy.config.route.v3.RouteConfiguration");
     for resource_type in [ResourceType::Clusters, ResourceType::Endpoints, ResourceType::Listeners, other] {
-        for names in [&[][..], &["nobody"]] {
+        for names in [&[][..], &["unknown"]] {
             let mut harness = SotwHarness::new(View::default());
             harness.state.handle_request(request(&resource_type, names, "")).unwrap();
             harness.send();

@@ -42,8 +42,8 @@ impl LegacyAlert {
 }
 
 /// The history that follows from an application's lost instances if none is registered.
-fn history(turnover: &InstanceChurn) -> Option<AppHistory> {
-    let mut gone: Vec<_> = turnover.lost().collect();
+fn history(churn: &InstanceChurn) -> Option<AppHistory> {
+    let mut gone: Vec<_> = churn.lost().collect();
     gone.sort_by_key(|(_, gone)| gone.expired_ms);
     let at_ms = gone.last()?.1.expired_ms;
     let mut history = AppHistory {
@@ -65,9 +65,8 @@ fn history(turnover: &InstanceChurn) -> Option<AppHistory> {
 
 impl Registry {
     pub(super) fn format_6_health(&self) -> HealthState {
-        let applications = self
-            .churn_by_app()
-            .filter_map(|(app, turnover)| Some((app.clone(), Arc::new(history(turnover)?))));
+        let applications =
+            self.churn_by_app().filter_map(|(app, churn)| Some((app.clone(), Arc::new(history(churn)?))));
         let alerts = self.legacy_alerts().map(|(key, known)| (Arc::<str>::from(key), known.record()));
         let alerts =
             alerts.filter(|(_, record)| !record.is_empty()).map(|(key, record)| (key, Arc::new(record)));
@@ -75,8 +74,8 @@ impl Registry {
     }
 
     pub(super) fn drop_format_6_records(&mut self) {
-        for (app, turnover) in std::mem::take(&mut self.churn_by_app) {
-            self.hash.remove(turnover.hash(&app));
+        for (app, churn) in std::mem::take(&mut self.churn_by_app) {
+            self.hash.remove(churn.hash(&app));
         }
         self.lost_count = 0;
         for key in self.legacy_alerts.clone().keys() {

@@ -1,8 +1,8 @@
 //! Bugs that can be injected into a run, to verify that the invariant checks detect them.
 
-#[cfg(feature = "planted-bugs")]
+#[cfg(feature = "injected-bugs")]
 use rs_registry::injected_bugs::{self, InjectedBug};
-#[cfg(not(feature = "planted-bugs"))]
+#[cfg(not(feature = "injected-bugs"))]
 use rs_registry::state_machine::StateMachine;
 
 use super::disk::DiskBug;
@@ -12,13 +12,13 @@ use super::wire::NodeId;
 pub enum BugInjection {
     None,
     /// A bug in every disk.
-    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "only with bugs of the program"))]
+    #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "only with bugs of the program"))]
     Disk(DiskBug),
     /// A server bug on every node.
-    #[cfg(feature = "planted-bugs")]
+    #[cfg(feature = "injected-bugs")]
     AllNodes(InjectedBug),
     /// A server bug on one node.
-    #[cfg(feature = "planted-bugs")]
+    #[cfg(feature = "injected-bugs")]
     OneNode(NodeId, InjectedBug),
 }
 
@@ -33,20 +33,20 @@ impl BugInjection {
     /// The node whose state is allowed to diverge.
     pub fn diverging_node(self) -> Option<NodeId> {
         match self {
-            #[cfg(feature = "planted-bugs")]
+            #[cfg(feature = "injected-bugs")]
             BugInjection::OneNode(node, _) => Some(node),
             _ => None,
         }
     }
 
     /// Activates `node`'s bug and wall clock on this thread. Call this before running that node.
-    #[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "programs are as they are"))]
+    #[cfg_attr(not(feature = "injected-bugs"), expect(unused_variables, reason = "programs are as they are"))]
     pub fn activate_for(self, node: NodeId, clock_ms: i64) {
-        #[cfg(feature = "planted-bugs")]
+        #[cfg(feature = "injected-bugs")]
         injected_bugs::inject(self.bug_for(node), clock_ms);
     }
 
-    #[cfg(feature = "planted-bugs")]
+    #[cfg(feature = "injected-bugs")]
     fn bug_for(self, node: NodeId) -> Option<InjectedBug> {
         match self {
             BugInjection::AllNodes(bug) => Some(bug),
@@ -56,15 +56,15 @@ impl BugInjection {
     }
 }
 
-#[cfg(feature = "planted-bugs")]
+#[cfg(feature = "injected-bugs")]
 pub use injected_bugs::{corrupt, is_corrupt};
 
-#[cfg(not(feature = "planted-bugs"))]
+#[cfg(not(feature = "injected-bugs"))]
 pub fn corrupt(_: &StateMachine) {
-    panic!("state corruption requires the planted-bugs feature: run tests/sim/run.sh");
+    panic!("state corruption requires the injected-bugs feature: run tests/sim/run.sh");
 }
 
-#[cfg(not(feature = "planted-bugs"))]
+#[cfg(not(feature = "injected-bugs"))]
 pub fn is_corrupt(_: &StateMachine) -> bool {
     false
 }
