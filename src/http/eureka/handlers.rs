@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
-use rs_registry_core::view::FetchKind;
+use rs_registry_core::eureka::accepts_gzip;
+use rs_registry_core::view::{FetchKind, PageQuery, Resource};
 
 use crate::auth::audit::Requester;
 use crate::http::error::HttpError;
-use crate::http::eureka::read::Resource;
 use crate::http::eureka::{
     cancel, metadata, read, register, rejection_log, renew, replication, status, status_page,
 };
@@ -55,22 +55,25 @@ async fn dispatch(
     // Writes use the lane-qualified name that the instance is registered under.
     let qualified_name = lane.as_ref().map_or(Cow::Borrowed(&*name), |lane| lane.qualify_app(&name).into());
     let instance = InstancePath { app: &qualified_name, id: &id };
-    let read = async |resource| {
+    let read = async |resource, registered_names| {
         read::ensure_consistency(state, &parameters).await?;
         catch_up::check(state, headers)?;
-        Ok(read::read(state, resource, lanes.as_ref(), headers, format).await)
+        let gzip = accepts_gzip(request::joined_header(headers, &header::ACCEPT_ENCODING).as_deref());
+        let query = PageQuery { resource, lanes: lanes.as_ref().map(Cow::Borrowed), format, gzip };
+        Ok(read::read(state, query, registered_names, headers).await)
     };
+    let (name_ref, id_ref) = (|| Cow::Borrowed(&*name), || Cow::Borrowed(&*id));
     match action {
         EurekaAction::Applications | EurekaAction::Delta => {
-            let bulk = if action == EurekaAction::Delta { FetchKind::Delta } else { FetchKind::Full };
+            let kind = if action == EurekaAction::Delta { FetchKind::Delta } else { FetchKind::Full };
             let (only, names) = (target.options.applications(path), target.options.registered_names(path));
-            read(Resource::Bulk { bulk, only: only.as_deref(), names: names.as_deref() }).await
+            read(Resource::Bulk { kind, only: only.as_deref().map(Cow::Borrowed) }, names.as_deref()).await
         }
-        EurekaAction::Application => read(Resource::Application { app: &name }).await,
-        EurekaAction::Instance => read(Resource::Instance(InstancePath { app: &name, id: &id })).await,
-        EurekaAction::InstanceById => read(Resource::InstanceById { id: &name }).await,
-        EurekaAction::Vip => read(Resource::Vip { name: &name }).await,
-        EurekaAction::SecureVip => read(Resource::SecureVip { name: &name }).await,
+        EurekaAction::Application => read(Resource::Application { app: name_ref() }, None).await,
+        EurekaAction::Instance => read(Resource::Instance { app: name_ref(), id: id_ref() }, None).await,
+        EurekaAction::InstanceById => read(Resource::InstanceById { id: name_ref() }, None).await,
+        EurekaAction::Vip => read(Resource::Vip { name: name_ref() }, None).await,
+        EurekaAction::SecureVip => read(Resource::SecureVip { name: name_ref() }, None).await,
         EurekaAction::ServerStatus => {
             read::ensure_consistency(state, &parameters).await?;
             Ok(status_page::status(state, format))

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
-use rs_registry_core::eureka::{WireFormat, accepts_gzip};
+use rs_registry_core::eureka::WireFormat;
 use rs_registry_core::registry::AppName;
-use rs_registry_core::view::{FetchKind, LaneLayers, LaneSelection, Page, View};
-use rs_registry_support::metrics::CacheCounters;
+use rs_registry_core::view::{FetchKind, LaneSelection, Page, PageQuery, Resource, View};
 use rs_registry_support::runtime::{MAX_INLINE_INSTANCES, blocking};
 
 use crate::http::error::HttpError;
 use crate::http::etag::{INDEX_HEADER, matches_if_none_match};
-use crate::http::request;
-use crate::http::request::{InstancePath, QueryParameters};
+use crate::http::request::QueryParameters;
 use crate::http::response::{HttpResponse, empty, not_modified, page};
 use crate::http::state::AppState;
 use crate::raft::Freshness;
@@ -36,79 +34,22 @@ pub async fn ensure_consistency(state: &AppState, parameters: &QueryParameters<'
     }
 }
 
-/// A readable registry resource.
-#[derive(Debug, Clone, Copy)]
-pub enum Resource<'p> {
-    /// The full registry or the delta, optionally limited to the applications in `only`. `names` lists the
-    /// names that those applications may be registered under.
-    Bulk {
-        bulk: FetchKind,
-        only: Option<&'p [AppName]>,
-        names: Option<&'p [AppName]>,
-    },
-    Application {
-        app: &'p str,
-    },
-    Instance(InstancePath<'p>),
-    InstanceById {
-        id: &'p str,
-    },
-    Vip {
-        name: &'p str,
-    },
-    SecureVip {
-        name: &'p str,
-    },
-}
-
+/// Serves a page. `registered_names` are the names that the applications of a filtered bulk read may be
+/// registered under; only their changes invalidate the ETag.
 pub async fn read(
     state: &AppState,
-    resource: Resource<'_>,
-    lanes: Option<&LaneSelection>,
+    query: PageQuery<'_>,
+    registered_names: Option<&[AppName]>,
     headers: &HeaderMap,
-    format: WireFormat,
 ) -> HttpResponse {
     // Load the index before the view, so that the header is never ahead of the body.
     let index = state.state_machine.last_applied();
     let view = state.state_machine.view();
-    let pages = &state.metrics.pages;
-    let gzip = accepts_gzip(request::joined_header(headers, &header::ACCEPT_ENCODING).as_deref());
-    let found = match resource {
-        Resource::Bulk { bulk: kind, only, .. } => {
-            let reads = if kind == FetchKind::Full { &pages.apps } else { &pages.delta };
-            Some(match (only, lanes) {
-                (None, None) => bulk(&view, kind, format, gzip, reads).await,
-                (Some(only), None) => Box::pin(selected(&view, only, kind, format, gzip, reads)).await,
-                (only, Some(lanes)) => {
-                    Box::pin(with_lanes(&view, lanes, only, kind, format, gzip, reads)).await
-                }
-            })
-        }
-        _ if let Some(LaneSelection::Layered(layers)) = lanes => {
-            Box::pin(in_lane(&view, resource, layers, format)).await
-        }
-        Resource::Application { app } => application(&view, app.to_uppercase(), format, &pages.app).await,
-        Resource::Instance(InstancePath { app, id }) => {
-            view.instance(app.to_uppercase().as_str(), id, format.full())
-        }
-        Resource::InstanceById { id } => {
-            let id = id.to_owned();
-            on_blocking_thread(&view, move |view| view.instance_by_id(&id, format.full())).await
-        }
-        Resource::Vip { name } => {
-            let name = name.to_owned();
-            Some(on_blocking_thread(&view, move |view| view.vip(&name, format)).await)
-        }
-        Resource::SecureVip { name } => {
-            let name = name.to_owned();
-            Some(on_blocking_thread(&view, move |view| view.svip(&name, format)).await)
-        }
-    };
-    let mut response = match found {
+    let mut response = match load_page(state, &view, &query).await {
         None => empty(StatusCode::NOT_FOUND),
         Some(found) => {
-            let names = if let Resource::Bulk { names, .. } = resource { names } else { None };
-            let tag = entity_tag(view.last_modified_index(names), &found, format, lanes);
+            let last_change = view.last_modified_index(registered_names);
+            let tag = entity_tag(last_change, &found, query.format, query.lanes.as_deref());
             let is_unchanged = tag.as_ref().is_some_and(|tag| matches_if_none_match(headers, tag));
             with_etag(if is_unchanged { not_modified() } else { page(found) }, tag)
         }
@@ -117,121 +58,25 @@ pub async fn read(
     response
 }
 
-async fn bulk(
-    view: &Arc<View>,
-    bulk: FetchKind,
-    format: WireFormat,
-    gzip: bool,
-    reads: &CacheCounters,
-) -> Page {
-    let cached = view.bulk_if_cached(bulk, format, gzip);
-    reads.record(cached.is_some());
-    match cached {
-        Some(page) => page,
-        None => on_blocking_thread(view, move |view| view.bulk(bulk, format, gzip)).await,
+async fn load_page(state: &AppState, view: &Arc<View>, query: &PageQuery<'_>) -> Option<Page> {
+    let cached = view.cached_page(query);
+    let to_encode = if cached.is_some() { Some(0) } else { view.instances_to_encode(query) };
+    let caches = &state.metrics.pages;
+    match query.resource {
+        Resource::Bulk { kind: FetchKind::Full, .. } => caches.apps.record(cached.is_some()),
+        Resource::Bulk { kind: FetchKind::Delta, .. } => caches.delta.record(cached.is_some()),
+        // Unknown applications and layered lanes have no cache to miss.
+        Resource::Application { .. } if cached.is_some() || to_encode > Some(0) => {
+            caches.app.record(cached.is_some());
+        }
+        _ => {}
     }
-}
-
-async fn selected(
-    view: &Arc<View>,
-    only: &[AppName],
-    bulk: FetchKind,
-    format: WireFormat,
-    gzip: bool,
-    reads: &CacheCounters,
-) -> Page {
-    let cached = view.selected_if_cached(only, bulk, format, gzip);
-    reads.record(cached.is_some());
-    match cached {
-        Some(page) => page,
-        None => {
-            let only: Arc<[AppName]> = only.into();
-            on_blocking_thread(view, move |view| view.selected(&only, bulk, format, gzip)).await
-        }
+    if to_encode.is_some_and(|instances| instances <= MAX_INLINE_INSTANCES) {
+        return cached.or_else(|| view.page(query));
     }
-}
-
-async fn with_lanes(
-    view: &Arc<View>,
-    lanes: &LaneSelection,
-    only: Option<&[AppName]>,
-    bulk: FetchKind,
-    format: WireFormat,
-    gzip: bool,
-    reads: &CacheCounters,
-) -> Page {
-    let cached = only.is_none().then(|| view.bulk_for_lanes_if_cached(lanes, bulk, format, gzip)).flatten();
-    reads.record(cached.is_some());
-    if let Some(page) = cached {
-        return page;
-    }
-    let (lanes, only) = (Arc::new(lanes.clone()), only.map(Arc::<[AppName]>::from));
-    on_blocking_thread(view, move |view| match &only {
-        None => view.bulk_for_lanes(&lanes, bulk, format, gzip),
-        Some(only) => view.selected_for_lanes(&lanes, only, bulk, format, gzip),
-    })
-    .await
-}
-
-/// Reads one application, instance or VIP for a client with layered lanes.
-async fn in_lane(
-    view: &Arc<View>,
-    resource: Resource<'_>,
-    layers: &LaneLayers,
-    format: WireFormat,
-) -> Option<Page> {
-    let layers = Arc::new(layers.clone());
-    match resource {
-        Resource::Bulk { .. } => None,
-        Resource::Application { app } => {
-            let app = AppName::parse(app).ok()?;
-            on_blocking_thread(view, move |view| view.app_for_lanes(&layers, &app, format)).await
-        }
-        Resource::Instance(InstancePath { app, id }) => {
-            let (app, id) = (AppName::parse(app).ok()?, id.to_owned());
-            on_blocking_thread(view, move |view| view.instance_for_lanes(&layers, &app, &id, format.full()))
-                .await
-        }
-        Resource::InstanceById { id } => {
-            let id = id.to_owned();
-            on_blocking_thread(view, move |view| view.instance_by_id_for_lanes(&layers, &id, format.full()))
-                .await
-        }
-        Resource::Vip { name } => {
-            let name = name.to_owned();
-            Some(on_blocking_thread(view, move |view| view.vip_for_lanes(&layers, &name, format)).await)
-        }
-        Resource::SecureVip { name } => {
-            let name = name.to_owned();
-            Some(on_blocking_thread(view, move |view| view.svip_for_lanes(&layers, &name, format)).await)
-        }
-    }
-}
-
-async fn application(
-    view: &Arc<View>,
-    app: String,
-    format: WireFormat,
-    reads: &CacheCounters,
-) -> Option<Page> {
-    let instances = view.application(app.as_str())?.instance_count();
-    let cached = view.app_if_cached(app.as_str(), format);
-    reads.record(cached.is_some());
-    match cached {
-        Some(page) => Some(page),
-        None if instances <= MAX_INLINE_INSTANCES => view.app(app.as_str(), format),
-        None => on_blocking_thread(view, move |view| view.app(app.as_str(), format)).await,
-    }
-}
-
-/// Runs `encode` on a blocking thread. Encoding the first page after a change can be slow, and the async
-/// worker also handles other requests and Raft heartbeats.
-async fn on_blocking_thread<T: Send + 'static>(
-    view: &Arc<View>,
-    encode: impl Fn(&View) -> T + Clone + Send + 'static,
-) -> T {
-    let (shared, encode_task) = (view.clone(), encode.clone());
-    blocking(move || encode_task(&shared)).await.unwrap_or_else(|_| encode(view))
+    // Encoding can be slow, and the async worker also handles other requests and Raft heartbeats.
+    let (shared, owned) = (view.clone(), Box::new(query.to_static()));
+    blocking(move || shared.page(&owned)).await.unwrap_or_else(|_| view.page(query))
 }
 
 /// The ETag is weak because renewal timestamps can change without changing it.

@@ -58,7 +58,7 @@ fn find(pages: &[CacheEntry], lanes: &LaneSelection, variant: PageVariant) -> Op
 
 impl View {
     /// [`View::bulk`] for a lane reader. Concurrent calls wait for the first one to build a cached page.
-    pub fn bulk_for_lanes(
+    pub(super) fn bulk_for_lanes(
         &self,
         lanes: &LaneSelection,
         bulk: FetchKind,
@@ -73,7 +73,7 @@ impl View {
     }
 
     /// Returns the page only if it is cached. Never encodes.
-    pub fn bulk_for_lanes_if_cached(
+    pub(super) fn bulk_for_lanes_if_cached(
         &self,
         lanes: &LaneSelection,
         bulk: FetchKind,
@@ -84,7 +84,7 @@ impl View {
     }
 
     /// [`View::selected`] for a lane reader. `apps` are unqualified names.
-    pub fn selected_for_lanes(
+    pub(super) fn selected_for_lanes(
         &self,
         lanes: &LaneSelection,
         apps: &[AppName],
@@ -159,13 +159,18 @@ impl View {
     }
 
     /// [`View::app`] for a lane reader.
-    pub fn app_for_lanes(&self, layers: &LaneLayers, app: &AppName, format: WireFormat) -> Option<Page> {
+    pub(super) fn app_for_lanes(
+        &self,
+        layers: &LaneLayers,
+        app: &AppName,
+        format: WireFormat,
+    ) -> Option<Page> {
         let registrations = self.resolve_app(app, layers)?.into_registrations();
         Some(Page::from_body(format, application_document(format, app, registrations.iter())))
     }
 
     /// [`View::instance`] for a lane reader.
-    pub fn instance_for_lanes(
+    pub(super) fn instance_for_lanes(
         &self,
         layers: &LaneLayers,
         app: &AppName,
@@ -178,7 +183,7 @@ impl View {
     }
 
     /// [`View::instance_by_id`] for a lane reader.
-    pub fn instance_by_id_for_lanes(
+    pub(super) fn instance_by_id_for_lanes(
         &self,
         layers: &LaneLayers,
         id: &str,
@@ -193,12 +198,12 @@ impl View {
     }
 
     /// [`View::vip`] for a lane reader.
-    pub fn vip_for_lanes(&self, layers: &LaneLayers, name: &str, format: WireFormat) -> Page {
+    pub(super) fn vip_for_lanes(&self, layers: &LaneLayers, name: &str, format: WireFormat) -> Page {
         self.lane_vip_page(layers, &self.vips, name, format, |vips| vips.vip_address)
     }
 
     /// [`View::svip`] for a lane reader.
-    pub fn svip_for_lanes(&self, layers: &LaneLayers, name: &str, format: WireFormat) -> Page {
+    pub(super) fn svip_for_lanes(&self, layers: &LaneLayers, name: &str, format: WireFormat) -> Page {
         self.lane_vip_page(layers, &self.secure_vips, name, format, |vips| vips.secure_vip_address)
     }
 

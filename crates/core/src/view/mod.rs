@@ -5,10 +5,10 @@
 //! [visible](View::is_visible) changes. The maps are persistent data structures, so consecutive views share
 //! everything that is unchanged, and an update's cost depends on the change rather than the registry's size.
 //!
-//! Encoding is lazy and cached. An application's fragment stays valid until one of its instances changes. A
-//! bulk [`Page`] is a list of fragments between a header and a trailer, so a change costs one re-encoded
-//! application and one new list. The gzip variant likewise joins separately compressed fragments into a
-//! single gzip member.
+//! Clients read through [`View::page`]. Encoding is lazy and cached. An application's fragment stays valid
+//! until one of its instances changes. A bulk [`Page`] is a list of fragments between a header and a trailer,
+//! so a change costs one re-encoded application and one new list. The gzip variant likewise joins separately
+//! compressed fragments into a single gzip member.
 //!
 //! A view is internally consistent: its delta, `apps__hashcode`, `versions__delta` and instances all reflect
 //! the same log index, so a client's reconciliation never sees a mismatch.
@@ -37,6 +37,7 @@ mod name_index;
 mod page;
 mod per_format;
 mod pieces;
+mod query;
 mod renewal_index;
 mod selection;
 #[cfg(test)]
@@ -62,6 +63,7 @@ pub use name_index::normalized;
 pub use page::{Page, PageChunks};
 use per_format::PerFormat;
 use pieces::Piece;
+pub use query::{PageQuery, Resource};
 use renewal_index::RenewalIndex;
 use vip::VipIndex;
 
@@ -140,7 +142,7 @@ impl View {
     }
 
     /// Returns the page only if it is cached. Never encodes.
-    pub fn bulk_if_cached(&self, bulk: FetchKind, format: WireFormat, gzip: bool) -> Option<Page> {
+    fn bulk_if_cached(&self, bulk: FetchKind, format: WireFormat, gzip: bool) -> Option<Page> {
         self.pages.slot(bulk, gzip).get(format).cloned()
     }
 
@@ -170,36 +172,36 @@ impl View {
 
     /// The uncompressed response for one application, or `None` if it has no instances. `app` must be
     /// uppercase.
-    pub fn app(&self, app: &(impl Borrow<str> + ?Sized), format: WireFormat) -> Option<Page> {
+    fn app(&self, app: &(impl Borrow<str> + ?Sized), format: WireFormat) -> Option<Page> {
         self.application(app).map(|app| app.page(format))
     }
 
     /// Returns the application's page only if it is cached. Never encodes.
-    pub fn app_if_cached(&self, app: &(impl Borrow<str> + ?Sized), format: WireFormat) -> Option<Page> {
+    fn app_if_cached(&self, app: &(impl Borrow<str> + ?Sized), format: WireFormat) -> Option<Page> {
         self.application(app)?.page_if_cached(format)
     }
 
     /// The uncompressed response for one instance, with its current renewal time.
-    pub fn instance(&self, app: &(impl Borrow<str> + ?Sized), id: &str, format: WireFormat) -> Option<Page> {
+    fn instance(&self, app: &(impl Borrow<str> + ?Sized), id: &str, format: WireFormat) -> Option<Page> {
         self.application(app)?.instance(id).map(|instance| instance.page(format))
     }
 
     /// Looks up an instance by ID alone, taking the first match by application name and skipping lanes. Like
     /// Eureka, this scans all applications: clients rarely use it, and an ID index would cost memory per
     /// instance.
-    pub fn instance_by_id(&self, id: &str, format: WireFormat) -> Option<Page> {
+    fn instance_by_id(&self, id: &str, format: WireFormat) -> Option<Page> {
         let apps = self.applications().filter(|app| app.lane().is_none());
         { apps }.find_map(|app| app.instance(id)).map(|instance| instance.page(format))
     }
 
     /// An uncompressed, possibly empty envelope of the instances whose VIP address includes `name`. As in
     /// Eureka, `apps__hashcode` covers only these instances and the version is `-1`.
-    pub fn vip(&self, name: &str, format: WireFormat) -> Page {
+    fn vip(&self, name: &str, format: WireFormat) -> Page {
         self.vips.page(name, format, &self.apps, |registration| registration.instance.vips().vip_address)
     }
 
     /// Like [`View::vip`], for secure VIP addresses.
-    pub fn svip(&self, name: &str, format: WireFormat) -> Page {
+    fn svip(&self, name: &str, format: WireFormat) -> Page {
         self.secure_vips
             .page(name, format, &self.apps, |registration| registration.instance.vips().secure_vip_address)
     }

@@ -16,7 +16,7 @@ use crate::registry::AppName;
 
 impl View {
     /// [`View::bulk`] restricted to `apps`, which must be sorted. Unregistered applications are skipped.
-    pub fn selected(&self, apps: &[AppName], bulk: FetchKind, format: WireFormat, gzip: bool) -> Page {
+    pub(super) fn selected(&self, apps: &[AppName], bulk: FetchKind, format: WireFormat, gzip: bool) -> Page {
         let mut statuses = StatusCounts::default();
         self.selected_apps(apps).for_each(|app| statuses.add_all(app.statuses()));
         let hash = &statuses.hashcode();
@@ -34,7 +34,7 @@ impl View {
     }
 
     /// Returns the page only if all of its fragments are cached. Never encodes an instance.
-    pub fn selected_if_cached(
+    pub(super) fn selected_if_cached(
         &self,
         apps: &[AppName],
         bulk: FetchKind,
