@@ -1,6 +1,7 @@
 //! Parses path names, query parameters and headers.
 
 use std::borrow::Cow;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName, header};
@@ -11,6 +12,14 @@ use crate::http::error::HttpError;
 
 const REPLICATION: HeaderName = HeaderName::from_static("x-netflix-discovery-replication");
 const EUREKA_ACCEPT: HeaderName = HeaderName::from_static("x-eureka-accept");
+use crate::raft::propose::ClientConnection;
+
+/// A client's address and connection.
+#[derive(Debug, Clone)]
+pub struct ConnectedClient {
+    pub from: SocketAddr,
+    pub connection: ClientConnection,
+}
 
 /// Marks a request that follows an idle period on its connection. The first request is never marked, because
 /// some clients open a new connection for every request.

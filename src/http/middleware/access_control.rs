@@ -13,10 +13,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::auth::audit::Requester;
 use crate::auth::{AuthError, AuthVersion, Authenticator, Principal, RateLimiter, Role, WriteAuthorizer};
 use crate::config::Config;
+use crate::http::request::ConnectedClient;
 use crate::http::response::{HttpResponse, empty, text, unauthorized, with_header};
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{Destination, RouteMatch};
-use crate::http::server::client_stream::ConnectedClient;
 
 /// Shown when the user cancels the browser's login prompt.
 const UNAUTHORIZED_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title>\

@@ -1,9 +1,11 @@
-//! The steps that run around every request handler.
+//! The steps that run around every request handler. [`pipeline`] has their order.
 
 pub mod access_control;
-pub mod cors;
+mod cors;
+pub mod delivery;
 pub mod idle_marker;
 pub mod instrumented;
 pub mod normalize_path;
-pub mod request_span;
-pub mod wrong_url;
+pub mod pipeline;
+mod request_span;
+mod wrong_url;

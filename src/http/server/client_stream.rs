@@ -2,7 +2,6 @@
 //! [`ClientConnection`].
 
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
@@ -19,13 +18,6 @@ use crate::raft::propose::{ClientConnection, ClientSocket};
 const CLOSED: PollFlags = PollFlags::RDHUP;
 #[cfg(not(target_os = "linux"))]
 const CLOSED: PollFlags = PollFlags::HUP;
-
-/// A client's address and connection.
-#[derive(Debug, Clone)]
-pub struct ConnectedClient {
-    pub from: SocketAddr,
-    pub connection: ClientConnection,
-}
 
 pub struct ClientStream(Arc<SharedSocket>);
 

@@ -7,9 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use rs_registry_support::logging::LogThrottle;
@@ -23,23 +21,20 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::config::{BasePath, Config};
 use crate::http::middleware::access_control::AccessControl;
-use crate::http::middleware::cors::Cors;
+use crate::http::middleware::delivery::{FlushTrackingStream, PendingDelivery};
 use crate::http::middleware::idle_marker::IdleMarker;
 use crate::http::middleware::instrumented::InstrumentedService;
 use crate::http::middleware::normalize_path::NormalizePath;
-use crate::http::middleware::wrong_url;
-use crate::http::request::SingleRequestSlot;
-use crate::http::response::LongPollDuration;
+use crate::http::middleware::pipeline::{ConnectionState, Pipeline};
+use crate::http::request::ConnectedClient;
 use crate::http::routing::RouteMatch;
-use crate::http::server::client_stream::{ClientStream, ConnectedClient};
-use crate::http::server::delivery::{FlushTrackingStream, PendingDelivery, TrackedBody};
+use crate::http::server::client_stream::ClientStream;
 use crate::http::server::http2::Http2Port;
 use crate::http::server::linger::LingeringStream;
 use crate::http::server::preface::MaybeHttp1;
 use crate::http::server::protocol_mismatch;
 use crate::http::service::HttpService;
 use crate::http::watch::long_poll::LastSentIndex;
-use crate::http::watch::reading::{self, ReaderIdentity};
 
 /// Limit for the request line and headers combined.
 const MAX_HEAD_BYTES: usize = 64 * 1024;
@@ -62,11 +57,8 @@ struct ClientPort {
     single_request_http: http1::Builder,
     http2: Arc<Http2Port>,
     tls: Option<ClientTls>,
-    cors: Cors,
-    access_control: Arc<AccessControl>,
+    pipeline: Pipeline,
     base_path: BasePath,
-    /// The advertised URL of the Eureka API.
-    api_url: String,
     service: HttpService,
     metrics: Arc<Metrics>,
 }
@@ -102,10 +94,8 @@ pub async fn serve(
         single_request_http,
         http2: Arc::new(Http2Port::new(service.xds().clone(), access_control.clone())),
         tls,
-        cors: Cors::new(config.cors_origins.clone()),
-        access_control,
+        pipeline: Pipeline::new(service.clone(), access_control, config),
         base_path: config.http_base_path.clone(),
-        api_url: wrong_url::expected_url(config),
         service,
         metrics,
     });
@@ -201,16 +191,10 @@ impl ClientPort {
         // Long polls are not allowed in single-request slots.
         let last_sent = (!is_single_request).then(LastSentIndex::default);
         let pending_delivery = PendingDelivery::default();
+        let connection = ConnectionState { client, last_sent, pending_delivery: pending_delivery.clone() };
         let handler = |target: RouteMatch, request| {
-            let (port, pending_delivery) = (self.clone(), pending_delivery.clone());
-            let (last_sent, client) = (last_sent.clone(), client.clone());
-            async move {
-                let mut request: Request<Incoming> = request;
-                if is_single_request && target.is_watch() {
-                    request.extensions_mut().insert(SingleRequestSlot);
-                }
-                port.handle(target, request, client, last_sent, pending_delivery).await
-            }
+            let (port, connection) = (self.clone(), connection.clone());
+            async move { Ok::<_, Infallible>(port.pipeline.handle(target, request, connection).await) }
         };
         let service = InstrumentedService::new(handler, self.metrics.clone());
         let service = IdleMarker::new(NormalizePath::new(service, self.base_path.clone()));
@@ -225,62 +209,6 @@ impl ClientPort {
         if let Err(error) = watcher.watch(serve_connection).await {
             tracing::debug!(target: "rs_registry::http::connection::listen", %error, "connection failed");
         }
-    }
-
-    /// `last_sent` is the last version sent on this connection. `None` disables long polling.
-    async fn handle(
-        &self,
-        target: RouteMatch,
-        mut request: Request<Incoming>,
-        client: ConnectedClient,
-        last_sent: Option<LastSentIndex>,
-        pending_delivery: PendingDelivery,
-    ) -> Result<Response<TrackedBody>, Infallible> {
-        if let Some(response) = self.cors.preflight(&request) {
-            return Ok(response.map(TrackedBody::from));
-        }
-        let allowed_origin = self.cors.allowed_origin(request.headers());
-        let mut reading = None;
-        let permissions = self.service.write_permissions();
-        let response = match self.access_control.admit(&target, &mut request, &client, permissions).await {
-            Ok(mut permit) => {
-                let from = client.from;
-                wrong_url::log_if_wrong(&target, request.uri().path(), from, &self.api_url);
-                reading = reading::begin(self.service.readers(), &target, &request, from.ip());
-                if target.is_watch() {
-                    // Streams and long polls do not count as in flight.
-                    drop(permit.take());
-                    if let Some(identity) = ReaderIdentity::of(&request, from.ip()) {
-                        request.extensions_mut().insert(identity);
-                    }
-                }
-                let hold = last_sent
-                    .as_ref()
-                    .and_then(|it| self.service.pre_handler_wait(&target, &request, it, reading.as_ref()));
-                let held = match hold {
-                    None => Duration::ZERO,
-                    Some(hold) => {
-                        // Release the in-flight permit while the long poll waits.
-                        drop(permit.take());
-                        let held = hold.await;
-                        permit = self.access_control.readmit().await;
-                        held
-                    }
-                };
-                let mut response = self.service.handle_routed(target, request).await;
-                drop(permit);
-                if let Some(last_sent) = last_sent.filter(|_| target.options.hold.is_some()) {
-                    last_sent.record(&target, response.headers());
-                }
-                if !held.is_zero() {
-                    response.extensions_mut().insert(LongPollDuration(held));
-                }
-                response
-            }
-            Err(rejection) => rejection,
-        };
-        let response = self.cors.add_headers(response, allowed_origin);
-        Ok(pending_delivery.track(response, reading, target.reads_all(), self.service.cluster_mark()))
     }
 }
 

@@ -1,7 +1,6 @@
 //! Accepts client connections and serves HTTP/1 and HTTP/2 on them.
 
-pub mod client_stream;
-mod delivery;
+mod client_stream;
 mod http2;
 mod linger;
 pub mod listen;
