@@ -18,7 +18,7 @@ use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::scan::{LeaseClock, LeaseRun};
 use crate::changes::event_log::EventLog;
-use crate::raft::propose::Proposer;
+use crate::raft::propose::{Proposer, Submission};
 use crate::raft::{Consensus, NodeReport, Peers, Role, StateComparison, readiness_blockers};
 use crate::state_machine::StateMachine;
 
@@ -235,7 +235,8 @@ impl HealthMonitor {
                 updates.into_iter().filter_map(|(key, update)| update_command(format, &key, update))
             {
                 // After a failure or if the store is full, the next round plans the rest again.
-                if !matches!(proposer.propose_as_leader(&command).await, Ok(CommandOutcome::Done)) {
+                let result = proposer.propose(Submission::Leader(&[command])).await;
+                if !result.is_ok_and(|batch| batch.outcomes == [CommandOutcome::Done]) {
                     break;
                 }
             }
@@ -247,7 +248,7 @@ impl HealthMonitor {
             sleep(TICK).await;
             let now_ms = self.now_ms();
             for key in self.machine.with_registry(|registry| registry.expired_overrides(now_ms)) {
-                if proposer.propose_as_leader(&Command::ExpireOverride { key }).await.is_err() {
+                if proposer.propose(Submission::Leader(&[Command::ExpireOverride { key }])).await.is_err() {
                     break;
                 }
             }

@@ -30,7 +30,7 @@ use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::config::SelfPreservationSettings;
-use crate::raft::propose::Proposer;
+use crate::raft::propose::{Proposer, Submission};
 use crate::state_machine::StateObserver;
 
 /// How often the lease clock advances. Pulses that a starved process misses are not counted.
@@ -322,10 +322,10 @@ async fn expire_batch(proposer: &Proposer, leases: Vec<(InstanceKey, u64)>) -> b
         return true;
     }
     let (due, instances) = (leases.len(), format_lease_list(&leases));
-    match proposer.propose_as_leader(&Command::Expire { leases }).await {
-        Ok(outcome) => {
+    match proposer.propose(Submission::Leader(&[Command::Expire { leases }])).await {
+        Ok(batch) => {
             // Can be less than `due`: a lease that was renewed in the meantime does not expire.
-            let ended = if let CommandOutcome::Expired(ended) = outcome { ended } else { 0 };
+            let ended = if let [CommandOutcome::Expired(ended)] = batch.outcomes[..] { ended } else { 0 };
             tracing::info!(due, ended, instances, "leases expired");
         }
         Err(error) => {
@@ -352,7 +352,7 @@ async fn set_self_preservation(
     overdue_counts: Option<OverdueStats>,
 ) -> bool {
     let command = Command::SetSelfPreservation { scope: scope.clone(), stats: overdue_counts };
-    match proposer.propose_as_leader(&command).await {
+    match proposer.propose(Submission::Leader(&[command])).await {
         Ok(_) => true,
         Err(error) => {
             tracing::warn!(%error, %scope, "failed to commit self-preservation state; will retry");

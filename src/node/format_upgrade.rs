@@ -6,7 +6,7 @@ use std::time::Duration;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 
-use crate::raft::propose::Proposer;
+use crate::raft::propose::{Proposer, Submission};
 use crate::raft::{Consensus, Peers, new_cluster_id};
 use crate::state_machine::StateMachine;
 
@@ -50,7 +50,9 @@ async fn upgrade_while_leading(
         let target = newest_common_format(supported.into_values(), highest, is_new_cluster);
         if let Some(target) = target.filter(|target| *target > machine.format()) {
             tracing::info!(target: "rs_registry::node::raise_format", format = target.number(), "all members support a newer storage format; upgrading");
-            if let Err(error) = proposer.propose_all_as_leader(&upgrade_commands(consensus, target)).await {
+            if let Err(error) =
+                proposer.propose(Submission::Leader(&upgrade_commands(consensus, target))).await
+            {
                 tracing::info!(target: "rs_registry::node::raise_format", %error, "storage format upgrade failed; will retry");
             }
         }

@@ -7,7 +7,7 @@ use rs_registry_core::command::Command;
 use rs_registry_core::registry::PeerProgress;
 
 use super::ChangeSink;
-use crate::raft::propose::Proposer;
+use crate::raft::propose::{Proposer, Submission};
 use crate::state_machine::StateMachine;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,7 +26,8 @@ pub async fn checkpoint_progress(sinks: &[Arc<dyn ChangeSink>], machine: &StateM
             |sink: &Arc<dyn ChangeSink>| stored.get(sink.key()).is_some_and(|ms| *ms > NOTHING_RECEIVED_MS);
         delay = if sinks.iter().all(has_checkpoint) { POLL_INTERVAL } else { INITIAL_POLL_INTERVAL };
         if let Some(progress) = next_checkpoint(sinks, &stored)
-            && let Err(error) = proposer.propose_as_leader(&Command::SetPeerProgress { progress }).await
+            && let Err(error) =
+                proposer.propose(Submission::Leader(&[Command::SetPeerProgress { progress }])).await
         {
             tracing::debug!(%error, "failed to checkpoint webhook and Eureka peer progress");
         }

@@ -25,6 +25,7 @@ use crate::http::request::QueryParameters;
 use crate::http::request_body;
 use crate::http::response::{HttpResponse, empty, json as json_answer};
 use crate::http::state::AppState;
+use crate::raft::propose::WriteMode;
 
 pub const DEFAULT_LIMIT: usize = 100;
 const MAX_LIMIT: usize = 10_000;
@@ -195,7 +196,8 @@ pub async fn apply(
     if commands.is_empty() {
         return Err(unknown().into());
     }
-    let outcomes = state.write_all(requester, &commands).await.map_err(HttpError::from)?;
+    let outcomes =
+        state.commit(requester, &commands, WriteMode::Batch).await.map_err(HttpError::from)?.outcomes;
     if outcomes.iter().any(|outcome| *outcome != CommandOutcome::Done) {
         let error = format!(
             "the limit of {MAX_ALERT_RECORDS} alert records is reached; clear alerts or remove silences first"
@@ -219,7 +221,7 @@ pub async fn clear(state: &AppState, app: &str, requester: &Requester) -> Result
             .collect()
     };
     if !commands.is_empty() {
-        state.write_all(requester, &commands).await?;
+        state.commit(requester, &commands, WriteMode::Batch).await?;
     }
     Ok(empty(StatusCode::NO_CONTENT))
 }

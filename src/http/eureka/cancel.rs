@@ -11,6 +11,7 @@ use crate::http::request;
 use crate::http::request::{InstancePath, QueryParameters};
 use crate::http::response::{HttpResponse, empty};
 use crate::http::state::AppState;
+use crate::raft::propose::WriteMode;
 
 pub async fn cancel(
     state: &AppState,
@@ -20,7 +21,7 @@ pub async fn cancel(
 ) -> Result<HttpResponse, HttpError> {
     let command = Command::Cancel { key: instance.key()?, origin: request::origin(&head.headers) };
     let requester = requester.with_reason(QueryParameters::new(head.uri.query()).reason()?);
-    Ok(match state.write(&requester, command).await? {
+    Ok(match state.write(&requester, command, WriteMode::Immediate).await? {
         CommandOutcome::Done => empty(StatusCode::OK),
         _ => empty(StatusCode::NOT_FOUND),
     })

@@ -12,6 +12,7 @@ use crate::http::error::HttpError;
 use crate::http::request::{InstancePath, QueryParameters};
 use crate::http::response::{HttpResponse, empty};
 use crate::http::state::AppState;
+use crate::raft::propose::WriteMode;
 
 /// `lane_metadata` is set by the instance's lane and cannot be overwritten.
 pub async fn put(
@@ -28,7 +29,7 @@ pub async fn put(
     let pairs = Metadata::from_pairs(first).merged(lane_metadata);
     check_metadata_names(&pairs)?;
     let command = Command::PutMetadata { key, pairs };
-    Ok(match state.write(requester, command).await? {
+    Ok(match state.write(requester, command, WriteMode::Immediate).await? {
         CommandOutcome::Done => empty(StatusCode::OK),
         CommandOutcome::TooLarge => return Err(HttpError::TooLarge),
         _ => empty(StatusCode::NOT_FOUND),

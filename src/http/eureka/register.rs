@@ -13,6 +13,7 @@ use crate::http::eureka::rejection_log;
 use crate::http::response::{HttpResponse, empty};
 use crate::http::state::AppState;
 use crate::http::{ip_address, request, request_body};
+use crate::raft::propose::WriteMode;
 
 /// `app` is the name to register under. In a lane, it differs from the name that the client sent.
 pub async fn register(
@@ -34,7 +35,7 @@ pub async fn register(
         last_dirty_ms: registration.last_dirty_ms.or_else(|| default_last_dirty_ms(state, origin)),
         origin,
     };
-    state.write(requester, command).await?;
+    state.write(requester, command, WriteMode::Immediate).await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }
 

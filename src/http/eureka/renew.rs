@@ -12,6 +12,7 @@ use crate::http::error::HttpError;
 use crate::http::request::{self, AfterIdle, InstancePath, QueryParameters};
 use crate::http::response::{HttpResponse, empty, text};
 use crate::http::state::AppState;
+use crate::raft::propose::WriteMode;
 
 pub async fn renew(
     state: &AppState,
@@ -43,11 +44,8 @@ pub async fn renew(
         return Ok(empty(StatusCode::NOT_FOUND));
     }
     let deferrable = origin == Origin::Client && head.extensions.get::<AfterIdle>().is_some();
-    let outcome = if deferrable {
-        state.write_deferrable(requester, command).await?
-    } else {
-        state.write(requester, command).await?
-    };
+    let mode = if deferrable { WriteMode::Deferrable } else { WriteMode::Immediate };
+    let outcome = state.write(requester, command, mode).await?;
     Ok(match outcome {
         CommandOutcome::Done => empty(StatusCode::OK),
         CommandOutcome::Conflict(Some(stored)) => {

@@ -19,6 +19,7 @@ use crate::http::eureka::rejection_log;
 use crate::http::request_body;
 use crate::http::response::{HttpResponse, text};
 use crate::http::state::AppState;
+use crate::raft::propose::WriteMode;
 
 /// rs-registry extension: marks a batch as an import instead of peer replication.
 const IMPORT: HeaderName = HeaderName::from_static("x-registry-import");
@@ -53,7 +54,7 @@ pub async fn replicate(
         items.into_iter().map(|item| validate(state, requester, item, origin)).collect();
     let commands: Vec<Command> = items.iter().filter_map(ValidatedItem::command).cloned().collect();
     let replicated = &state.metrics.replicated;
-    let result = state.write_all(requester, &commands).await;
+    let result = state.commit(requester, &commands, WriteMode::Batch).await.map(|batch| batch.outcomes);
     let mut outcomes = result.inspect_err(|_| {
         replicated.unavailable.inc_by(items.len() as u64);
     })?;

@@ -17,6 +17,7 @@ use crate::http::request::{self, InstancePath, QueryParameters};
 use crate::http::response::{HttpResponse, empty};
 use crate::http::state::AppState;
 use crate::http::watch::drain;
+use crate::raft::propose::WriteMode;
 
 const MAX_OVERRIDE_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -70,7 +71,7 @@ pub async fn remove(
 }
 
 async fn write(state: &AppState, requester: &Requester, command: Command) -> Result<HttpResponse, HttpError> {
-    Ok(match state.write(requester, command).await? {
+    Ok(match state.write(requester, command, WriteMode::Immediate).await? {
         CommandOutcome::Done => empty(StatusCode::OK),
         CommandOutcome::TooManyOverrides => return Err(HttpError::TooManyOverrides),
         _ => empty(StatusCode::NOT_FOUND),

@@ -28,7 +28,7 @@ use super::resume::BacklogSnapshot;
 use super::status::QueueStatus;
 use crate::changes::{ChangeKind, FeedPosition};
 use crate::outgoing::{ChangeSink, run_blocking};
-use crate::raft::propose::{ClientConnection, Proposer};
+use crate::raft::propose::{ClientConnection, Proposer, Submission, WriteMode};
 use crate::state_machine::StateMachine;
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -338,9 +338,10 @@ impl<'s> PeerSender<'s> {
             return;
         }
         self.peer.health().update_counts(|counts| counts.adopted += adopted.len() as u64);
-        if let Err(error) =
-            self.proposer.propose_all(&commands, &Author::default(), &ClientConnection::default()).await
-        {
+        let (author, connection) = (&Author::default(), &ClientConnection::default());
+        let submission =
+            Submission::Client { commands: &commands, author, connection, mode: WriteMode::Batch };
+        if let Err(error) = self.proposer.propose(submission).await {
             // The response to the next renewal will carry the instance again.
             tracing::debug!(%error, "failed to adopt newer instances from Eureka peer");
         }

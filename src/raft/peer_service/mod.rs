@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::raft::peer::forward_response::Result as ForwardResult;
 use crate::raft::peer::peer_server::{Peer, PeerServer};
 use crate::raft::peer::{self};
-use crate::raft::propose::{ProposeError, Proposer};
+use crate::raft::propose::{ProposeError, Proposer, Submission};
 use crate::raft::{
     Consensus, ForwardedBatch, IncomingError, LateBatchDetector, MAX_MESSAGE_BYTES, MembershipChange, Peers,
     ReceivedBytes, SenderIdentity, StreamClock, handle_readers_request,
@@ -243,7 +243,7 @@ impl Peer for PeerService {
 }
 
 async fn propose(proposer: &Proposer, request: ForwardedBatch) -> ForwardResult {
-    match proposer.propose_forwarded(request).await {
+    match proposer.propose(Submission::Forwarded(request)).await {
         Ok(written) => ForwardResult::Decided(peer::Decided {
             log_index: written.log_index,
             term: written.term,

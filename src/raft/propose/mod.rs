@@ -28,7 +28,7 @@ use route::BatchRouter;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::EncodedCommands;
-use rs_registry_core::registry::{Author, CommandOutcome, Origin};
+use rs_registry_core::registry::{Author, Origin};
 use rs_registry_support::metrics::{FailedProposals, GaugeGuard, Metrics};
 use rs_registry_support::runtime::WallClock;
 use rs_registry_support::trace::TraceContext;
@@ -61,12 +61,25 @@ pub enum ProposeError {
     ClientDisconnected,
 }
 
-/// The result of a committed command.
-#[derive(Debug)]
-pub struct CommittedCommand {
-    /// Index of the log entry, shared by all commands in the batch.
-    pub log_index: u64,
-    pub outcome: CommandOutcome,
+/// Commands to propose, by who submits them.
+pub enum Submission<'a> {
+    /// From a client or a Eureka peer. They are forwarded to the leader, and dropped if the client disconnects.
+    Client { commands: &'a [Command], author: &'a Author, connection: &'a ClientConnection, mode: WriteMode },
+    /// From a task of the leader. They fail if this node is no longer the leader.
+    Leader(&'a [Command]),
+    /// From a follower. They fail if this node is not the leader.
+    Forwarded(ForwardedBatch),
+}
+
+/// How a client's commands are batched and retried.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WriteMode {
+    /// One command, which is retried after a leader change if that is safe.
+    Immediate,
+    /// Like `Immediate`, but the command may wait up to 100 ms to share a log entry with others.
+    Deferrable,
+    /// Any number of commands, which are never retried.
+    Batch,
 }
 
 impl ProposeError {
@@ -108,7 +121,7 @@ enum ProposalSource {
     /// A follower that forwarded its clients' commands. They must not be forwarded again.
     Peer,
     /// The leader itself. Its commands are only valid while this node remains the leader.
-    Lessor,
+    Leader,
 }
 
 impl ProposalSource {
@@ -208,77 +221,47 @@ impl Proposer {
         self.stalled_since.borrow().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Proposes a client's command, unless the client disconnects first. An error does not always mean that
-    /// the command was not committed; see [`ProposeError`].
-    pub async fn propose(
-        &self,
-        command: &Command,
-        author: &Author,
-        client: &ClientConnection,
-    ) -> Result<CommittedCommand, ProposeError> {
-        self.propose_one(command, author, ProposalSource::of(command), client, false).await
+    /// Proposes commands as part of one log entry, and returns their outcomes in order.
+    ///
+    /// After [`ProposeError::Unknown`] or [`ProposeError::Stopped`], the commands may still be committed.
+    pub async fn propose(&self, submission: Submission<'_>) -> ProposeResult {
+        let request = match submission {
+            Submission::Client { commands: [], .. } | Submission::Leader([]) => {
+                return Ok(CommittedBatch { log_index: 0, term: 0, outcomes: Vec::new() });
+            }
+            Submission::Client { commands: commands @ [first, ..], author, connection, mode } => {
+                let (commands, retry) = self.encode(commands, author, mode);
+                let request = self.request(commands, ProposalSource::of(first), connection);
+                ProposalRequest { retry, deferrable: mode == WriteMode::Deferrable, ..request }
+            }
+            Submission::Leader(commands) => {
+                let (commands, retry) = self.encode(commands, &Author::default(), WriteMode::Immediate);
+                let request = self.request(commands, ProposalSource::Leader, &ClientConnection::default());
+                ProposalRequest { retry, ..request }
+            }
+            Submission::Forwarded(ForwardedBatch { commands, deferrable, span, .. }) => {
+                let request = self.request(commands, ProposalSource::Peer, &ClientConnection::default());
+                ProposalRequest { deferrable, span, ..request }
+            }
+        };
+        let _pending = GaugeGuard::new(&self.metrics.proposals.pending);
+        self.enqueue_and_wait(request).await.inspect_err(|error| error.count(&self.metrics.proposals.failed))
     }
 
-    /// Like [`Self::propose`], but the command may wait up to 100 ms to share a batch, which is cheaper.
-    pub async fn propose_deferrable(
-        &self,
-        command: &Command,
-        client: &ClientConnection,
-    ) -> Result<CommittedCommand, ProposeError> {
-        self.propose_one(command, &Author::default(), ProposalSource::Client, client, true).await
-    }
-
-    /// Proposes an internal command. Fails instead of forwarding if this node is not the leader.
-    pub async fn propose_as_leader(&self, command: &Command) -> Result<CommandOutcome, ProposeError> {
-        let (author, client) = (Author::default(), ClientConnection::default());
-        Ok(self.propose_one(command, &author, ProposalSource::Lessor, &client, false).await?.outcome)
-    }
-
-    async fn propose_one(
-        &self,
-        command: &Command,
-        author: &Author,
-        source: ProposalSource,
-        client: &ClientConnection,
-        deferrable: bool,
-    ) -> Result<CommittedCommand, ProposeError> {
-        let retry = RetryAction::of(command, author, &self.machine);
-        let commands = EncodedCommands::with_author(command, author, self.machine.format());
-        let request = ProposalRequest { retry, deferrable, ..self.request(commands, source, client) };
-        let written = self.submit(request).await?;
-        let outcome = written.outcomes.into_iter().next().ok_or(ProposeError::Unknown)?;
-        Ok(CommittedCommand { log_index: written.log_index, outcome })
-    }
-
-    /// Proposes several commands in one batch. Outcomes are returned in command order.
-    pub async fn propose_all(
+    fn encode(
         &self,
         commands: &[Command],
         author: &Author,
-        client: &ClientConnection,
-    ) -> ProposeResult {
-        let encoded = encode_all(commands, author, self.machine.format());
-        if encoded.is_empty() {
-            return Ok(CommittedBatch { log_index: 0, term: 0, outcomes: Vec::new() });
+        mode: WriteMode,
+    ) -> (EncodedCommands, RetryAction) {
+        let format = self.machine.format();
+        match commands {
+            [command] if mode != WriteMode::Batch => {
+                let retry = RetryAction::of(command, author, &self.machine);
+                (EncodedCommands::with_author(command, author, format), retry)
+            }
+            _ => (encode_all(commands, author, format), RetryAction::Never),
         }
-        let source = commands.first().map_or(ProposalSource::Client, ProposalSource::of);
-        self.submit(self.request(encoded, source, client)).await
-    }
-
-    /// Proposes several internal commands in one batch. Fails if this node is not the leader.
-    pub async fn propose_all_as_leader(&self, commands: &[Command]) -> ProposeResult {
-        let encoded = encode_all(commands, &Author::default(), self.machine.format());
-        self.submit(self.request(encoded, ProposalSource::Lessor, &ClientConnection::default())).await
-    }
-
-    /// Proposes commands forwarded by a follower. Fails if this node is not the leader.
-    ///
-    /// # Errors
-    /// Every error except `Unknown` and `Stopped` guarantees that nothing was proposed.
-    pub async fn propose_forwarded(&self, forwarded: ForwardedBatch) -> ProposeResult {
-        let ForwardedBatch { commands, deferrable, span, .. } = forwarded;
-        let request = self.request(commands, ProposalSource::Peer, &ClientConnection::default());
-        self.submit(ProposalRequest { deferrable, span, ..request }).await
     }
 
     /// Builds a request that is neither deferred nor retried.
@@ -297,15 +280,6 @@ impl Proposer {
             deferrable: false,
             span: self.metrics.traces.current(),
         }
-    }
-
-    async fn submit(&self, request: ProposalRequest) -> ProposeResult {
-        let _pending = GaugeGuard::new(&self.metrics.proposals.pending);
-        let result = self.enqueue_and_wait(request).await;
-        if let Err(error) = &result {
-            error.count(&self.metrics.proposals.failed);
-        }
-        result
     }
 
     /// Whether the cluster's storage format supports these commands.

@@ -15,7 +15,7 @@ use super::peer_wait::PeerWait;
 use crate::auth::audit::Requester;
 use crate::http::error::HttpError;
 use crate::http::state::AppState;
-use crate::raft::propose::ProposeError;
+use crate::raft::propose::{ProposeError, WriteMode};
 use crate::readers::ReaderQuery;
 
 /// Callers need time to process a change after it is delivered.
@@ -148,7 +148,7 @@ impl Drain {
         let mut registered = Vec::with_capacity(self.keys.len());
         for keys in self.keys.chunks(WRITE_BATCH_SIZE) {
             let commands: Vec<Command> = keys.iter().map(set).collect();
-            let written = self.state.write_batch(&self.requester, &commands).await?;
+            let written = self.state.commit(&self.requester, &commands, WriteMode::Batch).await?;
             self.index = written.log_index;
             for (key, outcome) in keys.iter().zip(written.outcomes) {
                 let found = if outcome == CommandOutcome::Done { &mut registered } else { &mut self.missing };
@@ -280,7 +280,7 @@ async fn finish(state: &AppState, requester: &Requester, keys: &[InstanceKey]) -
 
 async fn write_finish(state: &AppState, requester: &Requester, commands: &[Command]) -> bool {
     for _ in 0..FINISH_ATTEMPTS {
-        match state.write_batch(requester, commands).await {
+        match state.commit(requester, commands, WriteMode::Batch).await {
             // A conflict means that an operator override keeps the replacement out of service too.
             Ok(written) => return !written.outcomes.contains(&CommandOutcome::Conflict(None)),
             Err(error @ (ProposeError::UnsupportedFormat | ProposeError::Stopped)) => {
