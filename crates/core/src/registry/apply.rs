@@ -1,6 +1,8 @@
 //! Lease renewal, cancellation and expiry. Commands follow eureka-core's `AbstractInstanceRegistry` and
 //! `InstanceResource`, except as listed in docs/differences.md.
 
+use std::cmp::Ordering;
+
 use super::author::{Author, OverrideLifetime};
 use super::lease::{LeaseOwner, Registration};
 use super::mutation::UpdateOptions;
@@ -24,6 +26,16 @@ impl Registry {
         self.author = author;
     }
 
+    /// Renews a lease. The first matching row decides:
+    ///
+    /// | condition | lease | outcome |
+    /// | --- | --- | --- |
+    /// | unknown instance | | `NotFound` |
+    /// | registration is protected from this origin | not renewed | `Conflict(None)` |
+    /// | effective status is `UNKNOWN` and not pinned | not renewed | `NotFound` |
+    /// | request has a newer dirty timestamp | renewed; a peer's override is adopted | `NotFound`, to re-register |
+    /// | a peer's request has an older one | renewed; owner unchanged | `Conflict` with the stored copy |
+    /// | otherwise | renewed | `Done` |
     pub fn renew(
         &mut self,
         key: &InstanceKey,
@@ -59,38 +71,39 @@ impl Registry {
         } else {
             existing.last_dirty_ms
         };
-        let client_is_newer = last_dirty_ms.is_some_and(|dirty| dirty > stored_dirty_ms);
-        let adopted_override = overridden.filter(|_| client_is_newer && !is_from_client && !is_pinned);
-        let visible = status != existing.status
-            || adopted_override.is_some_and(|status| Some(status) != existing.overridden);
-
-        let is_stale = last_dirty_ms.is_some_and(|dirty| dirty < stored_dirty_ms);
-        let is_stale_replica = is_stale && !is_from_client;
+        let dirty_order = last_dirty_ms.map_or(Ordering::Equal, |dirty| dirty.cmp(&stored_dirty_ms));
+        let (owner, new_override) = match (dirty_order, is_from_client) {
+            (Ordering::Less, false) => (None, None),
+            (Ordering::Greater, false) if !is_pinned => {
+                (Some(origin.into()), overridden.filter(|status| Some(*status) != existing.overridden))
+            }
+            _ => (Some(origin.into()), None),
+        };
+        let visible = status != existing.status || new_override.is_some();
         let previous_lease = existing.lease;
-        let owner = (!is_stale_replica).then_some(origin.into());
         let update = UpdateOptions { cause: ChangeCause::Renewed(origin), owner, visible };
         let renewed = instance.update(update, |registration| {
             registration.status = status;
             registration.lost_address = false;
-            registration.drained &=
-                adopted_override.is_none_or(|status| Some(status) == registration.overridden);
-            if adopted_override.is_some_and(|status| Some(status) != registration.overridden) {
-                registration.overridden = adopted_override;
+            if new_override.is_some() {
+                registration.drained = false;
+                registration.overridden = new_override;
                 registration.override_origin = new_origin;
             }
             registration.reported = reported.or(registration.reported);
         });
-        let conflicting = is_stale_replica.then(|| renewed.registration.clone());
+        let outcome = match (dirty_order, is_from_client) {
+            (Ordering::Greater, _) => CommandOutcome::NotFound,
+            (Ordering::Less, false) => CommandOutcome::Conflict(Some(renewed.registration.clone())),
+            (Ordering::Less, true) | (Ordering::Equal, _) => CommandOutcome::Done,
+        };
         let renew_seq = renewed.registration.lease.renew_seq;
         self.publish(key, renewed, update.cause, changes);
-        if is_stale && is_from_client && previous_lease.owner.is_client() {
+        if dirty_order.is_lt() && is_from_client && previous_lease.owner.is_client() {
             let previous_seq = previous_lease.renew_seq;
             changes.push(Change::StaleHeartbeat { key: key.clone(), previous_seq, renew_seq });
         }
-        if client_is_newer {
-            return CommandOutcome::NotFound;
-        }
-        conflicting.map_or(CommandOutcome::Done, |stored| CommandOutcome::Conflict(Some(stored)))
+        outcome
     }
 
     pub fn cancel(&mut self, key: &InstanceKey, origin: Origin, changes: &mut Vec<Change>) -> CommandOutcome {
