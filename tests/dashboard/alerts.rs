@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use rs_registry_testkit::Cluster;
+use rs_registry_testkit::{Cluster, users};
 
-use super::{people, run_browser_script, script_params};
+use super::{run_browser_script, script_params};
 
 /// Runs one scenario of `browser/headline.js` on an empty registry.
 fn check_headline(scenario: &str) {
@@ -80,13 +80,13 @@ fn truncated_lists_show_how_many_more_there_are() {
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn a_limited_user_can_act_only_on_their_own_applications() {
     let dir = tempfile::tempdir().expect("failed to create temp dir");
-    let (file, hash) = (dir.path().join("auth.toml"), people::hash_secret(people::PASSWORD));
+    let (file, hash) = (dir.path().join("auth.toml"), users::hash_secret(users::PASSWORD));
     let user =
         |name, role| format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n");
     let users = format!("{}{}applications = [\"SHOP-*\"]\n", user("admin", "admin"), user("team", "write"));
     fs::write(&file, users).expect("failed to write auth file");
-    let cluster = Cluster::start_prepared(1, |specs| people::enable_auth(&mut specs[0], &file));
+    let cluster = Cluster::start_prepared(1, |specs| users::enable_auth(&mut specs[0], &file));
     let mut params = script_params(&cluster);
-    params["password"] = people::PASSWORD.into();
+    params["password"] = users::PASSWORD.into();
     run_browser_script("permissions.js", &params);
 }

@@ -13,7 +13,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use std::{fs, thread};
 
-use rs_registry_testkit::{Cluster, Document, Request, free_addr};
+use rs_registry_testkit::{Cluster, Document, Request, free_addr, users};
 use serde_json::{Value, json};
 
 /// The directory where `run.sh` installs the browser automation modules. The scripts are copied there because
@@ -336,12 +336,12 @@ fn eureka_servers_are_shown_with_their_state() {
 fn changes_show_user_names_and_read_role_cannot_write() {
     let dir = tempfile::tempdir().expect("a directory");
     let links = "Metrics=https://metrics.internal/?app={app},Logs=https://logs.internal/?q={app}+{id}";
-    let cluster = people::node(&dir.path().join("auth.toml"), &["--dashboard-links", links]);
-    let (addr, writer) = (cluster.addrs()[0], people::basic("writer", people::PASSWORD));
+    let cluster = users::start_node_with_auth(&dir.path().join("auth.toml"), &["--dashboard-links", links]);
+    let (addr, writer) = (cluster.addrs()[0], users::basic("writer", users::PASSWORD));
     let document = Document::new("ROLES", "i-1");
     assert_eq!(document.register().with(&writer).expect(addr).status, 204);
     let mut script_params = script_params(&cluster);
-    script_params["password"] = people::PASSWORD.into();
+    script_params["password"] = users::PASSWORD.into();
     run_browser_script("roles.js", &script_params);
 }
 

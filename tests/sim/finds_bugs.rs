@@ -30,7 +30,9 @@ fn invariants_detect_every_injected_bug() {
     for bug in BUGS {
         let violation = |seed| Some((seed, world::run(seed, *bug).violations.first()?.clone()));
         match (1..=SEEDS).find_map(violation) {
-            Some((seed, violation)) => println!("planted bug {bug:?} is found with seed {seed}: {violation}"),
+            Some((seed, violation)) => {
+                println!("injected bug {bug:?} is found with seed {seed}: {violation}")
+            }
             None => undetected.push(*bug),
         }
     }

@@ -9,7 +9,7 @@ use rs_registry_testkit::{Document, Request};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
-use super::client::Client;
+use super::client::FailoverClient;
 use super::work::document;
 
 pub const CLIENTS: usize = 6;
@@ -33,7 +33,7 @@ impl UpgradeClients {
         let (stop, completed) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
         let failures = Arc::<Mutex<Vec<String>>>::default();
         let client = |number| OperationClient {
-            http: Client::new(REQUEST_TIMEOUT),
+            http: FailoverClient::new(REQUEST_TIMEOUT),
             addrs: addrs.to_vec(),
             node_index: number % addrs.len(),
             resident: document("RESIDENT", &format!("resident-{number}")),
@@ -66,7 +66,7 @@ impl UpgradeClients {
 }
 
 struct OperationClient {
-    http: Client,
+    http: FailoverClient,
     addrs: Vec<SocketAddr>,
     node_index: usize,
     /// An instance that is registered once and then renewed.

@@ -14,6 +14,12 @@ pub struct IssuedCert {
     pub key: String,
 }
 
+impl Default for TestCa {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl TestCa {
     pub fn new() -> Self {
         Self::expiring_at(SystemTime::now() + DEFAULT_VALIDITY)

@@ -1,7 +1,7 @@
 mod abandoned;
 
 use futures_util::FutureExt;
-use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, Origin};
+use rs_registry_core::registry::{AppName, CommandOutcome, InstanceId, InstanceKey, Origin};
 
 use super::batch_queue::{LARGE_BATCH_COMMANDS, MAX_LINGER, MIN_LINGER_COMMANDS};
 use super::flush_schedule::FLUSH_INTERVAL;

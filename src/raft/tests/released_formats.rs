@@ -30,9 +30,9 @@ const COMMANDS: [(&str, u32); 16] = [
     ("SetClusterId", 2),
     ("CancelUnrenewed", 3),
     ("FinishDrain", 3),
-    ("ForgetGone", 6),
-    ("NoteTrouble", 6),
-    ("TakeTrouble", 6),
+    ("ForgetLostInstance", 6),
+    ("UpdateLegacyAlert", 6),
+    ("AcknowledgeLegacyAlert", 6),
 ];
 
 struct Recording {

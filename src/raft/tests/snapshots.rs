@@ -3,7 +3,9 @@
 use std::io::{Read, Seek, Write};
 
 use proptest::prelude::*;
-use rs_registry_core::registry::arbitrary::entries;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::Origin;
+use rs_registry_core::registry::arbitrary::{TestOp, entries, key_of, plain_instance};
 
 use super::*;
 use crate::raft::snapshot::{RaftSnapshot, SnapshotData};
@@ -111,10 +113,16 @@ fn corrupt_memory_does_not_replace_the_snapshot() {
     });
 }
 
-/// A small, deterministic set of entries.
+/// A small, deterministic set of entries that leaves at least one instance registered.
 fn arbitrary_entries() -> Vec<TestEntry> {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;
     let tree = proptest::collection::vec(entries(4), 4).new_tree(&mut TestRunner::deterministic());
-    tree.unwrap().current().concat()
+    let key = key_of("LAST", "a");
+    let instance = plain_instance(&key).into();
+    let register = Command::Register { key, instance, last_dirty_ms: None, origin: Origin::Client };
+    let mut entries = tree.unwrap().current().concat();
+    let stamped_ms = entries.last().unwrap().stamped_ms;
+    entries.push(TestEntry { stamped_ms, ops: vec![TestOp::Command(register)] });
+    entries
 }

@@ -147,14 +147,11 @@ mod tests {
         ] {
             assert_eq!(log_filter(input).as_deref(), Ok(expected), "{input}");
         }
-        let manifest_dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+        let snapshot = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cluster/surface/log_fields.txt");
+        let targets = std::fs::read_to_string(snapshot).unwrap();
         for (old, new) in MOVED_MODULES {
-            let exists_in = |source: &str| {
-                let module = manifest_dir.join(source).join(new.replace("::", "/"));
-                module.join("mod.rs").exists() || module.with_extension("rs").exists()
-            };
-            let exists = exists_in("src") || exists_in("../../src");
-            assert!(exists, "{old} maps to {new}, which no longer exists; update the mapping");
+            let exists = targets.lines().any(|line| line.starts_with(&format!("{CRATE_NAME}::{new}")));
+            assert!(exists, "{old} maps to {new}, which is not a log target; update the mapping");
         }
     }
 }
