@@ -18,20 +18,22 @@
 //!
 //! The Rust items of this crate are internal and may change in any release.
 
+#![warn(unreachable_pub)]
+
 pub mod auth;
-pub mod changes;
+mod changes;
 pub mod cli;
 pub mod config;
-pub mod dashboard;
-pub mod dns;
-pub mod health;
+mod dashboard;
+mod dns;
+mod health;
 pub mod http;
 pub mod lessor;
 pub mod node;
 pub mod outgoing;
 pub mod raft;
 pub mod readers;
-pub mod serving;
+mod serving;
 pub mod state_machine;
 pub mod storage;
 pub mod xds;

@@ -24,7 +24,7 @@ pub struct Account {
 pub struct CredentialTag([u8; TAG_BYTES]);
 
 /// The part of a tag that serves as the map key.
-pub type TagPrefix = [u8; PREFIX_BYTES];
+pub(crate) type TagPrefix = [u8; PREFIX_BYTES];
 
 const TAG_BYTES: usize = 32;
 const PREFIX_BYTES: usize = 8;

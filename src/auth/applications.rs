@@ -14,7 +14,7 @@ const MAX_PATTERNS: usize = 100;
 const MAX_CACHED_NAMES: usize = 100;
 
 #[derive(Debug)]
-pub struct AllowedApplications {
+pub(crate) struct AllowedApplications {
     patterns: Box<[NamePattern]>,
     /// Match results by name. Almost every renewal is checked, and matching 100 patterns is 40 times slower.
     cache: RwLock<HashMap<Box<str>, bool>>,
@@ -23,7 +23,7 @@ pub struct AllowedApplications {
 impl AllowedApplications {
     /// Whether an application or VIP name matches any pattern. Surrounding whitespace is ignored, as it is in
     /// lookups.
-    pub fn contains(&self, name: &str) -> bool {
+    pub(crate) fn contains(&self, name: &str) -> bool {
         if let Some(matches) = self.cache.read().unwrap_or_else(PoisonError::into_inner).get(name) {
             return *matches;
         }

@@ -22,7 +22,7 @@ const LAYOUT: TomlLayout = TomlLayout { keys: &["anonymous", "rights"], table_ar
 
 /// Whether the file is being loaded at startup or reloaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LoadPhase {
+pub(crate) enum LoadPhase {
     Startup,
     Reload,
 }
@@ -115,7 +115,7 @@ fn hash<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
 }
 
 /// Parses the auth file. Errors include the line number but never a hash, because they are logged.
-pub fn accounts(file: &Path, contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
+pub(crate) fn accounts(file: &Path, contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
     read(contents, phase).with_context(|| format!("auth_file {}", file.display()))
 }
 

@@ -35,7 +35,7 @@ pub struct DeniedWrite {
 }
 
 #[derive(Debug, Default)]
-pub struct DeniedWriteTracker(Mutex<Vec<TrackedDenial>>);
+pub(crate) struct DeniedWriteTracker(Mutex<Vec<TrackedDenial>>);
 
 #[derive(Debug)]
 struct TrackedDenial {
@@ -45,7 +45,7 @@ struct TrackedDenial {
 }
 
 impl DeniedWriteTracker {
-    pub fn record(&self, write: DeniedWrite) {
+    pub(crate) fn record(&self, write: DeniedWrite) {
         let (from, reason) = (write.from.map(tracing::field::display), write.reason.clone());
         let is_enforced = write.is_enforced;
         if !self.add(write) {
@@ -85,7 +85,7 @@ impl DeniedWriteTracker {
         has_capacity
     }
 
-    pub fn recent(&self) -> Vec<DeniedWrite> {
+    pub(crate) fn recent(&self) -> Vec<DeniedWrite> {
         let now = Instant::now();
         let entries = lock(&self.0);
         let mut recent: Vec<&TrackedDenial> =

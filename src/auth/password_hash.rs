@@ -38,14 +38,14 @@ pub fn hash(secret: &[u8]) -> Result<String, SecretError> {
 }
 
 /// Returns `N` cryptographically secure random bytes.
-pub fn random<const N: usize>() -> Result<[u8; N], SecretError> {
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], SecretError> {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).map_err(|_| SecretError::RngUnavailable)?;
     Ok(bytes)
 }
 
 /// Checks that `phc` is an argon2id hash that [`verify`] can check at an acceptable cost.
-pub fn check_hash(phc: &str) -> Result<(), SecretError> {
+pub(crate) fn check_hash(phc: &str) -> Result<(), SecretError> {
     let invalid_hash = |error: argon2::password_hash::Error| SecretError::InvalidHash(error.to_string());
     let hash = PasswordHash::new(phc).map_err(invalid_hash)?;
     if hash.algorithm != Algorithm::Argon2id.ident() || hash.hash.is_none() || hash.salt.is_none() {
@@ -59,7 +59,7 @@ pub fn check_hash(phc: &str) -> Result<(), SecretError> {
 }
 
 /// Checks `secret` against a hash. Takes tens of milliseconds whether or not it matches.
-pub fn verify(phc: &str, secret: &[u8]) -> bool {
+pub(crate) fn verify(phc: &str, secret: &[u8]) -> bool {
     PasswordHash::new(phc).is_ok_and(|hash| Argon2::default().verify_password(secret, &hash).is_ok())
 }
 

@@ -21,9 +21,9 @@ use super::position::{FeedPosition, QualifiedPosition};
 use super::topic::ChangeTopic;
 
 /// How long changes are retained, in log time.
-pub const RETENTION_MS: i64 = 180_000;
+pub(crate) const RETENTION_MS: i64 = 180_000;
 /// Maximum number of retained changes.
-pub const MAX_CHANGES: usize = 20_000;
+pub(crate) const MAX_CHANGES: usize = 20_000;
 /// Memory limit for the retained documents and their serialized forms.
 const MAX_HISTORY_BYTES: usize = 96 * 1024 * 1024;
 /// A serialized instance is about four times the size of its stored document.

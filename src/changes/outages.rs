@@ -8,7 +8,7 @@ use rs_registry_core::registry::{AppName, Change, Registration, Registry, Status
 
 /// Instance counts per application. Applications without instances have no entry.
 #[derive(Debug, Default)]
-pub struct OutageDetector(HashMap<AppName, InstanceCounts, RandomState>);
+pub(crate) struct OutageDetector(HashMap<AppName, InstanceCounts, RandomState>);
 
 #[derive(Debug, Clone, Copy, Default)]
 struct InstanceCounts {
@@ -17,7 +17,7 @@ struct InstanceCounts {
 }
 
 impl OutageDetector {
-    pub fn from_registry(registry: &Registry) -> Self {
+    pub(crate) fn from_registry(registry: &Registry) -> Self {
         let count = |count: InstanceCounts, registration: &Registration| InstanceCounts {
             registered: count.registered + 1,
             up: count.up + usize::from(is_up(Some(registration))),
@@ -30,7 +30,7 @@ impl OutageDetector {
 
     /// Applies an entry's changes to the counts. Maps the index of each change that caused an outage to the
     /// application's remaining instance count. An outage that ends within the same entry is not reported.
-    pub fn outages(&mut self, changes: &[Change]) -> HashMap<usize, usize> {
+    pub(crate) fn outages(&mut self, changes: &[Change]) -> HashMap<usize, usize> {
         let mut losses = HashMap::new();
         for (change_index, change) in changes.iter().enumerate() {
             let (key, before, after) = match change {

@@ -21,7 +21,7 @@ use crate::storage::{Backup, read_backup};
 /// acknowledged before it started. Restrict access to the file as you would to the registry.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-pub struct BackupArgs {
+pub(crate) struct BackupArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
@@ -60,7 +60,7 @@ enum BackupCommand {
 const MAX_TIMESTAMP_MS: u64 = 253_402_300_799_999;
 
 /// Takes or verifies a backup.
-pub fn run(args: BackupArgs) -> anyhow::Result<()> {
+pub(crate) fn run(args: BackupArgs) -> anyhow::Result<()> {
     match (&args.subcommand, &args.out) {
         (Some(BackupCommand::Verify { file }), _) => print(&summarize(file, &read(file)?)),
         (None, Some(out)) => take_backup(&args, out),

@@ -30,7 +30,7 @@ use crate::raft::{NodeId, voter_count_warning};
 /// Any node accepts these requests and forwards changes to the leader. The leader rejects changes that would
 /// lose quorum.
 #[derive(Debug, Args)]
-pub struct ClusterArgs {
+pub(crate) struct ClusterArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
@@ -97,7 +97,7 @@ enum ClusterCommand {
 
 /// The result of a successful command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClusterCommandOutcome {
+pub(crate) enum ClusterCommandOutcome {
     Done,
     /// There is no leader and `--exit-code` was set.
     NoLeader,
@@ -108,7 +108,7 @@ const FAILURE_DETECTION_DELAY: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Fails if no node responds or the leader rejects the change.
-pub fn run(args: ClusterArgs) -> anyhow::Result<ClusterCommandOutcome> {
+pub(crate) fn run(args: ClusterArgs) -> anyhow::Result<ClusterCommandOutcome> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -15,7 +15,7 @@ use crate::raft::voter_count_warning;
 
 /// Check a configuration, or translate one from Eureka
 #[derive(Debug, Args)]
-pub struct ConfigArgs {
+pub(crate) struct ConfigArgs {
     #[command(subcommand)]
     subcommand: ConfigCommand,
 }
@@ -44,7 +44,7 @@ struct CheckArgs {
     settings: ConfigFlags,
 }
 
-pub fn run(args: ConfigArgs) -> anyhow::Result<()> {
+pub(crate) fn run(args: ConfigArgs) -> anyhow::Result<()> {
     match args.subcommand {
         ConfigCommand::Check(args) => check(&args),
         ConfigCommand::FromEureka(args) => from_eureka::run(&args, |path| path.parse::<BasePath>().is_ok()),

@@ -19,7 +19,7 @@ use crate::auth;
 ///
 /// With --grpc-token, generates a token in the format that gRPC clients send and prints its auth file entry.
 #[derive(Debug, clap::Args)]
-pub struct HashArgs {
+pub(crate) struct HashArgs {
     /// Read the secret from this file
     #[arg(long, value_name = "FILE", conflicts_with = "env")]
     file: Option<PathBuf>,
@@ -40,7 +40,7 @@ pub struct HashArgs {
 /// Longer input most likely comes from the wrong file.
 const MAX_SECRET_BYTES: u64 = 1024;
 
-pub fn run(args: HashArgs) -> anyhow::Result<()> {
+pub(crate) fn run(args: HashArgs) -> anyhow::Result<()> {
     if let (Some(name), Some(file)) = (&args.grpc_token, &args.write) {
         return generate_grpc_token(name, file);
     }

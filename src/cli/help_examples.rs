@@ -4,7 +4,7 @@ use clap::Command;
 use clap::builder::Styles;
 
 /// A description and a command line.
-pub type Example = (&'static str, &'static str);
+pub(crate) type Example = (&'static str, &'static str);
 
 const EXAMPLES: [(&str, &[Example]); 39] = [
     (
@@ -211,12 +211,12 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
 ];
 
 /// The examples for a subcommand path such as `cluster status`.
-pub fn examples_for(command: &str) -> &'static [Example] {
+pub(crate) fn examples_for(command: &str) -> &'static [Example] {
     EXAMPLES.iter().find(|(examples_for, _)| *examples_for == command).map_or(&[], |(_, examples)| examples)
 }
 
 /// Appends the examples to the help of every command.
-pub fn attach(cli: Command) -> Command {
+pub(crate) fn attach(cli: Command) -> Command {
     with_examples(cli, "")
 }
 

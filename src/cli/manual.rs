@@ -14,7 +14,7 @@ use super::print;
 
 /// Print a shell completion script
 #[derive(Debug, Args)]
-pub struct CompletionsArgs {
+pub(crate) struct CompletionsArgs {
     /// Shell to generate completions for
     #[arg(value_enum)]
     shell: Shell,
@@ -22,13 +22,13 @@ pub struct CompletionsArgs {
 
 /// Write a man page for each subcommand to a directory
 #[derive(Debug, Args)]
-pub struct ManArgs {
+pub(crate) struct ManArgs {
     /// Output directory, such as /usr/local/share/man/man1; created if missing
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 }
 
-pub fn completions(args: CompletionsArgs, mut command: clap::Command) -> anyhow::Result<()> {
+pub(crate) fn completions(args: CompletionsArgs, mut command: clap::Command) -> anyhow::Result<()> {
     print(&script(args.shell, &mut command))
 }
 
@@ -43,7 +43,7 @@ fn script(shell: Shell, command: &mut clap::Command) -> String {
         .replace(&format!("-o default {safe_name}\n"), &format!("-o default {name}\n"))
 }
 
-pub fn man(args: ManArgs, command: clap::Command) -> anyhow::Result<()> {
+pub(crate) fn man(args: ManArgs, command: clap::Command) -> anyhow::Result<()> {
     let dir = args.dir;
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let mut command = command.disable_help_subcommand(true);

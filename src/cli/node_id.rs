@@ -3,7 +3,7 @@
 use crate::raft::NodeId;
 
 /// Parses a positive integer. The error suggests the ID that was probably intended.
-pub fn node_id(text: &str) -> Result<NodeId, String> {
+pub(crate) fn node_id(text: &str) -> Result<NodeId, String> {
     let text = text.trim();
     let is_id = |id: &NodeId| *id > 0;
     if let Some(id) = text.parse().ok().filter(is_id) {

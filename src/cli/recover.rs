@@ -20,7 +20,7 @@ use crate::raft::{AddressChange, NodeId};
 /// After losing a majority, run this on one surviving node, with only that node in --members. If only the
 /// addresses changed, stop all nodes and run this on each, with all voters in --members.
 #[derive(Debug, Args)]
-pub struct RecoverArgs {
+pub(crate) struct RecoverArgs {
     /// Data directory of the stopped node
     #[arg(long, value_name = "DIR", env = "RS_REGISTRY_DATA_DIR")]
     data_dir: PathBuf,
@@ -35,7 +35,7 @@ pub struct RecoverArgs {
 }
 
 /// Prints the recovery plan, and applies it if `--yes` is set.
-pub fn run(args: RecoverArgs) -> anyhow::Result<()> {
+pub(crate) fn run(args: RecoverArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("cannot start the async runtime")?.block_on(recover(args))
 }

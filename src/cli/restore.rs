@@ -17,7 +17,7 @@ use crate::storage::Backup;
 /// Run this once per node, with the same file, cluster name and initial cluster. Then start the nodes with
 /// rs-registry serve and the same settings. The new cluster can have any size, node IDs and addresses.
 #[derive(Debug, Args)]
-pub struct RestoreArgs {
+pub(crate) struct RestoreArgs {
     /// Backup file
     #[arg(long = "in", value_name = "FILE")]
     file: PathBuf,
@@ -50,7 +50,7 @@ pub struct RestoreArgs {
 
 /// On failure, the data directory is either unchanged, or left in a state that `serve` rejects and the next
 /// `restore` overwrites.
-pub fn run(args: RestoreArgs) -> anyhow::Result<()> {
+pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let name_check = args.cluster_name.as_deref().map_or(Ok(()), check_cluster_name);
     if let Err(problem) = name_check {
         bail!("--cluster-name: {problem}");

@@ -21,7 +21,7 @@ use crate::node;
 /// in the config file (node_id). Flags override environment variables, which override the file. Durations and
 /// sizes accept units: 5s, 1MiB.
 #[derive(Debug, clap::Args)]
-pub struct ServeArgs {
+pub(crate) struct ServeArgs {
     /// TOML configuration file
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_CONFIG")]
     config: Option<PathBuf>,
@@ -38,7 +38,7 @@ pub struct ServeArgs {
 const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the node until it has shut down gracefully.
-pub fn run(args: ServeArgs, formats: StorageFormatRange) -> anyhow::Result<()> {
+pub(crate) fn run(args: ServeArgs, formats: StorageFormatRange) -> anyhow::Result<()> {
     let variables = process_env_vars()?;
     let remarks = env_var_warnings(&variables, &cli_env_vars());
     let config = Config { formats, ..Config::load(&args.settings, args.config.as_deref(), variables)? };

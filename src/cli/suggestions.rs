@@ -144,7 +144,7 @@ const OPTION_SUGGESTIONS: [Suggestion; 4] = [
 
 /// Adds a suggestion to an unknown command or option error. `args` is the command line, and `cli` is the
 /// definition that it was parsed with.
-pub fn with_suggestion(mut error: Error, args: &[String], cli: &Command) -> Error {
+pub(crate) fn with_suggestion(mut error: Error, args: &[String], cli: &Command) -> Error {
     let (kind, suggested) = match error.kind() {
         ErrorKind::InvalidSubcommand => (ContextKind::InvalidSubcommand, ContextKind::SuggestedSubcommand),
         ErrorKind::UnknownArgument => (ContextKind::InvalidArg, ContextKind::SuggestedArg),

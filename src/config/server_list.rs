@@ -72,7 +72,7 @@ impl<S: ServerEntry> ServerList<S> {
 }
 
 /// Expands a leading `~`. Fails if there is no home directory.
-pub fn expand_optional_path(file: Option<PathBuf>) -> Result<Option<PathBuf>, PathError> {
+pub(crate) fn expand_optional_path(file: Option<PathBuf>) -> Result<Option<PathBuf>, PathError> {
     file.map(|file| input::expand_path(&file)).transpose()
 }
 

@@ -14,14 +14,14 @@ use rs_registry_core::view::normalized;
 
 use super::lookup::{ServicePort, target_label};
 
-pub type OwnedName = Name<Vec<u8>>;
+pub(crate) type OwnedName = Name<Vec<u8>>;
 
 /// HAProxy divides the weights of SRV records by this.
 const WEIGHT_SCALE: f64 = 256.0;
 
 /// SRV record data, plus the target's IP address if known.
 #[derive(Debug)]
-pub struct SrvRecord {
+pub(crate) struct SrvRecord {
     pub priority: u16,
     pub weight: u16,
     pub port: u16,
@@ -30,7 +30,11 @@ pub struct SrvRecord {
 }
 
 /// Returns the distinct addresses of one family, shuffled by `seed`.
-pub fn addresses(endpoints: &[&Endpoint], matches_family: fn(&IpAddr) -> bool, seed: u64) -> Vec<IpAddr> {
+pub(crate) fn addresses(
+    endpoints: &[&Endpoint],
+    matches_family: fn(&IpAddr) -> bool,
+    seed: u64,
+) -> Vec<IpAddr> {
     let addresses = endpoints.iter().filter_map(|endpoint| match endpoint.host {
         Host::Address(address) => Some(address).filter(matches_family),
         Host::Name(_) => None,
@@ -42,7 +46,7 @@ pub fn addresses(endpoints: &[&Endpoint], matches_family: fn(&IpAddr) -> bool, s
 
 /// Returns the CNAME target if all instances share one host name and have no IP address. A CNAME must be the
 /// only record for its name, so no other case qualifies.
-pub fn cname_target(endpoints: &[&Endpoint]) -> Option<OwnedName> {
+pub(crate) fn cname_target(endpoints: &[&Endpoint]) -> Option<OwnedName> {
     let (first, others) = endpoints.split_first()?;
     match &first.host {
         Host::Name(name) if others.iter().all(|other| other.host == first.host) => parse_host_name(name),
@@ -52,7 +56,7 @@ pub fn cname_target(endpoints: &[&Endpoint]) -> Option<OwnedName> {
 
 /// Returns SRV records for the instances that expose `port`, shuffled by `seed`, with the client's zone
 /// first.
-pub fn srv_records(
+pub(crate) fn srv_records(
     endpoints: &[&Endpoint],
     port: ServicePort,
     domain: &OwnedName,
@@ -98,7 +102,7 @@ fn parse_host_name(name: &str) -> Option<OwnedName> {
 }
 
 /// Prepends `label` to `domain`. Returns `None` if the result is too long.
-pub fn subdomain(label: &str, domain: &OwnedName) -> Option<OwnedName> {
+pub(crate) fn subdomain(label: &str, domain: &OwnedName) -> Option<OwnedName> {
     let mut name = NameBuilder::new_vec();
     name.append_label(label.as_bytes()).ok()?;
     name.append_origin(domain).ok()

@@ -19,7 +19,7 @@ const ZONE_PREFIX: &str = "zone-";
 const TARGET_PREFIX: &str = "i-";
 
 #[derive(Debug)]
-pub enum LookupResult<'v> {
+pub(crate) enum LookupResult<'v> {
     /// The `UP` instances of an application or VIP. May be empty.
     Service {
         endpoints: Vec<&'v Endpoint>,
@@ -35,7 +35,7 @@ pub enum LookupResult<'v> {
 
 /// The port that a query selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ServicePort {
+pub(crate) enum ServicePort {
     /// The port that clients use unless they request a specific one.
     Default,
     Secure,
@@ -53,7 +53,7 @@ impl ServicePort {
         }
     }
 
-    pub fn select(self, endpoint: &Endpoint) -> Option<u16> {
+    pub(crate) fn select(self, endpoint: &Endpoint) -> Option<u16> {
         match self {
             Self::Default => endpoint.port,
             Self::Secure => endpoint.secure_port,
@@ -63,7 +63,7 @@ impl ServicePort {
 }
 
 /// Resolves a name from its labels, which must be normalized with `folded`.
-pub fn resolve<'v>(view: &'v View, labels: &[String]) -> LookupResult<'v> {
+pub(crate) fn resolve<'v>(view: &'v View, labels: &[String]) -> LookupResult<'v> {
     let name = labels.join(".");
     if let Some(endpoints) = view.endpoints(&name) {
         return LookupResult::Service { endpoints, port: None };
@@ -120,7 +120,7 @@ impl LookupResult<'_> {
 ///
 /// The label encodes the address, so a client with a cached SRV record can still resolve the target after the
 /// instance has deregistered. It includes the port because HAProxy merges instances with the same target.
-pub fn target_label(address: IpAddr, port: u16) -> String {
+pub(crate) fn target_label(address: IpAddr, port: u16) -> String {
     match address {
         IpAddr::V4(address) => format!("{TARGET_PREFIX}{:08x}-{port:x}", address.to_bits()),
         IpAddr::V6(address) => format!("{TARGET_PREFIX}{:032x}-{port:x}", address.to_bits()),

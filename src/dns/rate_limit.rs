@@ -23,15 +23,15 @@ const PUBLIC_IPV6_PREFIX_LEN: u32 = 56;
 
 /// Limits UDP response bytes per private address and per public subnet. A client that exceeds its budget is
 /// told to retry over TCP, where the source address cannot be spoofed.
-pub struct ResponseRateLimiter(RateLimiter);
+pub(crate) struct ResponseRateLimiter(RateLimiter);
 
 impl ResponseRateLimiter {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(RateLimiter::new(UNITS_PER_SECOND, UNITS_PER_SECOND))
     }
 
     /// Charges a response to the destination's budget. Returns false if the budget is exhausted.
-    pub fn try_acquire(&self, destination: IpAddr, bytes: usize) -> bool {
+    pub(crate) fn try_acquire(&self, destination: IpAddr, bytes: usize) -> bool {
         let multiplier = if is_private(destination) { 1 } else { PUBLIC_COST_MULTIPLIER };
         let cost = u32::try_from(bytes.div_ceil(UNIT_BYTES) * multiplier).unwrap_or(u32::MAX);
         let destination = if is_private(destination) { destination } else { subnet_of(destination) };
@@ -52,7 +52,7 @@ fn subnet_of(address: IpAddr) -> IpAddr {
     }
 }
 
-pub fn max_udp_response_bytes(destination: IpAddr) -> usize {
+pub(crate) fn max_udp_response_bytes(destination: IpAddr) -> usize {
     if is_private(destination) { MAX_PRIVATE_RESPONSE_BYTES } else { MAX_PUBLIC_RESPONSE_BYTES }
 }
 

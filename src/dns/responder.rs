@@ -22,7 +22,7 @@ use crate::config::{Config, ZoneNetwork};
 /// UDP payload size that every client accepts, and the limit for clients without EDNS.
 const DEFAULT_UDP_PAYLOAD_BYTES: usize = 512;
 /// Maximum size of an incoming query, advertised as the EDNS UDP payload size.
-pub const MAX_QUERY_BYTES: usize = 4096;
+pub(crate) const MAX_QUERY_BYTES: usize = 4096;
 /// Upper bound on how long resolvers cache a negative response.
 const MAX_NEGATIVE_TTL_SECS: u32 = 1;
 /// Placeholder for the SOA refresh, retry and expire timers. There are no secondary servers.
@@ -366,7 +366,7 @@ impl<'m> ResponseBuilder<'m> {
 }
 
 /// Builds an empty truncated response, which makes the client retry over TCP. Never larger than the query.
-pub fn truncated_response(message: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn truncated_response(message: &[u8]) -> Option<Vec<u8>> {
     let request = Message::from_slice(message).ok()?;
     let mut answer = empty_message().start_error(request, Rcode::NOERROR);
     answer.header_mut().set_tc(true);

@@ -133,7 +133,7 @@ pub enum Visibility {
 }
 
 /// Builds a key from the identity of the alert's subject. Keys that version 0.3 had keep their form.
-pub fn key(prefix: &str, subject: impl Display) -> String {
+pub(crate) fn key(prefix: &str, subject: impl Display) -> String {
     let key = format!("{prefix} {subject}");
     if key.len() <= MAX_KEY_BYTES {
         return key;
@@ -141,18 +141,18 @@ pub fn key(prefix: &str, subject: impl Display) -> String {
     format!("{} {:016x}", truncated(&key, MAX_KEY_BYTES - 17), xxh3_64(key.as_bytes()))
 }
 
-pub fn truncated(text: &str, max_bytes: usize) -> &str {
+pub(crate) fn truncated(text: &str, max_bytes: usize) -> &str {
     let end = (0..=max_bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
     &text[..end.unwrap_or(0)]
 }
 
 /// "1 instance" or "3 instances".
-pub fn plural(count: usize, noun: &str) -> String {
+pub(crate) fn plural(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// The first few names, and how many more there are.
-pub fn some_of(names: impl ExactSizeIterator<Item = impl Display>) -> String {
+pub(crate) fn some_of(names: impl ExactSizeIterator<Item = impl Display>) -> String {
     const MAX_NAMES: usize = 3;
     let more = names.len().saturating_sub(MAX_NAMES);
     let listed = names.take(MAX_NAMES).map(|name| name.to_string()).collect::<Vec<_>>().join(", ");

@@ -11,11 +11,15 @@ use super::scan::{InstanceHealth, LeaseClock, ScannedApplication, ScannedInstanc
 const DEGRADED_ONE_IN: usize = 5;
 
 /// All availability alerts of an application share one key, so that a warning escalates instead of resolving.
-pub fn availability_key(app: &str) -> String {
+pub(crate) fn availability_key(app: &str) -> String {
     key("application", app)
 }
 
-pub fn alerts(app: &ScannedApplication<'_>, domains: &FailureDomains<'_>, clock: LeaseClock) -> Vec<Alert> {
+pub(crate) fn alerts(
+    app: &ScannedApplication<'_>,
+    domains: &FailureDomains<'_>,
+    clock: LeaseClock,
+) -> Vec<Alert> {
     if app.is_lane || app.is_job() {
         return Vec::new();
     }

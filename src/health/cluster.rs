@@ -15,11 +15,11 @@ const UNREACHABLE_AFTER_MS: i64 = 2000;
 const NOT_READY_AFTER_MS: i64 = 15_000;
 const LEADER_CHANGE_WINDOW_MS: i64 = 600_000;
 const MAX_LEADER_CHANGES: usize = 3;
-pub const NODE_LABEL: &str = "node";
+pub(crate) const NODE_LABEL: &str = "node";
 
 /// The cluster as this node sees it.
 #[derive(Debug, Clone, Default)]
-pub struct ClusterSnapshot {
+pub(crate) struct ClusterSnapshot {
     pub node_id: NodeId,
     pub voters: BTreeSet<NodeId>,
     /// Includes this node.
@@ -31,7 +31,7 @@ pub struct ClusterSnapshot {
 }
 
 #[derive(Debug, Clone, Default)]
-pub struct NodeSnapshot {
+pub(crate) struct NodeSnapshot {
     pub is_unreachable: bool,
     pub version: Option<String>,
     pub http_addr: Option<String>,
@@ -46,7 +46,7 @@ impl ClusterSnapshot {
         self.nodes.get(&self.node_id)?.leader
     }
 
-    pub fn unreachable(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn unreachable(&self) -> BTreeSet<NodeId> {
         self.nodes.iter().filter(|(_, node)| node.is_unreachable).map(|(id, _)| *id).collect()
     }
 
@@ -60,7 +60,7 @@ impl ClusterSnapshot {
 
 /// Remembers what a single snapshot cannot show: how long each condition has lasted, and how often the leader changed.
 #[derive(Debug, Default)]
-pub struct ClusterWatch {
+pub(crate) struct ClusterWatch {
     leader: Option<NodeId>,
     last_known_leader: Option<NodeId>,
     leader_changes_ms: VecDeque<i64>,
@@ -70,7 +70,7 @@ pub struct ClusterWatch {
 
 impl ClusterWatch {
     /// Returns the current alerts, and the events since the previous call.
-    pub fn observe(&mut self, cluster: &ClusterSnapshot, now_ms: i64) -> (Vec<Alert>, Vec<EventKind>) {
+    pub(crate) fn observe(&mut self, cluster: &ClusterSnapshot, now_ms: i64) -> (Vec<Alert>, Vec<EventKind>) {
         let mut events: Vec<EventKind> = self.track_leader(cluster.leader(), now_ms).into_iter().collect();
         let mut alerts: Vec<Alert> =
             cluster.nodes.iter().flat_map(|(id, node)| node_alerts(cluster, *id, node)).collect();

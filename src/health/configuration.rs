@@ -22,7 +22,7 @@ struct Override<'s> {
 }
 
 /// One alert per application. An override that has neither a reason nor an expiry becomes a warning after an hour.
-pub fn overrides(
+pub(crate) fn overrides(
     instances: &[ScannedInstance<'_>],
     unregistered: &[(InstanceKey, OperatorOverride)],
     domains: &FailureDomains<'_>,
@@ -97,7 +97,7 @@ fn override_alert(app: &str, overrides: &[Override<'_>], now_ms: i64) -> Option<
     })
 }
 
-pub fn client_mistakes(applications: &[ScannedApplication<'_>]) -> Vec<Alert> {
+pub(crate) fn client_mistakes(applications: &[ScannedApplication<'_>]) -> Vec<Alert> {
     let applications = || applications.iter().filter(|app| !app.is_lane);
     let is_distributed = applications().flat_map(|app| app.instances).any(|it| !is_local(&it.summary));
     applications()
@@ -139,7 +139,7 @@ fn misconfigured(app: &ScannedApplication<'_>) -> Option<Alert> {
     )
 }
 
-pub fn duplicates(instances: &[ScannedInstance<'_>], duplicate_ids: &[DuplicateId]) -> Vec<Alert> {
+pub(crate) fn duplicates(instances: &[ScannedInstance<'_>], duplicate_ids: &[DuplicateId]) -> Vec<Alert> {
     let addresses = duplicate_addresses(instances.iter().map(|it| (it, &it.summary))).into_iter().map(|(address, sharing)| {
         let predicate = format!("is registered by {} instances", sharing.len());
         let mut alert = Alert::new(AlertKind::DuplicateAddress, Severity::Info, format!("Address {address}"), predicate);

@@ -20,7 +20,7 @@ pub struct Preservation {
     pub max_hold_ms: u64,
 }
 
-pub struct FailureDomains<'s> {
+pub(crate) struct FailureDomains<'s> {
     pub alerts: Vec<Alert>,
     /// Almost no instance sends heartbeats, which points at the network rather than at any application.
     pub are_heartbeats_lost: bool,
@@ -73,17 +73,17 @@ impl<'s> Domain<'s> {
 }
 
 /// The keys of the zone and host outages that a healthy instance disproves.
-pub fn outage_keys(instance: &ScannedInstance<'_>) -> impl Iterator<Item = String> {
+pub(crate) fn outage_keys(instance: &ScannedInstance<'_>) -> impl Iterator<Item = String> {
     let zone = instance.summary.zone.as_ref().map(|zone| key(ZONE_KEY_PREFIX, format_args!("Zone {zone}")));
     zone.into_iter().chain([key(HOST_KEY_PREFIX, format_args!("Host {}", instance.summary.ip_addr))])
 }
 
-pub fn is_outage_key(key: &str) -> bool {
+pub(crate) fn is_outage_key(key: &str) -> bool {
     key.starts_with(ZONE_KEY_PREFIX) || key.starts_with(HOST_KEY_PREFIX)
 }
 
 impl<'s> FailureDomains<'s> {
-    pub fn find(
+    pub(crate) fn find(
         applications: &'s [ScannedApplication<'s>],
         preservation: &'s Preservation,
         clock: LeaseClock,
@@ -125,22 +125,25 @@ impl<'s> FailureDomains<'s> {
         found
     }
 
-    pub fn explains(&self, instance: &ScannedInstance<'_>) -> bool {
+    pub(crate) fn explains(&self, instance: &ScannedInstance<'_>) -> bool {
         (self.are_heartbeats_lost && instance.health == InstanceHealth::Overdue)
             || self.is_zone_down(instance.summary.zone.as_deref())
             || self.hosts.contains(instance.summary.ip_addr.as_str())
     }
 
-    pub fn is_zone_down(&self, zone: Option<&str>) -> bool {
+    pub(crate) fn is_zone_down(&self, zone: Option<&str>) -> bool {
         zone.is_some_and(|zone| self.zones.contains(zone))
     }
 
-    pub fn is_zone_out_of_service(&self, zone: Option<&str>) -> bool {
+    pub(crate) fn is_zone_out_of_service(&self, zone: Option<&str>) -> bool {
         zone.is_some_and(|zone| self.zones_out_of_service.contains(zone))
     }
 
     /// When self-preservation releases the last of these instances, if it holds any.
-    pub fn held_until_ms<'i>(&self, instances: impl Iterator<Item = &'i ScannedInstance<'i>>) -> Option<i64> {
+    pub(crate) fn held_until_ms<'i>(
+        &self,
+        instances: impl Iterator<Item = &'i ScannedInstance<'i>>,
+    ) -> Option<i64> {
         let is_held = |it: &&ScannedInstance<'_>| {
             it.health == InstanceHealth::Overdue
                 && self.preservation.scopes.iter().any(|(scope, _)| scope.contains(it.app, it.registration()))

@@ -20,14 +20,14 @@ const RECOVERY_DELAY_MS: i64 = 30_000;
 const MAX_UPDATES_PER_ROUND: usize = 500;
 
 #[derive(Debug, Default)]
-pub struct Notifier {
+pub(crate) struct Notifier {
     /// Since when each update has been called for without interruption.
     pending_since_ms: HashMap<(String, Discriminant<AlertUpdate>), i64>,
 }
 
 impl Notifier {
     /// Returns the updates that are due, by alert key.
-    pub fn plan(&mut self, evaluation: &Evaluation) -> Vec<(String, AlertUpdate)> {
+    pub(crate) fn plan(&mut self, evaluation: &Evaluation) -> Vec<(String, AlertUpdate)> {
         let now_ms = evaluation.now_ms;
         let previous = std::mem::take(&mut self.pending_since_ms);
         // Endings come first: they make room if the store is full.

@@ -97,7 +97,7 @@ impl LeaseRun {
     const MAX_PAUSE_MS: i64 = 3000;
 
     /// Call this at least every second, with the term of the known leader.
-    pub fn update(&mut self, now_ms: i64, leader_term: Option<u64>) -> LeaseClock {
+    pub(crate) fn update(&mut self, now_ms: i64, leader_term: Option<u64>) -> LeaseClock {
         let is_unbroken = leader_term == Some(self.term) && now_ms - self.updated_ms <= Self::MAX_PAUSE_MS;
         // The estimate can go back: it follows this node's wall clock until the leader writes an entry.
         let since_ms = self.since_ms.filter(|_| is_unbroken).map_or(now_ms, |since_ms| since_ms.min(now_ms));

@@ -28,7 +28,7 @@ pub struct AfterIdle;
 
 /// Marks a request on a single-request connection slot, which must not be held for long.
 #[derive(Debug, Clone, Copy)]
-pub struct SingleRequestSlot;
+pub(crate) struct SingleRequestSlot;
 
 /// Form-decoded query parameters. The first value of a repeated name wins; unnamed values are ignored.
 pub struct QueryParameters<'a>(&'a str);
@@ -71,7 +71,7 @@ impl<'a> QueryParameters<'a> {
 }
 
 /// Trims a reason and checks its length. A blank reason is `None`.
-pub fn reason(raw: Option<&str>) -> Result<Option<Arc<str>>, HttpError> {
+pub(crate) fn reason(raw: Option<&str>) -> Result<Option<Arc<str>>, HttpError> {
     let reason = raw.map(str::trim).filter(|reason| !reason.is_empty());
     if reason.is_some_and(|reason| reason.len() > MAX_REASON_BYTES) {
         return Err(HttpError::BadParameter("reason"));
@@ -81,36 +81,36 @@ pub fn reason(raw: Option<&str>) -> Result<Option<Arc<str>>, HttpError> {
 
 /// The application name and instance ID from a request path, not yet validated.
 #[derive(Debug, Clone, Copy)]
-pub struct InstancePath<'p> {
+pub(crate) struct InstancePath<'p> {
     pub app: &'p str,
     pub id: &'p str,
 }
 
 impl InstancePath<'_> {
-    pub fn key(self) -> Result<InstanceKey, HttpError> {
+    pub(crate) fn key(self) -> Result<InstanceKey, HttpError> {
         key(self.app, self.id)
     }
 }
 
-pub fn key(app: &str, id: &str) -> Result<InstanceKey, HttpError> {
+pub(crate) fn key(app: &str, id: &str) -> Result<InstanceKey, HttpError> {
     Ok(InstanceKey::new(AppName::parse(app)?, InstanceId::parse(id)?))
 }
 
 /// Whether the request comes from a client or is replicated by a Eureka peer.
-pub fn origin(headers: &HeaderMap) -> Origin {
+pub(crate) fn origin(headers: &HeaderMap) -> Origin {
     let is_replicated = headers.get(REPLICATION).is_some_and(|value| value.as_bytes() == b"true");
     if is_replicated { Origin::Replication } else { Origin::Client }
 }
 
 /// Negotiates the response format.
-pub fn format(headers: &HeaderMap) -> Result<WireFormat, HttpError> {
+pub(crate) fn format(headers: &HeaderMap) -> Result<WireFormat, HttpError> {
     let accept = joined_header(headers, &header::ACCEPT);
     let compact = joined_header(headers, &EUREKA_ACCEPT);
     response_format(accept.as_deref(), compact.as_deref()).map_err(|_| HttpError::NotAcceptable)
 }
 
 /// Joins all values of a header with commas.
-pub fn joined_header<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<Cow<'h, str>> {
+pub(crate) fn joined_header<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<Cow<'h, str>> {
     let mut values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
     let first = values.next()?;
     Some(values.fold(first, |joined, value| joined + "," + value))

@@ -19,20 +19,24 @@ use crate::http::state::AppState;
 const MAX_REASON_CHARS: usize = 300;
 
 /// A request body and the format given by its Content-Type.
-pub struct RequestPayload {
+pub(crate) struct RequestPayload {
     pub format: RequestFormat,
     pub bytes: Bytes,
 }
 
 /// Determines the body format from the Content-Type.
-pub fn format(headers: &HeaderMap) -> Result<RequestFormat, HttpError> {
+pub(crate) fn format(headers: &HeaderMap) -> Result<RequestFormat, HttpError> {
     let content_type =
         request::joined_header(headers, &header::CONTENT_TYPE).ok_or(HttpError::NoContentType)?;
     request_format(Some(&content_type)).map_err(|_| HttpError::UnsupportedMediaType)
 }
 
 /// Reads the entire body. The size limit applies both before and after decompression.
-pub async fn read(state: &AppState, headers: &HeaderMap, body: Body) -> Result<RequestPayload, HttpError> {
+pub(crate) async fn read(
+    state: &AppState,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<RequestPayload, HttpError> {
     let format = format(headers)?;
     let max_bytes = state.config.max_body_bytes;
     let content_length =
@@ -63,7 +67,10 @@ pub async fn read(state: &AppState, headers: &HeaderMap, body: Body) -> Result<R
 }
 
 /// Deserializes a JSON body, or returns the error response.
-pub async fn json<T: DeserializeOwned>(state: &AppState, request: Request<Body>) -> Result<T, HttpResponse> {
+pub(crate) async fn json<T: DeserializeOwned>(
+    state: &AppState,
+    request: Request<Body>,
+) -> Result<T, HttpResponse> {
     let (head, body) = request.into_parts();
     let is_json = head.headers.contains_key(header::CONTENT_TYPE)
         && format(&head.headers).is_ok_and(|format| format == RequestFormat::Json);
@@ -76,7 +83,7 @@ pub async fn json<T: DeserializeOwned>(state: &AppState, request: Request<Body>)
 }
 
 /// Builds the error for an unparsable body. The response echoes the request's media type, without parameters.
-pub fn parse_error(headers: &HeaderMap, format: RequestFormat, reason: impl ToString) -> HttpError {
+pub(crate) fn parse_error(headers: &HeaderMap, format: RequestFormat, reason: impl ToString) -> HttpError {
     let content_type = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes());
     let media_type = content_type.and_then(|value| value.split(|byte| *byte == b';').next());
     let media_type = media_type.and_then(|value| HeaderValue::from_bytes(value).ok());

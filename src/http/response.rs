@@ -14,26 +14,26 @@ use rs_registry_core::view::{Page, PageChunks};
 
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"rs-registry\", charset=\"UTF-8\"");
 
-pub type HttpResponse = Response<Body>;
+pub(crate) type HttpResponse = Response<Body>;
 
 /// Response extension: how long a long poll waited. This time is excluded from the latency metrics.
 #[derive(Debug, Clone, Copy)]
-pub struct LongPollDuration(pub Duration);
+pub(crate) struct LongPollDuration(pub Duration);
 
-pub fn empty(status: StatusCode) -> HttpResponse {
+pub(crate) fn empty(status: StatusCode) -> HttpResponse {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
     response
 }
 
 /// Omits `Content-Length`, which on a 304 would have to match the full document.
-pub fn not_modified() -> HttpResponse {
+pub(crate) fn not_modified() -> HttpResponse {
     let mut response = Response::new(Body::from_stream(stream::empty::<Result<Bytes, Infallible>>()));
     *response.status_mut() = StatusCode::NOT_MODIFIED;
     response
 }
 
-pub fn text(status: StatusCode, media_type: &'static str, text: impl Into<Bytes>) -> HttpResponse {
+pub(crate) fn text(status: StatusCode, media_type: &'static str, text: impl Into<Bytes>) -> HttpResponse {
     let mut response = Response::new(Body::from(text.into()));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
@@ -41,22 +41,22 @@ pub fn text(status: StatusCode, media_type: &'static str, text: impl Into<Bytes>
 }
 
 /// A 400 for a path segment that is not valid UTF-8 after percent-decoding.
-pub fn not_utf8() -> HttpResponse {
+pub(crate) fn not_utf8() -> HttpResponse {
     text(StatusCode::BAD_REQUEST, "text/plain", "path segment is not valid UTF-8")
 }
 
-pub fn json(status: StatusCode, value: &serde_json::Value) -> HttpResponse {
+pub(crate) fn json(status: StatusCode, value: &serde_json::Value) -> HttpResponse {
     text(status, "application/json", value.to_string())
 }
 
 /// `location` must be relative to the request path, because a proxy may have added a prefix.
-pub fn redirect(location: &str) -> HttpResponse {
+pub(crate) fn redirect(location: &str) -> HttpResponse {
     let location = HeaderValue::try_from(location).unwrap_or(HeaderValue::from_static("./"));
     with_header(empty(StatusCode::FOUND), header::LOCATION, location)
 }
 
 /// A 401 with a Basic challenge. Browsers also get `page`, which they show if the user cancels the prompt.
-pub fn unauthorized(headers: &HeaderMap, page: &'static str) -> HttpResponse {
+pub(crate) fn unauthorized(headers: &HeaderMap, page: &'static str) -> HttpResponse {
     let accept = headers.get(header::ACCEPT).map(HeaderValue::as_bytes).unwrap_or_default();
     let response = if accept.starts_with(b"text/html") {
         text(StatusCode::UNAUTHORIZED, "text/html; charset=utf-8", page)
@@ -66,12 +66,12 @@ pub fn unauthorized(headers: &HeaderMap, page: &'static str) -> HttpResponse {
     with_header(response, header::WWW_AUTHENTICATE, CHALLENGE)
 }
 
-pub fn with_header(mut response: HttpResponse, name: HeaderName, value: HeaderValue) -> HttpResponse {
+pub(crate) fn with_header(mut response: HttpResponse, name: HeaderName, value: HeaderValue) -> HttpResponse {
     response.headers_mut().insert(name, value);
     response
 }
 
-pub fn page(page: Page) -> HttpResponse {
+pub(crate) fn page(page: Page) -> HttpResponse {
     let (media_type, gzip, remaining) = (page.media_type(), page.gzip(), page.len() as u64);
     let mut response = Response::new(Body::new(PageBody { chunks: page.into_iter(), remaining }));
     let headers = response.headers_mut();

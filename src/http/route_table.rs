@@ -10,7 +10,7 @@ use crate::auth::Role;
 use crate::dashboard::ASSETS;
 
 /// Segments in the longest route, including the Eureka prefix: `/eureka/v2/apps/{app}/{id}/status`.
-pub const MAX_SEGMENTS: usize = 6;
+pub(crate) const MAX_SEGMENTS: usize = 6;
 
 /// The HTTP methods that routes distinguish. `HEAD` is served as `GET`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -122,7 +122,7 @@ const FILE: &str = "{file}";
 
 /// Eureka routes, relative to a prefix such as `/eureka`, `/eureka/v2` or `/v2`.
 #[rustfmt::skip]
-pub static EUREKA_ROUTES: &[RoutePath<EurekaAction>] = {
+pub(crate) static EUREKA_ROUTES: &[RoutePath<EurekaAction>] = {
     use EurekaAction::*;
     &[
         eureka(&["apps"], &[get(Applications, RouteLabel::Apps)]),
@@ -150,7 +150,7 @@ pub static EUREKA_ROUTES: &[RoutePath<EurekaAction>] = {
 /// Non-Eureka routes. `config/base_path.rs` rejects their first segments as a base path, except for the
 /// aliases of other servers' endpoints, which resolve to the same handlers under such a base path.
 #[rustfmt::skip]
-pub static NODE_ROUTES: &[RoutePath<NodeAction>] = {
+pub(crate) static NODE_ROUTES: &[RoutePath<NodeAction>] = {
     use RouteAccess::{Admin, Home, Open, Operations, Registry};
     &[
         page(&["livez"], Open, &[get(NodeAction::Live, RouteLabel::Livez)]),
@@ -208,7 +208,7 @@ pub static NODE_ROUTES: &[RoutePath<NodeAction>] = {
 };
 
 /// Unmatched paths inherit the access level and metrics label of their sibling routes.
-pub fn fallback_access(segments: &[&str]) -> (RouteAccess, RouteLabel) {
+pub(crate) fn fallback_access(segments: &[&str]) -> (RouteAccess, RouteLabel) {
     match segments {
         ["actuator", "health", ..] => (RouteAccess::Open, RouteLabel::Actuator),
         ["actuator", ..] => (RouteAccess::Registry, RouteLabel::Actuator),

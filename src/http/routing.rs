@@ -271,7 +271,7 @@ impl AllowedMethods {
 }
 
 /// Whether the raw path starts with a Eureka prefix.
-pub fn is_eureka(path: &str) -> bool {
+pub(crate) fn is_eureka(path: &str) -> bool {
     let first = path.split('/').find(|segment| !segment.is_empty());
     first.is_some_and(|first| first == "eureka" || is_version(first))
 }
@@ -288,7 +288,7 @@ fn segments_of(path: &str) -> impl Iterator<Item = (usize, &str)> {
 }
 
 /// Whether the path is exactly a Eureka prefix, optionally followed by options.
-pub fn is_prefix(path: &str) -> bool {
+pub(crate) fn is_prefix(path: &str) -> bool {
     PathSegments::new(path, |segment| segment).is_prefix()
 }
 

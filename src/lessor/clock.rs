@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// Advances on each pulse by the elapsed time, capped at two pulse intervals. A process that was suspended or
 /// starved of CPU could not accept renewals either, so that time must not count against any lease.
 #[derive(Debug)]
-pub struct LeaseClock {
+pub(crate) struct LeaseClock {
     max_step: Duration,
     last_pulse: Instant,
     at_last_pulse: Duration,
@@ -17,24 +17,24 @@ pub struct LeaseClock {
 
 impl LeaseClock {
     /// Creates a clock that expects a pulse every `pulse`.
-    pub fn new(pulse: Duration, now: Instant) -> Self {
+    pub(crate) fn new(pulse: Duration, now: Instant) -> Self {
         Self { max_step: pulse * 2, last_pulse: now, at_last_pulse: Duration::ZERO }
     }
 
     /// Advances the clock, unless it is paused (`running` is false).
-    pub fn pulse(&mut self, now: Instant, running: bool) {
+    pub(crate) fn pulse(&mut self, now: Instant, running: bool) {
         if running {
             self.at_last_pulse += self.step(now);
         }
         self.last_pulse = now;
     }
 
-    pub fn at_last_pulse_ms(&self) -> u64 {
+    pub(crate) fn at_last_pulse_ms(&self) -> u64 {
         millis(self.at_last_pulse)
     }
 
     /// Returns the current time, including the time since the last pulse.
-    pub fn now_ms(&self, now: Instant) -> u64 {
+    pub(crate) fn now_ms(&self, now: Instant) -> u64 {
         // Round up so that a deadline derived from this reading never fires early.
         millis(self.at_last_pulse + self.step(now)) + 1
     }

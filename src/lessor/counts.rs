@@ -8,7 +8,7 @@ use super::replacements::{ReplacementRole, ReplacementTracker};
 
 /// The state of a lease as tracked by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LeaseState {
+pub(crate) enum LeaseState {
     /// Not renewed since this node became leader, but not yet overdue.
     Inherited,
     Renewed,
@@ -20,7 +20,7 @@ pub enum LeaseState {
 
 /// The attributes that determine how a lease is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CountedLease {
+pub(crate) struct CountedLease {
     pub state: LeaseState,
     pub role: ReplacementRole,
     pub is_from_site: bool,
@@ -28,7 +28,7 @@ pub struct CountedLease {
 
 /// Lease counts for one scope, excluding overdue leases that a new instance has replaced.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct LeaseCounts {
+pub(crate) struct LeaseCounts {
     pub leases: u32,
     pub inherited: u32,
     /// Includes held leases.
@@ -36,7 +36,7 @@ pub struct LeaseCounts {
 }
 
 #[derive(Debug, Default)]
-pub struct CountsByScope {
+pub(crate) struct CountsByScope {
     /// Totals for the cluster and for each site.
     totals: HashMap<PreservationScope, ScopeTotals>,
     applications: HashMap<AppName, ApplicationCounts>,
@@ -59,7 +59,7 @@ struct ApplicationCounts {
 }
 
 impl CountsByScope {
-    pub fn get(&self, scope: &PreservationScope) -> LeaseCounts {
+    pub(crate) fn get(&self, scope: &PreservationScope) -> LeaseCounts {
         match scope {
             PreservationScope::Cluster | PreservationScope::Site(_) => self.totals(scope).counts,
             PreservationScope::Application(app) => {
@@ -69,12 +69,12 @@ impl CountsByScope {
     }
 
     /// Returns the number of applications with overdue leases in the cluster or a site.
-    pub fn overdue_applications(&self, scope: &PreservationScope) -> u32 {
+    pub(crate) fn overdue_applications(&self, scope: &PreservationScope) -> u32 {
         self.totals(scope).overdue_applications
     }
 
     /// The scopes that contain an application's leases, widest first.
-    pub fn scopes_of(&self, app: &AppName) -> [PreservationScope; 2] {
+    pub(crate) fn scopes_of(&self, app: &AppName) -> [PreservationScope; 2] {
         let enclosing =
             self.applications.get(app).map_or(PreservationScope::Cluster, |it| it.enclosing.clone());
         [enclosing, PreservationScope::Application(app.clone())]
@@ -85,7 +85,12 @@ impl CountsByScope {
     }
 
     /// Records that a lease was added (`before` is `None`), removed (`after` is `None`) or updated.
-    pub fn update(&mut self, app: &AppName, before: Option<CountedLease>, after: Option<CountedLease>) {
+    pub(crate) fn update(
+        &mut self,
+        app: &AppName,
+        before: Option<CountedLease>,
+        after: Option<CountedLease>,
+    ) {
         if before == after {
             return;
         }

@@ -24,7 +24,7 @@ const MAX_EXPIRED_PER_BATCH: usize = 200;
 const MAX_CHECKS_PER_BATCH: usize = 2000;
 
 #[derive(Debug)]
-pub struct Deadlines {
+pub(crate) struct Deadlines {
     bucket_ms: u64,
     window_ms: u64,
     /// The keys to check in each time bucket. A renewal does not move its key; it is rescheduled lazily when
@@ -47,13 +47,13 @@ enum RenewalSource {
 
 /// The instance fields that the lessor needs, cached so that a renewal does not decode the instance.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct LeaseProfile {
+pub(crate) struct LeaseProfile {
     pub interval_ms: u64,
     pub is_in_lane: bool,
 }
 
 impl LeaseProfile {
-    pub fn of(app: &AppName, registration: &Registration) -> Self {
+    pub(crate) fn of(app: &AppName, registration: &Registration) -> Self {
         let is_in_lane = LaneApp::from_instance(app, &registration.instance).is_some();
         Self { interval_ms: registration.lease_terms().interval_ms, is_in_lane }
     }
@@ -119,7 +119,7 @@ impl Deadline {
 
 /// A lease whose deadline has passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExpiredLease {
+pub(crate) struct ExpiredLease {
     pub key: InstanceKey,
     /// The renewal sequence number at the time of expiration.
     pub renew_seq: u64,
@@ -131,7 +131,7 @@ pub struct ExpiredLease {
 
 /// How this leader learned of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LeaseDiscovery {
+pub(crate) enum LeaseDiscovery {
     /// It was just renewed.
     Renewed,
     /// It already existed when this node became leader.
@@ -143,7 +143,7 @@ pub enum LeaseDiscovery {
 impl Deadlines {
     /// `bucket` is the check interval. A lease becomes overdue `window` before its deadline, but only once
     /// two thirds of its duration have elapsed and it has missed a heartbeat.
-    pub fn new(bucket: Duration, window: Duration) -> Self {
+    pub(crate) fn new(bucket: Duration, window: Duration) -> Self {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         Self {
             bucket_ms: millis(bucket).max(1),
@@ -156,7 +156,7 @@ impl Deadlines {
         }
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.buckets = BTreeMap::new();
         self.leases = HashMap::default();
         self.counts = CountsByScope::default();
@@ -165,7 +165,7 @@ impl Deadlines {
     }
 
     /// Preallocates capacity. Growing incrementally would double the cost of inserting the leases.
-    pub fn reserve(&mut self, leases: usize) {
+    pub(crate) fn reserve(&mut self, leases: usize) {
         self.leases.reserve(leases);
     }
 
@@ -175,21 +175,21 @@ impl Deadlines {
     }
 
     /// Whether this leader has seen a renewal of the lease and the lease is not yet overdue.
-    pub fn is_renewed(&self, key: &InstanceKey) -> bool {
+    pub(crate) fn is_renewed(&self, key: &InstanceKey) -> bool {
         self.leases.get(key).is_some_and(|deadline| deadline.state == LeaseState::Renewed)
     }
 
-    pub fn counts(&self) -> &CountsByScope {
+    pub(crate) fn counts(&self) -> &CountsByScope {
         &self.counts
     }
 
     /// Resets the deadline as of `now_ms`, keeping the cached profile.
-    pub fn renew(&mut self, key: &InstanceKey, lease: &Lease, discovery: LeaseDiscovery, now_ms: u64) {
+    pub(crate) fn renew(&mut self, key: &InstanceKey, lease: &Lease, discovery: LeaseDiscovery, now_ms: u64) {
         self.update(key, lease, None, discovery, now_ms);
     }
 
     /// Resets the deadline as of `now_ms` and replaces the cached profile.
-    pub fn put(
+    pub(crate) fn put(
         &mut self,
         key: &InstanceKey,
         lease: &Lease,
@@ -277,7 +277,7 @@ impl Deadlines {
         abandoned
     }
 
-    pub fn remove(&mut self, key: &InstanceKey) {
+    pub(crate) fn remove(&mut self, key: &InstanceKey) {
         if let Some(previous) = self.leases.remove(key) {
             // Passing through the overdue state consumes its replacement, which then cannot cover another
             // lease.
@@ -289,7 +289,7 @@ impl Deadlines {
 
     /// Returns a batch of the leases that have expired by `now_ms`, in bucket order. Use
     /// [`Deadlines::has_backlog`] to find out whether more remain.
-    pub fn take_expired(&mut self, now_ms: u64) -> Vec<ExpiredLease> {
+    pub(crate) fn take_expired(&mut self, now_ms: u64) -> Vec<ExpiredLease> {
         let mut take_expired = Vec::new();
         let mut checks = 0;
         while take_expired.len() < MAX_EXPIRED_PER_BATCH
@@ -309,18 +309,18 @@ impl Deadlines {
     }
 
     /// Whether any leases are still due for a check at `now_ms`.
-    pub fn has_backlog(&self, now_ms: u64) -> bool {
+    pub(crate) fn has_backlog(&self, now_ms: u64) -> bool {
         self.buckets.first_key_value().is_some_and(|(bucket, _)| *bucket <= now_ms / self.bucket_ms)
     }
 
     /// Holds an expired lease and reports it again at `until_ms`.
-    pub fn hold(&mut self, key: &InstanceKey, until_ms: u64) {
+    pub(crate) fn hold(&mut self, key: &InstanceKey, until_ms: u64) {
         self.reschedule(key, until_ms, LeaseState::Held);
     }
 
     /// Releases the held leases in `scope`, except those still covered by an `active` scope. Each one is
     /// reported again at `until_ms(expired_ms, duration_ms)`.
-    pub fn release(
+    pub(crate) fn release(
         &mut self,
         scope: &PreservationScope,
         active: impl Fn(&PreservationScope) -> bool,
@@ -344,7 +344,7 @@ impl Deadlines {
     }
 
     /// Releases the held leases of applications in which every overdue instance has been replaced.
-    pub fn release_replaced(&mut self, now_ms: u64) {
+    pub(crate) fn release_replaced(&mut self, now_ms: u64) {
         let is_replaced =
             |app: &AppName| self.counts.get(&PreservationScope::Application(app.clone())).overdue == 0;
         let replaced = self.held.iter().filter(|(app, _)| is_replaced(app));

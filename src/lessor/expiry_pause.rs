@@ -13,14 +13,14 @@ const PAUSE_LOG_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// A condition that can keep renewals from being committed. Leases must not expire while it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PauseReason {
+pub(crate) enum PauseReason {
     QuorumUnreachable,
     SlowWrites,
 }
 
 impl PauseReason {
     /// `stalled_for` is how long writes have been pending on this node without any of them completing.
-    pub fn detect(has_quorum: bool, stalled_for: Duration) -> Option<Self> {
+    pub(crate) fn detect(has_quorum: bool, stalled_for: Duration) -> Option<Self> {
         if !has_quorum {
             Some(Self::QuorumUnreachable)
         } else if stalled_for > SLOW_WRITE_THRESHOLD {
@@ -42,14 +42,14 @@ impl fmt::Display for PauseReason {
 
 /// Tracks the current pause of the lease clock, if any.
 #[derive(Debug, Default)]
-pub struct ExpiryPause {
+pub(crate) struct ExpiryPause {
     since: Option<Instant>,
     is_logged: bool,
 }
 
 impl ExpiryPause {
     /// Starts, continues or ends the pause. A long pause logs one warning when detected and one when it ends.
-    pub fn update(&mut self, now: Instant, reason: Option<PauseReason>) {
+    pub(crate) fn update(&mut self, now: Instant, reason: Option<PauseReason>) {
         let Some(reason) = reason else {
             if let Self { since: Some(since), is_logged: true } = self {
                 let for_ms = millis(now - *since);

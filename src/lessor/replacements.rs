@@ -8,7 +8,7 @@ use rs_registry_core::registry::replaced_after_ms;
 
 /// A lease's role in replacement matching. Timestamps are in seconds of log time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReplacementRole {
+pub(crate) enum ReplacementRole {
     /// Not matched: the leader has not yet seen whether it is being renewed, or it was never `UP`.
     None,
     /// Renewed, and `UP` since this time.
@@ -19,18 +19,18 @@ pub enum ReplacementRole {
 
 impl ReplacementRole {
     /// Returns the role of a renewed lease. `up_ms` is 0 if the instance was never `UP`.
-    pub fn renewed(up_ms: i64) -> Self {
+    pub(crate) fn renewed(up_ms: i64) -> Self {
         if up_ms == 0 { Self::None } else { Self::Started(up_ms.div_euclid(1000)) }
     }
 
-    pub fn overdue(up_ms: i64, renewed_ms: i64) -> Self {
+    pub(crate) fn overdue(up_ms: i64, renewed_ms: i64) -> Self {
         Self::Stopped(replaced_after_ms(up_ms, renewed_ms).div_euclid(1000))
     }
 }
 
 /// The leases of one application, indexed by [`ReplacementRole`].
 #[derive(Debug, Default)]
-pub struct ReplacementTracker {
+pub(crate) struct ReplacementTracker {
     started: BTreeMap<i64, Started>,
     stopped: BTreeMap<i64, u32>,
 }
@@ -45,7 +45,7 @@ struct Started {
 
 impl ReplacementTracker {
     /// Records that a lease was added (`before` is `None`), removed (`after` is `None`) or changed its role.
-    pub fn update(&mut self, before: Option<ReplacementRole>, after: Option<ReplacementRole>) {
+    pub(crate) fn update(&mut self, before: Option<ReplacementRole>, after: Option<ReplacementRole>) {
         match before {
             Some(ReplacementRole::Started(at)) => self.remove_started(at),
             Some(ReplacementRole::Stopped(at)) => self.remove_stopped(at),
@@ -60,7 +60,7 @@ impl ReplacementTracker {
     }
 
     /// Returns the number of overdue leases that can each be matched to a distinct replacement.
-    pub fn count(&self) -> u32 {
+    pub(crate) fn count(&self) -> u32 {
         let Some((first, _)) = self.stopped.first_key_value() else {
             return 0;
         };

@@ -29,7 +29,7 @@ const UPDATE_INTERVAL_MS: u64 = 1000;
 
 /// Why self-preservation was deactivated in a scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DeactivationReason {
+pub(crate) enum DeactivationReason {
     /// The overdue ratio recovered: the leases were renewed, or expired after the maximum hold time.
     BelowThreshold,
     Disabled,
@@ -37,7 +37,7 @@ pub enum DeactivationReason {
 
 /// The changes that the lessor must propose.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct LessorDecisions {
+pub(crate) struct LessorDecisions {
     /// The leases to expire, each with its renewal sequence number at the deadline.
     pub expire: Vec<(InstanceKey, u64)>,
     /// Whether another batch is already due.
@@ -49,7 +49,7 @@ pub struct LessorDecisions {
 }
 
 #[derive(Debug)]
-pub struct SelfPreservation {
+pub(crate) struct SelfPreservation {
     settings: SelfPreservationSettings,
     /// The scopes in which self-preservation is active according to the replicated state.
     active: BTreeMap<PreservationScope, OverdueStats>,
@@ -60,24 +60,24 @@ pub struct SelfPreservation {
 }
 
 impl SelfPreservation {
-    pub fn new(settings: SelfPreservationSettings) -> Self {
+    pub(crate) fn new(settings: SelfPreservationSettings) -> Self {
         Self { settings, active: BTreeMap::new(), deactivating: BTreeSet::new(), updated_ms: 0 }
     }
 
-    pub fn set(&mut self, scope: &PreservationScope, overdue_counts: Option<OverdueStats>) {
+    pub(crate) fn set(&mut self, scope: &PreservationScope, overdue_counts: Option<OverdueStats>) {
         match overdue_counts {
             Some(overdue_counts) => self.active.insert(scope.clone(), overdue_counts),
             None => self.active.remove(scope),
         };
     }
 
-    pub fn reset(&mut self, active: impl Iterator<Item = (PreservationScope, OverdueStats)>) {
+    pub(crate) fn reset(&mut self, active: impl Iterator<Item = (PreservationScope, OverdueStats)>) {
         self.active = active.collect();
         self.updated_ms = 0;
     }
 
     /// Decides which leases expire, and which scopes to activate, update or deactivate.
-    pub fn decide(&mut self, deadlines: &mut Deadlines, now_ms: u64) -> LessorDecisions {
+    pub(crate) fn decide(&mut self, deadlines: &mut Deadlines, now_ms: u64) -> LessorDecisions {
         deadlines.release_replaced(now_ms);
         let due = deadlines.take_expired(now_ms);
         let mut decisions =
@@ -170,7 +170,7 @@ impl SelfPreservation {
         u64::try_from(self.settings.max_hold.as_millis()).unwrap_or(u64::MAX)
     }
 
-    pub fn is_active_anywhere(&self) -> bool {
+    pub(crate) fn is_active_anywhere(&self) -> bool {
         !self.active.is_empty()
     }
 

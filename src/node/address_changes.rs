@@ -31,7 +31,7 @@ struct MovedMember {
 }
 
 /// Durably writes the address changes, replacing any earlier ones.
-pub fn write(dir: &Path, changes: &BTreeMap<NodeId, AddressChange>) -> anyhow::Result<()> {
+pub(crate) fn write(dir: &Path, changes: &BTreeMap<NodeId, AddressChange>) -> anyhow::Result<()> {
     let moved =
         changes.iter().map(|(id, addresses)| MovedMember { node_id: *id, addresses: addresses.clone() });
     let text = toml::to_string(&AddressesFile { moved: moved.collect() })?;
@@ -46,7 +46,7 @@ pub fn write(dir: &Path, changes: &BTreeMap<NodeId, AddressChange>) -> anyhow::R
 }
 
 /// Reads address changes that may not be in the log yet. A missing file means no changes.
-pub fn read(dir: &Path) -> anyhow::Result<BTreeMap<NodeId, AddressChange>> {
+pub(crate) fn read(dir: &Path) -> anyhow::Result<BTreeMap<NodeId, AddressChange>> {
     let path = dir.join(FILE_NAME);
     let text = match fs::read_to_string(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
@@ -58,7 +58,7 @@ pub fn read(dir: &Path) -> anyhow::Result<BTreeMap<NodeId, AddressChange>> {
 }
 
 /// Removes the file once the addresses are in the log. Call only if the file exists.
-pub async fn remove_when_logged(dir: PathBuf, consensus: Consensus) {
+pub(crate) async fn remove_when_logged(dir: PathBuf, consensus: Consensus) {
     while !consensus.addresses().is_written() {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }

@@ -22,7 +22,7 @@ use crate::state_machine::StateMachine;
 
 /// The components shared by the background tasks.
 #[derive(Clone)]
-pub struct BackgroundTasks {
+pub(crate) struct BackgroundTasks {
     pub config: Config,
     pub consensus: Consensus,
     pub state_machine: StateMachine,
@@ -33,7 +33,7 @@ pub struct BackgroundTasks {
 
 impl BackgroundTasks {
     /// Spawns all tasks. Dropping the returned set aborts them.
-    pub fn start(self, comparer: Comparer) -> JoinSet<()> {
+    pub(crate) fn start(self, comparer: Comparer) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         self.start_raft_tasks(&mut tasks);
         let interval = Duration::from_millis(self.config.state_flush_interval_ms);
@@ -79,7 +79,7 @@ impl BackgroundTasks {
     }
 
     /// Spawns the tasks that deliver changes to Eureka peers and webhooks while this node is the leader.
-    pub fn start_delivery_tasks(&self, outgoing: &Outgoing, parts: &mut TaskSupervisor) {
+    pub(crate) fn start_delivery_tasks(&self, outgoing: &Outgoing, parts: &mut TaskSupervisor) {
         let receivers: Arc<[_]> = outgoing.sinks().into();
         for receiver in &*receivers {
             let (node, receiver) = (self.clone(), receiver.clone());

@@ -11,7 +11,7 @@ const BOOTSTRAP_HEAD_START: Duration = Duration::from_millis(1500);
 
 /// Bootstraps or joins the cluster, and concurrently records when the node first catches up. From then on
 /// it serves its local state, even if its disk fails or it loses contact with the cluster.
-pub async fn bootstrap_or_join(consensus: Consensus, peers: Arc<Peers>, config: Config) {
+pub(crate) async fn bootstrap_or_join(consensus: Consensus, peers: Arc<Peers>, config: Config) {
     tokio::join!(consensus.wait_until_caught_up(), enter_cluster(&consensus, &peers, &config));
 }
 

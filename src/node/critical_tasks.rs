@@ -6,7 +6,7 @@ use std::future::pending;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 
 /// Resolves when one of `tasks` panics. Tasks that finish normally are ignored.
-pub async fn first_panic(tasks: &mut JoinSet<()>) -> String {
+pub(crate) async fn first_panic(tasks: &mut JoinSet<()>) -> String {
     while let Some(result) = tasks.join_next().await {
         if let Err(error) = result
             && error.is_panic()
@@ -18,7 +18,7 @@ pub async fn first_panic(tasks: &mut JoinSet<()>) -> String {
 }
 
 /// Resolves when `task`, which should run for the lifetime of the node, exits.
-pub async fn unexpected_exit(name: &str, task: &mut JoinHandle<()>) -> String {
+pub(crate) async fn unexpected_exit(name: &str, task: &mut JoinHandle<()>) -> String {
     match task.await {
         Ok(()) => format!("{name} exited unexpectedly"),
         Err(error) => format!("{name} exited unexpectedly: {}", reason(error)),
@@ -32,7 +32,7 @@ fn reason(error: JoinError) -> String {
 }
 
 /// Returns the panic payload if it is a string.
-pub fn panic_message(panic: &(dyn Any + Send)) -> Option<&str> {
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> Option<&str> {
     panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str))
 }
 

@@ -21,7 +21,7 @@ use crate::storage::{self, FdExhaustion, SnapshotDir, StateStore, StateStoreErro
 const THREAD_SPAWN_FAILED: &str = "cannot spawn a thread to open the log; raise this user's thread limit";
 
 /// The opened data directory of a node.
-pub struct DataDir {
+pub(crate) struct DataDir {
     pub lock: DirLock,
     pub log: LogStore,
     pub state_machine: StateMachine,
@@ -32,7 +32,7 @@ pub struct DataDir {
 ///
 /// Call this on the main thread. On any other thread glibc grows the heap page by page, which costs about a
 /// seventh of the startup time. Blocking is harmless this early in startup.
-pub fn open(
+pub(crate) fn open(
     config: &Config,
     observer: Arc<dyn StateObserver>,
     metrics: Arc<Metrics>,
@@ -71,7 +71,7 @@ pub fn open(
 }
 
 /// Opens the log and the snapshot that precedes it, and verifies the snapshot's checksum.
-pub fn open_log(
+pub(crate) fn open_log(
     dir: &Path,
     formats: StorageFormatRange,
     metrics: &Metrics,
@@ -85,7 +85,7 @@ pub fn open_log(
 }
 
 /// Opens the state store. A corrupt store is moved aside, since it can be rebuilt from the snapshot and log.
-pub fn open_state(
+pub(crate) fn open_state(
     dir: &Path,
     formats: StorageFormatRange,
 ) -> anyhow::Result<(StateStore, Option<StoredState>)> {
@@ -121,7 +121,7 @@ const MARKER_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Keeps the storage format and cluster ID in the marker up to date. An older version checks the format
 /// there and does not start if it is unsupported.
-pub async fn update_marker(config: Config, machine: StateMachine) {
+pub(crate) async fn update_marker(config: Config, machine: StateMachine) {
     let (mut format, mut cluster_ids) = (machine.watch_format(), machine.cluster_ids());
     loop {
         let dir = config.data_dir.clone();
@@ -147,7 +147,7 @@ pub async fn update_marker(config: Config, machine: StateMachine) {
 
 /// Logs the divergence and flags the stored state so that the next start does not load it. Returns the
 /// error that the process exits with.
-pub async fn quarantine(config: &Config, divergence: StateDeviation) -> anyhow::Error {
+pub(crate) async fn quarantine(config: &Config, divergence: StateDeviation) -> anyhow::Error {
     tracing::error!("{divergence}");
     let (data_dir, reason) = (config.data_dir.clone(), divergence.to_string());
     let result = blocking(move || storage::quarantine(&data_dir, &reason)).await.flatten();

@@ -23,7 +23,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const FAILURE_THRESHOLD: u32 = 3;
 
 /// Raises the soft open file limit to the hard limit, and lowers `max_connections` to fit if necessary.
-pub fn limit_connections(mut config: Config) -> Config {
+pub(crate) fn limit_connections(mut config: Config) -> Config {
     let Some(limit) = raise_limit() else {
         return config;
     };
@@ -68,7 +68,7 @@ fn connection_limit(configured: usize, limit: u64, reserved: u64) -> usize {
 }
 
 /// Reports sustained file descriptor exhaustion, and clears the report on recovery.
-pub async fn monitor_exhaustion(data_dir: PathBuf, failures: DiskFailures) {
+pub(crate) async fn monitor_exhaustion(data_dir: PathBuf, failures: DiskFailures) {
     let mut consecutive_failures = 0;
     loop {
         // Opening `/dev/null` does no disk I/O, so it cannot block the runtime.

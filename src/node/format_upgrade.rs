@@ -16,7 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const APPLIED_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Upgrades the format as members are upgraded. Returns once the cluster has reached `highest`.
-pub async fn upgrade_format(
+pub(crate) async fn upgrade_format(
     consensus: &Consensus,
     machine: &StateMachine,
     peers: &Peers,

@@ -8,14 +8,14 @@ use tokio::net::TcpListener;
 use crate::config::Config;
 use crate::dns;
 
-pub async fn listen(addr: SocketAddr) -> anyhow::Result<TcpListener> {
+pub(crate) async fn listen(addr: SocketAddr) -> anyhow::Result<TcpListener> {
     TcpListener::bind(addr)
         .await
         .with_context(|| format!("cannot listen on {addr}; is another process using the port?"))
 }
 
 /// Binds `dns_addr` if it is set.
-pub async fn listen_for_dns(config: &Config) -> anyhow::Result<Option<dns::DnsSockets>> {
+pub(crate) async fn listen_for_dns(config: &Config) -> anyhow::Result<Option<dns::DnsSockets>> {
     let Some(addr) = config.dns_addr else { return Ok(None) };
     let bound = dns::DnsSockets::bind(addr).await;
     let message = || format!("dns_addr: cannot listen on {addr}; is another DNS server using the port?");
@@ -23,7 +23,7 @@ pub async fn listen_for_dns(config: &Config) -> anyhow::Result<Option<dns::DnsSo
 }
 
 /// The address to bind for peer traffic: `peer_listen_addr` if set, otherwise the resolved `peer_addr`.
-pub async fn peer_listen_addr(config: &Config) -> anyhow::Result<SocketAddr> {
+pub(crate) async fn peer_listen_addr(config: &Config) -> anyhow::Result<SocketAddr> {
     if let Some(addr) = config.peer_listen_addr {
         return Ok(addr);
     }

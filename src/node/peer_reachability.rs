@@ -7,7 +7,7 @@ use rs_registry_support::runtime::blocking;
 use crate::config::{Config, HostPort};
 
 /// Logs a warning if members on other hosts cannot connect to this node.
-pub async fn warn_if_unreachable(config: Config) {
+pub(crate) async fn warn_if_unreachable(config: Config) {
     if let Ok(Some(warning)) = blocking(move || peer_reachability_warning(&config)).await {
         tracing::warn!("{warning}");
     }

@@ -13,7 +13,7 @@ use crate::raft::{PeerConnector, Resolver};
 
 /// Connects to peers without TLS, and reports a helpful error if a peer expects TLS.
 #[derive(Debug)]
-pub struct PlainPeerConnector(pub Resolver);
+pub(crate) struct PlainPeerConnector(pub Resolver);
 
 #[tonic::async_trait]
 impl PeerConnector for PlainPeerConnector {

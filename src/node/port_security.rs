@@ -8,7 +8,7 @@ use crate::config::Config;
 
 /// Fails, naming the missing settings, if a port would be exposed without protection. `dns_addr` only
 /// causes a warning because DNS has no authentication.
-pub fn check_listen_addresses(config: &Config, peer_addr: SocketAddr) -> anyhow::Result<()> {
+pub(crate) fn check_listen_addresses(config: &Config, peer_addr: SocketAddr) -> anyhow::Result<()> {
     let clients = missing(&[
         ("tls_cert_file and tls_key_file", config.client_tls().is_some()),
         ("auth_file", config.auth_file.is_some()),

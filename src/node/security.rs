@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::http::{AccessControl, PortSecurity};
 
 /// Sets up TLS and authentication for the HTTP port, if configured.
-pub fn http_guard(
+pub(crate) fn http_guard(
     config: &Config,
     metrics: &Arc<Metrics>,
     watchers: &mut JoinSet<()>,
@@ -37,7 +37,7 @@ pub fn http_guard(
 }
 
 /// Sets up TLS for peer connections, if configured.
-pub fn peer_tls(
+pub(crate) fn peer_tls(
     config: &Config,
     metrics: &Arc<Metrics>,
     watchers: &mut JoinSet<()>,

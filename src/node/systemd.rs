@@ -18,7 +18,7 @@ const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Signals readiness, then sends status updates and watchdog pings until dropped. Readiness does not require
 /// a quorum; otherwise the first of three nodes could not finish starting before the second.
-pub async fn report_status(consensus: Consensus) {
+pub(crate) async fn report_status(consensus: Consensus) {
     if !is_supervised() {
         return;
     }
@@ -45,7 +45,7 @@ pub async fn report_status(consensus: Consensus) {
     }
 }
 
-pub async fn notify_stopping() {
+pub(crate) async fn notify_stopping() {
     if is_supervised() {
         // systemd waits for the process to exit even if this notification is lost.
         let _ = timeout(NOTIFY_TIMEOUT, notify("STOPPING=1\nSTATUS=stopping".to_owned())).await;

@@ -37,7 +37,7 @@ const ENABLE_TLS_HINT: &str = "set peer_tls_cert_file, peer_tls_key_file and pee
 
 /// Connects to peers over TLS, verifying their certificate against the configured CA and their host name.
 #[derive(Debug)]
-pub struct TlsPeerConnector {
+pub(crate) struct TlsPeerConnector {
     pub tls: PeerTls,
     pub resolver: Resolver,
 }
@@ -77,7 +77,10 @@ async fn dial(
 type PeerTlsStream = server::TlsStream<TcpStream>;
 
 /// Accepts connections from peers with a certificate from the configured CA, until the stream is dropped.
-pub fn incoming(listener: TcpListener, tls: PeerTls) -> impl Stream<Item = io::Result<PeerTlsStream>> + Send {
+pub(crate) fn incoming(
+    listener: TcpListener,
+    tls: PeerTls,
+) -> impl Stream<Item = io::Result<PeerTlsStream>> + Send {
     let (accepted, mut peers) = mpsc::channel(1);
     tokio::spawn(accept(listener, tls, accepted));
     stream::poll_fn(move |cx| peers.poll_recv(cx).map(|peer| peer.map(Ok)))

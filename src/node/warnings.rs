@@ -11,7 +11,7 @@ use crate::http::AppState;
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until dropped.
-pub async fn publish_warnings(state: Arc<AppState>) {
+pub(crate) async fn publish_warnings(state: Arc<AppState>) {
     loop {
         let warnings = &state.metrics.warnings;
         warnings.set(WarningKind::DeniedWrites, "", denied_writes(&state.write_permissions));

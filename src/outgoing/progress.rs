@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Faster poll interval until every sink has a checkpoint: the next leader would treat one without as new.
 const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Progress of a sink that has received nothing yet in a new cluster. Precedes every change.
-pub const NOTHING_RECEIVED_MS: i64 = 1;
+pub(crate) const NOTHING_RECEIVED_MS: i64 = 1;
 
 /// Proposes a checkpoint for all sinks whenever one of them has advanced far enough. Runs until dropped.
 pub async fn checkpoint_progress(sinks: &[Arc<dyn ChangeSink>], machine: &StateMachine, proposer: &Proposer) {

@@ -19,9 +19,9 @@ use super::types::RaftEntry;
 use crate::state_machine::StateMachine;
 
 /// The sender's configured cluster name.
-pub const CLUSTER_HEADER: &str = "x-registry-cluster";
+pub(crate) const CLUSTER_HEADER: &str = "x-registry-cluster";
 /// The cluster IDs known to the sender: the current one first, then previous ones.
-pub const CLUSTER_ID_HEADER: &str = "x-registry-cluster-id";
+pub(crate) const CLUSTER_ID_HEADER: &str = "x-registry-cluster-id";
 /// The ID of the intended recipient. Any other node must reject the request.
 pub const RECIPIENT_HEADER: &str = "x-registry-to";
 

@@ -19,16 +19,16 @@ pub(super) struct PanicMonitor(watch::Sender<bool>);
 
 impl PanicMonitor {
     /// Runs `start` and records panics in every task that it spawns, transitively.
-    pub async fn watch<F: Future>(&self, start: F) -> F::Output {
+    pub(crate) async fn watch<F: Future>(&self, start: F) -> F::Output {
         PANICS.scope(self.clone(), start).await
     }
 
-    pub fn has_panicked(&self) -> bool {
+    pub(crate) fn has_panicked(&self) -> bool {
         *self.0.borrow()
     }
 
     /// Waits until a task has panicked.
-    pub async fn wait_for_panic(&self) {
+    pub(crate) async fn wait_for_panic(&self) {
         // Cannot fail: `self` owns the sender.
         drop(self.0.subscribe().wait_for(|has_panicked| *has_panicked).await);
     }

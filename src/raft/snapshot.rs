@@ -29,7 +29,7 @@ pub enum SnapshotData {
     Received(LoadedSnapshot),
 }
 
-pub type RaftSnapshot = SnapshotOf<TypeConfig, SnapshotData>;
+pub(crate) type RaftSnapshot = SnapshotOf<TypeConfig, SnapshotData>;
 
 pub struct SnapshotBuilder {
     snapshots: SnapshotDir,
@@ -98,7 +98,7 @@ impl SnapshotBuilder {
 
 /// Runs `check` on this node's snapshot before it is sent. Any failure, even a read error, schedules a
 /// rebuild.
-pub async fn verify_for_transfer(
+pub(crate) async fn verify_for_transfer(
     snapshot: SnapshotData,
     check: fn(&SnapshotFile) -> Result<(), SnapshotError>,
 ) -> io::Result<SnapshotFile> {
@@ -116,7 +116,7 @@ pub async fn verify_for_transfer(
 }
 
 /// Extracts the Raft snapshot metadata from a state header.
-pub fn snapshot_meta(header: StateHeader) -> Result<SnapshotMetaOf<TypeConfig>, DecodeError> {
+pub(crate) fn snapshot_meta(header: StateHeader) -> Result<SnapshotMetaOf<TypeConfig>, DecodeError> {
     Ok(SnapshotMetaOf::<TypeConfig> {
         last_log_id: header.applied.as_ref().map(log_id_from_message),
         last_membership: stored_membership_from_message(header.membership)?,

@@ -39,33 +39,33 @@ openraft::declare_raft_types!(
         AsyncRuntime = RaftRuntime,
 );
 
-pub type RaftEntry = EntryOf<TypeConfig>;
-pub type RaftLogId = LogIdOf<TypeConfig>;
-pub type RaftVote = VoteOf<TypeConfig>;
-pub type RaftStoredMembership = StoredMembershipOf<TypeConfig>;
-pub type RaftMembership = Membership<NodeId, Node>;
+pub(crate) type RaftEntry = EntryOf<TypeConfig>;
+pub(crate) type RaftLogId = LogIdOf<TypeConfig>;
+pub(crate) type RaftVote = VoteOf<TypeConfig>;
+pub(crate) type RaftStoredMembership = StoredMembershipOf<TypeConfig>;
+pub(crate) type RaftMembership = Membership<NodeId, Node>;
 
-pub fn log_id(term: u64, index: u64) -> RaftLogId {
+pub(crate) fn log_id(term: u64, index: u64) -> RaftLogId {
     LogId::new_term_index(term, index)
 }
 
-pub fn log_id_at(LogPosition { term, index }: LogPosition) -> RaftLogId {
+pub(crate) fn log_id_at(LogPosition { term, index }: LogPosition) -> RaftLogId {
     log_id(term, index)
 }
 
-pub fn position(log_id: &RaftLogId) -> LogPosition {
+pub(crate) fn position(log_id: &RaftLogId) -> LogPosition {
     LogPosition { term: log_id.committed_leader_id().term, index: log_id.index }
 }
 
-pub fn log_id_to_message(log_id: &RaftLogId) -> message::LogId {
+pub(crate) fn log_id_to_message(log_id: &RaftLogId) -> message::LogId {
     message::LogId { term: log_id.committed_leader_id().term, index: log_id.index }
 }
 
-pub fn log_id_from_message(message: &message::LogId) -> RaftLogId {
+pub(crate) fn log_id_from_message(message: &message::LogId) -> RaftLogId {
     log_id(message.term, message.index)
 }
 
-pub fn vote_to_message(vote: &RaftVote) -> message::Vote {
+pub(crate) fn vote_to_message(vote: &RaftVote) -> message::Vote {
     message::Vote {
         term: vote.leader_id.term,
         node_id: vote.leader_id.voted_for,
@@ -74,13 +74,13 @@ pub fn vote_to_message(vote: &RaftVote) -> message::Vote {
     }
 }
 
-pub fn vote_from_message(message: Option<message::Vote>) -> Result<RaftVote, DecodeError> {
+pub(crate) fn vote_from_message(message: Option<message::Vote>) -> Result<RaftVote, DecodeError> {
     let message = message.ok_or(DecodeError::Missing("a vote"))?;
     let leader_id = LeaderId { term: message.term, voted_for: message.node_id };
     Ok(Vote { leader_id, committed: message.committed })
 }
 
-pub fn membership_to_message(membership: &RaftMembership) -> message::Membership {
+pub(crate) fn membership_to_message(membership: &RaftMembership) -> message::Membership {
     let voters = membership.get_joint_config().iter();
     let node = |node: &Node| message::Node { peer_addr: node.peer_addr.clone() };
     message::Membership {
@@ -90,7 +90,7 @@ pub fn membership_to_message(membership: &RaftMembership) -> message::Membership
 }
 
 /// Fails if a voter has no address.
-pub fn membership_from_message(message: message::Membership) -> Result<RaftMembership, DecodeError> {
+pub(crate) fn membership_from_message(message: message::Membership) -> Result<RaftMembership, DecodeError> {
     let voters: Vec<BTreeSet<NodeId>> =
         message.voters.into_iter().map(|set| set.node_ids.into_iter().collect()).collect();
     let node = |node: message::Node| Node { peer_addr: node.peer_addr };
@@ -102,14 +102,14 @@ pub fn membership_from_message(message: message::Membership) -> Result<RaftMembe
     Membership::new(voters, nodes).map_err(|_| DecodeError::Missing("the address of a voter"))
 }
 
-pub fn stored_membership_to_message(stored: &RaftStoredMembership) -> message::StoredMembership {
+pub(crate) fn stored_membership_to_message(stored: &RaftStoredMembership) -> message::StoredMembership {
     message::StoredMembership {
         log_id: stored.log_id().as_ref().map(log_id_to_message),
         membership: Some(membership_to_message(stored.membership())),
     }
 }
 
-pub fn stored_membership_from_message(
+pub(crate) fn stored_membership_from_message(
     message: Option<message::StoredMembership>,
 ) -> Result<RaftStoredMembership, DecodeError> {
     let message = message.ok_or(DecodeError::Missing("a membership"))?;
@@ -118,7 +118,7 @@ pub fn stored_membership_from_message(
     Ok(RaftStoredMembership::new(log_id, membership_from_message(membership)?))
 }
 
-pub fn entry_to_message(entry: &RaftEntry) -> message::Entry {
+pub(crate) fn entry_to_message(entry: &RaftEntry) -> message::Entry {
     use message::entry::Payload;
     let payload = match &entry.payload {
         EntryPayload::Blank => None,
@@ -133,7 +133,7 @@ pub fn entry_to_message(entry: &RaftEntry) -> message::Entry {
 }
 
 /// Fails if the entry is incomplete or its format is not in `formats`.
-pub fn entry_from_message(
+pub(crate) fn entry_from_message(
     message: message::Entry,
     formats: StorageFormatRange,
 ) -> Result<RaftEntry, DecodeError> {

@@ -15,12 +15,12 @@ use super::lock;
 /// How long a stale index is reused, because rebuilding it scans all instances.
 const MAX_STALENESS: Duration = Duration::from_millis(250);
 
-pub struct AddressIndex {
+pub(crate) struct AddressIndex {
     view: Box<dyn Fn() -> Arc<View> + Send + Sync>,
     latest: Mutex<Option<CachedAddressIndex>>,
 }
 
-pub type InstancesByAddress = HashMap<IpAddr, Vec<InstanceKey>, RandomState>;
+pub(crate) type InstancesByAddress = HashMap<IpAddr, Vec<InstanceKey>, RandomState>;
 
 struct CachedAddressIndex {
     built_at: Instant,
@@ -29,11 +29,11 @@ struct CachedAddressIndex {
 }
 
 impl AddressIndex {
-    pub fn new(view: Box<dyn Fn() -> Arc<View> + Send + Sync>) -> Self {
+    pub(crate) fn new(view: Box<dyn Fn() -> Arc<View> + Send + Sync>) -> Self {
         Self { view, latest: Mutex::default() }
     }
 
-    pub fn by_address(&self, now: Instant) -> Arc<InstancesByAddress> {
+    pub(crate) fn by_address(&self, now: Instant) -> Arc<InstancesByAddress> {
         let view = (self.view)();
         // Build under the lock, so that concurrent callers share one rebuild.
         let mut latest = lock(&self.latest);

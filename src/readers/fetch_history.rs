@@ -23,7 +23,7 @@ const TICK: Duration = Duration::from_millis(10);
 /// Fetches this close together count as one: a delta hash mismatch triggers an immediate full fetch.
 const BURST_WINDOW: Duration = Duration::from_millis(250);
 /// The default fetch interval of Eureka clients.
-pub const DEFAULT_FETCH_INTERVAL: Duration = Duration::from_secs(30);
+pub(crate) const DEFAULT_FETCH_INTERVAL: Duration = Duration::from_secs(30);
 /// How long fetches are retained: slightly more than [`DEFAULT_FETCH_INTERVAL`], to allow for late clients.
 const HISTORY_WINDOW: Duration = Duration::from_secs(31);
 /// Every process is assumed to fetch within this window, however many instances share the address.
@@ -35,18 +35,18 @@ const MAX_GAP: Duration = Duration::from_secs(600);
 /// Maximum number of processes that can be inferred behind one address.
 const MAX_PROCESSES: usize = 5;
 /// History length for a single process: enough for its last two intervals.
-pub const SINGLE_PROCESS_HISTORY_LEN: usize = 3;
+pub(crate) const SINGLE_PROCESS_HISTORY_LEN: usize = 3;
 /// Minimum history length for several processes, regardless of age. Fewer fetches cannot reveal their number.
 const MIN_HISTORY_LEN: usize = 2 * MAX_PROCESSES + 1;
 const MAX_HISTORY_LEN: usize = 100;
 
 /// Time since the tracker was created, in [`TICK`]s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Tick(u32);
+pub(crate) struct Tick(u32);
 
 /// A fully delivered read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FetchRecord {
+pub(crate) struct FetchRecord {
     pub started: Tick,
     /// Time from the request to the last byte of the response, in [`TICK`]s.
     duration_ticks: u16,
@@ -60,7 +60,7 @@ pub struct FetchRecord {
 
 /// How a reader is identified, which bounds the number of processes behind it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum IdentifiedBy {
+pub(crate) enum IdentifiedBy {
     Cookie,
     /// By address, with the number of registered instances at that address.
     Address(usize),
@@ -68,22 +68,22 @@ pub enum IdentifiedBy {
 
 /// A reader's recent fetches, oldest first.
 #[derive(Debug, Clone, Default)]
-pub struct FetchHistory(Vec<FetchRecord>);
+pub(crate) struct FetchHistory(Vec<FetchRecord>);
 
 impl Tick {
-    pub fn after(elapsed: Duration) -> Self {
+    pub(crate) fn after(elapsed: Duration) -> Self {
         // Wraps after more than a year; differences use wrapping arithmetic.
         Self((elapsed.as_millis() / TICK.as_millis()) as u32)
     }
 
     /// Saturates at zero if `earlier` is later.
-    pub fn since(self, earlier: Self) -> Duration {
+    pub(crate) fn since(self, earlier: Self) -> Duration {
         TICK * self.0.wrapping_sub(earlier.0).cast_signed().max(0).cast_unsigned()
     }
 }
 
 impl FetchRecord {
-    pub fn new(started: Tick, ended: Tick, has_cache: bool, index: u64) -> Self {
+    pub(crate) fn new(started: Tick, ended: Tick, has_cache: bool, index: u64) -> Self {
         let mut new = Self { started, duration_ticks: 0, has_cache, is_merged: false, index };
         new.end_at(ended);
         new
@@ -101,7 +101,7 @@ impl FetchRecord {
 
 impl FetchHistory {
     /// Records a fetch. Without `has_capacity`, only the minimum history is retained.
-    pub fn add(&mut self, fetch: FetchRecord, identified_by: IdentifiedBy, has_capacity: bool) {
+    pub(crate) fn add(&mut self, fetch: FetchRecord, identified_by: IdentifiedBy, has_capacity: bool) {
         let is_single_process = identified_by == IdentifiedBy::Cookie;
         if let Some(newest) = self.0.last_mut() {
             let gap = fetch.started.since(newest.started);
@@ -152,18 +152,18 @@ impl FetchHistory {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
     /// The log index delivered to every process; 0 if nothing was delivered yet.
-    pub fn index(&self, identified_by: IdentifiedBy) -> u64 {
+    pub(crate) fn index(&self, identified_by: IdentifiedBy) -> u64 {
         let covering = self.0.iter().rev().take(self.covering_fetches(identified_by));
         covering.map(|fetch| fetch.index).min().unwrap_or_default()
     }
 
     /// The poll interval of a single process; `None` after only one fetch.
-    pub fn interval(&self, identified_by: IdentifiedBy) -> Option<Duration> {
+    pub(crate) fn interval(&self, identified_by: IdentifiedBy) -> Option<Duration> {
         let covering = self.covering_fetches(identified_by);
         let started =
             |position: usize| self.0.iter().rev().nth(position).or(self.0.first()).map(|it| it.started);
@@ -196,7 +196,7 @@ impl FetchHistory {
 
     /// Whether some process polls regularly: two fetches are [`DEFAULT_FETCH_INTERVAL`] apart, or three are
     /// evenly spaced and the next is not yet overdue.
-    pub fn is_periodic(&self) -> bool {
+    pub(crate) fn is_periodic(&self) -> bool {
         let Some(newest) = self.0.last() else { return false };
         self.0.iter().enumerate().rev().any(|(position, third)| {
             let earlier = &self.0[..position];
@@ -214,7 +214,7 @@ impl FetchHistory {
     }
 
     /// Removes the fetch that started at `started` and returns it as a new history.
-    pub fn take(&mut self, started: Tick) -> Option<Self> {
+    pub(crate) fn take(&mut self, started: Tick) -> Option<Self> {
         let position = self.0.iter().position(|fetch| fetch.started == started)?;
         Some(Self(vec![self.0.remove(position)]))
     }

@@ -26,7 +26,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 const MIN_EVICTION_THRESHOLD: usize = 16;
 
 #[derive(Debug)]
-pub struct ReaderShard {
+pub(crate) struct ReaderShard {
     readers: HashMap<ReaderId, Box<TrackedReader>, RandomState>,
     /// Interned agent strings.
     agents: HashSet<ArcStr, RandomState>,
@@ -40,7 +40,7 @@ pub struct ReaderShard {
 }
 
 #[derive(Debug, Clone)]
-pub struct TrackedReader {
+pub(crate) struct TrackedReader {
     pub address: IpAddr,
     pub agent: ArcStr,
     pub has_cookie: bool,
@@ -64,7 +64,7 @@ struct CookieOffer {
 
 /// One interest of a reader, and its fetch history.
 #[derive(Debug, Clone)]
-pub struct InterestState {
+pub(crate) struct InterestState {
     pub interest: StoredInterest,
     /// Time of the last read, even if its response was not fully delivered.
     pub last: Tick,
@@ -75,7 +75,7 @@ pub struct InterestState {
 
 /// An owned, compact form of [`Interest`].
 #[derive(Debug, Clone)]
-pub enum StoredInterest {
+pub(crate) enum StoredInterest {
     Everything,
     Applications(ArcStr),
     Vip(ArcStr),
@@ -83,7 +83,7 @@ pub enum StoredInterest {
 
 /// A read to be recorded.
 #[derive(Debug, Clone, Copy)]
-pub struct ReadRequest<'r> {
+pub(crate) struct ReadRequest<'r> {
     pub requester: &'r ReadRequester<'r>,
     pub interest: &'r Interest<'r>,
     pub cache_behavior: CacheBehavior,
@@ -92,7 +92,7 @@ pub struct ReadRequest<'r> {
 
 /// Identifies the entry to update once a read is delivered.
 #[derive(Debug, Clone, Copy)]
-pub struct ReadSlot {
+pub(crate) struct ReadSlot {
     pub reader: ReaderId,
     interest: u8,
     has_cache: bool,
@@ -103,7 +103,7 @@ pub struct ReadSlot {
 
 impl ReaderShard {
     /// `capacity` counts interests, so readers with several interests use more of it.
-    pub fn new(capacity: usize) -> Self {
+    pub(crate) fn new(capacity: usize) -> Self {
         let eviction_threshold = MIN_EVICTION_THRESHOLD.min(capacity);
         Self {
             readers: HashMap::default(),
@@ -116,7 +116,7 @@ impl ReaderShard {
     }
 
     /// Records the start of a read. Returns `None` for an unknown reader.
-    pub fn begin(&mut self, reader: ReaderId, request: &ReadRequest<'_>) -> Option<ReadSlot> {
+    pub(crate) fn begin(&mut self, reader: ReaderId, request: &ReadRequest<'_>) -> Option<ReadSlot> {
         let existing = self.readers.get_mut(&reader)?;
         existing.address = request.requester.address.to_canonical();
         let previous_len = existing.others.len();
@@ -126,7 +126,7 @@ impl ReaderShard {
     }
 
     /// Adds a reader with its first read. `previous` is the client's read from before it had a cookie.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         reader: ReaderId,
         request: &ReadRequest<'_>,
@@ -152,7 +152,7 @@ impl ReaderShard {
     }
 
     /// Removes and returns the read that set `cookie`, which was attributed to the address-based `reader`.
-    pub fn take_offered(&mut self, reader: ReaderId, cookie: ReaderId) -> Option<InterestState> {
+    pub(crate) fn take_offered(&mut self, reader: ReaderId, cookie: ReaderId) -> Option<InterestState> {
         let existing = self.readers.get_mut(&reader)?;
         let started = existing.take_offer(cookie)?;
         let read = existing.take_read(started);
@@ -164,7 +164,7 @@ impl ReaderShard {
     }
 
     /// Records a fully delivered response that ended at `ended` and covered `index`.
-    pub fn deliver(&mut self, slot: &ReadSlot, started: Tick, ended: Tick, index: u64) {
+    pub(crate) fn deliver(&mut self, slot: &ReadSlot, started: Tick, ended: Tick, index: u64) {
         let has_capacity = self.fetches < FETCHES_PER_INTEREST * self.capacity;
         let Some(reader) = self.readers.get_mut(&slot.reader) else { return };
         let identified_by = reader.identified_by(0);
@@ -184,11 +184,11 @@ impl ReaderShard {
         }
     }
 
-    pub fn get(&self, reader: ReaderId) -> Option<&TrackedReader> {
+    pub(crate) fn get(&self, reader: ReaderId) -> Option<&TrackedReader> {
         self.readers.get(&reader).map(|reader| &**reader)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (ReaderId, &TrackedReader)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ReaderId, &TrackedReader)> {
         self.readers.iter().map(|(id, reader)| (*id, &**reader))
     }
 
@@ -241,13 +241,13 @@ impl ReaderShard {
 
 impl ReadSlot {
     /// The ID in the cookie that the client sent.
-    pub fn cookie(&self) -> Option<ReaderId> {
+    pub(crate) fn cookie(&self) -> Option<ReaderId> {
         self.has_cookie.then_some(self.reader)
     }
 }
 
 impl TrackedReader {
-    pub fn reads(&self) -> impl Iterator<Item = &InterestState> {
+    pub(crate) fn reads(&self) -> impl Iterator<Item = &InterestState> {
         std::iter::once(&self.first).chain(&self.others)
     }
 
@@ -265,7 +265,7 @@ impl TrackedReader {
     }
 
     /// How the reader is identified, given the number of registered instances at its address.
-    pub fn identified_by(&self, instances: usize) -> IdentifiedBy {
+    pub(crate) fn identified_by(&self, instances: usize) -> IdentifiedBy {
         if self.has_cookie {
             IdentifiedBy::Cookie
         } else if self.address.is_loopback() {
@@ -281,7 +281,11 @@ impl TrackedReader {
     ///
     /// A reader counts immediately if it returns a cookie, shares an instance's address, or has shown that it
     /// caches. Any other reader counts once it polls at a regular interval, which ad hoc requests do not.
-    pub fn cached_interests(&self, instances: usize, now: Tick) -> impl Iterator<Item = &InterestState> {
+    pub(crate) fn cached_interests(
+        &self,
+        instances: usize,
+        now: Tick,
+    ) -> impl Iterator<Item = &InterestState> {
         let identified_by = self.identified_by(instances);
         let is_client = identified_by != IdentifiedBy::Address(0);
         self.active_interests(instances, now)
@@ -289,7 +293,11 @@ impl TrackedReader {
     }
 
     /// The unexpired interests, whether or not they are known to be cached. Empty for a tool.
-    pub fn active_interests(&self, instances: usize, now: Tick) -> impl Iterator<Item = &InterestState> {
+    pub(crate) fn active_interests(
+        &self,
+        instances: usize,
+        now: Tick,
+    ) -> impl Iterator<Item = &InterestState> {
         let identified_by = self.identified_by(instances);
         self.reads().filter(move |read| !self.is_tool && !read.is_expired(identified_by, now))
     }
@@ -378,7 +386,7 @@ impl InterestState {
 }
 
 impl StoredInterest {
-    pub fn to_interest(&self) -> Interest<'static> {
+    pub(crate) fn to_interest(&self) -> Interest<'static> {
         match self {
             Self::Everything => Interest::Everything,
             Self::Applications(names) => Interest::Applications(names.to_uppercase().into()),

@@ -16,10 +16,10 @@ use super::lock;
 
 /// A disconnected subscriber is expected to reconnect to some node within this time. Until then, it may
 /// still call the instances that it has cached.
-pub const RECONNECT_GRACE: Duration = Duration::from_secs(5);
+pub(crate) const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub struct Subscribers(Mutex<SubscribersInner>);
+pub(crate) struct Subscribers(Mutex<SubscribersInner>);
 
 #[derive(Default)]
 struct SubscribersInner {
@@ -49,7 +49,7 @@ pub struct SubscriberGuard {
 
 impl Subscribers {
     /// Registers a subscriber. It replaces a recently disconnected one with the same identity and interest.
-    pub fn subscribe(
+    pub(crate) fn subscribe(
         self: &Arc<Self>,
         requester: &ReadRequester<'_>,
         interest: Interest<'_>,
@@ -71,18 +71,18 @@ impl Subscribers {
     }
 
     /// Whether no subscriber is connected or within its reconnect grace period.
-    pub fn is_empty(&self, now: Instant) -> bool {
+    pub(crate) fn is_empty(&self, now: Instant) -> bool {
         let mut inner = lock(&self.0);
         inner.prune(now);
         inner.connected.is_empty() && inner.disconnected.is_empty()
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         lock(&self.0).connected.len()
     }
 
     /// Returns the subscribers that have not received `index`, including recently disconnected ones.
-    pub fn behind(
+    pub(crate) fn behind(
         &self,
         index: u64,
         instances_by_address: &InstancesByAddress,

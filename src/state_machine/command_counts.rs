@@ -13,7 +13,7 @@ pub(crate) struct CommandCounts {
 }
 
 impl CommandCounts {
-    pub fn record(&mut self, counter: Option<CommandCounter>, outcome: &CommandOutcome) {
+    pub(crate) fn record(&mut self, counter: Option<CommandCounter>, outcome: &CommandOutcome) {
         let done = u64::from(matches!(outcome, CommandOutcome::Done));
         match counter {
             Some(CommandCounter::Renewals) => self.renewals += done,
@@ -28,7 +28,7 @@ impl CommandCounts {
         }
     }
 
-    pub fn add_to(&self, applied: &AppliedCommands) {
+    pub(crate) fn add_to(&self, applied: &AppliedCommands) {
         applied.renewals.inc_by(self.renewals);
         applied.registrations.inc_by(self.registrations);
         applied.cancellations.inc_by(self.cancellations);

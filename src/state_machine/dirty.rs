@@ -8,7 +8,7 @@ use rs_registry_core::registry::{AppName, Change, HealthKey, InstanceKey, Operat
 use crate::storage::{InstanceUpdate, StateUpdate};
 
 #[derive(Debug, Default)]
-pub struct DirtySet {
+pub(crate) struct DirtySet {
     instances: HashMap<InstanceKey, InstanceChange>,
     delta_added: BTreeSet<u64>,
     delta_dropped: BTreeSet<u64>,
@@ -27,15 +27,15 @@ enum InstanceChange {
 }
 
 impl DirtySet {
-    pub fn all_dirty() -> Self {
+    pub(crate) fn all_dirty() -> Self {
         Self { all_dirty: true, ..Self::default() }
     }
 
-    pub fn is_all_dirty(&self) -> bool {
+    pub(crate) fn is_all_dirty(&self) -> bool {
         self.all_dirty
     }
 
-    pub fn record(&mut self, changes: &[Change]) {
+    pub(crate) fn record(&mut self, changes: &[Change]) {
         if self.all_dirty {
             return;
         }
@@ -75,7 +75,7 @@ impl DirtySet {
     }
 
     /// Returns the current values of the dirty records and resets the set. The caller fills in the header.
-    pub fn take(&mut self, registry: &Registry) -> StateUpdate {
+    pub(crate) fn take(&mut self, registry: &Registry) -> StateUpdate {
         let dirty = std::mem::take(self);
         let instances = dirty.instances.into_iter().map(|(key, change)| {
             let registration = if change == InstanceChange::Removed { None } else { registry.get(&key) };

@@ -64,7 +64,11 @@ impl From<SnapshotError> for io::Error {
     }
 }
 
-pub fn write_state(out: impl Write, header: &StateHeader, snapshot: &RegistrySnapshot) -> io::Result<()> {
+pub(crate) fn write_state(
+    out: impl Write,
+    header: &StateHeader,
+    snapshot: &RegistrySnapshot,
+) -> io::Result<()> {
     let mut out = ChecksumWriter { out, crc: crc32fast::Hasher::new() };
     out.write_all(MAGIC)?;
     write_record(&mut out, header)?;
@@ -89,7 +93,7 @@ pub fn write_state(out: impl Write, header: &StateHeader, snapshot: &RegistrySna
 
 /// Reads a snapshot written by [`write_state`], up to the checksum, which the caller must verify. Fails if
 /// its format is not in `formats`.
-pub fn read_state(
+pub(crate) fn read_state(
     reader: &mut impl Read,
     formats: StorageFormatRange,
 ) -> Result<(StateHeader, RegistrySnapshot), SnapshotError> {
@@ -130,7 +134,7 @@ pub fn read_state(
 }
 
 /// Reads the header at the start of a snapshot. Fails if its format is not in `formats`.
-pub fn read_header(
+pub(crate) fn read_header(
     reader: &mut impl Read,
     formats: StorageFormatRange,
 ) -> Result<StateHeader, SnapshotError> {
@@ -173,7 +177,7 @@ fn read_record<M: Message + Default>(reader: &mut impl Read) -> Result<M, Snapsh
     Ok(M::decode(bytes.as_slice()).map_err(DecodeError::from)?)
 }
 
-pub fn read_u32(reader: &mut impl Read) -> io::Result<u32> {
+pub(crate) fn read_u32(reader: &mut impl Read) -> io::Result<u32> {
     let mut bytes = [0; size_of::<u32>()];
     reader.read_exact(&mut bytes)?;
     Ok(u32::from_be_bytes(bytes))

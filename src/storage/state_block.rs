@@ -23,7 +23,7 @@ use super::state::{InstanceUpdate, StateUpdate};
 const TARGET_BLOCK_BYTES: usize = 7 << 10;
 
 /// Encodes a full image of the state.
-pub fn encode_image(snapshot: &RegistrySnapshot) -> impl Iterator<Item = Vec<u8>> {
+pub(crate) fn encode_image(snapshot: &RegistrySnapshot) -> impl Iterator<Item = Vec<u8>> {
     let registrations = snapshot.registrations.iter().map(|(key, record)| encode_registration(key, record));
     let delta = snapshot.delta.iter().map(|(seq, entry)| encode_delta_entry(*seq, entry));
     let override_record = snapshot
@@ -43,7 +43,7 @@ pub fn encode_image(snapshot: &RegistrySnapshot) -> impl Iterator<Item = Vec<u8>
 }
 
 /// Encodes the changes since the last flush.
-pub fn encode_changes(update: &StateUpdate) -> impl Iterator<Item = Vec<u8>> {
+pub(crate) fn encode_changes(update: &StateUpdate) -> impl Iterator<Item = Vec<u8>> {
     let instances = update.instances.iter().map(|instance| match instance {
         InstanceUpdate::Document(key, record) => encode_registration(key, record),
         InstanceUpdate::Lease(key, record) => encode_lease(key, record),
@@ -111,7 +111,7 @@ fn merge_blocks(records: impl Iterator<Item = StateBlock>) -> impl Iterator<Item
 
 /// Decodes a stored state from its blocks, which must be added in write order.
 #[derive(Default)]
-pub struct StateDecoder {
+pub(crate) struct StateDecoder {
     keys: KeyDecoder,
     registrations: Vec<(InstanceKey, Arc<Registration>)>,
     changed: BTreeMap<InstanceKey, ChangedInstance>,
@@ -123,7 +123,7 @@ pub struct StateDecoder {
 
 /// The decoded records. Delta entries are sorted by sequence number and all others by key.
 #[derive(Default)]
-pub struct DecodedRecords {
+pub(crate) struct DecodedRecords {
     pub registrations: Vec<(InstanceKey, Arc<Registration>)>,
     pub delta: Vec<(u64, DeltaEntry)>,
     pub operator_overrides: Vec<(InstanceKey, OperatorOverride)>,
@@ -140,7 +140,7 @@ enum ChangedInstance {
 
 impl StateDecoder {
     /// Adds a block of the full image.
-    pub fn add_image(&mut self, block: Bytes) -> Result<(), DecodeError> {
+    pub(crate) fn add_image(&mut self, block: Bytes) -> Result<(), DecodeError> {
         let block = StateBlock::decode(block)?;
         for stored in block.registrations {
             let key = self.keys.decode(&stored.app, &stored.id)?;
@@ -155,7 +155,7 @@ impl StateDecoder {
     }
 
     /// Adds a block of incremental changes. Fails if it is corrupt or has a lease for a removed instance.
-    pub fn add_changes(&mut self, block: Bytes) -> Result<(), DecodeError> {
+    pub(crate) fn add_changes(&mut self, block: Bytes) -> Result<(), DecodeError> {
         let block = StateBlock::decode(block)?;
         for stored in block.registrations {
             let key = self.keys.decode(&stored.app, &stored.id)?;
@@ -217,7 +217,7 @@ impl StateDecoder {
     }
 
     /// Applies the changes to the image. Fails if a lease has no document.
-    pub fn finish(self) -> Result<DecodedRecords, DecodeError> {
+    pub(crate) fn finish(self) -> Result<DecodedRecords, DecodeError> {
         let delta = self.delta.into_iter().collect();
         let operator_overrides = self.operator_overrides.into_iter().collect();
         let churn = self.churn.into_iter().collect();

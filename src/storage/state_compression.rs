@@ -9,12 +9,12 @@ use rs_registry_core::encoding::DecodeError;
 /// The maximum compression ratio of LZ4.
 const MAX_RATIO: usize = 255;
 
-pub fn compress(block: &[u8]) -> Vec<u8> {
+pub(crate) fn compress(block: &[u8]) -> Vec<u8> {
     compress_prepend_size(block)
 }
 
 /// Reverses [`compress`]. An implausible length is rejected before any memory is allocated.
-pub fn decompress(compressed: &[u8]) -> Result<Bytes, DecodeError> {
+pub(crate) fn decompress(compressed: &[u8]) -> Result<Bytes, DecodeError> {
     let (length, rest) = uncompressed_size(compressed).map_err(|_| INVALID_BLOCK)?;
     if length > rest.len().saturating_mul(MAX_RATIO) {
         return Err(INVALID_BLOCK);

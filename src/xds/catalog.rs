@@ -72,7 +72,7 @@ pub struct ResourceSource<'s> {
 
 /// Returns the applications that changed after a log index, or `None` if that is no longer known. The result
 /// may include changes that are not in the view yet.
-pub type ChangedSince<'s> = &'s dyn Fn(u64) -> Option<BTreeSet<AppName>>;
+pub(crate) type ChangedSince<'s> = &'s dyn Fn(u64) -> Option<BTreeSet<AppName>>;
 
 impl ResourceCatalog {
     pub fn new(metrics: Arc<XdsMetrics>) -> Self {

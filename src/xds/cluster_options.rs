@@ -16,7 +16,7 @@ use super::name;
 use super::resource_type::pack_any;
 
 /// Endpoint metadata key that selects the TLS transport socket.
-pub const TLS_KEY: &str = "tls";
+pub(crate) const TLS_KEY: &str = "tls";
 /// Metadata key by which routes can select a subset of instances, such as a canary.
 const VERSION_KEY: &str = "version";
 
@@ -33,7 +33,7 @@ const MAX_EJECTION_PERCENT: u32 = 50;
 
 /// The load balancing policy within a zone.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum BalancingPolicy {
+pub(crate) enum BalancingPolicy {
     #[default]
     RoundRobin,
     LeastRequest,
@@ -43,7 +43,7 @@ pub enum BalancingPolicy {
 
 /// For options set through metadata, the first instance that has a value wins.
 #[derive(Debug, Default)]
-pub struct ClusterOptions {
+pub(crate) struct ClusterOptions {
     pub balancing: BalancingPolicy,
     max_requests: Option<u32>,
     disables_outlier_detection: bool,
@@ -54,7 +54,7 @@ pub struct ClusterOptions {
 }
 
 impl ClusterOptions {
-    pub fn of<'r>(name: &str, registrations: impl Iterator<Item = &'r Registration>) -> Self {
+    pub(crate) fn of<'r>(name: &str, registrations: impl Iterator<Item = &'r Registration>) -> Self {
         let is_for_grpc = name::has_grpc_suffix(name);
         let (mut balancing, mut outlier_detection) = (None, None);
         let (mut options, mut instances, mut grpc_only) = (Self::default(), 0, 0);
@@ -85,7 +85,7 @@ impl ClusterOptions {
 
     /// Overrides the default circuit breakers, with which gRPC and Envoy reject more than 1,024 concurrent
     /// requests.
-    pub fn circuit_breakers(&self) -> CircuitBreakers {
+    pub(crate) fn circuit_breakers(&self) -> CircuitBreakers {
         let unlimited = Some(UInt32Value { value: u32::MAX });
         let thresholds = |priority: RoutingPriority| Thresholds {
             priority: priority.into(),
@@ -100,7 +100,7 @@ impl ClusterOptions {
     }
 
     /// Adds the Envoy-only options. gRPC clients reject some of them.
-    pub fn apply_envoy_options(&self, cluster: &mut Cluster) {
+    pub(crate) fn apply_envoy_options(&self, cluster: &mut Cluster) {
         cluster.outlier_detection = (!self.disables_outlier_detection).then(outlier_detection);
         if self.is_http2 {
             let http2_protocol_options = Some(Http2ProtocolOptions {});
@@ -152,7 +152,7 @@ fn tls_socket_match() -> TransportSocketMatch {
     }
 }
 
-pub fn string_struct<'t>(pairs: impl IntoIterator<Item = (&'t str, &'t str)>) -> Struct {
+pub(crate) fn string_struct<'t>(pairs: impl IntoIterator<Item = (&'t str, &'t str)>) -> Struct {
     let text = |(name, text): (&str, &str)| (name.to_owned(), Value { string_value: text.to_owned() });
     Struct { fields: pairs.into_iter().map(text).collect() }
 }

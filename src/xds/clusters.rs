@@ -19,7 +19,7 @@ use super::resource_type::pack_any;
 const REGISTRY_CLUSTER: &str = "registry";
 const LB_POLICIES: &str = "type.googleapis.com/envoy.extensions.load_balancing_policies";
 
-pub fn cluster<'r>(
+pub(crate) fn cluster<'r>(
     name: &str,
     registrations: impl Iterator<Item = &'r Registration>,
     client: &XdsClient,

@@ -31,7 +31,7 @@ const MAX_METADATA_BYTES: usize = 128;
 
 /// Counts of instances that should receive traffic but were skipped, by reason.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct SkippedInstances {
+pub(crate) struct SkippedInstances {
     /// The instance has a host name instead of an IP address.
     pub without_address: u64,
     pub without_port: u64,
@@ -57,7 +57,7 @@ struct EligibleInstance {
 ///
 /// `OUT_OF_SERVICE` instances are listed as draining, but only while their zone has an `UP` instance: Envoy
 /// routes to endpoints of any status when it has no healthy ones. Instances with weight 0 are omitted.
-pub fn load_assignment<'r>(
+pub(crate) fn load_assignment<'r>(
     name: &str,
     registrations: impl Iterator<Item = &'r Registration>,
     client: &XdsClient,

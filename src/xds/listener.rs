@@ -11,7 +11,7 @@ const CONNECTION_MANAGER_TYPE_URL: &str =
 const ROUTER_TYPE_URL: &str = "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router";
 
 /// Routes all calls to the cluster of the same name.
-pub fn listener(name: &str) -> Listener {
+pub(crate) fn listener(name: &str) -> Listener {
     let route = Route {
         r#match: Some(RouteMatch { prefix: Some(String::new()) }),
         route: Some(RouteAction { cluster: name.to_owned() }),

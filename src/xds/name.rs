@@ -6,20 +6,20 @@ use rs_registry_core::view::{ServiceMembers, View};
 const GRPC_PORT_NAME: &str = "grpc";
 
 /// Returns the instances that `name` resolves to.
-pub fn members<'v>(view: &'v View, name: &str) -> Option<ServiceMembers<'v>> {
+pub(crate) fn members<'v>(view: &'v View, name: &str) -> Option<ServiceMembers<'v>> {
     resolve(view, name).map(|(_, members)| members)
 }
 
 /// Returns the registered name and its instances. Users often append a port out of habit, so `orders:8080`
 /// resolves to `orders` unless `orders:8080` is itself registered. `ORDERS:grpc` always resolves to `ORDERS`
 /// if that is registered.
-pub fn resolve<'n, 'v>(view: &'v View, name: &'n str) -> Option<(&'n str, ServiceMembers<'v>)> {
+pub(crate) fn resolve<'n, 'v>(view: &'v View, name: &'n str) -> Option<(&'n str, ServiceMembers<'v>)> {
     let bare = without_port(name);
     let names = if has_grpc_suffix(name) { [bare, name] } else { [name, bare] };
     names.into_iter().find_map(|name| Some((name, view.members(name)?)))
 }
 
-pub fn without_port(name: &str) -> &str {
+pub(crate) fn without_port(name: &str) -> &str {
     match name.rsplit_once(':') {
         Some((host, port)) if is_port(port) => host,
         _ => name,
@@ -27,12 +27,12 @@ pub fn without_port(name: &str) -> &str {
 }
 
 /// Whether the name ends in `:grpc`.
-pub fn has_grpc_suffix(name: &str) -> bool {
+pub(crate) fn has_grpc_suffix(name: &str) -> bool {
     name.rsplit_once(':').is_some_and(|(_, port)| port.eq_ignore_ascii_case(GRPC_PORT_NAME))
 }
 
 /// Returns the name of the Envoy cluster for an application's gRPC port.
-pub fn with_grpc_suffix(application: &str) -> String {
+pub(crate) fn with_grpc_suffix(application: &str) -> String {
     format!("{application}:{GRPC_PORT_NAME}")
 }
 

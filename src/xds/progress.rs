@@ -12,7 +12,7 @@ use crate::readers::{Interest, ReadRequester, SubscriberGuard};
 use crate::state_machine::StateMachine;
 
 /// An xDS client's subscription to the changes in its scope.
-pub struct XdsSubscriber {
+pub(crate) struct XdsSubscriber {
     listener: ChangeListener,
     progress: Arc<AckProgress>,
     registration: SubscriberGuard,
@@ -32,7 +32,7 @@ struct AckState {
 
 impl XdsSubscriber {
     /// `agent` is the client's self-reported identity.
-    pub fn new(shared: &XdsShared, caller: &XdsCaller, agent: &str, scope: WatchScope) -> Self {
+    pub(crate) fn new(shared: &XdsShared, caller: &XdsCaller, agent: &str, scope: WatchScope) -> Self {
         let state_machine = shared.state_machine.clone();
         let listener = state_machine.changes().subscribe(&scope.topics());
         let interest = scope.interest();
@@ -45,7 +45,7 @@ impl XdsSubscriber {
     }
 
     /// Resubscribes to a new scope. Returns false if the scope is unchanged.
-    pub fn set_scope(&mut self, scope: WatchScope) -> bool {
+    pub(crate) fn set_scope(&mut self, scope: WatchScope) -> bool {
         let scope = scope.inherit_from(&self.progress.state().scope);
         if self.progress.state().scope == scope {
             return false;
@@ -57,7 +57,7 @@ impl XdsSubscriber {
     }
 
     /// Records the applications whose endpoints the client rejects, and the last index it accepted for them.
-    pub fn rejected(&mut self, rejected: Option<(Interest<'static>, u64)>) {
+    pub(crate) fn rejected(&mut self, rejected: Option<(Interest<'static>, u64)>) {
         if self.rejected != rejected {
             self.registration.set_rejected(rejected.clone());
             self.rejected = rejected;
@@ -66,12 +66,12 @@ impl XdsSubscriber {
 
     /// Records that the client has acknowledged the view at `index`, apart from the resources it rejects.
     /// `None` means that it has acknowledged nothing yet.
-    pub fn set_acked(&self, index: Option<u64>) {
+    pub(crate) fn set_acked(&self, index: Option<u64>) {
         self.progress.state().acked = index;
     }
 
     /// See [`ChangeListener::changed`].
-    pub async fn changed(&self) -> Option<Instant> {
+    pub(crate) async fn changed(&self) -> Option<Instant> {
         self.listener.changed().await
     }
 }

@@ -29,7 +29,7 @@ fn instance_count(subscription: &TypeSubscription, view: &View) -> usize {
 }
 
 /// The resource name that subscribes to all resources of a type.
-pub const WILDCARD: &str = "*";
+pub(crate) const WILDCARD: &str = "*";
 
 /// The protocol state of one stream.
 pub trait XdsProtocol: Default + Send + 'static {

@@ -39,6 +39,6 @@ impl ResourceType {
 }
 
 /// Packs a message into a protobuf `Any`.
-pub fn pack_any(type_url: &str, message: &impl Message) -> Any {
+pub(crate) fn pack_any(type_url: &str, message: &impl Message) -> Any {
     Any { type_url: type_url.to_owned(), value: message.encode_to_vec().into() }
 }

@@ -15,7 +15,7 @@ use crate::readers::Interest;
 const MAX_WATCHED_NAMES: usize = 64;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WatchScope {
+pub(crate) struct WatchScope {
     /// Sorted by name. Empty if the stream watches all changes.
     names: Vec<ResolvedName>,
 }
@@ -36,7 +36,7 @@ struct ResolvedName {
 
 impl WatchScope {
     /// Resolves the subscribed names against `view`.
-    pub fn of(subscriptions: &Subscriptions, view: &View) -> Self {
+    pub(crate) fn of(subscriptions: &Subscriptions, view: &View) -> Self {
         let mut names = BTreeSet::new();
         // Unsupported types never have resources, so no change affects them.
         let supported =
@@ -55,7 +55,7 @@ impl WatchScope {
     }
 
     /// Returns the scope that covers exactly these names.
-    pub fn from_names(names: &BTreeSet<&str>, view: &View) -> Self {
+    pub(crate) fn from_names(names: &BTreeSet<&str>, view: &View) -> Self {
         if names.len() > MAX_WATCHED_NAMES {
             return Self::all();
         }
@@ -64,7 +64,7 @@ impl WatchScope {
 
     /// Carries over `since` from the previous scope for names that still resolve to the same applications.
     #[must_use]
-    pub fn inherit_from(mut self, previous: &Self) -> Self {
+    pub(crate) fn inherit_from(mut self, previous: &Self) -> Self {
         for resolved in &mut self.names {
             let index = previous.names.binary_search_by(|entry| entry.name.cmp(&resolved.name));
             if let Ok(index) = index
@@ -78,7 +78,7 @@ impl WatchScope {
 
     /// Returns the change feed topics to watch; empty means all. Each name is watched as both an application
     /// and a VIP address, because it can become either at any time.
-    pub fn topics(&self) -> Vec<ChangeTopic> {
+    pub(crate) fn topics(&self) -> Vec<ChangeTopic> {
         let application = |name: &str| AppName::parse(name).ok().map(ChangeTopic::App);
         let names =
             self.names.iter().flat_map(|resolved| [&*resolved.name, name::without_port(&resolved.name)]);
@@ -87,7 +87,7 @@ impl WatchScope {
     }
 
     /// Describes the scope for the list of readers.
-    pub fn interest(&self) -> Interest<'static> {
+    pub(crate) fn interest(&self) -> Interest<'static> {
         match &self.names[..] {
             [] => Interest::Everything,
             [only] if only.is_vip() => Interest::Vip(only.registered_name.to_string().into()),
@@ -100,7 +100,7 @@ impl WatchScope {
     }
 
     /// Returns the log index of the last change that affects the stream.
-    pub fn last_change(&self, view: &View) -> u64 {
+    pub(crate) fn last_change(&self, view: &View) -> u64 {
         let last = |resolved: &ResolvedName| resolved.last_change(view);
         self.names.iter().map(last).max().unwrap_or_else(|| view.latest_delta_index(None))
     }

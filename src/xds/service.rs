@@ -60,7 +60,7 @@ type ResponseStream<R> = BoxStream<'static, Result<R, Status>>;
 #[derive(Clone)]
 pub struct XdsService(Arc<XdsShared>);
 
-pub struct XdsShared {
+pub(crate) struct XdsShared {
     pub state_machine: StateMachine,
     pub catalog: ResourceCatalog,
     pub readers: Arc<ReaderTracker>,
@@ -154,12 +154,12 @@ impl XdsService {
 impl XdsShared {
     /// Throttles NACK logging by reason, because thousands of clients may report the same one. If this NACK
     /// should be logged, returns the number suppressed since the last log line.
-    pub fn throttle_nack_log(&self, reason: &str) -> Option<u64> {
+    pub(crate) fn throttle_nack_log(&self, reason: &str) -> Option<u64> {
         lock(&self.nack_throttle).try_acquire(reason)
     }
 
     /// Like [`Self::throttle_nack_log`], for a requested name that is not registered.
-    pub fn throttle_unknown_name_log(&self, name: &str) -> Option<u64> {
+    pub(crate) fn throttle_unknown_name_log(&self, name: &str) -> Option<u64> {
         lock(&self.unknown_name_throttle).try_acquire(name)
     }
 }

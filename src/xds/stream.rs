@@ -37,7 +37,7 @@ const MAX_NAME_CHARS: usize = 128;
 /// NACK reasons are truncated to this length in logs.
 const MAX_REASON_CHARS: usize = 1000;
 
-pub struct XdsStream<P: XdsProtocol> {
+pub(crate) struct XdsStream<P: XdsProtocol> {
     shared: Arc<XdsShared>,
     caller: XdsCaller,
     requests: Streaming<P::Request>,
@@ -73,7 +73,7 @@ enum StreamEvent<R> {
 }
 
 impl<P: XdsProtocol> XdsStream<P> {
-    pub fn new(
+    pub(crate) fn new(
         shared: Arc<XdsShared>,
         caller: XdsCaller,
         requests: Streaming<P::Request>,
@@ -92,7 +92,7 @@ impl<P: XdsProtocol> XdsStream<P> {
     }
 
     /// Yields responses until either side closes the stream.
-    pub fn responses(self) -> BoxStream<'static, Result<P::Response, Status>> {
+    pub(crate) fn responses(self) -> BoxStream<'static, Result<P::Response, Status>> {
         let next_response = |stream: Option<Self>| async move {
             let mut stream = stream?;
             match stream.next_response().await {

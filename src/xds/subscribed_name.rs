@@ -4,11 +4,11 @@ use super::catalog::{EncodedResource, ResourceSource};
 use super::resource_type::ResourceType;
 
 /// Limits on the number and length of names in a subscription.
-pub const MAX_NAMES: usize = 100_000;
+pub(crate) const MAX_NAMES: usize = 100_000;
 const MAX_NAME_BYTES: usize = 1024;
 
 #[derive(Debug)]
-pub struct SubscribedName {
+pub(crate) struct SubscribedName {
     pub name: Box<str>,
     /// Whether the client requested this name explicitly, as opposed to through a wildcard.
     pub is_explicit: bool,
@@ -22,7 +22,7 @@ pub struct SubscribedName {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SentState {
+pub(crate) enum SentState {
     Unsent,
     /// The client was notified that the resource does not exist.
     Absent,
@@ -34,7 +34,7 @@ pub enum SentState {
 #[error("resource name limit exceeded: at most {MAX_NAMES} names of up to {MAX_NAME_BYTES} bytes each")]
 pub struct TooManyNames;
 
-pub fn check_name_limits<'n>(
+pub(crate) fn check_name_limits<'n>(
     mut names: impl ExactSizeIterator<Item = &'n String>,
 ) -> Result<(), TooManyNames> {
     let is_within_limits = names.len() <= MAX_NAMES && names.all(|name| name.len() <= MAX_NAME_BYTES);
@@ -42,12 +42,12 @@ pub fn check_name_limits<'n>(
 }
 
 impl SubscribedName {
-    pub fn new(name: &str, is_explicit: bool) -> Self {
+    pub(crate) fn new(name: &str, is_explicit: bool) -> Self {
         let (sent, nonce) = (SentState::Unsent, 0);
         Self { name: name.into(), is_explicit, sent, nonce, is_rejected: false, had_instances: false }
     }
 
-    pub fn resource(
+    pub(crate) fn resource(
         &self,
         source: &ResourceSource<'_>,
         resource_type: &ResourceType,
@@ -57,7 +57,7 @@ impl SubscribedName {
 }
 
 impl SentState {
-    pub fn of(resource: Option<&EncodedResource>) -> Self {
+    pub(crate) fn of(resource: Option<&EncodedResource>) -> Self {
         resource.map_or(Self::Absent, |resource| Self::Version(resource.version))
     }
 }

@@ -9,17 +9,17 @@ use super::subscription::{ResourceUpdate, TypeSubscription};
 
 /// The clusters that were added or updated since their endpoints were last resent.
 #[derive(Debug, Default)]
-pub struct WarmingClusters(BTreeSet<Box<str>>);
+pub(crate) struct WarmingClusters(BTreeSet<Box<str>>);
 
 impl WarmingClusters {
     /// Records the new and updated clusters in a response. Envoy ignores unchanged ones.
-    pub fn record(&mut self, clusters: &[ResourceUpdate]) {
+    pub(crate) fn record(&mut self, clusters: &[ResourceUpdate]) {
         let new = clusters.iter().filter(|cluster| cluster.is_new && cluster.resource.is_some());
         self.0.extend(new.map(|cluster| cluster.name.clone()));
     }
 
     /// Schedules the endpoints of the warming clusters to be sent again.
-    pub fn resend_endpoints(&mut self, endpoints: &mut TypeSubscription) {
+    pub(crate) fn resend_endpoints(&mut self, endpoints: &mut TypeSubscription) {
         let clusters = std::mem::take(&mut self.0);
         if !clusters.is_empty() {
             endpoints.resend(|name| clusters.contains(name));

@@ -10,6 +10,8 @@
 //!
 //! The Rust items of this crate are internal and may change in any release.
 
+#![warn(unreachable_pub)]
+
 pub mod cluster;
 pub mod command;
 pub mod encoding;

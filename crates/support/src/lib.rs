@@ -11,6 +11,8 @@
 //!
 //! The Rust items of this crate are internal and may change in any release.
 
+#![warn(unreachable_pub)]
+
 pub mod dir_lock;
 pub mod http_client;
 pub mod input;

@@ -8,8 +8,10 @@
 //!
 //! The Rust items of this crate are internal and may change in any release.
 
+#![warn(unreachable_pub)]
+
 pub mod bench;
 pub mod cli;
-pub mod import;
-pub mod spring;
-pub mod translate;
+mod import;
+mod spring;
+mod translate;

@@ -24,7 +24,7 @@ impl FieldChange {
 
 /// Diffs the documents of two registrations. The declared status is excluded, because readers see the
 /// effective status instead.
-pub fn diff_registrations(old: &Registration, new: &Registration) -> Box<[FieldChange]> {
+pub(crate) fn diff_registrations(old: &Registration, new: &Registration) -> Box<[FieldChange]> {
     diff_documents(&old.instance, &new.instance).into()
 }
 

@@ -8,7 +8,7 @@ const HEADER: [&str; 5] = ["Eureka server", "state", "queue", "lag", "last error
 
 /// An element of `eureka_peers` in the `/api/cluster` response.
 #[derive(Debug, Clone, Deserialize)]
-pub struct EurekaServerStatus {
+pub(crate) struct EurekaServerStatus {
     url: String,
     /// Whether the reporting node replicates to the server. Only the leader does.
     told_from_here: bool,
@@ -45,7 +45,7 @@ impl EurekaServerStatus {
     }
 }
 
-pub fn lines(servers: &[EurekaServerStatus]) -> String {
+pub(crate) fn lines(servers: &[EurekaServerStatus]) -> String {
     let header = HEADER.map(str::to_owned);
     let lines: Vec<[String; 5]> =
         std::iter::once(header).chain(servers.iter().map(EurekaServerStatus::line)).collect();

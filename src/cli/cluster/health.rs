@@ -10,7 +10,7 @@ use crate::raft::{NodeId, NodeReport};
 const MAX_HEALTHY_LAG: u64 = 1_000;
 
 /// Returns the first problem, if any. `committed` is the log index that every member must have applied.
-pub fn first_problem(survey: &ClusterSurvey, committed: u64) -> Option<String> {
+pub(crate) fn first_problem(survey: &ClusterSurvey, committed: u64) -> Option<String> {
     let Some(leader) = survey.status.leader_id else {
         let reason = survey.status.blockers.first().map(|reason| format!(": {}", reason.text));
         return Some(format!("no leader is known{}", reason.unwrap_or_default()));
@@ -42,7 +42,7 @@ pub fn first_problem(survey: &ClusterSurvey, committed: u64) -> Option<String> {
 
 /// Reports two members whose state diverges at the same log index. Under load, members are rarely at the same
 /// index, so this also uses the checkpoint comparisons that the nodes run themselves.
-pub fn state_divergence(survey: &ClusterSurvey) -> Option<String> {
+pub(crate) fn state_divergence(survey: &ClusterSurvey) -> Option<String> {
     let mut hashes = BTreeMap::new();
     let current = survey.members.iter().find_map(|(id, member)| {
         let member = member.as_ref().ok()?;
@@ -78,7 +78,7 @@ fn reported_problem(survey: &ClusterSurvey, leader: NodeId) -> Option<String> {
 
 /// Whether some members are known only through the leader, which takes a while to detect that one has
 /// stopped.
-pub fn relies_on_leader(survey: &ClusterSurvey) -> bool {
+pub(crate) fn relies_on_leader(survey: &ClusterSurvey) -> bool {
     survey.status.nodes.keys().any(|id| !survey.members.contains_key(id))
 }
 

@@ -8,7 +8,7 @@ use crate::cli::table::{plain, table};
 use crate::raft::{NodeId, NodeReport};
 
 /// Returns newline-terminated lines, or an empty string if the cluster is healthy.
-pub fn reasons(survey: &ClusterSurvey) -> String {
+pub(crate) fn reasons(survey: &ClusterSurvey) -> String {
     let has_leader = survey.status.leader_id.is_some();
     let mut lines = String::new();
     if survey.urls.iter().any(|(_, response)| response.is_err()) {

@@ -11,7 +11,7 @@ use crate::raft::{NodeId, NodeReport};
 
 /// The subset of the `/api/cluster` response that the CLI uses.
 #[derive(Debug, Clone, Deserialize)]
-pub struct ClusterStatus {
+pub(crate) struct ClusterStatus {
     pub node_id: NodeId,
     pub leader_id: Option<NodeId>,
     pub term: u64,
@@ -45,13 +45,13 @@ pub struct ClusterStatus {
 
 /// Why there is no leader, or why the node is not ready.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BlockerSummary {
+pub(crate) struct BlockerSummary {
     pub code: String,
     pub text: String,
 }
 
 #[derive(Debug, Clone, Deserialize)]
-pub struct MemberStatusView {
+pub(crate) struct MemberStatusView {
     pub peer_addr: String,
     pub http_addr: Option<String>,
     /// Known only to the leader.
@@ -66,12 +66,12 @@ pub struct MemberStatusView {
 }
 
 impl ClusterStatus {
-    pub fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.leader_id == Some(self.node_id)
     }
 
     /// The reporting node's own status.
-    pub fn report(&self) -> NodeReport {
+    pub(crate) fn report(&self) -> NodeReport {
         NodeReport {
             leader_id: self.leader_id,
             term: self.term,
@@ -92,12 +92,12 @@ impl ClusterStatus {
         }
     }
 
-    pub fn lag(&self, node: &MemberStatusView) -> Option<u64> {
+    pub(crate) fn lag(&self, node: &MemberStatusView) -> Option<u64> {
         node.matched_index.map(|matched| self.last_log_index.saturating_sub(matched))
     }
 
     /// A one-line summary of the leader, membership and instance count.
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let leader = match self.leader_id {
             Some(leader) => format!("node {leader} is the leader in term {}", self.term),
             None => "no leader is known".to_owned(),

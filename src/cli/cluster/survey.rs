@@ -11,7 +11,7 @@ use crate::cli::admin_client::{AdminClient, AdminResponse};
 use crate::cli::no_quorum::CLUSTER_WITH_MEMBERS_PATH;
 use crate::raft::{NodeId, NodeReport};
 
-pub struct ClusterSurvey {
+pub(crate) struct ClusterSurvey {
     /// The status from the leader, or else from the most up-to-date node.
     pub status: ClusterStatus,
     pub raw: Value,
@@ -26,7 +26,7 @@ type StatusResponse = (ClusterStatus, Value);
 
 impl ClusterSurvey {
     /// Fails if no URL returns a valid cluster status.
-    pub async fn collect(client: &AdminClient) -> anyhow::Result<Self> {
+    pub(crate) async fn collect(client: &AdminClient) -> anyhow::Result<Self> {
         let mut urls = Vec::new();
         let mut responses: Vec<StatusResponse> = Vec::new();
         let mut last_error = None;
@@ -72,13 +72,13 @@ impl ClusterSurvey {
     }
 
     /// The commit index that the leader reports.
-    pub fn committed_index(&self) -> Option<u64> {
+    pub(crate) fn committed_index(&self) -> Option<u64> {
         let leader = self.members.get(&self.status.leader_id?)?.as_ref().ok()?;
         (leader.leader_id == self.status.leader_id).then_some(leader.committed_index)
     }
 
     /// The raw form of `status`, with a summary of each URL's response under `urls`.
-    pub fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         let urls = self.urls.iter().map(|(authority, response)| match response {
             Ok(status) => json!({
                 "url": authority,

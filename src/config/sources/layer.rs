@@ -15,7 +15,7 @@ use super::value_syntax::ValueSyntax;
 use crate::config::traces::otel_settings;
 
 /// The values from one source, with the metadata that identifies the source in errors.
-pub struct ConfigLayer {
+pub(crate) struct ConfigLayer {
     metadata: Metadata,
     values: Dict,
 }
@@ -38,7 +38,7 @@ impl ConfigLayer {
         Self { metadata, values: values.into_iter().map(normalized).collect() }
     }
 
-    pub fn defaults(settings: &Command) -> Self {
+    pub(crate) fn defaults(settings: &Command) -> Self {
         let defaults = settings.get_arguments().filter_map(|setting| {
             let text = setting.get_default_values().first()?.to_str()?;
             Some((setting.get_id().to_string(), Value::from(text)))
@@ -47,7 +47,7 @@ impl ConfigLayer {
     }
 
     /// Reads the standard `OTEL_*` environment variables.
-    pub fn open_telemetry(variables: &BTreeMap<String, String>, settings: &Command) -> Self {
+    pub(crate) fn open_telemetry(variables: &BTreeMap<String, String>, settings: &Command) -> Self {
         let otel_values = otel_settings(variables);
         let names: BTreeMap<&str, &str> =
             otel_values.iter().map(|entry| (entry.key, entry.variable)).collect();
@@ -57,7 +57,7 @@ impl ConfigLayer {
         })
     }
 
-    pub fn file(path: &Path, settings: &Command) -> Result<Self, ConfigError> {
+    pub(crate) fn file(path: &Path, settings: &Command) -> Result<Self, ConfigError> {
         let path = path.to_owned();
         let contents = match std::fs::read(&path) {
             Ok(contents) => contents,
@@ -79,7 +79,7 @@ impl ConfigLayer {
         Ok(Self::new(values, settings, move |key| format!("{key} in the config file {}", path.display())))
     }
 
-    pub fn environment(variables: &BTreeMap<String, String>, settings: &Command) -> Self {
+    pub(crate) fn environment(variables: &BTreeMap<String, String>, settings: &Command) -> Self {
         let values = settings.get_arguments().filter_map(|setting| {
             let key = setting.get_id().as_str();
             let text = variables.get(&env_var_name(key)).filter(|text| !unquoted(text).is_empty())?;
@@ -88,7 +88,7 @@ impl ConfigLayer {
         Self::new(values, settings, |key| format!("environment variable {}", env_var_name(key)))
     }
 
-    pub fn flags(flags: &ConfigFlags, settings: &Command) -> Self {
+    pub(crate) fn flags(flags: &ConfigFlags, settings: &Command) -> Self {
         let values = flags.values.iter().map(|(key, text)| (key.clone(), Value::from(text.as_str())));
         Self::new(values, settings, |key| format!("flag --{}", flag_name(key)))
     }

@@ -16,7 +16,7 @@ use crate::config::{EurekaPeers, GIB, InitialCluster, MIB, Webhooks};
 
 /// The syntax that a setting's value must follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ValueSyntax {
+pub(crate) enum ValueSyntax {
     Bool,
     /// One of a fixed set of case-insensitive keywords.
     Keyword,
@@ -55,7 +55,7 @@ const TRUE_VALUES: [&str; 6] = ["true", "yes", "on", "1", "y", "t"];
 const FALSE_VALUES: [&str; 6] = ["false", "no", "off", "0", "n", "f"];
 
 impl ValueSyntax {
-    pub fn of(setting: &Arg) -> Self {
+    pub(crate) fn of(setting: &Arg) -> Self {
         let kind = setting.get_value_parser().type_id();
         let is = |other: TypeId| kind == other;
         let name = setting.get_id().as_str();
@@ -94,7 +94,7 @@ impl ValueSyntax {
 
     /// Converts a value to the canonical string that the setting's type parses. The error message describes
     /// the expected syntax.
-    pub fn normalize<'t>(&self, raw: &'t str) -> Result<Cow<'t, str>, String> {
+    pub(crate) fn normalize<'t>(&self, raw: &'t str) -> Result<Cow<'t, str>, String> {
         let text = unquoted(raw);
         match self {
             Self::Bool => parse_bool(text).map(Cow::Borrowed),
@@ -112,7 +112,7 @@ impl ValueSyntax {
     }
 
     /// Normalizes a figment value. An invalid value is returned unchanged so that the error can quote it.
-    pub fn normalize_value(&self, raw: Value) -> Value {
+    pub(crate) fn normalize_value(&self, raw: Value) -> Value {
         let joined = match (&raw, self) {
             (Value::Array(_, parts), Self::LogFilter) => {
                 parts.iter().map(Value::as_str).collect::<Option<Vec<_>>>().map(|parts| parts.join(","))
@@ -126,7 +126,7 @@ impl ValueSyntax {
     }
 
     /// Installs a value parser for this syntax on `flag`.
-    pub fn configure_flag(self, flag: Arg) -> Arg {
+    pub(crate) fn configure_flag(self, flag: Arg) -> Arg {
         match self {
             Self::Bool => flag.value_parser(BoolishValueParser::new()),
             Self::Keyword => flag.ignore_case(true),

@@ -10,7 +10,7 @@ const PREFIX_STRIP_THRESHOLD: usize = 12;
 
 /// The common prefix and suffix of an application's instance IDs.
 #[derive(Debug, Default)]
-pub struct IdShortener {
+pub(crate) struct IdShortener {
     /// Whether the part before the first colon, usually the host, is unique per instance.
     by_host: bool,
     prefix_len: usize,
@@ -18,7 +18,7 @@ pub struct IdShortener {
 }
 
 impl IdShortener {
-    pub fn for_app(app: &AppView) -> Self {
+    pub(crate) fn for_app(app: &AppView) -> Self {
         Self::from_ids(&app.instances().map(|(id, _)| id.as_str()).collect::<Vec<_>>())
     }
 
@@ -55,7 +55,7 @@ impl IdShortener {
         }
     }
 
-    pub fn label(&self, id: &InstanceId) -> String {
+    pub(crate) fn label(&self, id: &InstanceId) -> String {
         self.label_of(id.as_str())
     }
 

@@ -27,12 +27,12 @@ use crate::http::response::{HttpResponse, empty, json as json_answer};
 use crate::http::state::AppState;
 use crate::raft::propose::WriteMode;
 
-pub const DEFAULT_LIMIT: usize = 100;
+pub(crate) const DEFAULT_LIMIT: usize = 100;
 const MAX_LIMIT: usize = 10_000;
 const MAX_SILENCE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AlertAction {
+pub(crate) enum AlertAction {
     Acknowledge,
     Unacknowledge,
     Silence,
@@ -63,7 +63,7 @@ fn invalid(error: impl Into<String>) -> Rejection {
 }
 
 /// Runs `work` on a blocking thread, within the limit on concurrent scans of the registry.
-pub async fn with_monitor<T: Send + 'static>(
+pub(crate) async fn with_monitor<T: Send + 'static>(
     state: &AppState,
     work: impl FnOnce(&HealthMonitor) -> T + Send + 'static,
 ) -> Result<T, HttpResponse> {
@@ -74,7 +74,7 @@ pub async fn with_monitor<T: Send + 'static>(
     blocking(move || work(&monitor)).await.map_err(|_| empty(StatusCode::INTERNAL_SERVER_ERROR))
 }
 
-pub async fn list(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpResponse> {
+pub(crate) async fn list(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpResponse> {
     let (mut app, mut limit) = (None, DEFAULT_LIMIT);
     for (name, value) in QueryParameters::new(query).pairs() {
         match name.as_str() {
@@ -93,7 +93,7 @@ pub async fn list(state: &AppState, query: Option<&str>) -> Result<HttpResponse,
     .await
 }
 
-pub async fn act(
+pub(crate) async fn act(
     state: &AppState,
     action: AlertAction,
     request: Request<Body>,
@@ -111,7 +111,7 @@ pub async fn act(
     apply(state, &requester.with_reason(reason.map(Arc::from)), key, update).await
 }
 
-pub fn acknowledgment(requester: &Requester, name: &str) -> Result<AlertUpdate, Rejection> {
+pub(crate) fn acknowledgment(requester: &Requester, name: &str) -> Result<AlertUpdate, Rejection> {
     let user = requester.author().user;
     let who = if user.is_empty() { name.trim() } else { &user };
     if who.is_empty() || who.len() > MAX_REASON_BYTES {
@@ -165,7 +165,7 @@ fn targets(evaluation: &Evaluation, key: &str, update: &AlertUpdate) -> Vec<Targ
     targets
 }
 
-pub async fn apply(
+pub(crate) async fn apply(
     state: &AppState,
     requester: &Requester,
     key: String,
@@ -208,7 +208,11 @@ pub async fn apply(
 }
 
 /// `DELETE /api/applications/{app}/gone`: forgets what the application has lost. Registered instances are not affected.
-pub async fn clear(state: &AppState, app: &str, requester: &Requester) -> Result<HttpResponse, HttpError> {
+pub(crate) async fn clear(
+    state: &AppState,
+    app: &str,
+    requester: &Requester,
+) -> Result<HttpResponse, HttpError> {
     let app = AppName::parse(app)?;
     state.check_change(requester, [&app])?;
     let commands = if state.state_machine.format() >= StorageFormat::ALERTS {

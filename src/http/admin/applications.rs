@@ -29,7 +29,10 @@ struct ApplicationsResponse<'o> {
     overview: &'o Overview,
 }
 
-pub async fn list_applications(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpResponse> {
+pub(crate) async fn list_applications(
+    state: &AppState,
+    query: Option<&str>,
+) -> Result<HttpResponse, HttpResponse> {
     let is_fresh = QueryParameters::new(query).first("fresh").is_some_and(|value| value == "yes");
     with_monitor(state, move |monitor| {
         let evaluation = if is_fresh { monitor.evaluate_fresh() } else { monitor.evaluate() };
@@ -43,7 +46,7 @@ pub async fn list_applications(state: &AppState, query: Option<&str>) -> Result<
     .await
 }
 
-pub async fn get_application(state: &Arc<AppState>, app: &str) -> Result<HttpResponse, HttpError> {
+pub(crate) async fn get_application(state: &Arc<AppState>, app: &str) -> Result<HttpResponse, HttpError> {
     let app = AppName::parse(app)?;
     let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
         return Ok(busy_response());
@@ -60,7 +63,7 @@ pub async fn get_application(state: &Arc<AppState>, app: &str) -> Result<HttpRes
     })
 }
 
-pub async fn list_changes(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
+pub(crate) async fn list_changes(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
     let query = match ChangesQuery::parse(QueryParameters::new(query).pairs()) {
         Ok(query) => query,
         Err(error) => return json_answer(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})),
@@ -79,7 +82,7 @@ pub async fn list_changes(state: &Arc<AppState>, query: Option<&str>) -> HttpRes
     }
 }
 
-pub fn as_json(value: &impl Serialize) -> HttpResponse {
+pub(crate) fn as_json(value: &impl Serialize) -> HttpResponse {
     match serde_json::to_vec(value) {
         Ok(json) => with_nosniff(text(StatusCode::OK, "application/json", json)),
         Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),

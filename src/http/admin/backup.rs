@@ -33,7 +33,7 @@ const FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Streams a backup that includes every write acknowledged before the request. With `?consistency=local`,
 /// streams the local state instead.
-pub async fn backup(state: &AppState, request: Request<Body>) -> HttpResponse {
+pub(crate) async fn backup(state: &AppState, request: Request<Body>) -> HttpResponse {
     let Ok(permit) = state.operators.backups.clone().try_acquire_owned() else {
         return unavailable("a backup of this node is already in progress; retry later or use another node");
     };

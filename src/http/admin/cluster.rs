@@ -21,7 +21,7 @@ use crate::storage::DiskPart;
 
 /// `GET /api/cluster`. Shows the last known peer statuses. With `?ask=members`, queries the peers first,
 /// which takes 1.5 s if one is unresponsive.
-pub async fn cluster(state: &AppState, query: Option<&str>) -> HttpResponse {
+pub(crate) async fn cluster(state: &AppState, query: Option<&str>) -> HttpResponse {
     let query_peers = QueryParameters::new(query).first("ask").as_deref() == Some("members");
     if query_peers {
         state.cluster.peers.poll_all().await;
@@ -31,7 +31,7 @@ pub async fn cluster(state: &AppState, query: Option<&str>) -> HttpResponse {
     json_answer(StatusCode::OK, &state_json)
 }
 
-pub fn cluster_state(state: &AppState) -> Value {
+pub(crate) fn cluster_state(state: &AppState) -> Value {
     let consensus = &state.consensus;
     let applied = state.state_machine.applied_state();
     let status = consensus.status();
@@ -114,7 +114,7 @@ fn readiness_blockers(state: &AppState) -> Vec<Value> {
 }
 
 /// `GET /metrics`: OpenMetrics if the client explicitly accepts it, otherwise the Prometheus text format.
-pub async fn metrics(state: &AppState, headers: &HeaderMap) -> HttpResponse {
+pub(crate) async fn metrics(state: &AppState, headers: &HeaderMap) -> HttpResponse {
     let accept = request::joined_header(headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
     let exposition = if accept.contains("application/openmetrics-text") {
         ExpositionFormat::OpenMetrics

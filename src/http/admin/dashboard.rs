@@ -21,7 +21,7 @@ static CONTENT_SECURITY_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
     HeaderValue::from_str(&policy).expect("the policy is a valid header value")
 });
 
-pub fn serve_asset(asset: &'static Asset, headers: &HeaderMap) -> HttpResponse {
+pub(crate) fn serve_asset(asset: &'static Asset, headers: &HeaderMap) -> HttpResponse {
     let use_gzip = accepts_gzip(joined_header(headers, &header::ACCEPT_ENCODING).as_deref());
     let suffix = if use_gzip { "-gzip" } else { "" };
     let tag = HeaderValue::try_from(format!("\"{}{suffix}\"", asset.tag())).ok();
@@ -48,6 +48,6 @@ pub fn serve_asset(asset: &'static Asset, headers: &HeaderMap) -> HttpResponse {
 }
 
 /// Stops browsers from sniffing a response as HTML.
-pub fn with_nosniff(response: HttpResponse) -> HttpResponse {
+pub(crate) fn with_nosniff(response: HttpResponse) -> HttpResponse {
     with_header(response, header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"))
 }

@@ -9,7 +9,7 @@ use crate::http::state::AppState;
 use crate::outgoing::eureka_peers::{PeerCounts, PeerStatus};
 
 /// For `/api/cluster`.
-pub fn state_json(state: &AppState) -> Value {
+pub(crate) fn state_json(state: &AppState) -> Value {
     let progress = state.state_machine.with_registry(|registry| registry.peer_progress().clone());
     let statuses = state.cluster.eureka_peers.statuses().into_iter();
     statuses.map(|peer| peer_json(&progress, peer)).collect()
@@ -36,7 +36,7 @@ fn peer_json(progress: &PeerProgress, peer: PeerStatus) -> Value {
 }
 
 /// For `/metrics`.
-pub fn peer_metrics(state: &AppState) -> Vec<EurekaPeerGauges> {
+pub(crate) fn peer_metrics(state: &AppState) -> Vec<EurekaPeerGauges> {
     let peer_metrics = |peer: PeerStatus| {
         let PeerCounts { batches, items, rejected: refused, failed, adopted } = peer.counts;
         EurekaPeerGauges {

@@ -20,7 +20,7 @@ use crate::http::routing::RouteMatch;
 use crate::http::state::AppState;
 use crate::http::watch::{drain, watchers};
 
-pub async fn handle(
+pub(crate) async fn handle(
     state: &Arc<AppState>,
     target: RouteMatch,
     action: NodeAction,

@@ -16,11 +16,11 @@ use crate::http::response::{HttpResponse, empty, json as json_answer, text, with
 use crate::http::state::AppState;
 
 /// Maximum time a request waits for a permit before it is rejected.
-pub const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of recent events returned per instance.
 const MAX_EVENTS: usize = 16;
 
-pub async fn get_instances(state: &AppState, query: Option<&str>) -> HttpResponse {
+pub(crate) async fn get_instances(state: &AppState, query: Option<&str>) -> HttpResponse {
     let query = match InstanceQuery::parse(QueryParameters::new(query).pairs()) {
         Ok(query) => query,
         Err(error) => return json_answer(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})),
@@ -36,11 +36,15 @@ pub async fn get_instances(state: &AppState, query: Option<&str>) -> HttpRespons
     }
 }
 
-pub fn busy_response() -> HttpResponse {
+pub(crate) fn busy_response() -> HttpResponse {
     with_header(empty(StatusCode::SERVICE_UNAVAILABLE), header::RETRY_AFTER, HeaderValue::from_static("1"))
 }
 
-pub async fn get_instance(state: &Arc<AppState>, app: &str, id: &str) -> Result<HttpResponse, HttpError> {
+pub(crate) async fn get_instance(
+    state: &Arc<AppState>,
+    app: &str,
+    id: &str,
+) -> Result<HttpResponse, HttpError> {
     let key = request::key(app, id)?;
     let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
         return Ok(busy_response());

@@ -39,7 +39,7 @@ struct LaneApplicationSummary {
     up: usize,
 }
 
-pub async fn list(state: &AppState) -> HttpResponse {
+pub(crate) async fn list(state: &AppState) -> HttpResponse {
     let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
         return busy_response();
     };

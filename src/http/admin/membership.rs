@@ -39,7 +39,7 @@ struct TransferLeaderRequest {
 struct PromoteMemberRequest {}
 
 /// `POST /api/cluster/members` with body `{"node_id": 4, "peer_addr": "host:port"}`.
-pub async fn add(state: &AppState, request: Request<Body>) -> HttpResponse {
+pub(crate) async fn add(state: &AppState, request: Request<Body>) -> HttpResponse {
     let requester = Requester::from_extensions(request.extensions());
     match request_body::json::<AddMemberRequest>(state, request).await {
         Ok(AddMemberRequest { node_id, peer_addr }) => {
@@ -51,7 +51,7 @@ pub async fn add(state: &AppState, request: Request<Body>) -> HttpResponse {
 }
 
 /// `POST /api/cluster/members/{id}/promote` with body `{}`.
-pub async fn promote(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
+pub(crate) async fn promote(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
     let requester = Requester::from_extensions(request.extensions());
     match (id.parse(), request_body::json::<PromoteMemberRequest>(state, request).await) {
         (Ok(node_id), Ok(PromoteMemberRequest {})) => {
@@ -63,7 +63,7 @@ pub async fn promote(state: &AppState, id: &str, request: Request<Body>) -> Http
 }
 
 /// `POST /api/cluster/members/{id}/address` with body `{"peer_addr": "host:port"}`.
-pub async fn set_address(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
+pub(crate) async fn set_address(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
     let requester = Requester::from_extensions(request.extensions());
     match (id.parse(), request_body::json::<SetMemberAddressRequest>(state, request).await) {
         (Ok(node_id), Ok(SetMemberAddressRequest { peer_addr })) => {
@@ -76,7 +76,7 @@ pub async fn set_address(state: &AppState, id: &str, request: Request<Body>) -> 
 }
 
 /// `DELETE /api/cluster/members/{id}`.
-pub async fn remove(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
+pub(crate) async fn remove(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
     let requester = Requester::from_extensions(request.extensions());
     match id.parse() {
         Ok(node_id) => change(state, &requester, MembershipChange::Remove { node_id }).await,
@@ -85,7 +85,7 @@ pub async fn remove(state: &AppState, id: &str, request: Request<Body>) -> HttpR
 }
 
 /// `POST /api/cluster/transfer-leader` with body `{}` or `{"to": 2}`.
-pub async fn transfer_leader(state: &AppState, request: Request<Body>) -> HttpResponse {
+pub(crate) async fn transfer_leader(state: &AppState, request: Request<Body>) -> HttpResponse {
     let requester = Requester::from_extensions(request.extensions());
     match request_body::json::<TransferLeaderRequest>(state, request).await {
         Ok(TransferLeaderRequest { to }) => {

@@ -1,15 +1,15 @@
 //! Operator endpoints: health checks, metrics, the dashboard and the admin API.
 
 mod actuator;
-pub mod alerts;
+pub(crate) mod alerts;
 mod applications;
 mod backup;
 mod cluster;
 mod dashboard;
-pub mod dashboard_feed;
+pub(crate) mod dashboard_feed;
 mod eureka_peers;
-pub mod events;
-pub mod handlers;
+pub(crate) mod events;
+pub(crate) mod handlers;
 mod instances;
 mod lanes;
 mod membership;

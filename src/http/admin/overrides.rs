@@ -18,7 +18,7 @@ use crate::http::response::{HttpResponse, empty, json as json_answer, text};
 use crate::http::state::AppState;
 
 /// Lists the overrides, optionally filtered by `?app=`.
-pub async fn list(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpError> {
+pub(crate) async fn list(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpError> {
     let app = QueryParameters::new(query).first("app").map(|app| AppName::parse(&app)).transpose()?;
     let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
         return Ok(busy_response());
@@ -35,7 +35,7 @@ pub async fn list(state: &AppState, query: Option<&str>) -> Result<HttpResponse,
 }
 
 /// `GET /serverinfo/statusoverrides`: overrides by instance ID, in Eureka's format.
-pub async fn by_instance(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpError> {
+pub(crate) async fn by_instance(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpError> {
     read::ensure_consistency(state, &QueryParameters::new(query)).await?;
     let overrides = |registry: &Registry| {
         let waiting = registry.pending_overrides().into_iter();

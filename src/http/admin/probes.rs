@@ -10,7 +10,7 @@ use crate::serving::ClientKind;
 use crate::storage::DiskPart;
 
 /// `/livez` fails only if restarting the process would help.
-pub fn live(state: &AppState) -> HttpResponse {
+pub(crate) fn live(state: &AppState) -> HttpResponse {
     match liveness_failure(state) {
         None => text(StatusCode::OK, "text/plain", "ok\n"),
         Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, "text/plain", format!("{reason}\n")),
@@ -18,13 +18,13 @@ pub fn live(state: &AppState) -> HttpResponse {
 }
 
 /// Why this process needs a restart, if it does. It normally exits on its own in that case.
-pub fn liveness_failure(state: &AppState) -> Option<String> {
+pub(crate) fn liveness_failure(state: &AppState) -> Option<String> {
     if state.serving.is_stopping() { None } else { state.consensus.needs_restart() }
 }
 
 /// `/readyz` succeeds if this node knows a leader, has caught up and is not shutting down.
 /// With `exclude=quorum`, it also succeeds without a leader, as long as this node can serve reads.
-pub fn ready(state: &AppState, query: Option<&str>) -> HttpResponse {
+pub(crate) fn ready(state: &AppState, query: Option<&str>) -> HttpResponse {
     let reason = match excludes_quorum(&QueryParameters::new(query)) {
         Ok(true) => not_ready_for_reads_reason(state),
         Ok(false) => not_ready_reason(state),
@@ -88,11 +88,11 @@ fn ready_body(disk_failures: &[String]) -> String {
 }
 
 /// Returns the error for each part of this node's storage that cannot be written.
-pub fn disk_failures(state: &AppState) -> Vec<String> {
+pub(crate) fn disk_failures(state: &AppState) -> Vec<String> {
     DiskPart::ALL.iter().filter_map(|part| state.consensus.disk_failure(*part)).collect()
 }
 
-pub fn not_ready_reason(state: &AppState) -> Option<String> {
+pub(crate) fn not_ready_reason(state: &AppState) -> Option<String> {
     if state.serving.is_stopping() {
         Some("this node is stopping".to_owned())
     } else {

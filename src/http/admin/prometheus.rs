@@ -33,7 +33,7 @@ struct TargetGroup {
     labels: BTreeMap<String, String>,
 }
 
-pub async fn handle(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
+pub(crate) async fn handle(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
     let mut filter = InstanceFilter::default();
     for (name, values) in QueryParameters::new(query).pairs() {
         if let Err(error) = filter.add(&name, &values) {

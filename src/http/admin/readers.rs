@@ -14,7 +14,7 @@ use crate::readers::{Interest, ReaderInfo, ReaderQuery};
 
 /// `?behind=INDEX` selects readers that have not received that log index. `?name=NAME` selects readers that
 /// request that application or VIP by name.
-pub async fn list(state: &AppState, query: Option<&str>) -> HttpResponse {
+pub(crate) async fn list(state: &AppState, query: Option<&str>) -> HttpResponse {
     let query = match parse(&QueryParameters::new(query)) {
         Ok(query) => query,
         Err(error) => return json_answer(StatusCode::BAD_REQUEST, &json!({ "error": error })),

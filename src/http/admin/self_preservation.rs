@@ -11,7 +11,7 @@ use crate::http::state::AppState;
 const MAX_LISTED_INSTANCES: usize = 100;
 
 /// For `/api/cluster`.
-pub fn state_json(state: &AppState) -> Value {
+pub(crate) fn state_json(state: &AppState) -> Value {
     let settings = &state.config.self_preservation_settings();
     let now_ms = state.health.now_ms();
     let active: Vec<Value> = state.state_machine.with_registry(|registry| {
@@ -59,7 +59,7 @@ fn scope_json(
 }
 
 /// For `/metrics`.
-pub fn active_scopes(state: &AppState) -> Vec<SelfPreservationScope> {
+pub(crate) fn active_scopes(state: &AppState) -> Vec<SelfPreservationScope> {
     let now_ms = state.health.now_ms();
     state.state_machine.with_registry(|registry| {
         let active_scopes =

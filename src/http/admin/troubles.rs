@@ -16,7 +16,7 @@ use crate::http::response::HttpResponse;
 use crate::http::state::AppState;
 
 #[derive(Serialize)]
-pub struct Troubles {
+pub(crate) struct Troubles {
     verdict: Verdict,
     troubles: Vec<Trouble>,
     more_troubles: usize,
@@ -115,7 +115,7 @@ fn kind(ActiveAlert { alert, .. }: &ActiveAlert) -> &'static str {
     }
 }
 
-pub async fn list(state: &AppState) -> Result<HttpResponse, HttpResponse> {
+pub(crate) async fn list(state: &AppState) -> Result<HttpResponse, HttpResponse> {
     #[derive(Serialize)]
     struct Response {
         now_ms: i64,
@@ -132,7 +132,10 @@ pub async fn list(state: &AppState) -> Result<HttpResponse, HttpResponse> {
     .await
 }
 
-pub async fn acknowledge(state: &AppState, request: Request<Body>) -> Result<HttpResponse, HttpResponse> {
+pub(crate) async fn acknowledge(
+    state: &AppState,
+    request: Request<Body>,
+) -> Result<HttpResponse, HttpResponse> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct AcknowledgeRequest {

@@ -13,7 +13,7 @@ use crate::http::response::{HttpResponse, empty};
 use crate::http::state::AppState;
 use crate::raft::propose::WriteMode;
 
-pub async fn cancel(
+pub(crate) async fn cancel(
     state: &AppState,
     requester: &Requester,
     instance: InstancePath<'_>,

@@ -21,7 +21,7 @@ use crate::http::routing::RouteMatch;
 use crate::http::state::AppState;
 use crate::http::watch::catch_up;
 
-pub async fn handle(
+pub(crate) async fn handle(
     state: &Arc<AppState>,
     target: RouteMatch,
     action: EurekaAction,

@@ -15,7 +15,7 @@ use crate::http::state::AppState;
 use crate::raft::propose::WriteMode;
 
 /// `lane_metadata` is set by the instance's lane and cannot be overwritten.
-pub async fn put(
+pub(crate) async fn put(
     state: &AppState,
     requester: &Requester,
     instance: InstancePath<'_>,

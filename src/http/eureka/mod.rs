@@ -1,10 +1,10 @@
 //! The Eureka REST API.
 
 mod cancel;
-pub mod handlers;
+pub(crate) mod handlers;
 mod metadata;
-pub mod misconfigured;
-pub mod read;
+pub(crate) mod misconfigured;
+pub(crate) mod read;
 mod register;
 mod rejection_log;
 mod renew;

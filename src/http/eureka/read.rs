@@ -22,7 +22,10 @@ const LAST_CONTACT: HeaderName = HeaderName::from_static("x-registry-last-contac
 /// Waits until this node can satisfy the request's `?consistency=`: `local` (the default) or `linearizable`.
 ///
 /// A node that has never had any data rejects local reads, because clients would trust an empty registry.
-pub async fn ensure_consistency(state: &AppState, parameters: &QueryParameters<'_>) -> Result<(), HttpError> {
+pub(crate) async fn ensure_consistency(
+    state: &AppState,
+    parameters: &QueryParameters<'_>,
+) -> Result<(), HttpError> {
     const NAME: &str = "consistency";
     match parameters.first(NAME).as_deref() {
         None | Some("local") if !state.serving.current().serves(ClientKind::Polling) => {
@@ -36,7 +39,7 @@ pub async fn ensure_consistency(state: &AppState, parameters: &QueryParameters<'
 
 /// Serves a page. `registered_names` are the names that the applications of a filtered bulk read may be
 /// registered under; only their changes invalidate the ETag.
-pub async fn read(
+pub(crate) async fn read(
     state: &AppState,
     query: PageQuery<'_>,
     registered_names: Option<&[AppName]>,

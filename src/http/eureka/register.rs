@@ -16,7 +16,7 @@ use crate::http::{ip_address, request, request_body};
 use crate::raft::propose::WriteMode;
 
 /// `app` is the name to register under. In a lane, it differs from the name that the client sent.
-pub async fn register(
+pub(crate) async fn register(
     state: &AppState,
     requester: &Requester,
     app: &str,

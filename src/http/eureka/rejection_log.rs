@@ -19,7 +19,7 @@ const MAX_LINES: usize = 100;
 static LOGGED: Mutex<RecentRejections> = Mutex::new(RecentRejections(Vec::new()));
 
 /// Logs why a registration or replicated change was rejected. `instance` may be empty.
-pub fn log(requester: &Requester, app: &str, instance: &str, reason: &dyn Display) {
+pub(crate) fn log(requester: &Requester, app: &str, instance: &str, reason: &dyn Display) {
     let reason = reason.to_string();
     if lock(&LOGGED).is_due(app, &reason) {
         let from = requester.from.map(tracing::field::display);

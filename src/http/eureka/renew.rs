@@ -14,7 +14,7 @@ use crate::http::response::{HttpResponse, empty, text};
 use crate::http::state::AppState;
 use crate::raft::propose::WriteMode;
 
-pub async fn renew(
+pub(crate) async fn renew(
     state: &AppState,
     requester: &Requester,
     instance: InstancePath<'_>,

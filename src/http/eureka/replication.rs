@@ -37,7 +37,7 @@ struct ItemRejection {
     reason: String,
 }
 
-pub async fn replicate(
+pub(crate) async fn replicate(
     state: &AppState,
     requester: &Requester,
     lane: Option<&LaneName>,

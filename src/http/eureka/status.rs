@@ -21,7 +21,7 @@ use crate::raft::propose::WriteMode;
 
 const MAX_OVERRIDE_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 
-pub async fn set(
+pub(crate) async fn set(
     state: &Arc<AppState>,
     requester: &Requester,
     instance: InstancePath<'_>,
@@ -54,7 +54,7 @@ pub async fn set(
     write(state, &requester, command).await
 }
 
-pub async fn remove(
+pub(crate) async fn remove(
     state: &AppState,
     requester: &Requester,
     instance: InstancePath<'_>,

@@ -12,25 +12,25 @@ const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
 /// How long a browser may cache a preflight response, in seconds.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("3600");
 
-pub struct Cors {
+pub(crate) struct Cors {
     origins: CommaList<CorsOrigin>,
 }
 
 /// An origin that is allowed to read the response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AllowedOrigin {
+pub(crate) struct AllowedOrigin {
     origin: HeaderValue,
     /// Whether the browser may send cached credentials.
     with_credentials: bool,
 }
 
 impl Cors {
-    pub fn new(origins: CommaList<CorsOrigin>) -> Self {
+    pub(crate) fn new(origins: CommaList<CorsOrigin>) -> Self {
         Self { origins }
     }
 
     /// Returns the request's origin if it is allowed.
-    pub fn allowed_origin(&self, headers: &HeaderMap) -> Option<AllowedOrigin> {
+    pub(crate) fn allowed_origin(&self, headers: &HeaderMap) -> Option<AllowedOrigin> {
         let origin = headers.get(header::ORIGIN).filter(|_| !self.origins.is_empty())?;
         let matches_origin = |configured: &CorsOrigin| matches!(configured, CorsOrigin::Exact(name) if name.as_bytes() == origin.as_bytes());
         if self.origins.iter().any(matches_origin) {
@@ -41,7 +41,7 @@ impl Cors {
     }
 
     /// Responds to a preflight request. Browsers send these without credentials.
-    pub fn preflight<B>(&self, request: &Request<B>) -> Option<HttpResponse> {
+    pub(crate) fn preflight<B>(&self, request: &Request<B>) -> Option<HttpResponse> {
         let headers = request.headers();
         let is_preflight = request.method() == Method::OPTIONS
             && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
@@ -57,7 +57,7 @@ impl Cors {
     }
 
     /// Adds the CORS response headers.
-    pub fn add_headers(
+    pub(crate) fn add_headers(
         &self,
         mut response: HttpResponse,
         allowed_origin: Option<AllowedOrigin>,

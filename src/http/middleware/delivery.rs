@@ -36,16 +36,16 @@ struct PendingRead {
 
 /// The delivery on one connection that is waiting for the next flush.
 #[derive(Clone, Default)]
-pub struct PendingDelivery(Arc<Mutex<Option<Delivery>>>);
+pub(crate) struct PendingDelivery(Arc<Mutex<Option<Delivery>>>);
 
 /// Stream wrapper that completes the pending delivery on flush.
-pub struct FlushTrackingStream<S> {
+pub(crate) struct FlushTrackingStream<S> {
     stream: S,
     pending_delivery: PendingDelivery,
 }
 
 /// A response body. `read` is set until the last frame is taken; `progress` is set for watchers.
-pub struct TrackedBody {
+pub(crate) struct TrackedBody {
     body: Body,
     read: Option<(PendingRead, PendingDelivery)>,
     progress: Option<(WatchProgress, PendingDelivery)>,
@@ -58,7 +58,7 @@ impl PendingDelivery {
 
     /// Tracks a read response until it is delivered, and sets the reader cookie if needed. Full and delta
     /// reads always refresh the cookie, because the next node needs to know which version the reader has.
-    pub fn track(
+    pub(crate) fn track(
         &self,
         mut response: HttpResponse,
         reading: Option<InFlightRead>,
@@ -153,7 +153,7 @@ impl http_body::Body for TrackedBody {
 }
 
 impl<S> FlushTrackingStream<S> {
-    pub fn new(stream: S, pending_delivery: PendingDelivery) -> Self {
+    pub(crate) fn new(stream: S, pending_delivery: PendingDelivery) -> Self {
         Self { stream, pending_delivery }
     }
 }

@@ -13,13 +13,13 @@ use crate::http::request::AfterIdle;
 const IDLE_THRESHOLD: Duration = Duration::from_millis(100);
 
 /// Per-connection service that marks requests with [`AfterIdle`].
-pub struct IdleMarker<S> {
+pub(crate) struct IdleMarker<S> {
     service: S,
     last_request: Cell<Option<Instant>>,
 }
 
 impl<S> IdleMarker<S> {
-    pub fn new(service: S) -> Self {
+    pub(crate) fn new(service: S) -> Self {
         Self { service, last_request: Cell::new(None) }
     }
 }

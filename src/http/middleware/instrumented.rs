@@ -17,13 +17,13 @@ use crate::http::routing::RouteMatch;
 
 /// Per-connection service that resolves the route, passes it to the handler with the request, and records
 /// metrics.
-pub struct InstrumentedService<A> {
+pub(crate) struct InstrumentedService<A> {
     inner: A,
     metrics: Arc<Metrics>,
 }
 
 impl<A> InstrumentedService<A> {
-    pub fn new(inner: A, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(inner: A, metrics: Arc<Metrics>) -> Self {
         Self { inner, metrics }
     }
 }

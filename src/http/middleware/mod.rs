@@ -1,11 +1,11 @@
 //! The steps that run around every request handler. [`pipeline`] has their order.
 
-pub mod access_control;
+pub(crate) mod access_control;
 mod cors;
-pub mod delivery;
-pub mod idle_marker;
-pub mod instrumented;
-pub mod normalize_path;
-pub mod pipeline;
+pub(crate) mod delivery;
+pub(crate) mod idle_marker;
+pub(crate) mod instrumented;
+pub(crate) mod normalize_path;
+pub(crate) mod pipeline;
 mod request_span;
 mod wrong_url;

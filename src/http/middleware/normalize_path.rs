@@ -11,13 +11,13 @@ use crate::config::BasePath;
 use crate::http::routing::{Destination, RouteMatch, is_eureka};
 
 /// Per-connection service that rewrites request paths.
-pub struct NormalizePath<S> {
+pub(crate) struct NormalizePath<S> {
     service: S,
     base: BasePath,
 }
 
 impl<S> NormalizePath<S> {
-    pub fn new(service: S, base: BasePath) -> Self {
+    pub(crate) fn new(service: S, base: BasePath) -> Self {
         Self { service, base }
     }
 }

@@ -21,14 +21,14 @@ use crate::http::watch::reading::{self, ReaderIdentity};
 
 /// State that the requests of one connection share.
 #[derive(Clone)]
-pub struct ConnectionState {
+pub(crate) struct ConnectionState {
     pub client: ConnectedClient,
     /// The last version sent. `None` on a single-request connection, which may not long-poll.
     pub last_sent: Option<LastSentIndex>,
     pub pending_delivery: PendingDelivery,
 }
 
-pub struct Pipeline {
+pub(crate) struct Pipeline {
     cors: Cors,
     access_control: Arc<AccessControl>,
     /// The advertised URL of the Eureka API.
@@ -37,13 +37,13 @@ pub struct Pipeline {
 }
 
 impl Pipeline {
-    pub fn new(service: HttpService, access_control: Arc<AccessControl>, config: &Config) -> Self {
+    pub(crate) fn new(service: HttpService, access_control: Arc<AccessControl>, config: &Config) -> Self {
         let cors = Cors::new(config.cors_origins.clone());
         Self { cors, access_control, api_url: wrong_url::expected_url(config), service }
     }
 
     /// The steps share one future, because every connection holds one and nesting would copy the request.
-    pub async fn handle(
+    pub(crate) async fn handle(
         &self,
         target: RouteMatch,
         mut request: Request<Incoming>,

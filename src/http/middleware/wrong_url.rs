@@ -22,13 +22,13 @@ static LOG_THROTTLE: Mutex<DistinctLogThrottle> = Mutex::new(DistinctLogThrottle
 const COLLECTIONS: [&str; 4] = ["apps", "instances", "vips", "svips"];
 
 /// Returns the Eureka URL that clients of this node should be configured with.
-pub fn expected_url(config: &Config) -> String {
+pub(crate) fn expected_url(config: &Config) -> String {
     let scheme = if config.client_tls().is_some() { "https" } else { "http" };
     format!("{scheme}://{}/eureka/", config.advertised_http_addr())
 }
 
 /// Logs the request if it looks like a Eureka API call to the wrong path.
-pub fn log_if_wrong(target: &RouteMatch, path: &str, from: SocketAddr, expected_url: &str) {
+pub(crate) fn log_if_wrong(target: &RouteMatch, path: &str, from: SocketAddr, expected_url: &str) {
     if has_slash_in_name(target, path) {
         log_slash_in_name(path, from);
     }

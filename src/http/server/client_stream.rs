@@ -19,18 +19,18 @@ const CLOSED: PollFlags = PollFlags::RDHUP;
 #[cfg(not(target_os = "linux"))]
 const CLOSED: PollFlags = PollFlags::HUP;
 
-pub struct ClientStream(Arc<SharedSocket>);
+pub(crate) struct ClientStream(Arc<SharedSocket>);
 
 /// The lock is almost never contended: one task owns the connection, and disconnect checks are brief.
 #[derive(Debug)]
 struct SharedSocket(Mutex<TcpStream>);
 
 impl ClientStream {
-    pub fn new(stream: TcpStream) -> Self {
+    pub(crate) fn new(stream: TcpStream) -> Self {
         Self(Arc::new(SharedSocket(Mutex::new(stream))))
     }
 
-    pub fn connection(&self) -> ClientConnection {
+    pub(crate) fn connection(&self) -> ClientConnection {
         ClientConnection::new(&self.0)
     }
 }

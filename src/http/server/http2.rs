@@ -43,7 +43,7 @@ const NON_XDS_MESSAGE: &str =
     "this port serves HTTP/2 only for xDS (gRPC, Envoy): use HTTP/1.1 for other requests\n";
 
 /// State shared by all HTTP/2 connections.
-pub struct Http2Port {
+pub(crate) struct Http2Port {
     http: http2::Builder<TokioExecutor>,
     service: XdsService,
     server: XdsServer,
@@ -59,7 +59,7 @@ struct Http2ConnectionState {
 }
 
 impl Http2Port {
-    pub fn new(service: XdsService, access_control: Arc<AccessControl>) -> Self {
+    pub(crate) fn new(service: XdsService, access_control: Arc<AccessControl>) -> Self {
         let mut http = http2::Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new())
             .keep_alive_interval(Some(KEEP_ALIVE))
@@ -71,7 +71,7 @@ impl Http2Port {
     }
 
     /// Serves a connection until it closes.
-    pub async fn serve<S>(
+    pub(crate) async fn serve<S>(
         self: &Arc<Self>,
         mut stream: RewindStream<S>,
         from: SocketAddr,

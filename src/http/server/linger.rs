@@ -18,7 +18,7 @@ const MAX_LINGER: Duration = Duration::from_secs(2);
 const READ_BUFFER_BYTES: usize = 16 * 1024;
 
 /// Stream wrapper whose shutdown completes once the client has stopped sending.
-pub struct LingeringStream<S> {
+pub(crate) struct LingeringStream<S> {
     stream: S,
     /// Set once the write side is shut down.
     closing: Option<LingerState>,
@@ -30,7 +30,7 @@ struct LingerState {
 }
 
 impl<S> LingeringStream<S> {
-    pub fn new(stream: S) -> Self {
+    pub(crate) fn new(stream: S) -> Self {
         Self { stream, closing: None }
     }
 }

@@ -3,6 +3,6 @@
 mod client_stream;
 mod http2;
 mod linger;
-pub mod listen;
+pub(crate) mod listen;
 mod preface;
 mod protocol_mismatch;

@@ -15,23 +15,23 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Stream wrapper that gives up its inner stream if the first read is an HTTP/2 preface.
-pub struct MaybeHttp1<S> {
+pub(crate) struct MaybeHttp1<S> {
     stream: Option<S>,
     is_first_read: bool,
     http2: Http2Handoff<S>,
 }
 
 /// Receives the stream of an HTTP/2 client. Boxed because every connection has this slot and few use it.
-pub struct Http2Handoff<S>(Arc<Mutex<Option<Box<RewindStream<S>>>>>);
+pub(crate) struct Http2Handoff<S>(Arc<Mutex<Option<Box<RewindStream<S>>>>>);
 
 /// A stream that replays already consumed bytes before reading more.
-pub struct RewindStream<S> {
+pub(crate) struct RewindStream<S> {
     read: Vec<u8>,
     stream: S,
 }
 
 impl<S> MaybeHttp1<S> {
-    pub fn new(stream: S) -> (Self, Http2Handoff<S>) {
+    pub(crate) fn new(stream: S) -> (Self, Http2Handoff<S>) {
         let shared = Arc::new(Mutex::new(None));
         (
             Self { stream: Some(stream), is_first_read: true, http2: Http2Handoff(shared.clone()) },
@@ -42,14 +42,14 @@ impl<S> MaybeHttp1<S> {
 
 impl<S> Http2Handoff<S> {
     /// Returns the stream if the client uses HTTP/2.
-    pub fn take(&self) -> Option<RewindStream<S>> {
+    pub(crate) fn take(&self) -> Option<RewindStream<S>> {
         lock(&self.0).take().map(|rewound| *rewound)
     }
 }
 
 impl<S: AsyncRead + Unpin> RewindStream<S> {
     /// Waits for the complete preface and validates it without consuming it.
-    pub async fn preface(&mut self) -> io::Result<()> {
+    pub(crate) async fn preface(&mut self) -> io::Result<()> {
         let mut rest = [0; PREFACE.len()];
         let rest = &mut rest[self.read.len().min(PREFACE.len())..];
         self.stream.read_exact(rest).await?;

@@ -23,7 +23,7 @@ static HTTPS_WARNING: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTER
 static HTTP_WARNING: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 
 /// Logs a warning if a client starts a TLS handshake on a plaintext port.
-pub fn log_if_tls(first: &[u8], from: SocketAddr) {
+pub(crate) fn log_if_tls(first: &[u8], from: SocketAddr) {
     if is_tls(first)
         && let Some(suppressed) = lock(&HTTPS_WARNING).try_acquire()
     {
@@ -36,7 +36,7 @@ pub fn log_if_tls(first: &[u8], from: SocketAddr) {
 }
 
 /// Whether the client starts with a TLS handshake. Also true for too few bytes, leaving the decision to TLS.
-pub async fn starts_with_tls(stream: &TcpStream) -> bool {
+pub(crate) async fn starts_with_tls(stream: &TcpStream) -> bool {
     let mut first = [0; 2];
     match stream.peek(&mut first).await {
         Ok(2) => is_tls(&first),
@@ -45,7 +45,7 @@ pub async fn starts_with_tls(stream: &TcpStream) -> bool {
 }
 
 /// Responds with a plaintext 400, regardless of the request.
-pub async fn reject_plaintext(mut stream: TcpStream, from: SocketAddr) {
+pub(crate) async fn reject_plaintext(mut stream: TcpStream, from: SocketAddr) {
     if let Some(suppressed) = lock(&HTTP_WARNING).try_acquire() {
         tracing::warn!(target: "rs_registry::http::connection::other_protocol", %from, untold = suppressed, "client sent HTTP to an HTTPS port: use https:// in its URL");
     }

@@ -18,7 +18,7 @@ const MAX_WAIT: Duration = Duration::from_millis(500);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
 
 /// Returns the log index that the client has read, if this node has not applied it yet.
-pub fn unapplied_index(state: &AppState, headers: &HeaderMap) -> Option<u64> {
+pub(crate) fn unapplied_index(state: &AppState, headers: &HeaderMap) -> Option<u64> {
     let from_etag = etag_index(headers, &header::IF_NONE_MATCH);
     from_etag
         .or_else(|| cookie_index(state, headers))
@@ -33,7 +33,7 @@ fn cookie_index(state: &AppState, headers: &HeaderMap) -> Option<u64> {
 }
 
 /// Waits up to `max_wait` for this node to apply `index`. Returns whether it did.
-pub async fn wait(state: &AppState, index: u64, max_wait: Duration) -> bool {
+pub(crate) async fn wait(state: &AppState, index: u64, max_wait: Duration) -> bool {
     let deadline = Instant::now() + max_wait.min(MAX_WAIT);
     let mut backoff = INITIAL_BACKOFF;
     // Poll with backoff instead of watching the index: after a node failure thousands of clients can wait
@@ -53,7 +53,7 @@ pub async fn wait(state: &AppState, index: u64, max_wait: Duration) -> bool {
 ///
 /// ETags are ignored because they do not identify the cluster. The lag check is needed because a cookie can
 /// be ahead of the whole cluster after a recovery that lost entries.
-pub fn check(state: &AppState, headers: &HeaderMap) -> Result<(), HttpError> {
+pub(crate) fn check(state: &AppState, headers: &HeaderMap) -> Result<(), HttpError> {
     let is_behind =
         cookie_index(state, headers).is_some_and(|index| index > state.state_machine.last_applied());
     if is_behind && state.consensus.is_lagging() { Err(HttpError::BehindClient) } else { Ok(()) }

@@ -56,7 +56,7 @@ struct DrainTarget {
 }
 
 /// Whether a status update requests a drain. `wait=readers` is valid only with `OUT_OF_SERVICE`.
-pub fn is_requested(parameters: &QueryParameters<'_>, status: Status) -> Result<bool, HttpError> {
+pub(crate) fn is_requested(parameters: &QueryParameters<'_>, status: Status) -> Result<bool, HttpError> {
     match parameters.first("wait").as_deref() {
         None => Ok(false),
         Some("readers") if status == Status::OutOfService => Ok(true),
@@ -65,7 +65,7 @@ pub fn is_requested(parameters: &QueryParameters<'_>, status: Status) -> Result<
 }
 
 /// Drains one instance and responds when the drain ends.
-pub async fn drain_one(
+pub(crate) async fn drain_one(
     state: &Arc<AppState>,
     requester: &Requester,
     key: InstanceKey,
@@ -106,7 +106,7 @@ async fn run_to_completion(mut drain: Drain) -> HttpResponse {
 
 /// `POST /api/drains`: drains several instances concurrently. Streams a JSON line on every state change and
 /// once per second; the last line has the outcome.
-pub async fn drain_many(state: &Arc<AppState>, request: Request<Body>) -> HttpResponse {
+pub(crate) async fn drain_many(state: &Arc<AppState>, request: Request<Body>) -> HttpResponse {
     let requester = Requester::from_extensions(request.extensions());
     // Also accepted in the query, which older versions ignore; they reject an unknown field in the body.
     let peer_wait = QueryParameters::new(request.uri().query()).first("peer_wait");

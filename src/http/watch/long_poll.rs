@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
-pub use client::LastSentIndex;
+pub(crate) use client::LastSentIndex;
 use client::{ClientPosition, WaitCondition};
 use prometheus_client::metrics::gauge::Gauge;
 use rs_registry_core::eureka::accepts_gzip;
@@ -41,7 +41,7 @@ enum LongPollOutcome {
 }
 
 /// A long poll for the delta.
-pub struct LongPoll {
+pub(crate) struct LongPoll {
     max_wait: Duration,
     /// The applications that the client reads; `None` for all.
     names: Option<Vec<AppName>>,
@@ -52,7 +52,7 @@ pub struct LongPoll {
 
 impl LongPoll {
     /// Returns `None` unless the request is a delta read with a `hold-` option.
-    pub fn new(
+    pub(crate) fn new(
         target: &RouteMatch,
         path: &str,
         headers: &HeaderMap,
@@ -71,13 +71,13 @@ impl LongPoll {
     }
 
     /// The maximum time from request to response.
-    pub fn max_wait(&self) -> Duration {
+    pub(crate) fn max_wait(&self) -> Duration {
         self.max_wait
     }
 
     /// Waits for a change that the client has not seen, or for the timeout, of which `waited` has already
     /// elapsed.
-    pub async fn wait(self, state: &AppState, waited: Duration) {
+    pub(crate) async fn wait(self, state: &AppState, waited: Duration) {
         let Self { max_wait, names, reads_lanes, client, encoding } = self;
         let (long_polls, holds, machine) =
             (&state.subscriptions.long_polls, &state.metrics.long_polls, &state.state_machine);

@@ -11,7 +11,7 @@ use crate::readers::ReaderId;
 const NAME: &str = "rs-registry";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ReaderCookie {
+pub(crate) struct ReaderCookie {
     pub reader: ReaderId,
     /// The version that the client has, assuming that it processed the response.
     pub version: RegistryVersion,
@@ -19,7 +19,7 @@ pub struct ReaderCookie {
 
 impl ReaderCookie {
     /// Extracts the cookie from a request. A malformed cookie is ignored.
-    pub fn from_headers(headers: &HeaderMap) -> Option<Self> {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Option<Self> {
         let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
         let pairs = cookies.flat_map(|cookies| cookies.split(';')).filter_map(|pair| pair.split_once('='));
         pairs.filter(|(name, _)| name.trim() == NAME).find_map(|(_, value)| Self::parse(value))
@@ -32,7 +32,7 @@ impl ReaderCookie {
     }
 
     /// The value of a `Set-Cookie` header.
-    pub fn header(self) -> Option<HeaderValue> {
+    pub(crate) fn header(self) -> Option<HeaderValue> {
         let Self { reader, version } = self;
         HeaderValue::try_from(format!("{NAME}={:x}.{version}; Path=/", reader.to_u64())).ok()
     }

@@ -21,19 +21,19 @@ const CLI_AGENT_PREFIX: &str = "rs-registry/";
 
 /// The sender of a long-lived request.
 #[derive(Debug, Clone)]
-pub struct ReaderIdentity {
+pub(crate) struct ReaderIdentity {
     address: IpAddr,
     agent: Box<str>,
 }
 
 impl ReaderIdentity {
     /// Returns `None` for the rs-registry CLI.
-    pub fn of<B>(request: &Request<B>, from: IpAddr) -> Option<Self> {
+    pub(crate) fn of<B>(request: &Request<B>, from: IpAddr) -> Option<Self> {
         let headers = request.headers();
         (!is_cli(headers)).then(|| Self { address: from, agent: agent(headers).into() })
     }
 
-    pub fn requester(&self) -> ReadRequester<'_> {
+    pub(crate) fn requester(&self) -> ReadRequester<'_> {
         ReadRequester { address: self.address, agent: &self.agent, cookie: None }
     }
 }
@@ -50,7 +50,7 @@ fn agent(headers: &HeaderMap) -> &str {
 
 /// Records that a client is reading one or more applications. Single-instance lookups are not tracked,
 /// because clients do not cache them for routing.
-pub fn begin<B>(
+pub(crate) fn begin<B>(
     readers: &ReaderTracker,
     target: &RouteMatch,
     request: &Request<B>,

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// A log index qualified by its cluster, formatted as `17.9f3c21ab`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct RegistryVersion {
+pub(crate) struct RegistryVersion {
     pub index: u64,
     /// Distinguishes clusters that have used the same address; 0 if the cluster ID is unknown.
     pub cluster: u32,
@@ -12,11 +12,11 @@ pub struct RegistryVersion {
 
 impl RegistryVersion {
     /// Whether the clusters match or either is unknown. A cluster gets its ID a few seconds after bootstrap.
-    pub fn may_belong_to(self, cluster: u32) -> bool {
+    pub(crate) fn may_belong_to(self, cluster: u32) -> bool {
         self.cluster == cluster || self.cluster == 0 || cluster == 0
     }
 
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (index, cluster) = text.split_once('.')?;
         Some(Self { index: index.parse().ok()?, cluster: u32::from_str_radix(cluster, 16).ok()? })
     }

@@ -11,7 +11,7 @@ const REQUIRED_ENTRIES: [&str; 3] = ["MARKER", "log", "snapshot"];
 
 /// Durably copies the data to the subdirectory `name`. The copy is renamed into position when complete, so
 /// an existing one is reused.
-pub fn create_backup(dir: &Path, name: &str) -> io::Result<PathBuf> {
+pub(crate) fn create_backup(dir: &Path, name: &str) -> io::Result<PathBuf> {
     let backup_dir = dir.join(name);
     if backup_dir.exists() {
         return Ok(backup_dir);

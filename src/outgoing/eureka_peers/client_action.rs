@@ -5,7 +5,7 @@ use rs_registry_core::registry::{ChangeCause, Origin};
 use crate::changes::ChangeKind;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClientAction {
+pub(crate) enum ClientAction {
     Registered,
     Renewed,
     StatusSet,
@@ -16,7 +16,7 @@ pub enum ClientAction {
 impl ClientAction {
     /// Returns the client actions in a change, in send order. Changes that were replicated, imported or
     /// initiated by this cluster yield none.
-    pub fn from_change(change: &ChangeKind) -> impl Iterator<Item = Self> + use<> {
+    pub(crate) fn from_change(change: &ChangeKind) -> impl Iterator<Item = Self> + use<> {
         let action = match change {
             ChangeKind::Instance { cause, .. } => match cause {
                 ChangeCause::Registered(Origin::Client) => Some(Self::Registered),

@@ -8,7 +8,7 @@ use super::outbox::{OutboxEntry, StatusAction};
 /// Returns the items for one instance, in the order they must be applied. Obsolete actions yield none: a
 /// lease that expired here also expires on the peer, and a lease owned by another server is replicated by
 /// that server.
-pub fn items<'r>(entry: &'r OutboxEntry, current: Option<&'r Registration>) -> Vec<OutgoingItem<'r>> {
+pub(crate) fn items<'r>(entry: &'r OutboxEntry, current: Option<&'r Registration>) -> Vec<OutgoingItem<'r>> {
     let mut items = Vec::new();
     let (app, id) = (entry.key.app.as_str(), entry.key.id.as_str());
     let cancellation = OutgoingItem {

@@ -13,14 +13,14 @@ use super::client_action::ClientAction;
 
 /// The most recent action on a status override.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StatusAction {
+pub(crate) enum StatusAction {
     Set,
     Removed,
 }
 
 /// The pending actions for one instance. Fields are in send order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct PendingActions {
+pub(crate) struct PendingActions {
     pub cancelled: bool,
     pub status: Option<StatusAction>,
     pub registered: bool,
@@ -60,7 +60,7 @@ impl PendingActions {
 
 /// An instance with its pending actions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OutboxEntry {
+pub(crate) struct OutboxEntry {
     pub key: InstanceKey,
     pub pending: PendingActions,
     since: Instant,
@@ -77,7 +77,7 @@ impl OutboxEntry {
 }
 
 #[derive(Debug, Default)]
-pub struct Outbox {
+pub(crate) struct Outbox {
     entries: HashMap<InstanceKey, OutboxEntry, RandomState>,
     /// Send queue for changes, in log order.
     changes: VecDeque<InstanceKey>,
@@ -89,22 +89,22 @@ pub struct Outbox {
 
 impl Outbox {
     /// Creates an empty outbox for a peer that is up to date as of log time `now_ms`.
-    pub fn up_to_date_at(now_ms: i64) -> Self {
+    pub(crate) fn up_to_date_at(now_ms: i64) -> Self {
         Self { last_ms: now_ms, ..Self::default() }
     }
 
     /// Records a client action that happened at log time `at_ms`.
-    pub fn record(&mut self, key: &InstanceKey, action: ClientAction, at_ms: i64) {
+    pub(crate) fn record(&mut self, key: &InstanceKey, action: ClientAction, at_ms: i64) {
         self.add(key, PendingActions::of(action), at_ms, false);
     }
 
     /// Enqueues an instance that the peer may never have seen.
-    pub fn enqueue_initial_sync(&mut self, key: &InstanceKey) {
+    pub(crate) fn enqueue_initial_sync(&mut self, key: &InstanceKey) {
         self.add(key, PendingActions::of(ClientAction::Renewed), i64::MIN, true);
     }
 
     /// Enqueues a full registration of the instance.
-    pub fn register(&mut self, key: &InstanceKey) {
+    pub(crate) fn register(&mut self, key: &InstanceKey) {
         self.record(key, ClientAction::Registered, self.last_ms);
     }
 
@@ -134,7 +134,7 @@ impl Outbox {
 
     /// Dequeues up to `limit` entries. Changes go first, but up to half of the batch is reserved for
     /// renewals.
-    pub fn take(&mut self, limit: usize) -> Vec<OutboxEntry> {
+    pub(crate) fn take(&mut self, limit: usize) -> Vec<OutboxEntry> {
         let is_renewal = |key: &InstanceKey| self.entries.get(key).is_some_and(|entry| !entry.is_change());
         let renewals = self.renewals.iter().filter(|key| is_renewal(key)).take(limit / 2).count();
         let mut taken = Vec::new();
@@ -154,7 +154,7 @@ impl Outbox {
     }
 
     /// Returns undelivered entries to the front of the queue. Must be called before recording anything else.
-    pub fn requeue(&mut self, entries: Vec<OutboxEntry>) {
+    pub(crate) fn requeue(&mut self, entries: Vec<OutboxEntry>) {
         for entry in entries.into_iter().rev() {
             let queue = if entry.is_change() { &mut self.changes } else { &mut self.renewals };
             queue.push_front(entry.key.clone());
@@ -163,7 +163,7 @@ impl Outbox {
     }
 
     /// Drops entries queued before log time `before_ms` whose instances no longer exist.
-    pub fn prune(&mut self, before_ms: i64, exists: impl Fn(&InstanceKey) -> bool) {
+    pub(crate) fn prune(&mut self, before_ms: i64, exists: impl Fn(&InstanceKey) -> bool) {
         self.entries.retain(|key, entry| entry.since_ms >= before_ms || exists(key));
         self.changes.retain(|key| self.entries.contains_key(key));
         self.renewals.retain(|key| self.entries.contains_key(key));
@@ -171,7 +171,7 @@ impl Outbox {
 
     /// Returns the log time (epoch milliseconds) up to which the peer has received every client action, or
     /// `None` until the initial sync is complete.
-    pub fn progress_ms(&self) -> Option<i64> {
+    pub(crate) fn progress_ms(&self) -> Option<i64> {
         match self.first_change().map_or(self.last_ms, |entry| entry.since_ms) {
             i64::MIN => None,
             // Subtract one because further changes may share this timestamp.
@@ -179,12 +179,12 @@ impl Outbox {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// When the oldest pending change was enqueued.
-    pub fn oldest_change(&self) -> Option<Instant> {
+    pub(crate) fn oldest_change(&self) -> Option<Instant> {
         self.first_change().map(|entry| entry.since)
     }
 

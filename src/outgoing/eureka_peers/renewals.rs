@@ -11,7 +11,7 @@ use rs_registry_core::view::View;
 
 /// Tracks which renewals have been reported.
 #[derive(Debug, Default)]
-pub struct RenewalScanner {
+pub(crate) struct RenewalScanner {
     /// Every renewal up to and including this sequence has been reported.
     scanned_seq: u64,
     /// Later renewals that have been reported too.
@@ -20,7 +20,7 @@ pub struct RenewalScanner {
 
 impl RenewalScanner {
     /// Starts after `sequence`, or early enough to include the renewals since the log time `resend_from_ms`.
-    pub fn resume(view: &View, sequence: u64, resend_from_ms: i64) -> Self {
+    pub(crate) fn resume(view: &View, sequence: u64, resend_from_ms: i64) -> Self {
         let instances = view.applications().flat_map(|app| app.instances()).map(|(_, instance)| instance);
         let recent = instances.filter(|instance| instance.renewed_ms() >= resend_from_ms);
         let scanned_seq =
@@ -29,13 +29,13 @@ impl RenewalScanner {
     }
 
     /// Records a renewal that the peer receives another way, such as with a registration.
-    pub fn mark_sent(&mut self, key: &InstanceKey, renew_seq: u64) {
+    pub(crate) fn mark_sent(&mut self, key: &InstanceKey, renew_seq: u64) {
         self.reported.insert(key.clone(), renew_seq);
     }
 
     /// Returns the instances with an unreported renewal. The view must include every renewal up to
     /// `sequence`, and may include later ones.
-    pub fn scan(&mut self, view: &View, sequence: u64) -> Vec<InstanceKey> {
+    pub(crate) fn scan(&mut self, view: &View, sequence: u64) -> Vec<InstanceKey> {
         let mut renewed = Vec::new();
         for app in view.applications().filter(|app| app.lane().is_none()) {
             for (id, instance) in app.instances() {

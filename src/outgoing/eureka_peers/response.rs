@@ -7,7 +7,7 @@ use rs_registry_support::http_client::{ClientResponse, HttpClientError};
 
 /// The result of sending a batch.
 #[derive(Debug, PartialEq, Eq)]
-pub enum BatchResult {
+pub(crate) enum BatchResult {
     /// The peer accepted the batch. Holds one response per item, or none if the body could not be parsed.
     Accepted(Vec<ItemResponse>),
     /// The batch must be retried: the peer is unreachable or busy, or it rejected our credentials.
@@ -18,7 +18,7 @@ pub enum BatchResult {
 
 /// An item of a batch that has been sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SentItem {
+pub(crate) struct SentItem {
     pub key: InstanceKey,
     pub action: BatchAction,
     /// Whether the batch also contains a registration for this instance.
@@ -26,7 +26,7 @@ pub struct SentItem {
 }
 
 impl BatchResult {
-    pub fn from_response(result: Result<ClientResponse, HttpClientError>, item_count: usize) -> Self {
+    pub(crate) fn from_response(result: Result<ClientResponse, HttpClientError>, item_count: usize) -> Self {
         let response = match result {
             Ok(response) => response,
             Err(error) => return Self::Retry(format_error_chain(&error)),
@@ -60,7 +60,7 @@ impl BatchResult {
 
 /// The follow-up that an item's response requires.
 #[derive(Debug, PartialEq, Eq)]
-pub enum FollowUp<'a> {
+pub(crate) enum FollowUp<'a> {
     None,
     /// Register the instance: the peer does not have it, or has an older version.
     Register,
@@ -71,7 +71,7 @@ pub enum FollowUp<'a> {
 }
 
 /// Mirrors how Eureka servers handle each other's replication responses.
-pub fn follow_up<'a>(sent: &SentItem, response: &'a ItemResponse) -> FollowUp<'a> {
+pub(crate) fn follow_up<'a>(sent: &SentItem, response: &'a ItemResponse) -> FollowUp<'a> {
     match (sent.action, response.status_code) {
         (_, 200..=299) | (BatchAction::Cancel, 404) => FollowUp::None,
         (_, 404) if sent.is_registered => FollowUp::None,

@@ -11,7 +11,7 @@ use super::outbox::Outbox;
 
 /// A point-in-time snapshot of the registry. It shares the view instead of copying it, to keep the lock
 /// short.
-pub struct BacklogSnapshot {
+pub(crate) struct BacklogSnapshot {
     now_ms: i64,
     /// Log time up to which the peer has received everything. `None` for a new peer.
     received_ms: Option<i64>,
@@ -23,7 +23,7 @@ pub struct BacklogSnapshot {
 
 impl BacklogSnapshot {
     /// `view` must be consistent with `registry`.
-    pub fn after(received_ms: Option<i64>, registry: &Registry, view: Arc<View>) -> Self {
+    pub(crate) fn after(received_ms: Option<i64>, registry: &Registry, view: Arc<View>) -> Self {
         let now_ms = registry.now_ms();
         let since_ms = received_ms.unwrap_or_else(|| now_ms.saturating_sub(DELTA_RETENTION_MS));
         let recent = registry.delta().entries().filter(|(_, entry)| entry.at_ms > since_ms);
@@ -39,13 +39,13 @@ impl BacklogSnapshot {
     }
 
     /// Log time of the snapshot.
-    pub fn now_ms(&self) -> i64 {
+    pub(crate) fn now_ms(&self) -> i64 {
         self.now_ms
     }
 
     /// Builds the backlog. The exact actions are unknown, so it includes every action that could have
     /// occurred.
-    pub fn into_outbox(self) -> Outbox {
+    pub(crate) fn into_outbox(self) -> Outbox {
         let mut into_outbox = Outbox::up_to_date_at(self.now_ms);
         let since_ms = self.received_ms.unwrap_or(self.now_ms.saturating_sub(DELTA_RETENTION_MS));
         let mut missing = self.cancelled;

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::EurekaPeer;
 
 #[derive(Debug, Default)]
-pub struct EurekaPeerHealth {
+pub(crate) struct EurekaPeerHealth {
     is_reachable: Option<bool>,
     last_error: Option<(String, Instant)>,
     counts: PeerCounts,
@@ -15,7 +15,7 @@ pub struct EurekaPeerHealth {
 
 /// The leader's backlog of unsent changes and renewals.
 #[derive(Debug, Clone, Copy)]
-pub struct QueueStatus {
+pub(crate) struct QueueStatus {
     /// Number of instances with pending changes or renewals.
     pub length: usize,
     /// When the oldest pending change was enqueued.
@@ -58,16 +58,16 @@ pub struct PeerStatus {
 }
 
 impl EurekaPeerHealth {
-    pub fn update_counts(&mut self, update: impl FnOnce(&mut PeerCounts)) {
+    pub(crate) fn update_counts(&mut self, update: impl FnOnce(&mut PeerCounts)) {
         update(&mut self.counts);
     }
 
-    pub fn record_error(&mut self, error: String, now: Instant) {
+    pub(crate) fn record_error(&mut self, error: String, now: Instant) {
         self.last_error = Some((error, now));
     }
 
     /// Returns whether the value changed.
-    pub fn set_reachable(&mut self, is_reachable: bool) -> bool {
+    pub(crate) fn set_reachable(&mut self, is_reachable: bool) -> bool {
         self.is_reachable.replace(is_reachable) != Some(is_reachable)
     }
 }

@@ -19,7 +19,7 @@ const MAX_REJECTED_ATTEMPTS: u32 = 3;
 
 /// The outcome of delivering a list of events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DeliveryOutcome {
+pub(crate) enum DeliveryOutcome {
     Complete,
     /// Some events were dropped.
     Incomplete,
@@ -30,7 +30,7 @@ pub enum DeliveryOutcome {
 }
 
 /// Sends webhook requests, and reports their outcomes to logs and metrics.
-pub trait WebhookSender {
+pub(crate) trait WebhookSender {
     fn send(&self, events: &[WebhookEvent]) -> impl Future<Output = Result<(), DeliveryFailure>> + Send;
 
     /// Called after each failed attempt. `attempts` starts at 1.
@@ -44,7 +44,10 @@ pub trait WebhookSender {
 }
 
 /// Delivers events in order. Dropped events are replaced by a `missed` event.
-pub async fn deliver_all(mut events: Vec<WebhookEvent>, sender: &impl WebhookSender) -> DeliveryOutcome {
+pub(crate) async fn deliver_all(
+    mut events: Vec<WebhookEvent>,
+    sender: &impl WebhookSender,
+) -> DeliveryOutcome {
     let mut outcome = DeliveryOutcome::Complete;
     while let Some(last) = events.get(batch_len(&events) - 1) {
         let at_ms = last.at_ms;

@@ -14,7 +14,7 @@ const GOOGLE_CHAT_DOMAIN: &str = "chat.googleapis.com";
 const TEAMS_DOMAINS: [&str; 3] = ["logic.azure.com", "api.powerplatform.com", "webhook.office.com"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PayloadFormat {
+pub(crate) enum PayloadFormat {
     Events,
     /// Slack, Google Chat, Mattermost and others.
     Text,
@@ -23,7 +23,7 @@ pub enum PayloadFormat {
 }
 
 impl PayloadFormat {
-    pub fn resolve(configured: WebhookFormat, url: &ServerUrl) -> Self {
+    pub(crate) fn resolve(configured: WebhookFormat, url: &ServerUrl) -> Self {
         let (host, _) = url.host_and_port();
         let host = host.to_ascii_lowercase();
         let is_in_domain = |domain: &str| {
@@ -50,7 +50,7 @@ impl PayloadFormat {
     }
 
     /// Renders the request body for these events.
-    pub fn body(self, cluster_name: &str, events: &[WebhookEvent]) -> String {
+    pub(crate) fn body(self, cluster_name: &str, events: &[WebhookEvent]) -> String {
         let text = || truncate(&text(events));
         match self {
             Self::Events => body(cluster_name, events),

@@ -20,13 +20,13 @@ const MISSED_ID_PREFIX: &str = "missed-";
 
 /// Which events a webhook gets, and in how much detail.
 #[derive(Debug, Clone, Copy)]
-pub struct WebhookSubscription {
+pub(crate) struct WebhookSubscription {
     pub events: WebhookEvents,
     pub include_secrets: bool,
 }
 
 impl WebhookSubscription {
-    pub fn is_for_alerts(self) -> bool {
+    pub(crate) fn is_for_alerts(self) -> bool {
         matches!(self.events, WebhookEvents::Alerts | WebhookEvents::Troubles)
     }
 }
@@ -39,7 +39,7 @@ impl From<WebhookEvents> for WebhookSubscription {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WebhookEvent {
+pub(crate) struct WebhookEvent {
     pub id: String,
     /// Log time, in epoch milliseconds.
     pub at_ms: i64,
@@ -63,17 +63,17 @@ impl WebhookEvent {
     }
 
     /// Creates the event that notifies a receiver that some changes were not delivered.
-    pub fn missed(at_ms: i64) -> Self {
+    pub(crate) fn missed(at_ms: i64) -> Self {
         let text = "Some changes could not be delivered: fetch the full registry again".to_owned();
         Self::new("missed", &format!("{MISSED_ID_PREFIX}{at_ms}"), at_ms, text, json!({}))
     }
 
-    pub fn is_missed(&self) -> bool {
+    pub(crate) fn is_missed(&self) -> bool {
         self.id.starts_with(MISSED_ID_PREFIX)
     }
 
     /// Returns the events for an instance change. `before` is the previous registration, if known.
-    pub fn from_instance_change(
+    pub(crate) fn from_instance_change(
         id: &str,
         at_ms: i64,
         key: &InstanceKey,
@@ -114,7 +114,7 @@ impl WebhookEvent {
     }
 
     /// Returns the events for a change that match the subscription.
-    pub fn from_change(recorded: &ChangeRecord, subscription: WebhookSubscription) -> Vec<Self> {
+    pub(crate) fn from_change(recorded: &ChangeRecord, subscription: WebhookSubscription) -> Vec<Self> {
         if matches!(recorded.kind, ChangeKind::Alert(_)) != subscription.is_for_alerts() {
             return Vec::new();
         }
@@ -138,7 +138,7 @@ impl WebhookEvent {
         }
     }
 
-    pub fn alert(
+    pub(crate) fn alert(
         id: &str,
         at_ms: i64,
         event: &AlertEvent,
@@ -175,7 +175,7 @@ impl WebhookEvent {
     }
 
     /// Creates the event for an activation of self-preservation, or a deactivation if `active` is `None`.
-    pub fn self_preservation(
+    pub(crate) fn self_preservation(
         id: &str,
         at_ms: i64,
         scope: &PreservationScope,
@@ -246,7 +246,7 @@ fn escape_for_chat(text: &str) -> String {
 }
 
 /// Returns how many leading events fit in one request. Always at least 1.
-pub fn batch_len(events: &[WebhookEvent]) -> usize {
+pub(crate) fn batch_len(events: &[WebhookEvent]) -> usize {
     let mut bytes = 0;
     let fits = |event: &&WebhookEvent| {
         bytes += event.json.len();
@@ -257,7 +257,7 @@ pub fn batch_len(events: &[WebhookEvent]) -> usize {
 
 /// Returns the request ID that receivers use for deduplication. It covers the first and last event, so a
 /// longer batch with the same first event, such as one from a new leader, gets a different ID.
-pub fn request_id(events: &[WebhookEvent]) -> String {
+pub(crate) fn request_id(events: &[WebhookEvent]) -> String {
     match events {
         [] => String::new(),
         [only] => only.id.clone(),
@@ -266,7 +266,7 @@ pub fn request_id(events: &[WebhookEvent]) -> String {
 }
 
 /// Returns the human-readable summary, one line per event.
-pub fn text(events: &[WebhookEvent]) -> String {
+pub(crate) fn text(events: &[WebhookEvent]) -> String {
     let mut lines: Vec<&str> = events.iter().take(MAX_TEXT_LINES).map(|event| event.text.as_str()).collect();
     let more = events.len().saturating_sub(MAX_TEXT_LINES);
     let more = format!("… and {more} more");
@@ -277,7 +277,7 @@ pub fn text(events: &[WebhookEvent]) -> String {
 }
 
 /// Renders the request body in the `events` format.
-pub fn body(cluster_name: &str, events: &[WebhookEvent]) -> String {
+pub(crate) fn body(cluster_name: &str, events: &[WebhookEvent]) -> String {
     let (text, cluster) = (json!(text(events)), json!(cluster_name));
     let events: Vec<&str> = events.iter().map(|event| event.json.as_str()).collect();
     format!("{{\"text\":{text},\"cluster\":{cluster},\"events\":[{}]}}", events.join(","))

@@ -6,19 +6,19 @@ use hyper::{HeaderMap, StatusCode, header};
 use rs_registry_support::http_client::ResponseHead;
 
 /// Upper bound on the `Retry-After` delay.
-pub const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
+pub(crate) const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
 /// Maximum characters of a response body to log. The cause is usually at the start.
 const MAX_REASON_CHARS: usize = 300;
 
 /// Why a webhook request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeliveryFailure {
+pub(crate) struct DeliveryFailure {
     pub kind: DeliveryFailureKind,
     pub reason: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DeliveryFailureKind {
+pub(crate) enum DeliveryFailureKind {
     /// The receiver requested a delay with `Retry-After`.
     Busy(Duration),
     /// The receiver rejected the payload; resending it unchanged will not help.
@@ -32,7 +32,7 @@ pub enum DeliveryFailureKind {
 }
 
 /// Succeeds for a 2xx response and classifies any other as a failure.
-pub fn check_response(response: &ResponseHead) -> Result<(), DeliveryFailure> {
+pub(crate) fn check_response(response: &ResponseHead) -> Result<(), DeliveryFailure> {
     let status = response.status;
     if status.is_success() {
         return Ok(());

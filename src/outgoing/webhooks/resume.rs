@@ -17,7 +17,7 @@ use crate::changes::{ChangeFeed, ChangeKind, FeedPosition};
 use crate::outgoing::progress::NOTHING_RECEIVED_MS;
 
 /// The change feed position at which a webhook resumes.
-pub struct ResumePoint {
+pub(crate) struct ResumePoint {
     pub position: FeedPosition,
     /// The registry's record of earlier changes, if the webhook may have missed some.
     recent: Option<RecentChanges>,
@@ -54,7 +54,7 @@ struct FeedCoverage {
 /// Returns the initial progress of a webhook without a checkpoint, which normally receives only future
 /// changes. In a new cluster it receives everything, because the previous leader may have failed before its
 /// first checkpoint.
-pub fn initial_progress(registry: &Registry, changes: &ChangeFeed) -> i64 {
+pub(crate) fn initial_progress(registry: &Registry, changes: &ChangeFeed) -> i64 {
     let has_everything = changes.start() == FeedPosition::end_of(0);
     if has_everything { NOTHING_RECEIVED_MS } else { registry.now_ms() - 1 }
 }
@@ -62,7 +62,12 @@ pub fn initial_progress(registry: &Registry, changes: &ChangeFeed) -> i64 {
 impl ResumePoint {
     /// `delivered_ms` is the previous leader's progress in log time. `view` and `changes` must be consistent
     /// with `registry`.
-    pub fn after(delivered_ms: i64, registry: &Registry, view: Arc<View>, changes: &ChangeFeed) -> Self {
+    pub(crate) fn after(
+        delivered_ms: i64,
+        registry: &Registry,
+        view: Arc<View>,
+        changes: &ChangeFeed,
+    ) -> Self {
         let recent = || {
             let later = registry.delta().entries().filter(|(_, entry)| entry.at_ms > delivered_ms);
             let entries = later.map(|(seq, change)| RecentEntry {
@@ -88,7 +93,11 @@ impl ResumePoint {
     }
 
     /// Returns the events before the resume position that the webhook may have missed.
-    pub fn missed_events(self, changes: &ChangeFeed, subscription: WebhookSubscription) -> Vec<WebhookEvent> {
+    pub(crate) fn missed_events(
+        self,
+        changes: &ChangeFeed,
+        subscription: WebhookSubscription,
+    ) -> Vec<WebhookEvent> {
         self.recent
             .map(|recent| recent.events(&feed_coverage_after(changes, self.position), subscription))
             .unwrap_or_default()

@@ -25,7 +25,7 @@ pub enum SecretError {
 }
 
 /// The signing keys. Two keys allow rotating the secret one receiver at a time.
-pub struct SigningSecrets(Vec<SigningSecret>);
+pub(crate) struct SigningSecrets(Vec<SigningSecret>);
 
 struct SigningSecret(hmac::Key);
 
@@ -47,7 +47,7 @@ impl FromStr for SigningSecrets {
 impl SigningSecrets {
     /// Returns the `webhook-signature` header value. A receiver accepts the request if any signature
     /// verifies.
-    pub fn sign(&self, id: &str, timestamp: i64, body: &[u8]) -> String {
+    pub(crate) fn sign(&self, id: &str, timestamp: i64, body: &[u8]) -> String {
         let signatures: Vec<String> = self.0.iter().map(|secret| secret.sign(id, timestamp, body)).collect();
         signatures.join(" ")
     }

@@ -8,7 +8,7 @@ use crate::raft::types::{NodeId, RaftLogId, RaftStoredMembership, log_id};
 
 /// A peer's description of its log.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct PeerLogState {
+pub(crate) struct PeerLogState {
     pub last_log: Option<RaftLogId>,
     pub term: u64,
     /// The peer has lost acknowledged state too, so its log does not count.
@@ -22,14 +22,14 @@ pub struct PeerLogState {
 
 /// The leader's replication progress for the probing node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct LeaderProgress {
+pub(crate) struct LeaderProgress {
     pub committed: Option<RaftLogId>,
     /// The last entry that the probing node had acknowledged.
     pub acknowledged: Option<RaftLogId>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum ProbeResult {
+pub(crate) enum ProbeResult {
     Responded(PeerLogState),
     /// The peer runs an older version without the `DescribeLog` RPC.
     OlderVersion,
@@ -42,7 +42,7 @@ pub enum ProbeResult {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct LocalLogState {
+pub(crate) struct LocalLogState {
     pub id: NodeId,
     pub last_log: Option<RaftLogId>,
     /// An earlier decision was [`AdmissionDecision::LostState`].
@@ -52,7 +52,7 @@ pub struct LocalLogState {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum AdmissionDecision {
+pub(crate) enum AdmissionDecision {
     /// The node participates, but votes only for candidates whose log reaches `min_log_id`, and only in
     /// terms after `lost_vote_term`.
     Admit { min_log_id: Option<RaftLogId>, lost_vote_term: u64 },
@@ -70,11 +70,14 @@ pub enum AdmissionDecision {
 }
 
 /// Whether a log has more than the bootstrap entry, which every initial member writes.
-pub fn is_in_use(last_log: Option<RaftLogId>) -> bool {
+pub(crate) fn is_in_use(last_log: Option<RaftLogId>) -> bool {
     last_log > Some(log_id(0, 0))
 }
 
-pub fn decide_admission(local: &LocalLogState, results: &BTreeMap<NodeId, ProbeResult>) -> AdmissionDecision {
+pub(crate) fn decide_admission(
+    local: &LocalLogState,
+    results: &BTreeMap<NodeId, ProbeResult>,
+) -> AdmissionDecision {
     let responders = || {
         results.iter().filter_map(|(id, result)| match result {
             ProbeResult::Responded(state) => Some((*id, state)),
@@ -145,7 +148,7 @@ pub fn decide_admission(local: &LocalLogState, results: &BTreeMap<NodeId, ProbeR
 }
 
 /// Returns the cluster ID reported by the intact peer with the latest membership.
-pub fn intact_peers_cluster_id(results: &BTreeMap<NodeId, ProbeResult>) -> Option<ClusterId> {
+pub(crate) fn intact_peers_cluster_id(results: &BTreeMap<NodeId, ProbeResult>) -> Option<ClusterId> {
     let states = results.values().filter_map(|result| match result {
         ProbeResult::Responded(state) if is_in_use(state.last_log) && !state.has_lost_state => {
             Some((state, state.cluster?))

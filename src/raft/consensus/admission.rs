@@ -14,7 +14,7 @@ const DECISION_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// Shared handle to the node's admission state.
 #[derive(Debug, Clone)]
-pub struct Admission(Arc<AdmissionInner>);
+pub(crate) struct Admission(Arc<AdmissionInner>);
 
 #[derive(Debug)]
 struct AdmissionInner {
@@ -26,7 +26,7 @@ struct AdmissionInner {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AdmissionState {
+pub(crate) enum AdmissionState {
     /// The node is still probing its peers.
     Probing,
     /// The node has lost acknowledged log entries or votes.
@@ -59,22 +59,22 @@ impl Default for Admission {
 }
 
 impl Admission {
-    pub fn set(&self, state: AdmissionState) {
+    pub(crate) fn set(&self, state: AdmissionState) {
         self.0.state.send_replace(state);
     }
 
-    pub fn admit(&self, min_log_id: Option<RaftLogId>, lost_vote_term: u64) {
+    pub(crate) fn admit(&self, min_log_id: Option<RaftLogId>, lost_vote_term: u64) {
         *self.lock_min_log_id() = min_log_id;
         self.0.lost_vote_term.fetch_max(lost_vote_term, Ordering::Relaxed);
         self.set(AdmissionState::Admitted);
     }
 
     /// The log ID that this node must reach before it may vote for itself, if any.
-    pub fn min_log_id(&self) -> Option<RaftLogId> {
+    pub(crate) fn min_log_id(&self) -> Option<RaftLogId> {
         *self.lock_min_log_id()
     }
 
-    pub fn clear_min_log_id(&self) {
+    pub(crate) fn clear_min_log_id(&self) {
         *self.lock_min_log_id() = None;
     }
 
@@ -82,24 +82,24 @@ impl Admission {
         lock(&self.0.min_log_id)
     }
 
-    pub fn has_lost_state(&self) -> bool {
+    pub(crate) fn has_lost_state(&self) -> bool {
         *self.0.state.borrow() == AdmissionState::LostState
     }
 
     /// Whether this node may campaign: its log has every entry that it may have acknowledged.
-    pub fn may_campaign(&self) -> bool {
+    pub(crate) fn may_campaign(&self) -> bool {
         *self.0.state.borrow() == AdmissionState::Admitted && self.min_log_id().is_none()
     }
 
     /// Waits until this node is admitted.
-    pub async fn wait_until_admitted(&self) {
+    pub(crate) async fn wait_until_admitted(&self) {
         let mut state = self.0.state.subscribe();
         // Cannot fail: `self` owns the sender.
         drop(state.wait_for(|state| *state == AdmissionState::Admitted).await);
     }
 
     /// Checks that this node is admitted, waiting briefly if the decision is pending.
-    pub async fn check(&self) -> Result<(), NotAdmitted> {
+    pub(crate) async fn check(&self) -> Result<(), NotAdmitted> {
         let mut state = self.0.state.subscribe();
         let decided =
             tokio::time::timeout(DECISION_TIMEOUT, state.wait_for(|state| *state != AdmissionState::Probing));
@@ -112,7 +112,7 @@ impl Admission {
 
     /// Checks that a leader of `term` may append here. A leader of a term before `lost_vote_term` may have
     /// been deposed by this node's own lost vote.
-    pub fn check_leader(&self, term: u64) -> Result<(), NotAdmitted> {
+    pub(crate) fn check_leader(&self, term: u64) -> Result<(), NotAdmitted> {
         let lost_vote_term = self.0.lost_vote_term.load(Ordering::Relaxed);
         if term < lost_vote_term { Err(NotAdmitted::LostVote(term)) } else { Ok(()) }
     }
@@ -122,7 +122,7 @@ impl Admission {
     ///
     /// # Errors
     /// [`NotAdmitted::LostVote`] if this node may already have voted in `term`.
-    pub fn check_candidate(
+    pub(crate) fn check_candidate(
         &self,
         term: u64,
         last_log: Option<RaftLogId>,

@@ -17,7 +17,7 @@ pub enum ChangeQueueError {
     ShuttingDown,
 }
 
-pub struct ChangeQueue {
+pub(crate) struct ChangeQueue {
     sender: mpsc::Sender<ChangeFuture>,
     /// Locked only by the task that executes the changes.
     receiver: Mutex<mpsc::Receiver<ChangeFuture>>,
@@ -32,7 +32,7 @@ impl Default for ChangeQueue {
 
 impl ChangeQueue {
     /// Enqueues `change` and returns its result. Dropping this future does not cancel the change.
-    pub async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         change: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, ChangeQueueError> {
@@ -43,7 +43,7 @@ impl ChangeQueue {
     }
 
     /// Waits for the next change, which the caller must run. Cancel safe.
-    pub async fn next(&self) -> ChangeFuture {
+    pub(crate) async fn next(&self) -> ChangeFuture {
         match self.receiver.lock().await.recv().await {
             Some(change) => change,
             None => std::future::pending().await,

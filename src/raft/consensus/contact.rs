@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// Lock-free because every request reads it and every append writes it. It is harmless if the timestamp and
 /// the commit index come from different appends.
 #[derive(Debug)]
-pub struct LeaderContact {
+pub(crate) struct LeaderContact {
     start: Instant,
     leader_contact_ms: AtomicU64,
     /// Last quorum acknowledgment while this node was leader; 0 if never.
@@ -22,7 +22,7 @@ pub struct LeaderContact {
 }
 
 /// Signals on drop that a leader's append stream has closed.
-pub struct AppendStreamGuard(pub Arc<LeaderContact>);
+pub(crate) struct AppendStreamGuard(pub Arc<LeaderContact>);
 
 impl Drop for AppendStreamGuard {
     fn drop(&mut self) {
@@ -48,7 +48,7 @@ impl Default for LeaderContact {
 impl LeaderContact {
     /// Records a message from the leader. `leader_commit` is 0 if the leader does not know its commit index
     /// yet; `applied` is this node's applied index.
-    pub fn record_leader_message(&self, leader_commit: u64, applied: u64) {
+    pub(crate) fn record_leader_message(&self, leader_commit: u64, applied: u64) {
         // Compare with the previous message: entries committed since then may still be in flight.
         if self.leader_commit() > 0 && applied >= self.leader_commit() {
             self.caught_up.store(true, Ordering::Relaxed);
@@ -58,19 +58,19 @@ impl LeaderContact {
     }
 
     /// Resolves once a leader's append stream has closed since the last call.
-    pub async fn stream_closed(&self) {
+    pub(crate) async fn stream_closed(&self) {
         self.stream_closed.notified().await;
     }
 
     /// Records that a quorum acknowledged this leader `quorum_ago`. Call regularly while leading: after the
     /// node steps down, its last contact is taken from the last call.
-    pub fn record_quorum_ack(&self, quorum_ago: Duration) {
+    pub(crate) fn record_quorum_ack(&self, quorum_ago: Duration) {
         let ago_ms = u64::try_from(quorum_ago.as_millis()).unwrap_or(u64::MAX);
         self.quorum_ack_ms.fetch_max(self.now_ms().saturating_sub(ago_ms), Ordering::Relaxed);
     }
 
     /// Time since the last contact with a leader or quorum, or since startup if there was none.
-    pub fn since_last_contact(&self) -> Duration {
+    pub(crate) fn since_last_contact(&self) -> Duration {
         let leader_contact_ms = match self.leader_contact_ms.load(Ordering::Relaxed) {
             NEVER => 0,
             leader_contact_ms => leader_contact_ms,
@@ -84,16 +84,16 @@ impl LeaderContact {
     }
 
     /// Whether this node has heard from a leader since startup.
-    pub fn has_heard_from_leader(&self) -> bool {
+    pub(crate) fn has_heard_from_leader(&self) -> bool {
         self.leader_contact_ms.load(Ordering::Relaxed) != NEVER
     }
 
     /// Whether this node has, at any point since startup, applied every entry it knew to be committed.
-    pub fn has_caught_up(&self) -> bool {
+    pub(crate) fn has_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::Relaxed)
     }
 
-    pub fn leader_commit(&self) -> u64 {
+    pub(crate) fn leader_commit(&self) -> u64 {
         self.leader_commit.load(Ordering::Relaxed)
     }
 }

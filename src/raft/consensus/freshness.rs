@@ -15,7 +15,7 @@ use crate::state_machine::LogPosition;
 /// How often [`Consensus::wait_applied`] checks whether Raft has stopped.
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum lag, in entries, at which a follower counts as caught up.
-pub const MAX_CAUGHT_UP_LAG: u64 = 1000;
+pub(crate) const MAX_CAUGHT_UP_LAG: u64 = 1000;
 
 /// How stale this node's state may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

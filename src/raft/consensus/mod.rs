@@ -21,7 +21,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-pub use admission::NotAdmitted;
+pub(crate) use admission::NotAdmitted;
 pub(super) use admission::{Admission, AdmissionState};
 use change_queue::ChangeQueue;
 pub(super) use change_queue::ChangeQueueError;
@@ -30,7 +30,7 @@ use contact::LeaderContact;
 pub use errors::{ConsensusError, RestoreError};
 pub use freshness::Freshness;
 pub(super) use freshness::MAX_CAUGHT_UP_LAG;
-pub use history::DivergedHistory;
+pub(crate) use history::DivergedHistory;
 pub use leader::Leader;
 use openraft::Raft;
 use openraft::errors::{InitializeError, RaftError};

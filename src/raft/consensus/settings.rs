@@ -4,7 +4,7 @@ use openraft::SnapshotPolicy;
 
 use crate::config::Config;
 
-pub fn openraft_config(config: &Config) -> Result<openraft::Config, openraft::ConfigError> {
+pub(crate) fn openraft_config(config: &Config) -> Result<openraft::Config, openraft::ConfigError> {
     let settings = openraft::Config {
         cluster_name: config.cluster_name.clone(),
         // Openraft checks five times in each interval whether an election is due. `Consensus::run_heartbeats`

@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// Otherwise every sync would also wait for the file system's journal.
 const ZEROS: &[u8] = &[0; 256 << 10];
 
-pub struct ActiveSegment {
+pub(crate) struct ActiveSegment {
     /// The cursor stays at the end of the records: this is the only writer, and readers use `pread`.
     file: Arc<File>,
     /// File offset of the next record.
@@ -22,12 +22,12 @@ pub struct ActiveSegment {
 
 impl ActiveSegment {
     /// Resumes appending at `records_end`, which must be the file's length.
-    pub fn resume(file: Arc<File>, records_end: u64) -> io::Result<Self> {
+    pub(crate) fn resume(file: Arc<File>, records_end: u64) -> io::Result<Self> {
         (&*file).seek(SeekFrom::Start(records_end))?;
         Ok(Self { file, records_end, zeros_end: records_end })
     }
 
-    pub fn append(&mut self, records: &[u8]) -> io::Result<()> {
+    pub(crate) fn append(&mut self, records: &[u8]) -> io::Result<()> {
         (&*self.file).write_all(records)?;
         self.records_end += records.len() as u64;
         if self.records_end > self.zeros_end {
@@ -42,12 +42,12 @@ impl ActiveSegment {
         Ok(())
     }
 
-    pub fn sync(&self) -> io::Result<()> {
+    pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
     }
 
     /// Truncates the preallocated zeros. The records must already be synced.
-    pub fn close(&mut self) -> io::Result<()> {
+    pub(crate) fn close(&mut self) -> io::Result<()> {
         if self.file.metadata()?.len() > self.records_end {
             self.file.set_len(self.records_end)?;
             self.file.sync_data()?;

@@ -13,7 +13,7 @@ const MAX_CACHE_BYTES: usize = 512 << 10;
 
 /// The location of an entry's record, as a byte offset into the whole log.
 #[derive(Debug, Clone, Copy)]
-pub struct EntryLocation {
+pub(crate) struct EntryLocation {
     pub offset: u64,
     pub bytes: u32,
 }
@@ -25,7 +25,7 @@ impl EntryLocation {
 }
 
 #[derive(Debug, Default)]
-pub struct LogContents {
+pub(crate) struct LogContents {
     state: StoredLogState,
     /// Locations of all unpurged entries. The last one belongs to `state.last`.
     locations: VecDeque<EntryLocation>,
@@ -35,34 +35,34 @@ pub struct LogContents {
 }
 
 impl LogContents {
-    pub fn state(&self) -> &StoredLogState {
+    pub(crate) fn state(&self) -> &StoredLogState {
         &self.state
     }
 
     /// The index range of the unpurged entries.
-    pub fn indexes(&self) -> Range<u64> {
+    pub(crate) fn indexes(&self) -> Range<u64> {
         let end = self.state.last.next_index();
         end - self.locations.len() as u64..end
     }
 
     /// Panics unless `index` is within [`Self::indexes`].
-    pub fn location(&self, index: u64) -> EntryLocation {
+    pub(crate) fn location(&self, index: u64) -> EntryLocation {
         self.locations[(index - self.indexes().start) as usize]
     }
 
-    pub fn cached(&self, index: u64) -> Option<&RaftEntry> {
+    pub(crate) fn cached(&self, index: u64) -> Option<&RaftEntry> {
         let first = self.state.last.next_index() - self.cached.len() as u64;
         self.cached.get(index.checked_sub(first)? as usize)
     }
 
     /// The log offset of the first unpurged entry.
-    pub fn start_offset(&self) -> Option<u64> {
+    pub(crate) fn start_offset(&self) -> Option<u64> {
         self.locations.front().map(|location| location.offset)
     }
 
     /// Checks that `record` may follow the existing records. An invalid sequence would make the log
     /// impossible to reopen.
-    pub fn check(&self, record: &LogRecord) -> Result<(), String> {
+    pub(crate) fn check(&self, record: &LogRecord) -> Result<(), String> {
         let StoredLogState { vote, last, committed, .. } = &self.state;
         let is_valid = match record {
             LogRecord::Vote(next) => vote.is_none_or(|vote| rank(next) >= rank(&vote)),
@@ -81,7 +81,7 @@ impl LogContents {
     }
 
     /// Validates and applies a record of length `bytes` at log offset `offset`.
-    pub fn apply(&mut self, record: &LogRecord, offset: u64, bytes: u32) -> Result<(), String> {
+    pub(crate) fn apply(&mut self, record: &LogRecord, offset: u64, bytes: u32) -> Result<(), String> {
         self.check(record)?;
         match record {
             LogRecord::Vote(vote) => self.state.vote = Some(*vote),
@@ -98,7 +98,7 @@ impl LogContents {
     }
 
     /// Caches the entry that was applied last. Only entries that end before log offset `written` are evicted.
-    pub fn cache_entry(&mut self, entry: RaftEntry, written: u64) {
+    pub(crate) fn cache_entry(&mut self, entry: RaftEntry, written: u64) {
         self.cached_bytes += entry_size(&entry);
         self.cached.push_back(entry);
         while self.cached_bytes > MAX_CACHE_BYTES
@@ -143,7 +143,7 @@ fn rank(StoredVote { vote, .. }: &StoredVote) -> (u64, bool, u64) {
 }
 
 /// Approximate in-memory size of an entry, in bytes.
-pub fn entry_size(entry: &RaftEntry) -> usize {
+pub(crate) fn entry_size(entry: &RaftEntry) -> usize {
     let batch = match &entry.payload {
         EntryPayload::Normal(batch) => batch.bytes().len(),
         EntryPayload::Membership(_) | EntryPayload::Blank => 0,

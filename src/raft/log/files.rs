@@ -9,14 +9,14 @@ use rs_registry_support::runtime::lock;
 
 use super::LogError;
 
-pub struct LogFile {
+pub(crate) struct LogFile {
     pub path: PathBuf,
     /// The log offset of the file's first byte.
     pub start_offset: u64,
 }
 
 /// Lists the segment files in log order.
-pub fn log_files(dir: &Path) -> Result<Vec<LogFile>, LogError> {
+pub(crate) fn log_files(dir: &Path) -> Result<Vec<LogFile>, LogError> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir).map_err(|cause| io_error("list", dir, cause))? {
         let entry = entry.map_err(|cause| io_error("list", dir, cause))?;
@@ -28,12 +28,12 @@ pub fn log_files(dir: &Path) -> Result<Vec<LogFile>, LogError> {
     Ok(files)
 }
 
-pub fn io_error(action: &'static str, path: &Path, cause: io::Error) -> LogError {
+pub(crate) fn io_error(action: &'static str, path: &Path, cause: io::Error) -> LogError {
     LogError::Io { action, path: path.to_owned(), cause }
 }
 
 /// Twenty digits in groups of three, so that names sort in log order: `r-00_000_000_000_001_200_000.wal`.
-pub fn file_name(start_offset: u64) -> String {
+pub(crate) fn file_name(start_offset: u64) -> String {
     let digits = format!("{start_offset:020}");
     let (first, rest) = digits.split_at(2);
     let groups: Vec<&str> = (0..6).map(|group| &rest[group * 3..group * 3 + 3]).collect();
@@ -52,10 +52,10 @@ type OpenSegment = (u64, Arc<File>);
 ///
 /// They stay open so that entries remain readable when the process runs out of file descriptors.
 #[derive(Debug, Clone, Default)]
-pub struct OpenSegments(Arc<Mutex<Vec<OpenSegment>>>);
+pub(crate) struct OpenSegments(Arc<Mutex<Vec<OpenSegment>>>);
 
 impl OpenSegments {
-    pub fn open(files: &[LogFile]) -> Result<Self, LogError> {
+    pub(crate) fn open(files: &[LogFile]) -> Result<Self, LogError> {
         let open = |file: &LogFile| {
             let opened = OpenOptions::new().read(true).write(true).open(&file.path);
             let opened = opened.map_err(|cause| io_error("open", &file.path, cause))?;
@@ -65,28 +65,28 @@ impl OpenSegments {
         Ok(Self(Arc::new(Mutex::new(opened))))
     }
 
-    pub fn add(&self, start_offset: u64, file: Arc<File>) {
+    pub(crate) fn add(&self, start_offset: u64, file: Arc<File>) {
         lock(&self.0).push((start_offset, file));
     }
 
-    pub fn last(&self) -> Option<OpenSegment> {
+    pub(crate) fn last(&self) -> Option<OpenSegment> {
         lock(&self.0).last().cloned()
     }
 
     /// The log offset of the first segment.
-    pub fn start_offset(&self) -> Option<u64> {
+    pub(crate) fn start_offset(&self) -> Option<u64> {
         lock(&self.0).first().map(|(start_offset, _)| *start_offset)
     }
 
     /// Removes the segments that end at or before `offset`, and returns their start offsets.
-    pub fn take_before(&self, offset: u64) -> Vec<u64> {
+    pub(crate) fn take_before(&self, offset: u64) -> Vec<u64> {
         let mut files = lock(&self.0);
         let count = files.iter().skip(1).take_while(|(next, _)| *next <= offset).count();
         files.drain(..count).map(|(start_offset, _)| start_offset).collect()
     }
 
     /// Returns the segment that contains log offset `offset`.
-    pub fn containing(&self, offset: u64) -> Option<OpenSegment> {
+    pub(crate) fn containing(&self, offset: u64) -> Option<OpenSegment> {
         lock(&self.0).iter().rev().find(|(start_offset, _)| *start_offset <= offset).cloned()
     }
 }

@@ -28,7 +28,7 @@ const PURGE_UPTO: u32 = 4;
 const STATE: u32 = 5;
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum LogRecord {
+pub(crate) enum LogRecord {
     Vote(StoredVote),
     Append(RaftLogId, message::Entry),
     Commit(RaftLogId),
@@ -41,14 +41,14 @@ pub enum LogRecord {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoredVote {
+pub(crate) struct StoredVote {
     pub vote: RaftVote,
     /// The log offset that was durable when this record was written.
     pub synced_bytes: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct StoredLogState {
+pub(crate) struct StoredLogState {
     pub vote: Option<StoredVote>,
     /// The last entry, even if it has been purged.
     pub last: Option<RaftLogId>,
@@ -57,7 +57,7 @@ pub struct StoredLogState {
 }
 
 impl LogRecord {
-    pub fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         match self {
             Self::Vote(vote) => {
@@ -100,7 +100,7 @@ impl LogRecord {
     ///
     /// # Errors
     /// `UnexpectedEof` if the record is incomplete, `InvalidData` if it is corrupt.
-    pub fn decode(bytes: &mut &[u8]) -> io::Result<Self> {
+    pub(crate) fn decode(bytes: &mut &[u8]) -> io::Result<Self> {
         let start = *bytes;
         let record = match take_u32(bytes)? {
             VOTE => Self::Vote(take_vote(bytes)?),
@@ -118,12 +118,12 @@ impl LogRecord {
         Ok(record)
     }
 
-    pub fn from_entry(entry: &RaftEntry, synced_bytes: u64) -> Self {
+    pub(crate) fn from_entry(entry: &RaftEntry, synced_bytes: u64) -> Self {
         Self::Append(entry.log_id, message::Entry { log_id: None, synced_bytes, ..entry_to_message(entry) })
     }
 
     /// The log offset that was durable when this record was written; 0 if the record does not carry it.
-    pub fn synced_bytes(&self) -> u64 {
+    pub(crate) fn synced_bytes(&self) -> u64 {
         match self {
             Self::Append(_, entry) => entry.synced_bytes,
             Self::Vote(vote) => vote.synced_bytes,

@@ -36,7 +36,7 @@ struct UnreadableRecord {
 ///
 /// # Errors
 /// [`LogError::Corrupt`] if a synced record in the last segment is corrupt. The log is left unchanged.
-pub fn truncate_torn_tail(dir: &Path) -> Result<u64, LogError> {
+pub(crate) fn truncate_torn_tail(dir: &Path) -> Result<u64, LogError> {
     let mut files = log_files(dir)?;
     let mut end = 0;
     while let Some(last) = files.last() {
@@ -101,7 +101,7 @@ impl LogFile {
     }
 
     /// The error for a synced but unreadable record at file offset `offset`.
-    pub fn corruption_error(&self, offset: usize, reason: &io::Error) -> LogError {
+    pub(crate) fn corruption_error(&self, offset: usize, reason: &io::Error) -> LogError {
         LogError::Corrupt { file: self.path.clone(), offset: offset as u64, reason: reason.to_string() }
     }
 }

@@ -31,7 +31,7 @@ const MAX_PENDING_BYTES: usize = 32 << 20;
 const RETAINED_BUFFER_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
-pub struct PendingWrites {
+pub(crate) struct PendingWrites {
     /// Encoded records that follow the written ones.
     pub bytes: Vec<u8>,
     /// Rotation points as (position in `bytes`, log offset). Each points at a state record.
@@ -49,7 +49,7 @@ struct SyncWaiter {
     spans: Vec<Span>,
 }
 
-pub enum SyncReply {
+pub(crate) enum SyncReply {
     Raft(IOFlushed<TypeConfig>),
     Task(oneshot::Sender<io::Result<()>>),
 }
@@ -69,7 +69,7 @@ impl SyncWaiter {
 }
 
 /// Handle to the writer thread. Dropping it flushes the pending records and joins the thread.
-pub struct LogWriter {
+pub(crate) struct LogWriter {
     queue: Arc<WriteQueue>,
     pub files: OpenSegments,
     progress: Arc<WriteProgress>,
@@ -93,7 +93,7 @@ struct WriteProgress {
 
 impl LogWriter {
     /// Starts the writer thread on `files`, which must be durable up to log offset `end`.
-    pub fn start(
+    pub(crate) fn start(
         dir: &Path,
         files: OpenSegments,
         end: u64,
@@ -120,7 +120,7 @@ impl LogWriter {
     }
 
     /// Applies backpressure: the disk may stall while the leader keeps sending.
-    pub async fn wait_for_capacity(&self) {
+    pub(crate) async fn wait_for_capacity(&self) {
         loop {
             // Register before checking, so that no wakeup is lost.
             let taken = self.queue.taken.notified();
@@ -132,23 +132,23 @@ impl LogWriter {
     }
 
     /// Adds to the pending records, which the next [`Self::sync`] writes.
-    pub fn add<T>(&self, add: impl FnOnce(&mut PendingWrites) -> T) -> T {
+    pub(crate) fn add<T>(&self, add: impl FnOnce(&mut PendingWrites) -> T) -> T {
         add(&mut lock(&self.queue.pending).0)
     }
 
     /// Requests that all added records be written and synced.
-    pub fn sync(&self, reply: SyncReply, spans: Vec<Span>) {
+    pub(crate) fn sync(&self, reply: SyncReply, spans: Vec<Span>) {
         lock(&self.queue.pending).0.waiters.push(SyncWaiter { since: Instant::now(), reply, spans });
         self.queue.changed.notify_one();
     }
 
     /// The log offset up to which records can be read from the segment files.
-    pub fn written(&self) -> u64 {
+    pub(crate) fn written(&self) -> u64 {
         self.progress.written.load(Ordering::Acquire)
     }
 
     /// The log offset up to which records are durable.
-    pub fn synced(&self) -> u64 {
+    pub(crate) fn synced(&self) -> u64 {
         self.progress.synced.load(Ordering::Acquire)
     }
 }

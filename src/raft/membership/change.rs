@@ -229,7 +229,7 @@ fn transfer_result(requested: Option<NodeId>, elected: NodeId) -> Result<String,
 }
 
 /// Waits for a change to commit.
-pub async fn await_commit<T, F>(pending_change: F) -> Result<(), MembershipError>
+pub(crate) async fn await_commit<T, F>(pending_change: F) -> Result<(), MembershipError>
 where
     F: Future<Output = Result<T, ChangeError>>,
 {

@@ -8,7 +8,7 @@ use crate::raft::types::NodeId;
 
 /// The action that implements a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum MembershipAction {
+pub(crate) enum MembershipAction {
     /// The membership is already as requested. Holds the message for the operator.
     NoOp(String),
     AddLearner(NodeId, String),
@@ -20,7 +20,10 @@ pub enum MembershipAction {
 }
 
 /// Returns the action for a change, or the reason for rejecting it.
-pub fn plan_change(status: &RaftStatus, change: &MembershipChange) -> Result<MembershipAction, String> {
+pub(crate) fn plan_change(
+    status: &RaftStatus,
+    change: &MembershipChange,
+) -> Result<MembershipAction, String> {
     match change {
         MembershipChange::AddLearner { node_id, peer_addr } => add_learner(status, *node_id, peer_addr),
         MembershipChange::Promote { node_id } => promote(status, *node_id),

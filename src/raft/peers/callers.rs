@@ -14,7 +14,7 @@ use crate::raft::types::NodeId;
 const CALLER_TTL: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
-pub struct DescribeCallers(Mutex<BTreeMap<NodeId, DescribeCaller>>);
+pub(crate) struct DescribeCallers(Mutex<BTreeMap<NodeId, DescribeCaller>>);
 
 /// The process or processes that call with one node ID.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use crate::raft::transport::PeerConnection;
 use crate::raft::types::NodeId;
 use crate::state_machine::{Checkpoint, STATE_HASH_VERSION, StateHashes};
 
-pub const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(1000);
+pub(crate) const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// A peer's latest `Describe` response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Peers {
     }
 }
 
-pub async fn describe(
+pub(crate) async fn describe(
     id: NodeId,
     connection: &PeerConnection,
     describe_request: peer::DescribeRequest,

@@ -6,25 +6,25 @@ use tokio::time::Instant;
 
 /// The longest poll interval that a peer has recently reported.
 #[derive(Debug, Clone, Copy)]
-pub struct MaxPollInterval {
+pub(crate) struct MaxPollInterval {
     interval: Duration,
     reported_at: Instant,
 }
 
 impl MaxPollInterval {
-    pub fn new(interval: Duration, now: Instant) -> Self {
+    pub(crate) fn new(interval: Duration, now: Instant) -> Self {
         Self { interval, reported_at: now }
     }
 
     /// Applies a new report. A shorter interval takes effect only once all readers have had time to poll
     /// again since the longer one was last reported, because the peer may have restarted and lost track of
     /// them.
-    pub fn update(self, interval: Duration, now: Instant) -> Self {
+    pub(crate) fn update(self, interval: Duration, now: Instant) -> Self {
         let has_expired = now.duration_since(self.reported_at) > 2 * self.interval;
         if interval >= self.interval || has_expired { Self::new(interval, now) } else { self }
     }
 
-    pub fn get(self) -> Duration {
+    pub(crate) fn get(self) -> Duration {
         self.interval
     }
 }

@@ -18,7 +18,7 @@ pub(super) const MIN_LINGER_COMMANDS: u32 = 16;
 /// the timer's millisecond granularity.
 pub(super) const MAX_LINGER: Duration = Duration::from_millis(1);
 
-pub struct BatchQueue {
+pub(crate) struct BatchQueue {
     proposals: mpsc::Receiver<Proposal>,
     /// The batch being assembled, until [`BatchQueue::take_batch`] takes it.
     batch: Vec<Proposal>,
@@ -39,7 +39,7 @@ pub struct BatchQueue {
 }
 
 impl BatchQueue {
-    pub fn new(proposals: mpsc::Receiver<Proposal>) -> Self {
+    pub(crate) fn new(proposals: mpsc::Receiver<Proposal>) -> Self {
         Self {
             proposals,
             batch: Vec::new(),
@@ -54,7 +54,7 @@ impl BatchQueue {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.batch.is_empty() && self.leftover.is_none() && self.proposals.is_empty()
     }
 
@@ -66,7 +66,7 @@ impl BatchQueue {
     /// response, and a small batch costs as much as a large one.
     ///
     /// This method is cancel safe.
-    pub async fn batch_due(&mut self, until_flush: impl Fn() -> Duration, linger: bool) -> bool {
+    pub(crate) async fn batch_due(&mut self, until_flush: impl Fn() -> Duration, linger: bool) -> bool {
         if self.batch.is_empty() {
             self.linger_deadline = linger.then(|| Instant::now() + MAX_LINGER);
             let expected = if linger { self.fill(&until_flush) + self.last_commands } else { 0 };
@@ -94,7 +94,7 @@ impl BatchQueue {
     }
 
     /// Takes as many queued proposals as fit into one batch.
-    pub fn take_batch(&mut self) -> Vec<Proposal> {
+    pub(crate) fn take_batch(&mut self) -> Vec<Proposal> {
         // The batch is sent now, so the flush time is irrelevant.
         self.fill(Duration::default);
         self.last_commands = self.commands;

@@ -6,7 +6,7 @@ use rs_registry_support::runtime::WallClock;
 
 /// Interval between flushes: longer than a batch takes to commit, and well below the shortest renewal
 /// interval of one second.
-pub const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// The flush interval is capped at 1/N of the write timeout.
 const MIN_FLUSHES_PER_TIMEOUT: u32 = 10;
 /// The leader flushes 1/N of an interval after the followers, so that their forwarded commands have arrived.
@@ -14,19 +14,19 @@ const LEADER_DELAY_DIVISOR: i64 = 20;
 
 /// Aligns flushes across nodes by wall clock. With clock skew, forwarded commands wait for the leader's next
 /// flush. A command waits at most one interval on each node.
-pub struct FlushSchedule {
+pub(crate) struct FlushSchedule {
     wall_clock: WallClock,
     period_ms: i64,
 }
 
 impl FlushSchedule {
-    pub fn new(wall_clock: WallClock, write_timeout: Duration) -> Self {
+    pub(crate) fn new(wall_clock: WallClock, write_timeout: Duration) -> Self {
         let period = FLUSH_INTERVAL.min(write_timeout / MIN_FLUSHES_PER_TIMEOUT);
         Self { wall_clock, period_ms: i64::try_from(period.as_millis()).unwrap_or(i64::MAX).max(1) }
     }
 
     /// Time until this node's next flush.
-    pub fn until_next_flush(&self, is_leader: bool) -> Duration {
+    pub(crate) fn until_next_flush(&self, is_leader: bool) -> Duration {
         let offset_ms = if is_leader { self.period_ms / LEADER_DELAY_DIVISOR } else { 0 };
         let since_last_ms = self.wall_clock.epoch_ms().wrapping_sub(offset_ms).rem_euclid(self.period_ms);
         Duration::from_millis((self.period_ms - since_last_ms).unsigned_abs())

@@ -9,7 +9,7 @@ use crate::raft::CommittedBatch;
 use crate::state_machine::StateMachine;
 
 #[derive(Debug)]
-pub enum RetryAction {
+pub(crate) enum RetryAction {
     /// Do not retry. The caller gets [`ProposeError::Unknown`].
     Never,
     /// Resend the same commands.
@@ -21,7 +21,7 @@ pub enum RetryAction {
 }
 
 impl RetryAction {
-    pub fn of(command: &Command, author: &Author, machine: &StateMachine) -> Self {
+    pub(crate) fn of(command: &Command, author: &Author, machine: &StateMachine) -> Self {
         match command.properties().retry {
             RetryPolicy::Never => Self::Never,
             RetryPolicy::Idempotent => Self::Resend,
@@ -43,7 +43,7 @@ fn cancel_unrenewed(key: &InstanceKey, author: &Author, machine: &StateMachine) 
 
 impl ProposalRequest {
     /// Converts this request into its retry. Returns false if it must not be retried.
-    pub fn prepare_retry(&mut self) -> bool {
+    pub(crate) fn prepare_retry(&mut self) -> bool {
         self.may_be_written = true;
         match std::mem::replace(&mut self.retry, RetryAction::Replaced) {
             RetryAction::Replace(commands) => self.commands = commands,
@@ -54,13 +54,13 @@ impl ProposalRequest {
 
     /// Maps an error for the caller. After a failed retry the outcome is unknown, because the first attempt
     /// may have been committed.
-    pub fn caller_error(&self, caller_error: ProposeError) -> ProposeError {
+    pub(crate) fn caller_error(&self, caller_error: ProposeError) -> ProposeError {
         if self.may_be_written { ProposeError::Unknown } else { caller_error }
     }
 
     /// Maps a committed result for the caller. If a retried deregistration finds no lease, the outcome is
     /// unknown: either the first attempt or another write may have removed it.
-    pub fn caller_result(&self, written: CommittedBatch) -> ProposeResult {
+    pub(crate) fn caller_result(&self, written: CommittedBatch) -> ProposeResult {
         match (&self.retry, written.outcomes.as_slice()) {
             (RetryAction::Replaced, [CommandOutcome::NotFound]) => Err(ProposeError::Unknown),
             _ => Ok(written),

@@ -28,7 +28,7 @@ static DROPPED_WRITES_LOG: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_
 static CLOCK_BEHIND_LOG: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 
 /// Submits batches to the log, directly or through the leader.
-pub struct BatchRouter {
+pub(crate) struct BatchRouter {
     pub consensus: Consensus,
     pub machine: StateMachine,
     pub peers: Arc<Peers>,
@@ -43,11 +43,11 @@ enum AttemptOutcome {
 }
 
 impl BatchRouter {
-    pub fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.consensus.leader() == Leader::ThisNode
     }
 
-    pub fn max_in_flight(&self) -> usize {
+    pub(crate) fn max_in_flight(&self) -> usize {
         match self.consensus.leader() {
             Leader::Other(_) => MAX_IN_FLIGHT_FORWARDED,
             Leader::ThisNode | Leader::Unknown => MAX_IN_FLIGHT_LOCAL,
@@ -55,7 +55,7 @@ impl BatchRouter {
     }
 
     /// Submits a batch, retrying as needed, and completes its proposals. Returns whether it was committed.
-    pub async fn submit(&self, mut batch: Vec<Proposal>) -> bool {
+    pub(crate) async fn submit(&self, mut batch: Vec<Proposal>) -> bool {
         loop {
             let now = Instant::now();
             fail_all(batch.extract_if(.., |proposal| proposal.deadline <= now), ProposeError::NoQuorum);

@@ -12,10 +12,10 @@ use crate::raft::types::NodeId;
 use crate::state_machine::{Checkpoint, StateHashes};
 
 /// Nodes whose state differs, each with the first log index known to differ.
-pub type StateDifferences = BTreeMap<NodeId, u64>;
+pub(crate) type StateDifferences = BTreeMap<NodeId, u64>;
 
 /// One node's view of every replica, including itself.
-pub struct ReplicaHashes {
+pub(crate) struct ReplicaHashes {
     pub hashes: BTreeMap<NodeId, StateHashes>,
     pub voters: BTreeSet<NodeId>,
 }
@@ -84,7 +84,11 @@ impl ReplicaHashes {
 /// Compares the state of node `this` with the voters'. `disputes` are those from the previous comparison:
 /// they remain until later hashes agree or a majority confirms this node, even if the checkpoints no longer
 /// overlap.
-pub fn compare(this: NodeId, replicas: &ReplicaHashes, disputes: &StateDifferences) -> StateComparison {
+pub(crate) fn compare(
+    this: NodeId,
+    replicas: &ReplicaHashes,
+    disputes: &StateDifferences,
+) -> StateComparison {
     let mut comparison = StateComparison { differing: disputes.clone(), ..StateComparison::default() };
     comparison.differing.retain(|id, _| replicas.voters.contains(id));
     for local in replicas.hashes.get(&this).map_or(&[][..], |hashes| &hashes.checkpoints).iter().copied() {
@@ -119,7 +123,7 @@ pub fn compare(this: NodeId, replicas: &ReplicaHashes, disputes: &StateDifferenc
 }
 
 /// Checks that a snapshot from `sender` may replace the state of node `this`.
-pub fn check_source(
+pub(crate) fn check_source(
     this: NodeId,
     sender: NodeId,
     replicas: &ReplicaHashes,

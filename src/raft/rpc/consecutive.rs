@@ -10,7 +10,7 @@ use rs_registry_core::encoding::DecodeError;
 use crate::raft::types::{RaftLogId, TypeConfig};
 
 /// The error names the first two entries that are not consecutive.
-pub fn check_consecutive(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), DecodeError> {
+pub(crate) fn check_consecutive(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), DecodeError> {
     let mut previous = request.prev_log_id;
     for entry in &request.entries {
         let log_id = entry.log_id;

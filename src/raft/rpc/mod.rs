@@ -2,7 +2,7 @@
 
 mod consecutive;
 
-pub use consecutive::check_consecutive;
+pub(crate) use consecutive::check_consecutive;
 use openraft::alias::VoteOf;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
@@ -34,7 +34,7 @@ fn decode_log_id(log_id: &Option<message::LogId>) -> Option<RaftLogId> {
     log_id.as_ref().map(log_id_from_message)
 }
 
-pub fn append_to_message(request: &AppendEntriesRequest<TypeConfig>) -> peer::AppendRequest {
+pub(crate) fn append_to_message(request: &AppendEntriesRequest<TypeConfig>) -> peer::AppendRequest {
     peer::AppendRequest {
         vote: Some(vote_to_message(&request.vote)),
         prev: encode_log_id(&request.prev_log_id),
@@ -44,7 +44,7 @@ pub fn append_to_message(request: &AppendEntriesRequest<TypeConfig>) -> peer::Ap
 }
 
 /// Also rejects an append whose entries are not consecutive.
-pub fn append_from_message(
+pub(crate) fn append_from_message(
     request: peer::AppendRequest,
     formats: StorageFormatRange,
 ) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
@@ -59,7 +59,9 @@ pub fn append_from_message(
     Ok(request)
 }
 
-pub fn append_response_to_message(response: &AppendEntriesResponse<TypeConfig>) -> peer::AppendResponse {
+pub(crate) fn append_response_to_message(
+    response: &AppendEntriesResponse<TypeConfig>,
+) -> peer::AppendResponse {
     use peer::append_response::{Matched, Result};
     let result = match response {
         AppendEntriesResponse::Success => Result::Success(true),
@@ -72,7 +74,7 @@ pub fn append_response_to_message(response: &AppendEntriesResponse<TypeConfig>) 
     peer::AppendResponse { result: Some(result) }
 }
 
-pub fn append_response_from_message(
+pub(crate) fn append_response_from_message(
     response: peer::AppendResponse,
 ) -> Result<AppendEntriesResponse<TypeConfig>, DecodeError> {
     use peer::append_response::Result;
@@ -86,7 +88,7 @@ pub fn append_response_from_message(
     })
 }
 
-pub fn vote_request_to_message(request: &VoteRequest<TypeConfig>) -> peer::VoteRequest {
+pub(crate) fn vote_request_to_message(request: &VoteRequest<TypeConfig>) -> peer::VoteRequest {
     peer::VoteRequest {
         vote: Some(vote_to_message(&request.vote)),
         last_log_id: encode_log_id(&request.last_log_id),
@@ -94,13 +96,15 @@ pub fn vote_request_to_message(request: &VoteRequest<TypeConfig>) -> peer::VoteR
     }
 }
 
-pub fn vote_request_from_message(request: peer::VoteRequest) -> Result<VoteRequest<TypeConfig>, DecodeError> {
+pub(crate) fn vote_request_from_message(
+    request: peer::VoteRequest,
+) -> Result<VoteRequest<TypeConfig>, DecodeError> {
     let mut vote = VoteRequest::new(vote_from_message(request.vote)?, decode_log_id(&request.last_log_id));
     vote.leadership_transfer = request.leadership_transfer;
     Ok(vote)
 }
 
-pub fn vote_response_to_message(response: &VoteResponse<TypeConfig>) -> peer::VoteResponse {
+pub(crate) fn vote_response_to_message(response: &VoteResponse<TypeConfig>) -> peer::VoteResponse {
     peer::VoteResponse {
         vote: Some(vote_to_message(&response.vote)),
         granted: response.vote_granted,
@@ -108,14 +112,16 @@ pub fn vote_response_to_message(response: &VoteResponse<TypeConfig>) -> peer::Vo
     }
 }
 
-pub fn vote_response_from_message(
+pub(crate) fn vote_response_from_message(
     response: peer::VoteResponse,
 ) -> Result<VoteResponse<TypeConfig>, DecodeError> {
     let vote: Vote = vote_from_message(response.vote)?;
     Ok(VoteResponse::new(vote, decode_log_id(&response.last_log_id), response.granted))
 }
 
-pub fn transfer_to_message(request: &TransferLeaderRequest<TypeConfig>) -> peer::TransferLeaderRequest {
+pub(crate) fn transfer_to_message(
+    request: &TransferLeaderRequest<TypeConfig>,
+) -> peer::TransferLeaderRequest {
     peer::TransferLeaderRequest {
         from: Some(vote_to_message(request.from_leader())),
         to: *request.to_node_id(),
@@ -123,14 +129,14 @@ pub fn transfer_to_message(request: &TransferLeaderRequest<TypeConfig>) -> peer:
     }
 }
 
-pub fn transfer_from_message(
+pub(crate) fn transfer_from_message(
     request: peer::TransferLeaderRequest,
 ) -> Result<TransferLeaderRequest<TypeConfig>, DecodeError> {
     let from = vote_from_message(request.from)?;
     Ok(TransferLeaderRequest::new(from, request.to, decode_log_id(&request.last_log_id)))
 }
 
-pub fn transfer_response_to_message(
+pub(crate) fn transfer_response_to_message(
     response: &TransferLeaderResponse<TypeConfig>,
 ) -> peer::TransferLeaderResponse {
     use peer::transfer_leader_response::{LogNotFlushed, Refusal, VoteChanged};
@@ -147,7 +153,7 @@ pub fn transfer_response_to_message(
     peer::TransferLeaderResponse { refusal }
 }
 
-pub fn transfer_response_from_message(
+pub(crate) fn transfer_response_from_message(
     response: peer::TransferLeaderResponse,
 ) -> Result<TransferLeaderResponse<TypeConfig>, DecodeError> {
     use peer::transfer_leader_response::Refusal;

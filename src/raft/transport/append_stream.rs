@@ -30,7 +30,7 @@ use crate::raft::types::{RaftLogId, TypeConfig};
 /// How often to check for an overdue response.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-pub enum StreamKind {
+pub(crate) enum StreamKind {
     /// Log entries, which may take arbitrarily long to transfer.
     Replication(LogRetention),
     /// A heartbeat, with the histogram for its round-trip time.
@@ -103,7 +103,7 @@ impl InflightAppends {
 /// when an append is outstanding and the peer has made no progress for `timeout`.
 ///
 /// `requests` is dropped when the returned stream ends or is dropped.
-pub async fn append_stream<S>(
+pub(crate) async fn append_stream<S>(
     connection: &PeerConnection,
     requests: S,
     timeout: Duration,

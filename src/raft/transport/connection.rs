@@ -22,11 +22,11 @@ const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
-pub type PeerRpcClient = PeerClient<InterceptedService<Channel, IdentityHeaders>>;
+pub(crate) type PeerRpcClient = PeerClient<InterceptedService<Channel, IdentityHeaders>>;
 
 /// Adds the headers that identify the target cluster and node.
 #[derive(Debug, Clone)]
-pub struct IdentityHeaders {
+pub(crate) struct IdentityHeaders {
     name: MetadataValue<Ascii>,
     identity: ClusterIdentity,
     to: MetadataValue<Ascii>,
@@ -47,14 +47,14 @@ impl Interceptor for IdentityHeaders {
 
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("cannot connect to {addr}: {reason}")]
-pub struct ConnectError {
+pub(crate) struct ConnectError {
     addr: String,
     reason: String,
 }
 
 /// A lazily established connection to one node. Clones share it.
 #[derive(Debug, Clone)]
-pub struct PeerConnection {
+pub(crate) struct PeerConnection {
     addr: Arc<str>,
     headers: IdentityHeaders,
     connector: Arc<dyn PeerConnector>,
@@ -64,7 +64,7 @@ pub struct PeerConnection {
 
 impl PeerConnection {
     /// Fails if the cluster name is not a valid header value.
-    pub fn new(
+    pub(crate) fn new(
         identity: &ClusterIdentity,
         to: NodeId,
         addr: &str,
@@ -78,16 +78,16 @@ impl PeerConnection {
     }
 
     /// A separate connection to the same node, on which each response has at most this many bytes in flight.
-    pub fn with_receive_window(&self, stream_window_bytes: u32) -> Self {
+    pub(crate) fn with_receive_window(&self, stream_window_bytes: u32) -> Self {
         Self { stream_window_bytes, channel: Arc::default(), ..self.clone() }
     }
 
-    pub fn addr(&self) -> &str {
+    pub(crate) fn addr(&self) -> &str {
         &self.addr
     }
 
     /// Returns a client, connecting first if necessary. On error, nothing has been sent.
-    pub async fn client(&self) -> Result<PeerRpcClient, ConnectError> {
+    pub(crate) async fn client(&self) -> Result<PeerRpcClient, ConnectError> {
         let open = self.lock().clone();
         let channel = match open {
             Some(channel) => channel,
@@ -103,12 +103,12 @@ impl PeerConnection {
     }
 
     /// Discards the connection after a failure, so that the next request reconnects.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         *self.lock() = None;
     }
 
     /// Whether a connection attempt fails with "connection refused".
-    pub async fn is_connection_refused(&self) -> bool {
+    pub(crate) async fn is_connection_refused(&self) -> bool {
         let Ok(endpoint) = self.endpoint() else { return false };
         let connected = self.connector.connect(endpoint).await;
         let mut cause: Option<&dyn Error> = connected.as_ref().err().map(|error| error as &dyn Error);
@@ -146,7 +146,7 @@ impl PeerConnection {
     }
 }
 
-pub fn root_cause(error: &dyn Error) -> String {
+pub(crate) fn root_cause(error: &dyn Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;

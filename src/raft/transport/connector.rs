@@ -9,7 +9,7 @@ use tonic::transport::{Channel, Endpoint, Error};
 use super::resolver::Resolver;
 
 /// Includes DNS resolution and the TLS handshake.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Opens a node's outgoing peer connections.
 #[tonic::async_trait]

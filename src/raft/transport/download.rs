@@ -15,7 +15,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const WINDOW_BYTES: u32 = 256 << 10;
 
 /// Requests a snapshot that covers `least_index`, on a dedicated connection. The caller times out a stalled stream.
-pub async fn download_snapshot(
+pub(crate) async fn download_snapshot(
     peer: &PeerConnection,
     least_index: u64,
 ) -> Result<Streaming<peer::SnapshotChunk>, Status> {

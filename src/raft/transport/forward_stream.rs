@@ -34,11 +34,11 @@ pub struct ForwardedBatch {
 
 /// The batch did not leave this node.
 #[derive(Debug)]
-pub struct NotSent;
+pub(crate) struct NotSent;
 
 /// An open stream, shared by clones. It closes once all clones are dropped and every batch has a response.
 #[derive(Debug, Clone)]
-pub struct ForwardStream {
+pub(crate) struct ForwardStream {
     requests: mpsc::Sender<peer::ForwardRequest>,
     pending: Arc<PendingForwards>,
     clock: StreamClock,
@@ -55,7 +55,7 @@ type ResponseSenders = HashMap<u64, oneshot::Sender<peer::ForwardResponse>>;
 
 impl ForwardStream {
     /// Fails if the peer is unreachable or rejects the stream.
-    pub async fn open(connection: &PeerConnection) -> Result<Self, NotSent> {
+    pub(crate) async fn open(connection: &PeerConnection) -> Result<Self, NotSent> {
         let (requests, mut request_rx) = mpsc::channel(SEND_QUEUE_CAPACITY);
         let outgoing = stream::poll_fn(move |context| request_rx.poll_recv(context));
         let mut client = connection.client().await.map_err(|_| NotSent)?;
@@ -69,13 +69,13 @@ impl ForwardStream {
         Ok(Self { requests, pending, clock: StreamClock::start() })
     }
 
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.pending.senders().is_none()
     }
 
     /// Sends a batch whose clients were last known to be connected at `checked_at`. The receiver fails if the
     /// stream closes before the response arrives.
-    pub fn send(
+    pub(crate) fn send(
         &self,
         batch: ForwardedBatch,
         checked_at: Instant,

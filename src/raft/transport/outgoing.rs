@@ -55,7 +55,7 @@ const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Creates this node's network clients.
 #[derive(Debug, Clone)]
-pub struct NetworkFactory {
+pub(crate) struct NetworkFactory {
     pub identity: ClusterIdentity,
     pub addresses: AddressBook,
     pub connector: Arc<dyn PeerConnector>,
@@ -82,7 +82,7 @@ impl NetworkFactory {
 }
 
 /// A client for one peer and one purpose.
-pub struct Network {
+pub(crate) struct Network {
     factory: NetworkFactory,
     target: NodeId,
     connection: Result<PeerConnection, ConnectError>,
@@ -315,7 +315,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
 
 /// Streams a snapshot in chunks. A read error ends the stream early, which the receiver detects by the
 /// checksum.
-pub async fn snapshot_chunks(
+pub(crate) async fn snapshot_chunks(
     head: peer::SnapshotHead,
     snapshot: &SnapshotFile,
 ) -> io::Result<impl stream::Stream<Item = peer::SnapshotChunk> + use<>> {

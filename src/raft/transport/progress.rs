@@ -113,11 +113,11 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for MeteredConnection<C> {
 }
 
 /// The sender's subscription to the reports for one connection. Dropping it ends the call.
-pub struct ProgressWatch(BoxStream<'static, u64>);
+pub(crate) struct ProgressWatch(BoxStream<'static, u64>);
 
 impl ProgressWatch {
     /// Must precede the transfer, or the request queues behind its data. Does not wait for the peer.
-    pub fn start(mut client: PeerRpcClient) -> Self {
+    pub(crate) fn start(mut client: PeerRpcClient) -> Self {
         let call = async move { client.watch_progress(stream::empty()).await.ok() };
         let reports = stream::once(call).filter_map(ready).flat_map(tonic::Response::into_inner);
         let bytes = reports.scan((), |(), report| ready(report.ok().map(|report| report.bytes)));
@@ -129,12 +129,12 @@ impl ProgressWatch {
 
     /// Waits for the next report and returns its byte count. Never completes if the peer's version sends no reports or
     /// the call has failed: the transfer detects errors itself. Cancel safe.
-    pub async fn next(&mut self) -> u64 {
+    pub(crate) async fn next(&mut self) -> u64 {
         self.0.next().await.unwrap_or_default()
     }
 
     /// Completes once no report has arrived for `timeout`.
-    pub async fn stalled(&mut self, timeout: Duration) {
+    pub(crate) async fn stalled(&mut self, timeout: Duration) {
         while tokio::time::timeout(timeout, self.next()).await.is_ok() {}
     }
 }

@@ -11,7 +11,7 @@ use rs_registry_support::runtime::lock;
 
 /// Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub struct LogRetention(Arc<Shared>);
+pub(crate) struct LogRetention(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -22,12 +22,12 @@ struct Shared {
 
 /// Retains the entries after an index until it is dropped.
 #[must_use]
-pub struct LogPin {
+pub(crate) struct LogPin {
     _index: Arc<u64>,
 }
 
 impl LogRetention {
-    pub fn pin_after(&self, index: u64) -> LogPin {
+    pub(crate) fn pin_after(&self, index: u64) -> LogPin {
         let index = Arc::new(index);
         lock(&self.0.pins).push(index.clone());
         LogPin { _index: index }
@@ -35,19 +35,19 @@ impl LogRetention {
 
     /// The highest index that may be purged, if the log is pinned. A dropped pin counts for one more call, which gives
     /// openraft one compaction interval to start the append stream that follows a snapshot.
-    pub fn poll_purge_limit(&self) -> Option<u64> {
+    pub(crate) fn poll_purge_limit(&self) -> Option<u64> {
         let mut pins = lock(&self.0.pins);
         let limit = pins.iter().map(|index| **index).min();
         pins.retain(|index| Arc::strong_count(index) > 1);
         limit
     }
 
-    pub fn set_forced_purge(&self, last_index: Option<u64>) {
+    pub(crate) fn set_forced_purge(&self, last_index: Option<u64>) {
         self.0.forced_purge.store(last_index.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// An append stream must end if its follower has not acknowledged this index.
-    pub fn forced_purge(&self) -> Option<u64> {
+    pub(crate) fn forced_purge(&self) -> Option<u64> {
         Some(self.0.forced_purge.load(Ordering::Relaxed)).filter(|index| *index > 0)
     }
 }

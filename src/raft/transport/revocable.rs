@@ -12,10 +12,10 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 
 /// Yields items until the stream ends or is revoked; the reader cannot distinguish the two.
-pub struct Revocable<T>(Arc<Mutex<RevocableSource<T>>>);
+pub(crate) struct Revocable<T>(Arc<Mutex<RevocableSource<T>>>);
 
 /// Revokes and drops the stream when dropped.
-pub struct RevokeOnDrop<T>(Arc<Mutex<RevocableSource<T>>>);
+pub(crate) struct RevokeOnDrop<T>(Arc<Mutex<RevocableSource<T>>>);
 
 struct RevocableSource<T> {
     stream: Option<BoxStream<'static, T>>,
@@ -23,7 +23,9 @@ struct RevocableSource<T> {
     reader: Option<Waker>,
 }
 
-pub fn revocable<T>(stream: impl Stream<Item = T> + Send + 'static) -> (Revocable<T>, RevokeOnDrop<T>) {
+pub(crate) fn revocable<T>(
+    stream: impl Stream<Item = T> + Send + 'static,
+) -> (Revocable<T>, RevokeOnDrop<T>) {
     let source = Arc::new(Mutex::new(RevocableSource { stream: Some(stream.boxed()), reader: None }));
     (Revocable(source.clone()), RevokeOnDrop(source))
 }

@@ -15,7 +15,7 @@ use crate::raft::types::{RaftEntry, TypeConfig};
 const MAX_RENEWAL_COMMIT_DELAY: Duration = Duration::from_millis(20);
 
 /// Drops an empty append if another append follows it.
-pub fn without_superseded<S>(
+pub(crate) fn without_superseded<S>(
     requests: S,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static
 where

@@ -58,17 +58,17 @@ enum AddressSlots {
 
 impl AddressIndex {
     /// Frees the index and ignores later updates. The format is never lowered, so it is not needed again.
-    pub fn retire(&mut self) {
+    pub(crate) fn retire(&mut self) {
         *self = Self { by_hash: HashMap::default(), is_retired: true };
     }
 
-    pub fn reserve(&mut self, instances: usize) {
+    pub(crate) fn reserve(&mut self, instances: usize) {
         if !self.is_retired {
             self.by_hash.reserve(instances);
         }
     }
 
-    pub fn add(&mut self, instance: &EncodedInstance, slot: usize) {
+    pub(crate) fn add(&mut self, instance: &EncodedInstance, slot: usize) {
         if self.is_retired {
             return;
         }
@@ -86,7 +86,7 @@ impl AddressIndex {
         }
     }
 
-    pub fn remove(&mut self, instance: &EncodedInstance, slot: usize) {
+    pub(crate) fn remove(&mut self, instance: &EncodedInstance, slot: usize) {
         for socket_addr in instance.socket_addrs() {
             let Entry::Occupied(mut occupied) = self.by_hash.entry(hash(socket_addr)) else {
                 continue;
@@ -105,7 +105,7 @@ impl AddressIndex {
     }
 
     /// The slots of instances that may use this address, in arbitrary order. Empty if the address is shared.
-    pub fn takeover_candidates(&self, socket_addr: SocketAddr) -> Vec<usize> {
+    pub(crate) fn takeover_candidates(&self, socket_addr: SocketAddr) -> Vec<usize> {
         match self.by_hash.get(&hash(socket_addr)) {
             None => Vec::new(),
             Some(AddressSlots::One(only)) => vec![*only],

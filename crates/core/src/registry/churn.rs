@@ -15,7 +15,7 @@ use super::{Change, ChangeCause, CommandOutcome, Registry};
 use crate::cluster::StorageFormat;
 
 /// Maximum number of lost instances tracked across all applications.
-pub const MAX_LOST_INSTANCES: usize = 10_000;
+pub(crate) const MAX_LOST_INSTANCES: usize = 10_000;
 /// How long before an instance's last heartbeat its replacement may have started. Rolling deployments stop
 /// old instances only after the new ones are ready.
 const REPLACEMENT_OVERLAP_MS: i64 = 90_000;

@@ -24,12 +24,12 @@ pub(super) struct InstanceEntry {
 }
 
 impl InstanceEntry {
-    pub fn new(key: &InstanceKey, registration: Arc<Registration>) -> Self {
+    pub(crate) fn new(key: &InstanceKey, registration: Arc<Registration>) -> Self {
         Self { document_hash: document_hash(key, &registration.instance), registration }
     }
 
     /// This instance's contribution to the state hash.
-    pub fn hash(&self) -> u64 {
+    pub(crate) fn hash(&self) -> u64 {
         registration_hash(self.document_hash, &self.registration)
     }
 }
@@ -48,30 +48,34 @@ pub(super) struct InstanceMap {
 type Slot = usize;
 
 impl InstanceMap {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
 
-    pub fn application_count(&self) -> usize {
+    pub(crate) fn application_count(&self) -> usize {
         self.applications.len()
     }
 
-    pub fn has_application(&self, app: &AppName) -> bool {
+    pub(crate) fn has_application(&self, app: &AppName) -> bool {
         self.applications.contains_key(app)
     }
 
-    pub fn get(&self, key: &InstanceKey) -> Option<&InstanceEntry> {
+    pub(crate) fn get(&self, key: &InstanceKey) -> Option<&InstanceEntry> {
         self.slots.get(self.slot(key)?).map(|(_, entry)| entry)
     }
 
-    pub fn get_mut(&mut self, key: &InstanceKey) -> Option<&mut InstanceEntry> {
+    pub(crate) fn get_mut(&mut self, key: &InstanceKey) -> Option<&mut InstanceEntry> {
         let slot = self.slot(key)?;
         self.slots.get_mut(slot).map(|(_, entry)| entry)
     }
 
     /// Inserts or replaces an instance. Returns the interned key, which callers should use to avoid duplicate
     /// name allocations, and the replaced entry.
-    pub fn put(&mut self, key: InstanceKey, entry: InstanceEntry) -> (InstanceKey, Option<InstanceEntry>) {
+    pub(crate) fn put(
+        &mut self,
+        key: InstanceKey,
+        entry: InstanceEntry,
+    ) -> (InstanceKey, Option<InstanceEntry>) {
         if let Some(slot) = self.slot(&key)
             && let Some((stored_key, previous)) = self.slots.get_mut(slot)
         {
@@ -90,7 +94,7 @@ impl InstanceMap {
         (key, None)
     }
 
-    pub fn remove(&mut self, key: &InstanceKey) -> Option<InstanceEntry> {
+    pub(crate) fn remove(&mut self, key: &InstanceKey) -> Option<InstanceEntry> {
         let Self { slots, hasher, .. } = self;
         let matches_key = |slot: &Slot| slots.get(*slot).is_some_and(|(stored_key, _)| stored_key == key);
         let (slot, _) = self.by_key.find_entry(hasher.hash_one(key), matches_key).ok()?.remove();
@@ -105,12 +109,12 @@ impl InstanceMap {
         Some(entry)
     }
 
-    pub fn retire_address_index(&mut self) {
+    pub(crate) fn retire_address_index(&mut self) {
         self.by_address.retire();
     }
 
     /// The instances at this address, in arbitrary order. Empty if the address counts as shared.
-    pub fn takeover_candidates(&self, socket_addr: SocketAddr) -> Vec<&(InstanceKey, InstanceEntry)> {
+    pub(crate) fn takeover_candidates(&self, socket_addr: SocketAddr) -> Vec<&(InstanceKey, InstanceEntry)> {
         let candidates = self
             .by_address
             .takeover_candidates(socket_addr)
@@ -124,7 +128,7 @@ impl InstanceMap {
 
     /// Bulk-loads an empty map from instances sorted by key. Building each tree in one pass is cheaper than
     /// individual inserts and leaves no half-empty nodes.
-    pub fn put_all(&mut self, instances: Vec<(InstanceKey, InstanceEntry)>) {
+    pub(crate) fn put_all(&mut self, instances: Vec<(InstanceKey, InstanceEntry)>) {
         self.slots.reserve(instances.len());
         self.by_address.reserve(instances.len());
         let Self { slots, hasher, .. } = self;
@@ -143,19 +147,19 @@ impl InstanceMap {
     }
 
     /// All instances, grouped by application and sorted by name.
-    pub fn applications(
+    pub(crate) fn applications(
         &self,
     ) -> impl Iterator<Item = (&AppName, impl Iterator<Item = (&InstanceId, &InstanceEntry)>)> {
         self.applications.iter().map(|(app, instances)| (app, self.entries(instances.iter())))
     }
 
     /// The instances of one application, sorted by ID.
-    pub fn for_app(&self, app: &AppName) -> impl Iterator<Item = (&InstanceId, &InstanceEntry)> {
+    pub(crate) fn for_app(&self, app: &AppName) -> impl Iterator<Item = (&InstanceId, &InstanceEntry)> {
         self.entries(self.applications.get(app).into_iter().flatten())
     }
 
     /// The instances that sort after `key`, which need not exist.
-    pub fn after(
+    pub(crate) fn after(
         &self,
         key: &InstanceKey,
     ) -> impl Iterator<Item = (&AppName, impl Iterator<Item = (&InstanceId, &InstanceEntry)>)> {

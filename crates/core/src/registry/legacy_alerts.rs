@@ -9,7 +9,7 @@ use super::{Change, CommandOutcome, Registry};
 use crate::cluster::StorageFormat;
 
 /// New alerts are dropped at this limit.
-pub const MAX_LEGACY_ALERTS: usize = 200;
+pub(crate) const MAX_LEGACY_ALERTS: usize = 200;
 /// Maximum length of an alert key, summary or user name.
 pub const MAX_LEGACY_ALERT_FIELD_BYTES: usize = 600;
 

@@ -3,14 +3,14 @@
 // These are `#[doc(hidden)]` in prost, but public because its generated code uses them.
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 
-pub struct RawField<'m> {
+pub(crate) struct RawField<'m> {
     pub number: u32,
     /// The encoded field including its tag, so concatenating all fields reproduces the message.
     pub bytes: &'m [u8],
 }
 
 /// Splits a message into its fields, in wire order.
-pub fn raw_fields(mut message: &[u8]) -> Result<Vec<RawField<'_>>, prost::DecodeError> {
+pub(crate) fn raw_fields(mut message: &[u8]) -> Result<Vec<RawField<'_>>, prost::DecodeError> {
     let mut fields = Vec::new();
     while !message.is_empty() {
         let mut rest = message;

@@ -17,7 +17,7 @@ pub(super) struct RoutableInstance {
 
 impl RoutableInstance {
     /// Returns `None` if the instance must not receive traffic.
-    pub fn new(app: &AppName, id: &InstanceId, registration: &Registration) -> Option<Self> {
+    pub(crate) fn new(app: &AppName, id: &InstanceId, registration: &Registration) -> Option<Self> {
         if registration.status != Status::Up {
             return None;
         }
@@ -30,7 +30,7 @@ impl RoutableInstance {
         })
     }
 
-    pub fn endpoint(&self) -> &Endpoint {
+    pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
 

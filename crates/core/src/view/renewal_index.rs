@@ -17,22 +17,22 @@ type InstancesByKey = HashMap<InstanceKey, Arc<InstanceView>>;
 
 impl RenewalIndex {
     /// Preallocates, because growing incrementally would double the cost of a bulk load.
-    pub fn with_capacity(instances: usize) -> Self {
+    pub(crate) fn with_capacity(instances: usize) -> Self {
         let mut map = InstancesByKey::default();
         map.reserve(instances);
         Self(Arc::new(Mutex::new(map)))
     }
 
-    pub fn put(&self, key: InstanceKey, instance: Arc<InstanceView>) {
+    pub(crate) fn put(&self, key: InstanceKey, instance: Arc<InstanceView>) {
         self.instances().insert(key, instance);
     }
 
-    pub fn remove(&self, key: &InstanceKey) {
+    pub(crate) fn remove(&self, key: &InstanceKey) {
         self.instances().remove(key);
     }
 
     /// Applies the renewals in `changes`, ignoring unknown instances.
-    pub fn apply_renewals<'c>(&self, changes: impl IntoIterator<Item = &'c Change>) {
+    pub(crate) fn apply_renewals<'c>(&self, changes: impl IntoIterator<Item = &'c Change>) {
         let instances = self.instances();
         for change in changes {
             if let Change::Renewed { key, lease, cause } = change

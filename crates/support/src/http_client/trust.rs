@@ -17,7 +17,7 @@ use super::error::HttpClientError;
 use crate::tls;
 
 /// Trusts the CA certificates in `ca_file`.
-pub fn from_ca_file(ca_file: &Path) -> Result<ClientConfig, HttpClientError> {
+pub(crate) fn from_ca_file(ca_file: &Path) -> Result<ClientConfig, HttpClientError> {
     let read_error = |source| HttpClientError::CaFile { file: ca_file.to_owned(), source };
     let contents = fs::read(ca_file).map_err(read_error)?;
     let roots = tls::parse_roots(ca_file, &contents).map_err(HttpClientError::InvalidCaFile)?;
@@ -25,17 +25,17 @@ pub fn from_ca_file(ca_file: &Path) -> Result<ClientConfig, HttpClientError> {
 }
 
 /// Trusts the system's root certificates.
-pub fn from_system_roots() -> Result<ClientConfig, HttpClientError> {
+pub(crate) fn from_system_roots() -> Result<ClientConfig, HttpClientError> {
     Ok(without_client_cert(builder()?.with_native_roots().map_err(HttpClientError::NoRoots)?))
 }
 
 /// Trusts nothing. For the client that only makes plaintext connections.
-pub fn without_roots() -> Result<ClientConfig, HttpClientError> {
+pub(crate) fn without_roots() -> Result<ClientConfig, HttpClientError> {
     Ok(without_client_cert(builder()?.with_root_certificates(RootCertStore::empty())))
 }
 
 /// Accepts any server certificate. Handshake signatures are still verified.
-pub fn insecure_skip_verify() -> Result<ClientConfig, HttpClientError> {
+pub(crate) fn insecure_skip_verify() -> Result<ClientConfig, HttpClientError> {
     let verifier = NoServerCertVerifier(ring::default_provider().signature_verification_algorithms);
     Ok(without_client_cert(builder()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier))))
 }

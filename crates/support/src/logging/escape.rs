@@ -10,7 +10,7 @@ use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use crate::input::escape_unprintable;
 
 /// Escapes the fields of a human-readable line. The line as a whole cannot be escaped, because it may be colored.
-pub struct EscapedFields;
+pub(crate) struct EscapedFields;
 
 impl<'writer> FormatFields<'writer> for EscapedFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
@@ -21,7 +21,7 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
 }
 
 /// Standard error for JSON lines. The subscriber writes each line in one call, so no character is split.
-pub struct EscapedStderr;
+pub(crate) struct EscapedStderr;
 
 impl Write for EscapedStderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {

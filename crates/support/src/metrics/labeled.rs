@@ -9,15 +9,15 @@ use prometheus_client::metrics::{MetricType, TypedMetric};
 type Labels = Vec<(&'static str, String)>;
 
 #[derive(Debug)]
-pub struct LabeledFamily<M>(Vec<(Labels, M)>);
+pub(crate) struct LabeledFamily<M>(Vec<(Labels, M)>);
 
 impl<M> LabeledFamily<M> {
     /// Builds a family with one label.
-    pub fn by<V: ToString>(label: &'static str, series: impl IntoIterator<Item = (V, M)>) -> Self {
+    pub(crate) fn by<V: ToString>(label: &'static str, series: impl IntoIterator<Item = (V, M)>) -> Self {
         Self(series.into_iter().map(|(value, metric)| (vec![(label, value.to_string())], metric)).collect())
     }
 
-    pub fn by_all<const N: usize>(
+    pub(crate) fn by_all<const N: usize>(
         labels: [&'static str; N],
         series: impl IntoIterator<Item = ([String; N], M)>,
     ) -> Self {
@@ -30,7 +30,7 @@ impl<M> LabeledFamily<M> {
     }
 
     /// Builds a family with two labels.
-    pub fn by_two<V: ToString, W: ToString>(
+    pub(crate) fn by_two<V: ToString, W: ToString>(
         labels: [&'static str; 2],
         series: impl IntoIterator<Item = (V, W, M)>,
     ) -> Self {

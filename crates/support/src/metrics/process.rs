@@ -33,7 +33,7 @@ mod linux {
     use procfs::process::{LimitValue, Process};
     use procfs::{ProcResult, boot_time_secs, page_size, ticks_per_second};
 
-    pub fn read() -> ProcResult<super::ProcessStats> {
+    pub(crate) fn read() -> ProcResult<super::ProcessStats> {
         let process = Process::myself()?;
         let stat = process.stat()?;
         let seconds = |ticks: u64| ticks as f64 / ticks_per_second() as f64;

@@ -19,7 +19,7 @@ impl ExpositionFormat {
 /// Converts OpenMetrics text to the older Prometheus format, which declares counters and info metrics by
 /// their full sample name and has no `UNIT` or `EOF` lines. Exemplars would need stripping too, but we emit
 /// none.
-pub fn to_prometheus(open_metrics: &str) -> String {
+pub(crate) fn to_prometheus(open_metrics: &str) -> String {
     let mut text = String::with_capacity(open_metrics.len() + open_metrics.len() / 16);
     let mut help = "";
     for line in open_metrics.lines() {

@@ -28,7 +28,7 @@ fn verify(certs: &[CertificateDer], roots: &RootCertStore, now: UnixTime) -> Res
 ///
 /// rustls has no accessor for this. However, verification checks the validity period first and reports
 /// `not_after` in its error, so we verify the certificate at a time in the distant future.
-pub fn expiry(cert: &CertificateDer) -> Option<u64> {
+pub(crate) fn expiry(cert: &CertificateDer) -> Option<u64> {
     let future = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
     match verify(std::slice::from_ref(cert), &RootCertStore::empty(), future) {
         Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
@@ -39,12 +39,12 @@ pub fn expiry(cert: &CertificateDer) -> Option<u64> {
 }
 
 /// Returns the earliest expiry time in a chain.
-pub fn chain_expiry(certs: &[CertificateDer]) -> Option<u64> {
+pub(crate) fn chain_expiry(certs: &[CertificateDer]) -> Option<u64> {
     certs.iter().filter_map(expiry).min()
 }
 
 /// Returns the expiry time of the CA that issued `certs`. The CA file holds several CAs during a rotation.
-pub fn ca_expiry(ca_certs: &[CertificateDer], certs: &[CertificateDer]) -> Option<u64> {
+pub(crate) fn ca_expiry(ca_certs: &[CertificateDer], certs: &[CertificateDer]) -> Option<u64> {
     // Verify at a time when the chain is still valid; an expired chain would match no issuer.
     let valid = UnixTime::since_unix_epoch(Duration::from_secs(chain_expiry(certs)?));
     let is_issuer = |ca: &&CertificateDer| {
@@ -57,7 +57,7 @@ pub fn ca_expiry(ca_certs: &[CertificateDer], certs: &[CertificateDer]) -> Optio
 
 /// Checks that peers will accept `certs`, both as the server certificate for `peer_addr` and as a client
 /// certificate. Returns the error that a peer would see.
-pub fn verify_as_peer(
+pub(crate) fn verify_as_peer(
     certs: &[CertificateDer],
     roots: &RootCertStore,
     client_verifier: &dyn ClientCertVerifier,

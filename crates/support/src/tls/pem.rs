@@ -84,7 +84,7 @@ impl CertKeyFiles {
 }
 
 /// Parses all certificates in a file. Fails if there are none or any is malformed.
-pub fn certificates(file: &Path, contents: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn certificates(file: &Path, contents: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let text = lines(contents);
     let no_certificate = |cause: &str| {
         let reason = reason(contents, &text, cause);

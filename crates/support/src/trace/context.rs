@@ -16,12 +16,12 @@ pub enum TraceParent {
 const MIN_ID: u8 = 1;
 
 /// Creates the context for the root span of a new trace.
-pub fn root() -> TraceContext {
+pub(crate) fn root() -> TraceContext {
     TraceContext { trace_id: rand::random_range(u128::from(MIN_ID)..=u128::MAX), span_id: span_id() }
 }
 
 /// Creates the context for a new span in the parent's trace.
-pub fn child(parent: TraceContext) -> TraceContext {
+pub(crate) fn child(parent: TraceContext) -> TraceContext {
     TraceContext { span_id: span_id(), ..parent }
 }
 

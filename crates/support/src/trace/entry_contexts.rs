@@ -10,10 +10,10 @@ use crate::runtime::lock;
 const MAX_ENTRIES: usize = 1024;
 
 #[derive(Debug, Default)]
-pub struct EntryContexts(Mutex<BTreeMap<u64, TraceContext>>);
+pub(crate) struct EntryContexts(Mutex<BTreeMap<u64, TraceContext>>);
 
 impl EntryContexts {
-    pub fn insert(&self, index: u64, context: TraceContext) {
+    pub(crate) fn insert(&self, index: u64, context: TraceContext) {
         let mut entries = lock(&self.0);
         entries.insert(index, context);
         if entries.len() > MAX_ENTRIES {
@@ -21,7 +21,7 @@ impl EntryContexts {
         }
     }
 
-    pub fn take(&self, index: u64) -> Option<TraceContext> {
+    pub(crate) fn take(&self, index: u64) -> Option<TraceContext> {
         lock(&self.0).remove(&index)
     }
 }

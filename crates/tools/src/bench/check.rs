@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_DECOMPRESSED_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
 /// Waits until every server returns the instances that the workload reads.
-pub async fn verify_responses(fleet: &Fleet, workload: Workload) -> Result<(), BenchError> {
+pub(crate) async fn verify_responses(fleet: &Fleet, workload: Workload) -> Result<(), BenchError> {
     for target in fleet.targets() {
         let documents = &fleet.documents;
         let last = fleet.instances.saturating_sub(1);

@@ -14,7 +14,7 @@ use super::framing::{BodyDecoder, FramingError, HEAD_MAX_BYTES, Head, head};
 use super::target::BenchTarget;
 
 /// Timeout for a request, including connecting. Long enough for a full fetch of a large registry.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of a body that is buffered for validation.
 const MAX_CAPTURED_BODY_BYTES: usize = 512 * 1024 * 1024;
 /// Initial buffer size. It doubles whenever a read fills it; the maximum fits any response head.
@@ -22,7 +22,7 @@ const INITIAL_BUFFER_BYTES: usize = 8 * 1024;
 const BUFFER_MAX_BYTES: usize = 4 * HEAD_MAX_BYTES;
 
 /// Connects lazily, and reconnects after a failure or close.
-pub struct BenchConnection {
+pub(crate) struct BenchConnection {
     target: Arc<BenchTarget>,
     open: Option<TcpStream>,
     buffer: Vec<u8>,
@@ -66,32 +66,35 @@ impl ResponseSummary {
 }
 
 impl BenchConnection {
-    pub fn new(target: Arc<BenchTarget>) -> Self {
+    pub(crate) fn new(target: Arc<BenchTarget>) -> Self {
         Self { target, open: None, buffer: vec![0; INITIAL_BUFFER_BYTES], connect_count: 0 }
     }
 
-    pub fn target(&self) -> &BenchTarget {
+    pub(crate) fn target(&self) -> &BenchTarget {
         &self.target
     }
 
-    pub fn reconnects(&self) -> u64 {
+    pub(crate) fn reconnects(&self) -> u64 {
         self.connect_count.saturating_sub(1)
     }
 
     /// Connects unless already connected.
-    pub async fn connect(&mut self) -> Result<(), RequestFailure> {
+    pub(crate) async fn connect(&mut self) -> Result<(), RequestFailure> {
         self.open =
             Some(timeout(REQUEST_TIMEOUT, self.stream()).await.unwrap_or(Err(RequestFailure::Timeout))?);
         Ok(())
     }
 
     /// Sends a request and reads the full response, discarding the body.
-    pub async fn exchange(&mut self, request: &[u8]) -> Result<ResponseSummary, RequestFailure> {
+    pub(crate) async fn exchange(&mut self, request: &[u8]) -> Result<ResponseSummary, RequestFailure> {
         timeout(REQUEST_TIMEOUT, self.attempt(request, None)).await.unwrap_or(Err(RequestFailure::Timeout))
     }
 
     /// Like [`BenchConnection::exchange`], but also returns the body.
-    pub async fn read(&mut self, request: &[u8]) -> Result<(ResponseSummary, Vec<u8>), RequestFailure> {
+    pub(crate) async fn read(
+        &mut self,
+        request: &[u8],
+    ) -> Result<(ResponseSummary, Vec<u8>), RequestFailure> {
         let mut body = Vec::new();
         let attempt = self.attempt(request, Some(&mut body));
         let response = timeout(REQUEST_TIMEOUT, attempt).await.unwrap_or(Err(RequestFailure::Timeout))?;

@@ -16,17 +16,17 @@ use super::stats::RequestStats;
 use super::window::MeasurementWindow;
 
 /// Delay after a failure, to avoid flooding a server that is refusing connections.
-pub const FAILURE_BACKOFF: Duration = Duration::from_millis(20);
+pub(crate) const FAILURE_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A connection and the requests that it cycles through.
-pub struct LoadWorker {
+pub(crate) struct LoadWorker {
     pub connection: BenchConnection,
     /// Never empty.
     pub requests: Vec<RawRequest>,
 }
 
 /// Creates one worker per connection. `requests` builds the requests for a connection index.
-pub fn workers(fleet: &Fleet, requests: impl Fn(usize) -> Vec<RawRequest>) -> Vec<LoadWorker> {
+pub(crate) fn workers(fleet: &Fleet, requests: impl Fn(usize) -> Vec<RawRequest>) -> Vec<LoadWorker> {
     let worker = |index: usize| LoadWorker {
         connection: BenchConnection::new(Arc::clone(fleet.target_of(index))),
         requests: requests(index),
@@ -35,7 +35,7 @@ pub fn workers(fleet: &Fleet, requests: impl Fn(usize) -> Vec<RawRequest>) -> Ve
 }
 
 /// Runs all workers until the window ends. If a rate is set, they share it round-robin.
-pub async fn run_workers(
+pub(crate) async fn run_workers(
     workers: Vec<LoadWorker>,
     rate: Option<f64>,
     window: &MeasurementWindow,

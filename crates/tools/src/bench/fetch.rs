@@ -5,7 +5,7 @@ use super::fleet::Fleet;
 use super::plan::Resource;
 use super::request;
 
-pub fn workers(fleet: &Fleet, resource: Resource, gzip: bool) -> Vec<LoadWorker> {
+pub(crate) fn workers(fleet: &Fleet, resource: Resource, gzip: bool) -> Vec<LoadWorker> {
     let documents = &fleet.documents;
     drive::workers(fleet, |index| {
         let target = fleet.target_of(index);
@@ -23,6 +23,6 @@ pub fn workers(fleet: &Fleet, resource: Resource, gzip: bool) -> Vec<LoadWorker>
     })
 }
 
-pub fn delta_workers(fleet: &Fleet, gzip: bool) -> Vec<LoadWorker> {
+pub(crate) fn delta_workers(fleet: &Fleet, gzip: bool) -> Vec<LoadWorker> {
     drive::workers(fleet, |index| vec![request::delta(fleet.target_of(index), gzip)])
 }

@@ -17,7 +17,7 @@ use super::target::BenchTarget;
 use super::window::StopFlag;
 use super::{join_tasks, progress};
 
-pub struct Fleet {
+pub(crate) struct Fleet {
     pub documents: InstanceGenerator,
     /// The number of instances registered during setup.
     pub instances: usize,
@@ -46,7 +46,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 const MAX_CONSECUTIVE_FAILURES: u32 = 3;
 
 impl Fleet {
-    pub fn new(plan: &BenchPlan, targets: Vec<Arc<BenchTarget>>, stop_flag: StopFlag) -> Self {
+    pub(crate) fn new(plan: &BenchPlan, targets: Vec<Arc<BenchTarget>>, stop_flag: StopFlag) -> Self {
         Self {
             documents: InstanceGenerator::new(
                 plan.document,
@@ -62,33 +62,33 @@ impl Fleet {
         }
     }
 
-    pub fn targets(&self) -> &[Arc<BenchTarget>] {
+    pub(crate) fn targets(&self) -> &[Arc<BenchTarget>] {
         &self.targets
     }
 
     /// The server that this connection index targets.
-    pub fn target_of(&self, connection: usize) -> &Arc<BenchTarget> {
+    pub(crate) fn target_of(&self, connection: usize) -> &Arc<BenchTarget> {
         &self.targets[connection % self.targets.len()]
     }
 
     /// The index of the server to register this instance with. It is the target of the connection that uses
     /// the instance, because Netflix servers replicate with a delay.
-    pub fn home_target(&self, number: usize) -> usize {
+    pub(crate) fn home_target(&self, number: usize) -> usize {
         number % self.connections % self.targets.len()
     }
 
     /// The indexes in `0..count` assigned to this connection. Never empty.
-    pub fn assigned_to(&self, connection: usize, count: usize) -> impl Iterator<Item = usize> + use<> {
+    pub(crate) fn assigned_to(&self, connection: usize, count: usize) -> impl Iterator<Item = usize> + use<> {
         (connection % count..count).step_by(self.connections)
     }
 
     /// Allocates an index for a new instance and marks it for cleanup.
-    pub fn allocate_index(&self) -> usize {
+    pub(crate) fn allocate_index(&self) -> usize {
         self.high_water_mark.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Registers all instances, retrying transient failures.
-    pub async fn register(self: &Arc<Self>) -> Result<(), BenchError> {
+    pub(crate) async fn register(self: &Arc<Self>) -> Result<(), BenchError> {
         let bar = progress::bar("registering", self.instances);
         let mut workers = JoinSet::new();
         for worker in 0..self.workers(self.instances) {
@@ -138,7 +138,7 @@ impl Fleet {
     }
 
     /// Deregisters every instance that may have been registered.
-    pub async fn deregister(self: &Arc<Self>) -> Result<CleanupSummary, BenchError> {
+    pub(crate) async fn deregister(self: &Arc<Self>) -> Result<CleanupSummary, BenchError> {
         let high_water_mark = self.high_water_mark.load(Ordering::Relaxed);
         let bar = progress::bar("cancelling", high_water_mark);
         let mut workers = JoinSet::new();

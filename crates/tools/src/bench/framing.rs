@@ -5,13 +5,13 @@ use std::mem::MaybeUninit;
 use thiserror::Error;
 
 /// Maximum size of a response head.
-pub const HEAD_MAX_BYTES: usize = 64 * 1024;
+pub(crate) const HEAD_MAX_BYTES: usize = 64 * 1024;
 const HEADERS_MAX: usize = 100;
 /// Maximum length of a chunk-size or trailer line.
 const LINE_MAX_BYTES: usize = 8 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Head {
+pub(crate) struct Head {
     pub status: u16,
     /// Length of the head in bytes.
     pub length: usize,
@@ -22,7 +22,7 @@ pub struct Head {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Framing {
+pub(crate) enum Framing {
     Length(u64),
     Chunked,
     /// The body ends when the server closes the connection.
@@ -42,7 +42,7 @@ pub enum FramingError {
 }
 
 /// Parses the response head at the start of `bytes`. Returns `None` if it is incomplete.
-pub fn head(bytes: &[u8]) -> Result<Option<Head>, FramingError> {
+pub(crate) fn head(bytes: &[u8]) -> Result<Option<Head>, FramingError> {
     let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut response = httparse::Response::new(&mut []);
     let parsed = httparse::ParserConfig::default()
@@ -89,14 +89,14 @@ fn ends_with_token(value: &[u8], token: &[u8]) -> bool {
 
 /// Incrementally decodes a body that arrives in fragments of any size.
 #[derive(Debug)]
-pub enum BodyDecoder {
+pub(crate) enum BodyDecoder {
     Length(u64),
     Chunked(ChunkedDecoder),
     Close,
 }
 
 impl BodyDecoder {
-    pub fn new(framing: Framing) -> Self {
+    pub(crate) fn new(framing: Framing) -> Self {
         match framing {
             Framing::Length(length) => Self::Length(length),
             Framing::Chunked => Self::Chunked(ChunkedDecoder::default()),
@@ -105,7 +105,7 @@ impl BodyDecoder {
     }
 
     /// Whether the whole body has been read. Always `false` for a close-delimited body.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         match self {
             Self::Length(remaining) => *remaining == 0,
             Self::Chunked(chunks) => chunks.state == ChunkState::End,
@@ -115,7 +115,11 @@ impl BodyDecoder {
 
     /// Consumes the prefix of `bytes` that belongs to the body and passes the decoded content to `sink`.
     /// Returns the number of bytes consumed.
-    pub fn decode(&mut self, bytes: &[u8], mut sink: impl FnMut(&[u8])) -> Result<usize, FramingError> {
+    pub(crate) fn decode(
+        &mut self,
+        bytes: &[u8],
+        mut sink: impl FnMut(&[u8]),
+    ) -> Result<usize, FramingError> {
         match self {
             Self::Length(remaining) => {
                 let consumed =
@@ -134,7 +138,7 @@ impl BodyDecoder {
 }
 
 #[derive(Debug, Default)]
-pub struct ChunkedDecoder {
+pub(crate) struct ChunkedDecoder {
     state: ChunkState,
     /// Bytes remaining in the chunk. In the `Size` state, the size parsed so far.
     remaining: u64,

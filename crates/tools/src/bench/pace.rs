@@ -6,7 +6,7 @@ use super::precise_timer::PreciseTimer;
 use super::schedule::RateSchedule;
 use super::window::MeasurementWindow;
 
-pub enum Pacer {
+pub(crate) enum Pacer {
     /// Each request is sent as soon as the previous response arrives.
     ClosedLoop,
     /// Requests are sent on a fixed schedule.
@@ -15,7 +15,7 @@ pub enum Pacer {
 
 impl Pacer {
     /// Creates the pacer for connection `worker` of `workers`. `rate` is the total across all of them.
-    pub fn new(rate: Option<f64>, worker: usize, workers: usize, window: &MeasurementWindow) -> Self {
+    pub(crate) fn new(rate: Option<f64>, worker: usize, workers: usize, window: &MeasurementWindow) -> Self {
         match rate {
             None => Self::ClosedLoop,
             Some(rate) => Self::FixedRate(
@@ -27,7 +27,7 @@ impl Pacer {
 
     /// Waits until the next request is due and returns its scheduled time, from which latency is measured.
     /// Returns `None` when the window has ended.
-    pub async fn next(&mut self, window: &MeasurementWindow) -> Option<Instant> {
+    pub(crate) async fn next(&mut self, window: &MeasurementWindow) -> Option<Instant> {
         match self {
             Self::ClosedLoop => Some(Instant::now()).filter(|now| !window.is_over(*now)),
             Self::FixedRate(schedule, timer) => {
@@ -45,7 +45,7 @@ impl Pacer {
     }
 
     /// The number of requests due within the window that were not sent by the end of the grace period.
-    pub fn not_sent(&self, window: &MeasurementWindow) -> u64 {
+    pub(crate) fn not_sent(&self, window: &MeasurementWindow) -> u64 {
         match self {
             Self::ClosedLoop => 0,
             Self::FixedRate(schedule, _) => schedule.remaining_in(window.measure_from, window.end),

@@ -20,7 +20,7 @@ use super::window::MeasurementWindow;
 
 /// Clients that share a connection for one kind of request. Each client uses one connection for renewals and
 /// another for fetches.
-pub struct PacedWorker {
+pub(crate) struct PacedWorker {
     kind: PacedRequestKind,
     connection: BenchConnection,
     /// One request per client, or a single shared request.
@@ -40,7 +40,7 @@ enum PacedRequestKind {
 const FETCH_OFFSET: f64 = 0.5;
 
 /// Creates a renewal worker and a fetch worker per connection, skipping connections with no clients.
-pub fn workers(fleet: &Fleet) -> Vec<PacedWorker> {
+pub(crate) fn workers(fleet: &Fleet) -> Vec<PacedWorker> {
     let count = fleet.connections.min(fleet.instances);
     let worker = |index: usize, kind: PacedRequestKind| {
         let target = fleet.target_of(index);
@@ -63,7 +63,7 @@ pub fn workers(fleet: &Fleet) -> Vec<PacedWorker> {
 }
 
 /// Runs all workers until the window ends. `renew` and `fetch` are the per-client intervals.
-pub async fn run(
+pub(crate) async fn run(
     workers: Vec<PacedWorker>,
     renew: Duration,
     fetch: Duration,

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::window::MeasurementWindow;
 
 /// A high-resolution timer. Supports one wait at a time.
-pub struct PreciseTimer {
+pub(crate) struct PreciseTimer {
     #[cfg(target_os = "linux")]
     timer: Option<timer::TimerFd>,
 }
@@ -20,7 +20,7 @@ const PRECISE_WAIT_MARGIN: Duration = Duration::from_millis(5);
 
 impl PreciseTimer {
     /// Uses a timerfd where available, and falls back to tokio's timer.
-    pub fn high_resolution() -> Self {
+    pub(crate) fn high_resolution() -> Self {
         Self {
             #[cfg(target_os = "linux")]
             timer: timer::TimerFd::new().ok(),
@@ -29,7 +29,7 @@ impl PreciseTimer {
 
     /// Uses tokio's timer, so that tests can advance time.
     #[cfg(test)]
-    pub fn coarse() -> Self {
+    pub(crate) fn coarse() -> Self {
         Self {
             #[cfg(target_os = "linux")]
             timer: None,
@@ -37,7 +37,7 @@ impl PreciseTimer {
     }
 
     /// Sleeps until `due`. Returns `false` early if the benchmark is stopped.
-    pub async fn sleep_until(&self, due: Instant, window: &MeasurementWindow) -> bool {
+    pub(crate) async fn sleep_until(&self, due: Instant, window: &MeasurementWindow) -> bool {
         loop {
             if window.is_stopped() {
                 return false;
@@ -53,7 +53,7 @@ impl PreciseTimer {
         }
     }
 
-    pub async fn sleep(&self, duration: Duration) {
+    pub(crate) async fn sleep(&self, duration: Duration) {
         #[cfg(target_os = "linux")]
         if let Some(timer) = &self.timer
             && timer.sleep(duration).await.is_ok()
@@ -77,20 +77,20 @@ mod timer {
     use tokio::io::Interest;
     use tokio::io::unix::AsyncFd;
 
-    pub struct TimerFd(AsyncFd<OwnedFd>);
+    pub(crate) struct TimerFd(AsyncFd<OwnedFd>);
 
     impl TimerFd {
         #[allow(
             deprecated,
             reason = "an `OwnedFd` meets the stable descriptor requirement, and the alternatives are unsafe"
         )]
-        pub fn new() -> io::Result<Self> {
+        pub(crate) fn new() -> io::Result<Self> {
             let timer =
                 timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
             AsyncFd::with_interest(timer, Interest::READABLE).map(Self)
         }
 
-        pub async fn sleep(&self, duration: Duration) -> io::Result<()> {
+        pub(crate) async fn sleep(&self, duration: Duration) -> io::Result<()> {
             // A zero value would disarm the timer.
             let value =
                 Timespec::try_from(duration.max(Duration::from_nanos(1))).map_err(io::Error::other)?;

@@ -13,7 +13,7 @@ const TEMPLATE: &str = "{msg:<12} [{bar:40}] {pos}/{len}";
 const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Creates a progress bar of length `steps`. Nothing is drawn without a terminal.
-pub fn bar(label: &'static str, steps: usize) -> ProgressBar {
+pub(crate) fn bar(label: &'static str, steps: usize) -> ProgressBar {
     let target = ProgressDrawTarget::stderr_with_hz(DRAWS_PER_SECOND);
     let style = ProgressStyle::with_template(TEMPLATE).unwrap_or_else(|_| ProgressStyle::default_bar());
     ProgressBar::with_draw_target(Some(steps as u64), target)
@@ -23,7 +23,7 @@ pub fn bar(label: &'static str, steps: usize) -> ProgressBar {
 }
 
 /// Displays the benchmark's elapsed time. Never returns.
-pub async fn show_elapsed(window: &MeasurementWindow) -> Infallible {
+pub(crate) async fn show_elapsed(window: &MeasurementWindow) -> Infallible {
     let seconds = (window.end - window.start).as_secs_f64().ceil() as u64;
     let bar = bar("warming up", usize::try_from(seconds).unwrap_or(usize::MAX));
     loop {

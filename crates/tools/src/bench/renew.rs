@@ -4,7 +4,7 @@ use super::drive::{self, LoadWorker};
 use super::fleet::Fleet;
 use super::request;
 
-pub fn workers(fleet: &Fleet) -> Vec<LoadWorker> {
+pub(crate) fn workers(fleet: &Fleet) -> Vec<LoadWorker> {
     drive::workers(fleet, |index| {
         let renew = |number| request::renew(fleet.target_of(index), &fleet.documents, number);
         fleet.assigned_to(index, fleet.instances).map(renew).collect()

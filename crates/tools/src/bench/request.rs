@@ -4,23 +4,23 @@ use super::documents::InstanceGenerator;
 use super::target::BenchTarget;
 
 /// A serialized HTTP request, including the body.
-pub type RawRequest = Box<[u8]>;
+pub(crate) type RawRequest = Box<[u8]>;
 
-pub fn register(target: &BenchTarget, documents: &InstanceGenerator, number: usize) -> RawRequest {
+pub(crate) fn register(target: &BenchTarget, documents: &InstanceGenerator, number: usize) -> RawRequest {
     let body = documents.json(number);
     let framing = format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());
     request(target, "POST", &format!("/{}", documents.app(number)), &framing, &body)
 }
 
-pub fn renew(target: &BenchTarget, documents: &InstanceGenerator, number: usize) -> RawRequest {
+pub(crate) fn renew(target: &BenchTarget, documents: &InstanceGenerator, number: usize) -> RawRequest {
     request(target, "PUT", &instance_path(documents, number), "Content-Length: 0\r\n", "")
 }
 
-pub fn cancel(target: &BenchTarget, documents: &InstanceGenerator, number: usize) -> RawRequest {
+pub(crate) fn cancel(target: &BenchTarget, documents: &InstanceGenerator, number: usize) -> RawRequest {
     request(target, "DELETE", &instance_path(documents, number), "", "")
 }
 
-pub fn read_instance(
+pub(crate) fn read_instance(
     target: &BenchTarget,
     documents: &InstanceGenerator,
     number: usize,
@@ -29,7 +29,7 @@ pub fn read_instance(
     get(target, &instance_path(documents, number), gzip)
 }
 
-pub fn read_app(
+pub(crate) fn read_app(
     target: &BenchTarget,
     documents: &InstanceGenerator,
     number: usize,
@@ -38,11 +38,11 @@ pub fn read_app(
     get(target, &format!("/{}", documents.app(number)), gzip)
 }
 
-pub fn read_all(target: &BenchTarget, gzip: bool) -> RawRequest {
+pub(crate) fn read_all(target: &BenchTarget, gzip: bool) -> RawRequest {
     get(target, "", gzip)
 }
 
-pub fn delta(target: &BenchTarget, gzip: bool) -> RawRequest {
+pub(crate) fn delta(target: &BenchTarget, gzip: bool) -> RawRequest {
     get(target, "/delta", gzip)
 }
 

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 /// Evenly spaced ticks. Each is computed from the start time, so rounding errors do not accumulate.
 #[derive(Debug, Clone)]
-pub struct RateSchedule {
+pub(crate) struct RateSchedule {
     start: Instant,
     /// Offset of the first tick from `start`.
     phase: Duration,
@@ -17,22 +17,22 @@ pub struct RateSchedule {
 
 impl RateSchedule {
     /// The schedule of `worker` when `workers` connections share `rate` requests per second round-robin.
-    pub fn for_worker(start: Instant, rate: f64, worker: usize, workers: usize) -> Self {
+    pub(crate) fn for_worker(start: Instant, rate: f64, worker: usize, workers: usize) -> Self {
         let phase = Duration::from_secs_f64(worker as f64 / rate);
         Self { start, phase, interval_secs: workers as f64 / rate, next: 0 }
     }
 
     /// The time of the next tick.
-    pub fn due(&self) -> Instant {
+    pub(crate) fn due(&self) -> Instant {
         self.start + self.phase + Duration::from_secs_f64(self.next as f64 * self.interval_secs)
     }
 
-    pub fn advance(&mut self) {
+    pub(crate) fn advance(&mut self) {
         self.next += 1;
     }
 
     /// The number of unused ticks between `begin` and `end`.
-    pub fn remaining_in(&self, begin: Instant, end: Instant) -> u64 {
+    pub(crate) fn remaining_in(&self, begin: Instant, end: Instant) -> u64 {
         self.tick_index_at(end).saturating_sub(self.next.max(self.tick_index_at(begin)))
     }
 
@@ -45,7 +45,7 @@ impl RateSchedule {
 
 /// The schedule of the clients that share a connection. All have the same interval but different phases.
 #[derive(Debug, Clone)]
-pub struct ClientSchedule {
+pub(crate) struct ClientSchedule {
     start: Instant,
     interval: Duration,
     /// Ascending, and less than the interval.
@@ -57,7 +57,7 @@ impl ClientSchedule {
     /// Schedules clients `worker`, `worker + workers` and so on, with the phases of all clients spread evenly
     /// over the interval. `offset` shifts them by a fraction of the gap between two phases, so that a
     /// client's two kinds of request do not coincide.
-    pub fn new(
+    pub(crate) fn new(
         start: Instant,
         interval: Duration,
         clients: usize,
@@ -70,13 +70,13 @@ impl ClientSchedule {
     }
 
     /// Returns the next send time and the client's index within this worker, or `None` if it has no clients.
-    pub fn due(&self) -> Option<(Instant, usize)> {
+    pub(crate) fn due(&self) -> Option<(Instant, usize)> {
         let client = self.next.checked_rem(self.phases.len())?;
         let round = u32::try_from(self.next / self.phases.len()).ok()?;
         Some((self.start + self.interval * round + self.phases[client], client))
     }
 
-    pub fn advance(&mut self) {
+    pub(crate) fn advance(&mut self) {
         self.next += 1;
     }
 }

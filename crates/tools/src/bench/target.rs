@@ -11,7 +11,7 @@ use super::request;
 
 /// A server whose host name was resolved.
 #[derive(Debug, Clone)]
-pub struct BenchTarget {
+pub(crate) struct BenchTarget {
     url: ServerUrl,
     /// Tried in this order.
     addrs: Vec<SocketAddr>,
@@ -23,7 +23,7 @@ const API_PATH: &str = "/eureka";
 impl BenchTarget {
     /// Resolves the host name. If the URL has no path, probes whether the Eureka API is at the root or under
     /// `/eureka`.
-    pub async fn resolve(url: ServerUrl) -> io::Result<Self> {
+    pub(crate) async fn resolve(url: ServerUrl) -> io::Result<Self> {
         let addrs: Vec<SocketAddr> = tokio::net::lookup_host(url.host_and_port()).await?.collect();
         if addrs.is_empty() {
             return Err(io::Error::other("the host name resolved to no addresses"));
@@ -42,27 +42,27 @@ impl BenchTarget {
         }
     }
 
-    pub fn addrs(&self) -> &[SocketAddr] {
+    pub(crate) fn addrs(&self) -> &[SocketAddr] {
         &self.addrs
     }
 
     /// The URL without user and password.
-    pub fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         self.url.to_string()
     }
 
     /// Host and port, for the `Host` header.
-    pub fn authority(&self) -> &str {
+    pub(crate) fn authority(&self) -> &str {
         self.url.authority()
     }
 
     /// The path before `/apps`.
-    pub fn prefix(&self) -> &str {
+    pub(crate) fn prefix(&self) -> &str {
         self.url.path()
     }
 
     /// The value of the `Authorization` header.
-    pub fn authorization(&self) -> Option<&str> {
+    pub(crate) fn authorization(&self) -> Option<&str> {
         self.url.authorization()?.to_str().ok()
     }
 }

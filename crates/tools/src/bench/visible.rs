@@ -45,7 +45,7 @@ struct VisibilityStats {
 }
 
 /// Checks that there are at least two servers, and at least one connection per server.
-pub fn check(fleet: &Fleet) -> Result<(), BenchError> {
+pub(crate) fn check(fleet: &Fleet) -> Result<(), BenchError> {
     match fleet.targets().len() {
         ..2 => Err(BenchError::TooFewUrls),
         servers if servers > fleet.connections => Err(BenchError::TooFewConnections),
@@ -54,7 +54,7 @@ pub fn check(fleet: &Fleet) -> Result<(), BenchError> {
 }
 
 /// Runs the workload until the window ends.
-pub async fn run(
+pub(crate) async fn run(
     fleet: &Arc<Fleet>,
     rate: Option<f64>,
     window: &MeasurementWindow,

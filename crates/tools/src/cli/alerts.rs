@@ -163,11 +163,11 @@ struct KeyedSilence {
 
 impl AlertList {
     /// The worst severity among the alerts that are not silenced.
-    pub fn severity(&self) -> Option<Severity> {
+    pub(crate) fn severity(&self) -> Option<Severity> {
         self.headline.severity
     }
 
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut text = format!("{}\n", plain(&self.headline.text));
         for alert in &self.alerts {
             let age = format_duration(self.now_ms - alert.since_ms);

@@ -11,7 +11,7 @@ const EUREKA_PATHS: [&str; 5] = ["/eureka/v2", "/eureka/v1", "/eureka", "/v2", "
 const APPS_SUFFIX: &str = "/apps";
 
 /// The base URL for node paths such as `/readyz` and `/eureka/apps`. A proxy prefix is preserved.
-pub fn root(url: ServerUrl) -> ServerUrl {
+pub(crate) fn root(url: ServerUrl) -> ServerUrl {
     let path = eureka(url.path()).map(|(root, _)| root.to_owned());
     match path {
         Some(path) => url.with_path(&path),
@@ -20,7 +20,7 @@ pub fn root(url: ServerUrl) -> ServerUrl {
 }
 
 /// The Eureka API URL without options, since commands need all applications and must not long poll.
-pub fn without_options(url: ServerUrl) -> ServerUrl {
+pub(crate) fn without_options(url: ServerUrl) -> ServerUrl {
     let path = eureka(url.path()).map(|(root, eureka)| format!("{root}{eureka}"));
     match path {
         Some(path) => url.with_path(&path),
@@ -29,7 +29,7 @@ pub fn without_options(url: ServerUrl) -> ServerUrl {
 }
 
 /// The lane that clients using this URL register in.
-pub fn lane(url: &ServerUrl) -> Result<Option<LaneName>, LaneNameError> {
+pub(crate) fn lane(url: &ServerUrl) -> Result<Option<LaneName>, LaneNameError> {
     let options = eureka(url.path()).map_or("", |(root, eureka)| &url.path()[root.len() + eureka.len()..]);
     options.split('/').find_map(|option| option.strip_prefix(LANE)).map(LaneName::parse).transpose()
 }

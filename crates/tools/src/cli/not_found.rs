@@ -9,7 +9,7 @@ use super::instances::encode_segment;
 use super::instances::listing::{id, instances};
 
 /// Builds the error message for an unknown name, querying the nodes for similar names.
-pub async fn message(client: &AdminClient, app: &str, instance: Option<&str>) -> String {
+pub(crate) async fn message(client: &AdminClient, app: &str, instance: Option<&str>) -> String {
     let path = format!("/eureka/apps/{}", encode_segment(app));
     if let (Some(instance), Some(application)) = (instance, try_get(client, &path).await) {
         let ids: Vec<String> = instances(&application).into_iter().map(id).collect();
@@ -20,7 +20,7 @@ pub async fn message(client: &AdminClient, app: &str, instance: Option<&str>) ->
     no_application(app, listed.filter_map(|application| application["name"].as_str()))
 }
 
-pub fn no_instance<'k>(app: &str, instance: &str, ids: impl IntoIterator<Item = &'k str>) -> String {
+pub(crate) fn no_instance<'k>(app: &str, instance: &str, ids: impl IntoIterator<Item = &'k str>) -> String {
     format!("there is no instance {instance} of {app}{}", suggestion(instance, ids))
 }
 

@@ -94,7 +94,7 @@ impl SourceInstance {
 }
 
 /// Parses only the key, for a deleted instance whose other fields may be invalid.
-pub fn key_of(instance: &ListedInstance) -> Option<InstanceKey> {
+pub(crate) fn key_of(instance: &ListedInstance) -> Option<InstanceKey> {
     let app = AppName::parse(&instance.document.app).ok()?;
     Some(InstanceKey::new(app, InstanceId::parse(instance.document.effective_id()?).ok()?))
 }

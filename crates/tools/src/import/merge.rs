@@ -12,7 +12,7 @@ use rs_registry_core::eureka::StatusCounts;
 use rs_registry_core::registry::{InstanceKey, Status};
 
 use self::entry::{ImportEntry, LocalState, SourceClaim};
-pub use self::outcome::TaskOutcome;
+pub(crate) use self::outcome::TaskOutcome;
 use super::listed::SourceInstance;
 use super::renewals::RenewalSchedule;
 use super::source::SourceListing;
@@ -20,14 +20,14 @@ use super::task::ImportTask;
 
 /// How long an instance is still renewed after a source stops listing it without reporting a deregistration.
 /// The source may have restarted, and Eureka servers start empty.
-pub const STALE_GRACE_PERIOD: Duration = Duration::from_secs(5 * 60);
+pub(crate) const STALE_GRACE_PERIOD: Duration = Duration::from_secs(5 * 60);
 
 /// A source that suddenly drops over half of its instances, and at least this many, has probably restarted.
 const MIN_MASS_REMOVAL: usize = 5;
 
 /// Every instance that any source lists, and its state in this cluster.
 #[derive(Debug)]
-pub struct ImportReconciler {
+pub(crate) struct ImportReconciler {
     entries: BTreeMap<InstanceKey, ImportEntry>,
     sources: Vec<SourceCounts>,
     /// Instances whose state in this cluster differs from the sources.
@@ -45,7 +45,7 @@ struct SourceCounts {
 }
 
 impl ImportReconciler {
-    pub fn new(sources: usize) -> Self {
+    pub(crate) fn new(sources: usize) -> Self {
         let sources = (0..sources).map(|_| SourceCounts::default()).collect();
         Self {
             entries: BTreeMap::new(),
@@ -55,31 +55,37 @@ impl ImportReconciler {
         }
     }
 
-    pub fn instance_count(&self) -> usize {
+    pub(crate) fn instance_count(&self) -> usize {
         self.entries.len()
     }
 
-    pub fn application_count(&self) -> usize {
+    pub(crate) fn application_count(&self) -> usize {
         self.entries.keys().map(|key| &key.app).collect::<HashSet<_>>().len()
     }
 
     /// Every instance, with the entry that would be imported.
-    pub fn newest_entries(&self) -> impl Iterator<Item = (&InstanceKey, &SourceInstance)> {
+    pub(crate) fn newest_entries(&self) -> impl Iterator<Item = (&InstanceKey, &SourceInstance)> {
         self.entries.iter().filter_map(|(key, entry)| Some((key, &**entry.newest()?)))
     }
 
     /// The entry of each source that lists this instance.
-    pub fn all_entries(&self, key: &InstanceKey) -> impl Iterator<Item = &SourceInstance> {
+    pub(crate) fn all_entries(&self, key: &InstanceKey) -> impl Iterator<Item = &SourceInstance> {
         self.entries.get(key).into_iter().flat_map(|entry| &entry.claims).map(|claim| &*claim.listed)
     }
 
-    pub fn renewed_count(&self) -> usize {
+    pub(crate) fn renewed_count(&self) -> usize {
         self.renewals.len()
     }
 
     /// Applies a source's full registry. If `authoritative`, as for a source without a delta, missing
     /// instances are deleted. Otherwise they are marked stale: the delta would have reported a deletion.
-    pub fn apply_full(&mut self, source: usize, listing: SourceListing, authoritative: bool, now: Instant) {
+    pub(crate) fn apply_full(
+        &mut self,
+        source: usize,
+        listing: SourceListing,
+        authoritative: bool,
+        now: Instant,
+    ) {
         let before = self.sources[source].counts.total();
         let listed: HashSet<InstanceKey> = listing.listed.iter().map(|(key, _)| key.clone()).collect();
         for (key, listed) in listing.listed {
@@ -101,7 +107,7 @@ impl ImportReconciler {
     }
 
     /// Applies a source's delta. Returns `false` if the counts do not match, so changes were missed.
-    pub fn apply_delta(&mut self, source: usize, listing: SourceListing) -> bool {
+    pub(crate) fn apply_delta(&mut self, source: usize, listing: SourceListing) -> bool {
         for (key, listed) in listing.listed {
             self.claim(source, key, listed);
         }
@@ -116,13 +122,13 @@ impl ImportReconciler {
     }
 
     /// Marks all claims of an unresponsive source as stale.
-    pub fn mark_source_stale(&mut self, source: usize, now: Instant) {
+    pub(crate) fn mark_source_stale(&mut self, source: usize, now: Instant) {
         let keys: Vec<InstanceKey> = self.entries.keys().cloned().collect();
         keys.iter().for_each(|key| self.mark_stale(source, key, now));
     }
 
     /// Stops renewing instances whose grace period has ended, so their leases expire. Returns their number.
-    pub fn expire_stale(&mut self, now: Instant) -> usize {
+    pub(crate) fn expire_stale(&mut self, now: Instant) -> usize {
         let before = self.entries.len();
         let (pending, renewals) = (&mut self.pending, &mut self.renewals);
         self.entries.retain(|key, entry| {
@@ -140,14 +146,14 @@ impl ImportReconciler {
 
     /// Records how an instance was registered in this cluster before the import. Instances that no source
     /// lists are ignored.
-    pub fn record_existing(&mut self, key: &InstanceKey, listed: Arc<SourceInstance>) {
+    pub(crate) fn record_existing(&mut self, key: &InstanceKey, listed: Arc<SourceInstance>) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.local = LocalState::Preexisting(listed);
         }
     }
 
     /// The number of instances that already matched the sources and have not been written since.
-    pub fn existing_count(&self) -> usize {
+    pub(crate) fn existing_count(&self) -> usize {
         let existing = |entry: &&ImportEntry| match (&entry.local, entry.newest()) {
             (LocalState::Preexisting(existing), Some(listed)) => existing.is_equivalent(listed),
             _ => false,
@@ -156,7 +162,7 @@ impl ImportReconciler {
     }
 
     /// Returns at most `max` tasks that are due. Up to half of the batch is reserved for renewals.
-    pub fn tasks(&self, now: Instant, max: usize) -> Vec<ImportTask> {
+    pub(crate) fn tasks(&self, now: Instant, max: usize) -> Vec<ImportTask> {
         let renewals = || self.renewals.due(now).filter(|key| !self.pending.contains(*key));
         let renewals: Vec<ImportTask> = renewals().take(max).filter_map(|key| self.renewal(key)).collect();
         let pending = self.pending.len().min(max.saturating_sub(renewals.len().min(max / 2)));
@@ -168,7 +174,7 @@ impl ImportReconciler {
     }
 
     /// The number of instances that differ from the sources.
-    pub fn pending_count(&self) -> usize {
+    pub(crate) fn pending_count(&self) -> usize {
         self.pending.len()
     }
 

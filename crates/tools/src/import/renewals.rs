@@ -8,7 +8,7 @@ use rs_registry_core::registry::InstanceKey;
 
 /// Leases ordered by next renewal time.
 #[derive(Debug, Default)]
-pub struct RenewalSchedule {
+pub(crate) struct RenewalSchedule {
     due: BTreeSet<(Instant, InstanceKey)>,
     at: HashMap<InstanceKey, Instant>,
 }
@@ -16,30 +16,30 @@ pub struct RenewalSchedule {
 impl RenewalSchedule {
     /// Schedules a lease's first renewal within one interval from now. Leases that start together are spread
     /// over the interval.
-    pub fn schedule(&mut self, key: &InstanceKey, interval: Duration, now: Instant) {
+    pub(crate) fn schedule(&mut self, key: &InstanceKey, interval: Duration, now: Instant) {
         self.set(key, now + interval.mul_f64(jitter_fraction(key)));
     }
 
     /// Schedules the next renewal one interval after the last was due, or starts over if that has passed.
-    pub fn reschedule(&mut self, key: &InstanceKey, interval: Duration, now: Instant) {
+    pub(crate) fn reschedule(&mut self, key: &InstanceKey, interval: Duration, now: Instant) {
         match self.at.get(key).map(|at| *at + interval) {
             Some(next) if next > now => self.set(key, next),
             _ => self.schedule(key, interval, now),
         }
     }
 
-    pub fn remove(&mut self, key: &InstanceKey) {
+    pub(crate) fn remove(&mut self, key: &InstanceKey) {
         if let Some(at) = self.at.remove(key) {
             self.due.remove(&(at, key.clone()));
         }
     }
 
     /// Due leases, oldest first. They stay due until [`Self::reschedule`] or [`Self::remove`] is called.
-    pub fn due(&self, now: Instant) -> impl Iterator<Item = &InstanceKey> {
+    pub(crate) fn due(&self, now: Instant) -> impl Iterator<Item = &InstanceKey> {
         self.due.iter().take_while(move |(at, _)| *at <= now).map(|(_, key)| key)
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.at.len()
     }
 

@@ -143,12 +143,12 @@ impl ImportSource {
 }
 
 /// Decodes a full registry. Every instance in it exists, regardless of its action type.
-pub fn decode_full(body: &[u8]) -> Result<SourceListing, DecodeError> {
+pub(crate) fn decode_full(body: &[u8]) -> Result<SourceListing, DecodeError> {
     listing(body, |_| Some(Action::Added))
 }
 
 /// Decodes a delta. Like Eureka clients, ignores instances without a known action type.
-pub fn decode_delta(body: &[u8]) -> Result<SourceListing, DecodeError> {
+pub(crate) fn decode_delta(body: &[u8]) -> Result<SourceListing, DecodeError> {
     listing(body, |action| action)
 }
 

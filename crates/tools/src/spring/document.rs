@@ -25,14 +25,14 @@ impl Property {
 }
 
 #[derive(Clone, Default)]
-pub struct Document {
+pub(crate) struct Document {
     /// By canonical key.
     pub properties: BTreeMap<String, Property>,
 }
 
 impl Document {
     /// Sets a property. `key[0]` starts a list, and a higher index appends to it.
-    pub fn insert(&mut self, key: &str, value: &str, line: usize) {
+    pub(crate) fn insert(&mut self, key: &str, value: &str, line: usize) {
         let indexed = key.strip_suffix(']').and_then(|key| key.rsplit_once('['));
         let indexed = indexed.and_then(|(list, index)| Some((list, index.parse::<usize>().ok()?)));
         let (key, index) = indexed.unwrap_or((key, 0));
@@ -46,11 +46,11 @@ impl Document {
         }
     }
 
-    pub fn get(&self, key: &str) -> Option<&str> {
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.properties.get(&canonical_key(key)).map(|property| property.value.as_str())
     }
 
-    pub fn first_line(&self) -> usize {
+    pub(crate) fn first_line(&self) -> usize {
         self.properties.values().map(|property| property.line).min().unwrap_or(1)
     }
 }

@@ -12,7 +12,7 @@ pub fn canonical_key(key: &str) -> String {
 }
 
 /// Whether a key, one segment of it, or an environment variable is named like a secret.
-pub fn is_secret(name: &str) -> bool {
+pub(crate) fn is_secret(name: &str) -> bool {
     let name = canonical_key(name);
     SECRET_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }

@@ -6,12 +6,12 @@ const OPERATORS: [char; 6] = ['!', '&', '|', ',', '(', ')'];
 const MAX_DEPTH: usize = 32;
 
 /// The profile names in an expression.
-pub fn names(expression: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn names(expression: &str) -> impl Iterator<Item = &str> {
     tokens(expression).filter(|token| !token.starts_with(OPERATORS))
 }
 
 /// A comma-separated list matches if any element does. Returns `None` if the expression is malformed.
-pub fn matches(expression: &str, active: &[String]) -> Option<bool> {
+pub(crate) fn matches(expression: &str, active: &[String]) -> Option<bool> {
     let mut tokens = tokens(expression).peekable();
     let mut result = chain(&mut tokens, active, 0)?;
     while tokens.next_if_eq(&",").is_some() {
@@ -21,7 +21,7 @@ pub fn matches(expression: &str, active: &[String]) -> Option<bool> {
 }
 
 /// Evaluates `spring.profiles` of Spring Boot before 2.4, where every negated list element must hold.
-pub fn matches_legacy(list: &str, active: &[String]) -> Option<bool> {
+pub(crate) fn matches_legacy(list: &str, active: &[String]) -> Option<bool> {
     let (negated, plain): (Vec<&str>, Vec<&str>) =
         list.split(',').partition(|item| item.trim().starts_with('!'));
     let mut result = plain.is_empty() || matches(&plain.join(","), active)?;

@@ -10,7 +10,7 @@ use super::document::{Document, SyntaxError};
 const WHITESPACE: [char; 3] = [' ', '\t', '\u{c}'];
 
 /// `text` must have LF line endings.
-pub fn parse(text: &str) -> Result<Vec<Document>, SyntaxError> {
+pub(crate) fn parse(text: &str) -> Result<Vec<Document>, SyntaxError> {
     let lines: Vec<&str> = text.lines().collect();
     let (mut documents, mut document) = (Vec::new(), Document::default());
     let mut remaining = lines.iter().enumerate();

@@ -29,7 +29,7 @@ enum Content {
 
 type Entry = (Rc<str>, Rc<Node>);
 
-pub fn parse(text: &str) -> Result<Vec<Document>, SyntaxError> {
+pub(crate) fn parse(text: &str) -> Result<Vec<Document>, SyntaxError> {
     let text = text.replace('@', AT_SIGN_SUBSTITUTE);
     let mut reader = Reader {
         events: Parser::new_from_str(&text),

@@ -12,7 +12,7 @@ const DATA_DIR: &str = "/var/lib/rs-registry/node";
 const PASSWORD_FILE: &str = "/etc/rs-registry/eureka.secret";
 const USER_INFO: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
 
-pub fn write_members(topology: &Topology, servers: &EurekaServers, output: &mut Output) {
+pub(crate) fn write_members(topology: &Topology, servers: &EurekaServers, output: &mut Output) {
     let (nodes, this_node, id) = (&topology.nodes, topology.this_node(), topology.node_id);
     if topology.is_node_id_a_guess {
         output.todo(
@@ -64,7 +64,7 @@ pub fn write_members(topology: &Topology, servers: &EurekaServers, output: &mut 
 }
 
 /// Must be written last: TOML allows no top-level keys after a table.
-pub fn write_eureka_peers(
+pub(crate) fn write_eureka_peers(
     servers: &EurekaServers,
     security: &Security,
     base_path: &str,

@@ -6,18 +6,18 @@ use super::reasons;
 use crate::spring::{Environment, OPAQUE, canonical_key, display_key};
 
 /// A parsed value and the key that it came from.
-pub struct Sourced<T> {
+pub(crate) struct Sourced<T> {
     pub key: String,
     pub value: T,
 }
 
 impl<T> Sourced<T> {
-    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Sourced<U> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Sourced<U> {
         Sourced { key: self.key, value: convert(self.value) }
     }
 }
 
-pub struct KeyReader<'a> {
+pub(crate) struct KeyReader<'a> {
     environment: &'a Environment,
     /// By canonical key: `None` if the key was carried over, otherwise why its value was rejected.
     outcomes: BTreeMap<String, Option<String>>,
@@ -27,7 +27,7 @@ pub struct KeyReader<'a> {
 }
 
 impl<'a> KeyReader<'a> {
-    pub fn new(environment: &'a Environment) -> Self {
+    pub(crate) fn new(environment: &'a Environment) -> Self {
         Self {
             environment,
             outcomes: BTreeMap::new(),
@@ -37,13 +37,13 @@ impl<'a> KeyReader<'a> {
         }
     }
 
-    pub fn is_set(&self, key: &str) -> bool {
+    pub(crate) fn is_set(&self, key: &str) -> bool {
         self.environment.is_set(key)
     }
 
     /// Parses the first of `aliases` that is set. `parse` must reject text in which [`OPAQUE`] matters. Its error is a
     /// constant so that it cannot quote the value.
-    pub fn take<T>(
+    pub(crate) fn take<T>(
         &mut self,
         aliases: &[&str],
         parse: impl FnOnce(&str) -> Result<T, &'static str>,
@@ -78,7 +78,7 @@ impl<'a> KeyReader<'a> {
     }
 
     /// `KEY: REASON` for each key in the files that was not carried over.
-    pub fn unused(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn unused(&self) -> impl Iterator<Item = String> {
         self.environment.properties().filter_map(|(key, property)| {
             let reason = match self.outcomes.get(key) {
                 Some(outcome) => outcome.as_deref()?,
@@ -89,7 +89,7 @@ impl<'a> KeyReader<'a> {
     }
 
     /// Warnings for enabled features whose loss needs a decision by the operator.
-    pub fn unsupported(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn unsupported(&self) -> impl Iterator<Item = String> {
         let enabled = reasons::NEEDS_ATTENTION.into_iter().filter(|key| {
             let value = self.environment.get(key).unwrap_or_default().text.to_ascii_lowercase();
             !matches!(value.as_str(), "" | "none") && parse_bool(&value) != Ok(false)
@@ -99,7 +99,7 @@ impl<'a> KeyReader<'a> {
 }
 
 /// Accepts the same words as Spring.
-pub fn parse_bool(text: &str) -> Result<bool, &'static str> {
+pub(crate) fn parse_bool(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
         "false" | "no" | "off" | "0" => Ok(false),
@@ -108,7 +108,7 @@ pub fn parse_bool(text: &str) -> Result<bool, &'static str> {
 }
 
 /// Accepts names that are safe to print and to embed in a key, a URL or a path.
-pub fn parse_name(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_name(text: &str) -> Result<String, &'static str> {
     let is_name = text.chars().all(|c| c.is_alphanumeric() || "._-@+".contains(c));
     is_name.then(|| text.to_owned()).ok_or("expected a name of letters, digits and . _ - @ +")
 }

@@ -3,7 +3,7 @@
 use crate::spring::canonical_key;
 
 /// Keys that produce a warning, because ignoring them makes the result incomplete or less secure.
-pub const NEEDS_ATTENTION: [&str; 6] = [
+pub(crate) const NEEDS_ATTENTION: [&str; 6] = [
     "spring.config.import",
     "spring.cloud.config.uri",
     "server.ssl.client-auth",
@@ -156,7 +156,7 @@ const REASONS: &[(&[&str], &str)] = &[
 ];
 
 /// `key` must be canonical.
-pub fn for_key(key: &str) -> &'static str {
+pub(crate) fn for_key(key: &str) -> &'static str {
     let matches = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.starts_with(&canonical_key(prefix)));
     let reason = REASONS.iter().find(|(prefixes, _)| matches(prefixes));
     reason.map_or(

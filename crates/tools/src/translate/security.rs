@@ -12,7 +12,7 @@ const KEY_FILE: &str = "/etc/rs-registry/server.key";
 const SPRING_DEFAULT_USER: &str = "user";
 const UNKNOWN_USER: &str = "USER";
 
-pub struct Security {
+pub(crate) struct Security {
     auth: Option<Auth>,
     tls: Option<Tls>,
 }
@@ -30,23 +30,23 @@ struct Tls {
 }
 
 impl Security {
-    pub fn read(keys: &mut KeyReader<'_>, servers: &EurekaServers) -> Self {
+    pub(crate) fn read(keys: &mut KeyReader<'_>, servers: &EurekaServers) -> Self {
         Self { auth: read_auth(keys, servers), tls: read_tls(keys) }
     }
 
-    pub fn requires_auth(&self) -> bool {
+    pub(crate) fn requires_auth(&self) -> bool {
         self.auth.is_some()
     }
 
-    pub fn uses_tls(&self) -> bool {
+    pub(crate) fn uses_tls(&self) -> bool {
         self.tls.is_some()
     }
 
-    pub fn default_user(&self) -> &str {
+    pub(crate) fn default_user(&self) -> &str {
         self.auth.as_ref().and_then(|auth| auth.users.first()).map_or(UNKNOWN_USER, String::as_str)
     }
 
-    pub fn write(&self, is_http_local: bool, is_raft_local: bool, output: &mut Output) {
+    pub(crate) fn write(&self, is_http_local: bool, is_raft_local: bool, output: &mut Output) {
         if let Some(auth) = &self.auth {
             auth.write(output);
         }

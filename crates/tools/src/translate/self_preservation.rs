@@ -3,7 +3,7 @@
 use super::key_reader::{KeyReader, parse_bool};
 use super::output::Output;
 
-pub fn write(keys: &mut KeyReader<'_>, output: &mut Output) {
+pub(crate) fn write(keys: &mut KeyReader<'_>, output: &mut Output) {
     output.blank_line();
     let aliases = ["eureka.server.enable-self-preservation", "eureka.enableSelfPreservation"];
     if let Some(enabled) = keys.take(&aliases, parse_bool) {

@@ -11,7 +11,7 @@ const SCHEMES: [&str; 2] = ["http://", "https://"];
 const MAX_HOST_BYTES: usize = 253;
 
 #[derive(Debug, Clone)]
-pub struct ServiceUrl {
+pub(crate) struct ServiceUrl {
     /// Without credentials.
     pub url: ServerUrl,
     pub has_credentials: bool,
@@ -21,19 +21,19 @@ pub struct ServiceUrl {
 
 impl ServiceUrl {
     /// In lowercase, and in brackets if it is an IPv6 address.
-    pub fn host(&self) -> String {
+    pub(crate) fn host(&self) -> String {
         let host = self.url.host_and_port().0.to_ascii_lowercase();
         if host.contains(':') { format!("[{host}]") } else { host }
     }
 
-    pub fn explicit_port(&self) -> Option<u16> {
+    pub(crate) fn explicit_port(&self) -> Option<u16> {
         let port = self.url.host_and_port().1;
         self.url.authority().ends_with(&format!(":{port}")).then_some(port)
     }
 }
 
 /// Parses a comma-separated list. A URL starts only at a scheme, because an unescaped password may contain commas.
-pub fn parse_list(text: &str) -> Result<Vec<ServiceUrl>, &'static str> {
+pub(crate) fn parse_list(text: &str) -> Result<Vec<ServiceUrl>, &'static str> {
     let is_separator = |c: char| c == ',' || c.is_whitespace();
     let starts_url = |at: &usize| SCHEMES.iter().any(|scheme| text[*at..].starts_with(scheme));
     let after_separators = text.match_indices(is_separator).map(|(at, separator)| at + separator.len());
@@ -44,7 +44,7 @@ pub fn parse_list(text: &str) -> Result<Vec<ServiceUrl>, &'static str> {
     urls.ok_or("expected comma-separated URLs such as http://HOST:8761/eureka/")
 }
 
-pub fn parse(text: &str) -> Option<ServiceUrl> {
+pub(crate) fn parse(text: &str) -> Option<ServiceUrl> {
     let (scheme, rest) = SCHEMES.iter().find_map(|scheme| Some((scheme, text.strip_prefix(scheme)?)))?;
     // Split at the last `@`: an unescaped password may contain `@`, `/` or `#`.
     let (credentials, location) =
@@ -66,7 +66,7 @@ pub fn parse(text: &str) -> Option<ServiceUrl> {
 }
 
 /// Normalizes a host name or IP address like [`ServiceUrl::host`].
-pub fn parse_host(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_host(text: &str) -> Result<String, &'static str> {
     if let Ok(ip) = text.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
         return Ok(format!("[{ip}]"));
     }
@@ -75,7 +75,7 @@ pub fn parse_host(text: &str) -> Result<String, &'static str> {
     is_host.then(|| text.to_ascii_lowercase()).ok_or("expected a host name or an IP address")
 }
 
-pub fn is_loopback(host: &str) -> bool {
+pub(crate) fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 

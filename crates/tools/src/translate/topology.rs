@@ -17,8 +17,8 @@ const SPRING_DEFAULT_REGION: &str = "us-east-1";
 const DEFAULT_ZONE: [&str; 2] = ["eureka.client.service-url.defaultZone", "eureka.serviceUrl.default"];
 const FIRST_RAFT_PORT: u16 = 9761;
 /// Placeholders use a reserved TLD, so an unedited file cannot reach an unrelated host.
-pub const UNKNOWN_HOST: &str = "this-server.invalid";
-pub const THIRD_NODE_HOST: &str = "third-node.invalid";
+pub(crate) const UNKNOWN_HOST: &str = "this-server.invalid";
+pub(crate) const THIRD_NODE_HOST: &str = "third-node.invalid";
 
 #[derive(Debug, thiserror::Error)]
 pub enum TopologyError {
@@ -52,14 +52,14 @@ impl FromStr for NodeAddress {
     }
 }
 
-pub struct EurekaServer {
+pub(crate) struct EurekaServer {
     pub host: String,
     pub port: u16,
     /// `None` for the translated server if it does not list itself.
     pub url: Option<ServiceUrl>,
 }
 
-pub struct EurekaServers {
+pub(crate) struct EurekaServers {
     /// Sorted by address. Includes the translated server.
     pub all: Vec<EurekaServer>,
     /// Index of the server whose configuration is being translated.
@@ -70,7 +70,7 @@ pub struct EurekaServers {
 }
 
 impl EurekaServers {
-    pub fn read(keys: &mut KeyReader<'_>, port: Option<u16>) -> Self {
+    pub(crate) fn read(keys: &mut KeyReader<'_>, port: Option<u16>) -> Self {
         let (urls, mut source_keys) = service_urls(keys);
         let hostname = keys.take(&["eureka.instance.hostname"], service_url::parse_host);
         source_keys.extend(hostname.iter().map(|hostname| hostname.key.clone()));
@@ -146,13 +146,13 @@ fn is_same_host(a: &str, b: &str) -> bool {
     a == b || extends(a, b) || extends(b, a)
 }
 
-pub struct Node {
+pub(crate) struct Node {
     pub host: String,
     pub http_port: u16,
     pub raft_port: u16,
 }
 
-pub struct Topology {
+pub(crate) struct Topology {
     /// A node's id is its index plus one.
     pub nodes: Vec<Node>,
     pub node_id: usize,
@@ -163,7 +163,7 @@ pub struct Topology {
 }
 
 impl Topology {
-    pub fn new(
+    pub(crate) fn new(
         servers: &EurekaServers,
         new_nodes: &[NodeAddress],
         node_id: Option<usize>,
@@ -214,12 +214,12 @@ impl Topology {
         })
     }
 
-    pub fn this_node(&self) -> &Node {
+    pub(crate) fn this_node(&self) -> &Node {
         &self.nodes[self.node_id - 1]
     }
 
     /// Whether Raft traffic stays on one machine.
-    pub fn is_local(&self) -> bool {
+    pub(crate) fn is_local(&self) -> bool {
         self.nodes.len() == 1 || self.nodes.iter().all(|node| is_loopback(&node.host))
     }
 }

@@ -15,7 +15,7 @@ use crate::readers::ReaderInfo;
 const OVERDUE_GRACE: Duration = Duration::from_secs(1);
 
 /// Adds the pending callers to a progress line.
-pub fn add(line: &mut Value, pending: &PendingCallers, timed_out: bool, now: Instant) {
+pub(crate) fn add(line: &mut Value, pending: &PendingCallers, timed_out: bool, now: Instant) {
     line["behind"] =
         pending.readers.iter().take(MAX_LISTED).map(|(node, reader)| caller(*node, reader, now)).collect();
     line["behind_count"] = (pending.readers.len() + pending.unlisted).into();

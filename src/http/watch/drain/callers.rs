@@ -11,7 +11,7 @@ use crate::readers::{ReaderId, ReaderInfo};
 
 /// The callers that a drain waits for.
 #[derive(Debug)]
-pub struct DrainCallers {
+pub(crate) struct DrainCallers {
     drained: BTreeSet<InstanceKey>,
     /// The readers that are the drained instances; `None` until [`DrainCallers::identify_drained_readers`].
     drained_readers: Option<BTreeSet<ReaderId>>,
@@ -21,7 +21,7 @@ pub struct DrainCallers {
 
 /// The callers that may not have seen the drain yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PendingCallers {
+pub(crate) struct PendingCallers {
     /// Each reader with the node that it reads from.
     pub readers: Vec<(NodeId, ReaderInfo)>,
     /// Additional readers that the nodes counted but did not list.
@@ -31,12 +31,12 @@ pub struct PendingCallers {
 }
 
 impl PendingCallers {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.readers.is_empty() && self.unlisted == 0 && self.nodes.is_empty()
     }
 
     /// When the last pending caller is expected to fetch again, if known.
-    pub fn due(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn due(&self, now: Instant) -> Option<Instant> {
         let reader_times = self.readers.iter().filter(|(_, reader)| !reader.is_connected);
         let reader_times = reader_times.filter_map(|(_, reader)| Some(reader.last_read + reader.interval?));
         reader_times.chain(self.nodes.iter().map(|(_, remaining)| now + *remaining)).max()
@@ -44,13 +44,13 @@ impl PendingCallers {
 }
 
 impl DrainCallers {
-    pub fn new(drained: impl IntoIterator<Item = InstanceKey>) -> Self {
+    pub(crate) fn new(drained: impl IntoIterator<Item = InstanceKey>) -> Self {
         let drained = drained.into_iter().collect();
         Self { drained, drained_readers: None, failover_deadlines: BTreeMap::new() }
     }
 
     /// Computes the pending callers from the readers that the nodes currently report.
-    pub fn check(&mut self, reported: ClusterReaders, now: Instant) -> PendingCallers {
+    pub(crate) fn check(&mut self, reported: ClusterReaders, now: Instant) -> PendingCallers {
         let ClusterReaders { behind, total, unresponsive: unanswered, older_versions: older, restarted } =
             reported;
         let unlisted = total.saturating_sub(behind.len());
@@ -75,13 +75,13 @@ impl DrainCallers {
         PendingCallers { readers, unlisted, nodes }
     }
 
-    pub fn has_drained_readers(&self) -> bool {
+    pub(crate) fn has_drained_readers(&self) -> bool {
         self.drained_readers.is_some()
     }
 
     /// Identifies the drained instances among all potential callers, including up-to-date ones. A reader
     /// qualifies if it is the only reader at its address and every instance at that address is being drained.
-    pub fn identify_drained_readers(&mut self, readers: &[(NodeId, ReaderInfo)]) {
+    pub(crate) fn identify_drained_readers(&mut self, readers: &[(NodeId, ReaderInfo)]) {
         let is_only_reader_at_address = |reader: &ReaderInfo| {
             readers.iter().all(|(_, other)| other.reader == reader.reader || other.address != reader.address)
         };

@@ -26,7 +26,9 @@ enum PaddingState {
 }
 
 /// Returns the response as is if it is ready in time. Otherwise, starts a padded 200 that ends with its body.
-pub async fn with_keep_alive(pending: impl Future<Output = HttpResponse> + Send + 'static) -> HttpResponse {
+pub(crate) async fn with_keep_alive(
+    pending: impl Future<Output = HttpResponse> + Send + 'static,
+) -> HttpResponse {
     let mut pending: PendingResponse = Box::pin(pending);
     if let Ok(response) = timeout(FIRST_BYTE_DEADLINE, &mut pending).await {
         return response;

@@ -15,7 +15,7 @@ const FETCH_INTERVAL: Duration = Duration::from_secs(30);
 const RESPONSE_CACHE_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PeerWait {
+pub(crate) struct PeerWait {
     /// The time until every client of every peer has fetched a change.
     worst_case: Duration,
     /// Measured from the start of the drain. The settle time follows it.
@@ -25,13 +25,13 @@ pub struct PeerWait {
 impl PeerWait {
     /// Returns `None` without peers. The wait never exceeds `timeout`, so a drain still ends within its timeout plus
     /// its settle time, which is what termination grace periods are sized for.
-    pub fn new(peers: &[EurekaPeer], requested: Option<Duration>, timeout: Duration) -> Option<Self> {
+    pub(crate) fn new(peers: &[EurekaPeer], requested: Option<Duration>, timeout: Duration) -> Option<Self> {
         let worst_case = peers.iter().map(worst_case).max()?;
         Some(Self { worst_case, duration: requested.unwrap_or(worst_case).min(timeout) })
     }
 
     /// The `peers` field of a response.
-    pub fn to_json(self, elapsed: Duration) -> Value {
+    pub(crate) fn to_json(self, elapsed: Duration) -> Value {
         let warning = if self.duration < self.worst_case {
             "clients of Eureka peers and other sites are not covered: the wait is shorter than their worst case"
         } else {

@@ -34,7 +34,7 @@ const FINISH_ATTEMPTS: usize = 3;
 
 /// How long a drain waits in each phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DrainTimeouts {
+pub(crate) struct DrainTimeouts {
     /// Maximum wait for callers to fetch the change.
     pub timeout: Duration,
     /// Additional wait for client-side caches to expire.
@@ -45,14 +45,14 @@ pub struct DrainTimeouts {
 
 /// The current phase or the outcome of a drain.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum DrainProgress {
+pub(crate) enum DrainProgress {
     Waiting(PendingCallers),
     Settling { remaining: Duration },
     Ended(DrainOutcome),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum DrainOutcome {
+pub(crate) enum DrainOutcome {
     /// All callers have seen the change, and their caches have expired.
     Drained,
     TimedOut(PendingCallers),
@@ -64,7 +64,7 @@ pub enum DrainOutcome {
 
 /// A drain in progress. Dropping it early, as on a client disconnect, still finishes it: the instances stay
 /// out of service until they re-register.
-pub struct Drain {
+pub(crate) struct Drain {
     state: Arc<AppState>,
     requester: Requester,
     keys: Vec<InstanceKey>,
@@ -99,7 +99,7 @@ impl Drain {
     /// # Errors
     /// Fails if the requester lacks permission for any instance, if too many drains are in progress, or if
     /// the write is not confirmed.
-    pub async fn start(
+    pub(crate) async fn start(
         state: &Arc<AppState>,
         requester: &Requester,
         keys: Vec<InstanceKey>,
@@ -161,12 +161,12 @@ impl Drain {
         Ok(())
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
     /// Waits for one poll interval and returns the progress, or `None` once the drain has ended.
-    pub async fn next(&mut self) -> Option<DrainProgress> {
+    pub(crate) async fn next(&mut self) -> Option<DrainProgress> {
         let progress = match self.phase {
             DrainPhase::Finished => return None,
             DrainPhase::Starting => {

@@ -19,7 +19,7 @@ const PROXY_HEADERS: [HeaderName; 3] =
 pub struct LastSentIndex(Arc<AtomicU64>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClientPosition {
+pub(crate) enum ClientPosition {
     /// The client has received everything up to this log index.
     At(u64),
     /// The client has read from this node before, but its index is unknown.
@@ -29,7 +29,7 @@ pub enum ClientPosition {
 
 /// What a long poll waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WaitCondition {
+pub(crate) enum WaitCondition {
     /// A change after this log index.
     ChangeAfter(u64),
     /// Respond immediately.
@@ -39,7 +39,7 @@ pub enum WaitCondition {
 impl ClientPosition {
     /// `is_recent_reader` is whether this node recently served a reader with the same cookie or, without a
     /// cookie, the same address. Cookies from another cluster are ignored.
-    pub fn new(
+    pub(crate) fn new(
         headers: &HeaderMap,
         connection: &LastSentIndex,
         is_recent_reader: bool,
@@ -64,7 +64,7 @@ impl ClientPosition {
 
     /// `quiet` is the time since the `newest` change. Clients sleep between fetches for about as long as
     /// their hold time, so a recent change may have been missed and must be returned immediately.
-    pub fn wait_condition(self, newest: u64, quiet: Duration, max_wait: Duration) -> WaitCondition {
+    pub(crate) fn wait_condition(self, newest: u64, quiet: Duration, max_wait: Duration) -> WaitCondition {
         match self {
             Self::At(index) => WaitCondition::ChangeAfter(index),
             Self::Returning if quiet > max_wait * 3 / 2 => WaitCondition::ChangeAfter(newest),

@@ -8,7 +8,7 @@ use rs_registry_core::view::{AppView, NamedInstance, View};
 use crate::changes::InstanceFilter;
 
 /// Iterates in key order, starting after `after`, over a superset of the instances that match `filter`.
-pub fn candidates<'v>(
+pub(crate) fn candidates<'v>(
     view: &'v View,
     filter: &InstanceFilter,
     after: Option<&InstanceKey>,

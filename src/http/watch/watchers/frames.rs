@@ -11,27 +11,27 @@ use crate::dashboard::detail_at_change;
 const DATA: &str = "\ndata: ";
 
 /// Sets the client's reconnection delay.
-pub fn retry(ms: u32) -> Bytes {
+pub(crate) fn retry(ms: u32) -> Bytes {
     format!("retry: {ms}\n\n").into()
 }
 
 /// Clears the client's position. If it disconnects during the snapshot, it resumes with 0 instead of its
 /// previous position, which another node might accept as valid.
-pub fn clear_position() -> Bytes {
+pub(crate) fn clear_position() -> Bytes {
     Bytes::from_static(b"id: 0\n\n")
 }
 
-pub fn reset() -> Bytes {
+pub(crate) fn reset() -> Bytes {
     Bytes::from_static(b"event: reset\nid: 0\ndata: {}\n\n")
 }
 
 /// A frame that carries only a position: `end` after the snapshot, or `bookmark`.
-pub fn position(event: &str, position: QualifiedPosition) -> Bytes {
+pub(crate) fn position(event: &str, position: QualifiedPosition) -> Bytes {
     format!("event: {event}\nid: {position}{DATA}{{\"position\":\"{position}\"}}\n\n").into()
 }
 
 /// A snapshot chunk built from pre-encoded instances. It has no ID, because the state is still incomplete.
-pub fn snapshot(instances: &[EncodedInstance]) -> Bytes {
+pub(crate) fn snapshot(instances: &[EncodedInstance]) -> Bytes {
     let mut frame = b"event: snapshot\ndata: {\"instances\":[".to_vec();
     for (index, instance) in instances.iter().enumerate() {
         if index > 0 {
@@ -44,7 +44,7 @@ pub fn snapshot(instances: &[EncodedInstance]) -> Bytes {
 }
 
 /// The frame for a change. It is encoded once and shared by all watchers that see the same event.
-pub fn change(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
+pub(crate) fn change(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
     let ChangeKind::Instance { key, after, .. } = &recorded.kind else {
         return Bytes::new();
     };
@@ -63,14 +63,14 @@ pub fn change(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
 }
 
 /// Extracts the payload of a frame.
-pub fn data(frame: &Bytes) -> Bytes {
+pub(crate) fn data(frame: &Bytes) -> Bytes {
     let start = frame.windows(DATA.len()).position(|part| part == DATA.as_bytes());
     let start = start.map_or(frame.len(), |start| start + DATA.len());
     frame.slice(start..frame.len().saturating_sub(2).max(start))
 }
 
 /// Encodes an instance in the format of `/api/instances/{app}/{id}`.
-pub fn instance(key: &InstanceKey, registration: &Registration) -> Bytes {
+pub(crate) fn instance(key: &InstanceKey, registration: &Registration) -> Bytes {
     // Serializing plain data cannot fail.
     serde_json::to_vec(&detail_at_change(key, registration)).unwrap_or_default().into()
 }

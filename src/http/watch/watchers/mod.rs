@@ -9,7 +9,7 @@ mod poll;
 mod poll_body;
 mod progress;
 mod request;
-pub mod snapshot;
+pub(crate) mod snapshot;
 mod snapshot_body;
 mod stream;
 
@@ -17,8 +17,8 @@ use std::sync::Arc;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
-pub use candidates::candidates;
-pub use progress::WatchProgress;
+pub(crate) use candidates::candidates;
+pub(crate) use progress::WatchProgress;
 use request::WatchRequest;
 
 use crate::changes::{FeedPosition, QualifiedPosition};
@@ -30,7 +30,7 @@ use crate::serving::ClientKind;
 /// Disables response buffering in nginx.
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-pub async fn handle(state: &Arc<AppState>, head: &Parts) -> HttpResponse {
+pub(crate) async fn handle(state: &Arc<AppState>, head: &Parts) -> HttpResponse {
     let request = match WatchRequest::parse(head, state.state_machine.cluster_tag()) {
         Ok(request) => request,
         Err(message) => return text(StatusCode::BAD_REQUEST, "text/plain", message + "\n"),

@@ -26,7 +26,7 @@ use crate::serving::ClientKind;
 /// otherwise fall out of the retained history.
 const ADVANCE_INTERVAL: Duration = Duration::from_secs(15);
 
-pub async fn handle(state: &Arc<AppState>, request: WatchRequest) -> HttpResponse {
+pub(crate) async fn handle(state: &Arc<AppState>, request: WatchRequest) -> HttpResponse {
     let started_at = Instant::now();
     let (listener, progress) = request.listen(state);
     let _count = GaugeGuard::new(&state.metrics.watch.watchers);

@@ -6,14 +6,14 @@ use super::frames;
 use crate::changes::{ChangeRecord, QualifiedPosition, WatchAction};
 
 /// Follows the last event.
-pub const BODY_END: &[u8] = b"]}\n";
+pub(crate) const BODY_END: &[u8] = b"]}\n";
 
 /// Precedes the first event.
-pub fn head(position: QualifiedPosition, reset: bool) -> Bytes {
+pub(crate) fn head(position: QualifiedPosition, reset: bool) -> Bytes {
     format!("{{\"position\":\"{position}\",\"reset\":{reset},\"events\":[").into()
 }
 
-pub fn event(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
+pub(crate) fn event(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
     let data = frames::data(&frames::change(recorded, seen));
     match seen {
         WatchAction::Put => put(&data),
@@ -25,6 +25,6 @@ pub fn event(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
 }
 
 /// Wraps a pre-encoded instance in a `put` event.
-pub fn put(instance: &[u8]) -> Bytes {
+pub(crate) fn put(instance: &[u8]) -> Bytes {
     [&b"{\"event\":\"put\",\"instance\":"[..], instance, b"}"].concat().into()
 }

@@ -10,7 +10,7 @@ use crate::readers::{Interest, SubscriberGuard};
 
 /// A shared handle. The watcher counts as disconnected once all clones are dropped.
 #[derive(Clone)]
-pub struct WatchProgress(Arc<WatchProgressInner>);
+pub(crate) struct WatchProgress(Arc<WatchProgressInner>);
 
 struct WatchProgressInner {
     /// hyper has taken all events up to this log index, but may still be buffering them.
@@ -21,7 +21,7 @@ struct WatchProgressInner {
 }
 
 impl WatchProgress {
-    pub fn begin(
+    pub(crate) fn begin(
         state: &AppState,
         identity: Option<&ReaderIdentity>,
         filter: &InstanceFilter,
@@ -46,17 +46,17 @@ impl WatchProgress {
     }
 
     /// Records that hyper has taken all events up to this log index.
-    pub fn mark_taken(&self, index: u64) {
+    pub(crate) fn mark_taken(&self, index: u64) {
         self.0.taken.store(index, Ordering::Relaxed);
     }
 
     /// The log index up to which hyper has taken all events.
-    pub fn pending(&self) -> u64 {
+    pub(crate) fn pending(&self) -> u64 {
         self.0.taken.load(Ordering::Relaxed)
     }
 
     /// Records that the socket has accepted all events up to this log index.
-    pub fn mark_sent(&self, index: u64) {
+    pub(crate) fn mark_sent(&self, index: u64) {
         self.0.sent.fetch_max(index, Ordering::Relaxed);
     }
 }

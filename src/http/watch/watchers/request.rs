@@ -18,11 +18,11 @@ use crate::serving::ServingState;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// How long a lagging node may take to reach a watcher's position.
-pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_WAIT: Duration = Duration::from_secs(50);
 const MAX_WAIT: Duration = Duration::from_secs(600);
 
-pub struct WatchRequest {
+pub(crate) struct WatchRequest {
     pub filter: InstanceFilter,
     pub start: WatchStart,
     /// Long poll timeout.
@@ -35,7 +35,7 @@ pub struct WatchRequest {
 
 /// Where a watch starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WatchStart {
+pub(crate) enum WatchStart {
     /// The watcher has no state and needs a snapshot.
     Empty,
     At(FeedPosition),
@@ -45,7 +45,7 @@ pub enum WatchStart {
 
 /// Whether this node has reached a watcher's position, which may come from another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CatchUpOutcome {
+pub(crate) enum CatchUpOutcome {
     Reached,
     /// This node is lagging; another node can serve the position.
     Lagging,
@@ -64,7 +64,7 @@ impl WatchStart {
 
 impl WatchRequest {
     /// `cluster` is this cluster's mark. The error is a user-facing message.
-    pub fn parse(head: &Parts, cluster: u32) -> Result<Self, String> {
+    pub(crate) fn parse(head: &Parts, cluster: u32) -> Result<Self, String> {
         let (mut filter, mut start, mut wait) = (InstanceFilter::default(), WatchStart::Empty, DEFAULT_WAIT);
         for (name, value) in QueryParameters::new(head.uri.query()).pairs() {
             match name.as_str() {
@@ -92,12 +92,12 @@ impl WatchRequest {
     }
 
     /// Whether the watcher's permissions are still valid.
-    pub fn is_allowed(&self) -> bool {
+    pub(crate) fn is_allowed(&self) -> bool {
         self.permissions.as_ref().is_none_or(AuthVersion::is_current)
     }
 
     /// Subscribes to changes and registers the watcher as a reader.
-    pub fn listen(&self, state: &Arc<AppState>) -> (ChangeListener, WatchProgress) {
+    pub(crate) fn listen(&self, state: &Arc<AppState>) -> (ChangeListener, WatchProgress) {
         let changes = state.state_machine.changes();
         let sent = match self.start {
             // A later position may be from another cluster, so ignore it until this node reaches it.
@@ -112,7 +112,7 @@ impl WatchRequest {
 }
 
 /// Waits briefly for this node to reach a position that the watcher got from another node.
-pub async fn catch_up_to(state: &AppState, position: FeedPosition) -> CatchUpOutcome {
+pub(crate) async fn catch_up_to(state: &AppState, position: FeedPosition) -> CatchUpOutcome {
     let mut applied = state.state_machine.applied_index();
     let reached = applied.wait_for(|applied| *applied >= position.index());
     if matches!(timeout(CATCH_UP_TIMEOUT, reached).await, Ok(Ok(_))) {

@@ -34,7 +34,7 @@ pub struct WatchSnapshots {
     permits: Arc<Semaphore>,
 }
 
-pub struct WatchSnapshot {
+pub(crate) struct WatchSnapshot {
     filter: InstanceFilter,
     view: Arc<View>,
     /// The position from which the watch continues after the snapshot.

@@ -17,7 +17,7 @@ use crate::changes::{
 };
 
 /// A snapshot, possibly a few seconds old, merged with the changes since.
-pub struct SnapshotBody {
+pub(crate) struct SnapshotBody {
     chunks: SnapshotCursor,
     recent: ChangesSinceSnapshot,
     progress: WatchProgress,
@@ -66,7 +66,7 @@ impl ChangesSinceSnapshot {
 }
 
 impl SnapshotBody {
-    pub async fn new(
+    pub(crate) async fn new(
         chunks: SnapshotCursor,
         changes: &ChangeFeed,
         filter: &InstanceFilter,
@@ -82,7 +82,7 @@ impl SnapshotBody {
     }
 
     /// Streams the body as non-empty parts.
-    pub fn into_parts(self) -> impl Stream<Item = Result<Bytes, Infallible>> {
+    pub(crate) fn into_parts(self) -> impl Stream<Item = Result<Bytes, Infallible>> {
         stream::unfold(self, |mut body| async {
             let part = body.next().await?;
             Some((Ok(part), body))

@@ -25,7 +25,7 @@ const BOOKMARK_INTERVAL: Duration = Duration::from_secs(15);
 const DEFAULT_RETRY_MS: u32 = 1000;
 
 /// The body of a watch response.
-pub struct EventStream {
+pub(crate) struct EventStream {
     pub body: Body,
     pub progress: Option<WatchProgress>,
 }
@@ -54,7 +54,7 @@ impl From<Bytes> for EventStream {
     }
 }
 
-pub fn events(state: &Arc<AppState>, request: WatchRequest) -> EventStream {
+pub(crate) fn events(state: &Arc<AppState>, request: WatchRequest) -> EventStream {
     // Subscribe before the first read of the history, so that no change is missed.
     let (listener, progress) = request.listen(state);
     let watcher = StreamWatcher {

@@ -8,8 +8,8 @@ use crate::eureka::document::DeclaredDataCenter;
 use crate::eureka::error::DecodeError;
 use crate::registry::{DataCenter, Metadata};
 
-pub const AMAZON_CLASS: &str = "com.netflix.appinfo.AmazonInfo";
-pub const DEFAULT_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
+pub(crate) const AMAZON_CLASS: &str = "com.netflix.appinfo.AmazonInfo";
+pub(crate) const DEFAULT_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
 /// Sent by fargo and by older Java clients.
 const MY_DATA_CENTER_CLASS: &str = "com.netflix.appinfo.MyDataCenterInfo";
 
@@ -23,7 +23,7 @@ struct DataCenterFields<'a> {
     metadata: Option<Value<'a>>,
 }
 
-pub fn decode(value: Value<'_>) -> Result<DeclaredDataCenter, DecodeError> {
+pub(crate) fn decode(value: Value<'_>) -> Result<DeclaredDataCenter, DecodeError> {
     let fields = fields(value)?;
     match fields.class.as_deref() {
         Some(AMAZON_CLASS) => amazon(fields.metadata),

@@ -10,7 +10,7 @@ use crate::registry::{DEFAULT_PORT, DEFAULT_SECURE_PORT, Port, Status};
 const INVALID_ROOT: DecodeError = DecodeError::Root { expected: r#"{"instance":{…}}"# };
 
 /// Decodes an instance from the root's `instance` field, or from the root itself.
-pub fn decode(root: Value<'_>) -> Result<InstanceDocument, DecodeError> {
+pub(crate) fn decode(root: Value<'_>) -> Result<InstanceDocument, DecodeError> {
     if !root.is_object() {
         return Err(INVALID_ROOT);
     }
@@ -44,7 +44,7 @@ fn decode_unwrapped(root: Value<'_>) -> Result<InstanceDocument, DecodeError> {
 }
 
 /// Decodes an instance object.
-pub fn instance(value: Value<'_>) -> Result<InstanceDocument, DecodeError> {
+pub(crate) fn instance(value: Value<'_>) -> Result<InstanceDocument, DecodeError> {
     let mut document = InstanceDocument::default();
     let mut app = None;
     value.for_each_field("instance", |name, value| {

@@ -11,7 +11,7 @@ use crate::registry::{DataCenter, Instance, Lease, Metadata, Port, Registration}
 const EMPTY_MAP_CLASS: &str = "java.util.Collections$EmptyMap";
 
 /// Writes an instance with all fields.
-pub fn instance(registration: &Registration, out: &mut Vec<u8>) {
+pub(crate) fn instance(registration: &Registration, out: &mut Vec<u8>) {
     let instance = &registration.instance.decode();
     let mut json = JsonObjectWriter::open(out);
     json.optional("instanceId", instance.instance_id.as_deref());
@@ -37,7 +37,7 @@ pub fn instance(registration: &Registration, out: &mut Vec<u8>) {
 }
 
 /// Writes only the fields needed to connect to the instance.
-pub fn compact_instance(registration: &Registration, out: &mut Vec<u8>) {
+pub(crate) fn compact_instance(registration: &Registration, out: &mut Vec<u8>) {
     let instance = &registration.instance.decode();
     let mut json = JsonObjectWriter::open(out);
     json.optional("instanceId", instance.instance_id.as_deref());
@@ -58,7 +58,7 @@ pub fn compact_instance(registration: &Registration, out: &mut Vec<u8>) {
 }
 
 /// Appends a string or number.
-pub fn scalar(value: impl Serialize, out: &mut Vec<u8>) {
+pub(crate) fn scalar(value: impl Serialize, out: &mut Vec<u8>) {
     serde_json::to_writer(out, &value).expect("serializing a scalar to a Vec cannot fail");
 }
 
@@ -119,26 +119,26 @@ fn metadata(pairs: &Metadata, out: &mut Vec<u8>) {
 }
 
 /// Writes the fields of a JSON object, inserting commas as needed.
-pub struct JsonObjectWriter<'o> {
+pub(crate) struct JsonObjectWriter<'o> {
     out: &'o mut Vec<u8>,
     first: bool,
 }
 
 impl<'o> JsonObjectWriter<'o> {
-    pub fn open(out: &'o mut Vec<u8>) -> Self {
+    pub(crate) fn open(out: &'o mut Vec<u8>) -> Self {
         out.push(b'{');
         Self { out, first: true }
     }
 
-    pub fn close(self) {
+    pub(crate) fn close(self) {
         self.out.push(b'}');
     }
 
-    pub fn field(&mut self, name: &str, value: impl Serialize) {
+    pub(crate) fn field(&mut self, name: &str, value: impl Serialize) {
         scalar(value, self.name(name));
     }
 
-    pub fn optional(&mut self, name: &str, text: Option<&str>) {
+    pub(crate) fn optional(&mut self, name: &str, text: Option<&str>) {
         if let Some(text) = text {
             self.field(name, text);
         }
@@ -153,7 +153,7 @@ impl<'o> JsonObjectWriter<'o> {
     }
 
     /// Appends a field name that needs no escaping. The caller appends the value.
-    pub fn name(&mut self, name: &str) -> &mut Vec<u8> {
+    pub(crate) fn name(&mut self, name: &str) -> &mut Vec<u8> {
         self.comma();
         self.out.push(b'"');
         self.out.extend_from_slice(name.as_bytes());

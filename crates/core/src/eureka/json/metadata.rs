@@ -6,7 +6,7 @@ use crate::eureka::wire_names::CLASS_KEY;
 use crate::registry::Metadata;
 
 /// Decodes key-value pairs. Numbers, booleans and null are stringified; objects and arrays stay raw JSON.
-pub fn metadata(value: Value<'_>) -> Result<Metadata, DecodeError> {
+pub(crate) fn metadata(value: Value<'_>) -> Result<Metadata, DecodeError> {
     let mut pairs = Vec::new();
     value.for_each_field("metadata", |name, value| {
         if name != CLASS_KEY {

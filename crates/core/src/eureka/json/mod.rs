@@ -1,7 +1,7 @@
 //! JSON codec for instances.
 
-pub mod data_center;
-pub mod decode;
-pub mod encode;
-pub mod metadata;
-pub mod value;
+pub(crate) mod data_center;
+pub(crate) mod decode;
+pub(crate) mod encode;
+pub(crate) mod metadata;
+pub(crate) mod value;

@@ -11,10 +11,10 @@ use crate::eureka::error::{DecodeError, MAX_DEPTH};
 
 /// The raw text of a JSON value, without surrounding whitespace.
 #[derive(Debug, Clone, Copy)]
-pub struct Value<'a>(&'a str);
+pub(crate) struct Value<'a>(&'a str);
 
 /// Returns the first value in `text`, ignoring trailing data. Fails if the value is nested too deeply.
-pub fn root(text: &str) -> Result<Value<'_>, DecodeError> {
+pub(crate) fn root(text: &str) -> Result<Value<'_>, DecodeError> {
     let text = text.trim_start_matches([' ', '\t', '\n', '\r']);
     if text.starts_with(['{', '['])
         && let Some(len) = nested_len(text)?
@@ -28,15 +28,15 @@ pub fn root(text: &str) -> Result<Value<'_>, DecodeError> {
 }
 
 impl<'a> Value<'a> {
-    pub fn is_null(self) -> bool {
+    pub(crate) fn is_null(self) -> bool {
         self.0 == "null"
     }
 
-    pub fn is_object(self) -> bool {
+    pub(crate) fn is_object(self) -> bool {
         self.0.starts_with('{')
     }
 
-    pub fn is_array(self) -> bool {
+    pub(crate) fn is_array(self) -> bool {
         self.0.starts_with('[')
     }
 
@@ -49,7 +49,7 @@ impl<'a> Value<'a> {
     }
 
     /// Returns a string, number or boolean as text, or `None` for null. `field` is used in the error message.
-    pub fn text(self, field: &str) -> Result<Option<Cow<'a, str>>, DecodeError> {
+    pub(crate) fn text(self, field: &str) -> Result<Option<Cow<'a, str>>, DecodeError> {
         if self.is_null() {
             return Ok(None);
         }
@@ -60,7 +60,7 @@ impl<'a> Value<'a> {
     }
 
     /// Returns a string unquoted and unescaped, and any other value as raw JSON.
-    pub fn unquoted(self) -> Result<Cow<'a, str>, DecodeError> {
+    pub(crate) fn unquoted(self) -> Result<Cow<'a, str>, DecodeError> {
         if !self.is_string() {
             return Ok(Cow::Borrowed(self.0));
         }
@@ -68,7 +68,7 @@ impl<'a> Value<'a> {
     }
 
     /// Returns true for `true`, the string `"true"` and nonzero numbers.
-    pub fn is_truthy(self) -> Result<bool, DecodeError> {
+    pub(crate) fn is_truthy(self) -> Result<bool, DecodeError> {
         if self.is_string() {
             return Ok(self.unquoted()?.trim() == "true");
         }
@@ -77,7 +77,7 @@ impl<'a> Value<'a> {
 
     /// Calls `visit` on each field in order, stopping at the first error. `field` is used in the error
     /// message. An empty array is treated as an empty object, because PHP serializes it that way.
-    pub fn for_each_field(
+    pub(crate) fn for_each_field(
         self,
         field: &str,
         visit: impl FnMut(Cow<'a, str>, Value<'a>) -> Result<(), DecodeError>,
@@ -96,7 +96,7 @@ impl<'a> Value<'a> {
 
     /// Calls `visit` on each element in order, stopping at the first error. `field` is used in the error
     /// message.
-    pub fn for_each_element(
+    pub(crate) fn for_each_element(
         self,
         field: &str,
         visit: impl FnMut(Value<'a>) -> Result<(), DecodeError>,
@@ -113,7 +113,7 @@ impl<'a> Value<'a> {
 
 /// Parses an integer leniently, like Jackson: fractions are truncated, out-of-range values saturate, and
 /// non-numeric text yields 0.
-pub fn integer(text: &str) -> i64 {
+pub(crate) fn integer(text: &str) -> i64 {
     let text = text.trim();
     if let Ok(number) = text.parse() {
         return number;

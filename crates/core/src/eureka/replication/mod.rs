@@ -1,6 +1,6 @@
 //! Server-to-server payloads: replication batches and full registries.
 
-pub mod applications;
-pub mod batch;
-pub mod dump;
-pub mod outgoing_batch;
+pub(crate) mod applications;
+pub(crate) mod batch;
+pub(crate) mod dump;
+pub(crate) mod outgoing_batch;

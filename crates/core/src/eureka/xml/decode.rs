@@ -10,7 +10,7 @@ use crate::eureka::wire_names::CLASS_KEY;
 use crate::registry::{DataCenter, Metadata, Port};
 
 /// Decodes the instance at the document root.
-pub fn decode(text: &str) -> Result<InstanceDocument, DecodeError> {
+pub(crate) fn decode(text: &str) -> Result<InstanceDocument, DecodeError> {
     let mut xml = XmlReader::new(text)?;
     if !is_instance(&xml.root()?)? {
         return Err(DecodeError::Root { expected: "<instance>…</instance>" });

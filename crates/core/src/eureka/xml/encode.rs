@@ -10,7 +10,7 @@ const DEFAULT_CLASS: &str = " class=\"com.netflix.appinfo.InstanceInfo$DefaultDa
 const EMPTY_MAP_CLASS: &str = " class=\"java.util.Collections$EmptyMap\"";
 
 /// Writes an `<instance>` with all fields.
-pub fn instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
+pub(crate) fn instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
     let instance = &registration.instance.decode();
     xml.open("instance", "");
     xml.optional_text("instanceId", instance.instance_id.as_deref());
@@ -36,7 +36,7 @@ pub fn instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
 }
 
 /// Writes an `<instance>` with only the fields needed to connect to it.
-pub fn compact_instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
+pub(crate) fn compact_instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
     let instance = &registration.instance.decode();
     xml.open("instance", "");
     xml.optional_text("instanceId", instance.instance_id.as_deref());

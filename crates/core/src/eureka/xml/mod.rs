@@ -1,7 +1,7 @@
 //! XML codec for instances.
 
-pub mod decode;
-pub mod encode;
-pub mod names;
-pub mod reader;
-pub mod writer;
+pub(crate) mod decode;
+pub(crate) mod encode;
+pub(crate) mod names;
+pub(crate) mod reader;
+pub(crate) mod writer;

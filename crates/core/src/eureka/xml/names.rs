@@ -56,7 +56,7 @@ pub fn encode(key: &str) -> Cow<'_, str> {
 }
 
 /// Decodes an element name back to a key. Invalid escapes are left unchanged.
-pub fn decode(name: &str) -> Cow<'_, str> {
+pub(crate) fn decode(name: &str) -> Cow<'_, str> {
     if !name.contains('_') {
         return Cow::Borrowed(name);
     }

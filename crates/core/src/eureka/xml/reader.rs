@@ -10,20 +10,20 @@ use quick_xml::reader::Reader;
 
 use crate::eureka::error::{DecodeError, MAX_DEPTH};
 
-pub enum XmlNode<'a> {
+pub(crate) enum XmlNode<'a> {
     Open(BytesStart<'a>),
     Text(Cow<'a, str>),
     Close,
 }
 
-pub struct XmlReader<'a> {
+pub(crate) struct XmlReader<'a> {
     reader: Reader<&'a [u8]>,
     depth: usize,
 }
 
 impl<'a> XmlReader<'a> {
     /// Fails if `text` contains a character that is illegal in XML.
-    pub fn new(text: &'a str) -> Result<Self, DecodeError> {
+    pub(crate) fn new(text: &'a str) -> Result<Self, DecodeError> {
         // Fast path for almost all bodies: a fold without short-circuiting is auto-vectorized.
         if text.bytes().fold(false, |found, byte| found | may_start_illegal_char(byte))
             && let Some(character) = text.chars().find(|character| !is_xml_char(*character))
@@ -36,12 +36,12 @@ impl<'a> XmlReader<'a> {
     }
 
     /// The byte offset just past the last node read.
-    pub fn position(&self) -> usize {
+    pub(crate) fn position(&self) -> usize {
         usize::try_from(self.reader.buffer_position()).unwrap_or(usize::MAX)
     }
 
     /// Advances to the root element.
-    pub fn root(&mut self) -> Result<BytesStart<'a>, DecodeError> {
+    pub(crate) fn root(&mut self) -> Result<BytesStart<'a>, DecodeError> {
         loop {
             match self.next()? {
                 XmlNode::Open(start) => return Ok(start),
@@ -53,7 +53,7 @@ impl<'a> XmlReader<'a> {
         }
     }
 
-    pub fn next(&mut self) -> Result<XmlNode<'a>, DecodeError> {
+    pub(crate) fn next(&mut self) -> Result<XmlNode<'a>, DecodeError> {
         loop {
             return Ok(match self.reader.read_event().map_err(malformed)? {
                 Event::Start(start) | Event::Empty(start) => {
@@ -82,7 +82,7 @@ impl<'a> XmlReader<'a> {
     }
 
     /// Consumes the current element and returns its text, excluding the text of nested elements.
-    pub fn text(&mut self) -> Result<String, DecodeError> {
+    pub(crate) fn text(&mut self) -> Result<String, DecodeError> {
         let mut content = String::new();
         loop {
             match self.next()? {
@@ -94,7 +94,7 @@ impl<'a> XmlReader<'a> {
     }
 
     /// Consumes the input after the root element. Fails on trailing elements or text.
-    pub fn finish(&mut self) -> Result<(), DecodeError> {
+    pub(crate) fn finish(&mut self) -> Result<(), DecodeError> {
         loop {
             match self.reader.read_event().map_err(malformed)? {
                 Event::Eof => return Ok(()),
@@ -107,7 +107,7 @@ impl<'a> XmlReader<'a> {
     }
 
     /// Skips the rest of the current element.
-    pub fn skip(&mut self) -> Result<(), DecodeError> {
+    pub(crate) fn skip(&mut self) -> Result<(), DecodeError> {
         let mut open = 1usize;
         while open > 0 {
             match self.next()? {
@@ -121,7 +121,7 @@ impl<'a> XmlReader<'a> {
 }
 
 /// Returns an attribute's value. If the attribute is repeated, the last one wins.
-pub fn attribute(start: &BytesStart<'_>, name: &str) -> Result<Option<String>, DecodeError> {
+pub(crate) fn attribute(start: &BytesStart<'_>, name: &str) -> Result<Option<String>, DecodeError> {
     let mut found = None;
     // Duplicate checking is disabled because it is quadratic in the number of attributes.
     for attribute in start.attributes().with_checks(false) {

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 /// Appends elements to a buffer.
-pub struct XmlWriter<'o> {
+pub(crate) struct XmlWriter<'o> {
     out: &'o mut Vec<u8>,
     /// Depth of the next element; `None` to write everything on one line.
     level: Option<usize>,
@@ -11,23 +11,23 @@ pub struct XmlWriter<'o> {
 
 impl<'o> XmlWriter<'o> {
     /// Creates a writer that indents its output, starting at `level`.
-    pub fn indented(out: &'o mut Vec<u8>, level: usize) -> Self {
+    pub(crate) fn indented(out: &'o mut Vec<u8>, level: usize) -> Self {
         Self { out, level: Some(level) }
     }
 
-    pub fn single_line(out: &'o mut Vec<u8>) -> Self {
+    pub(crate) fn single_line(out: &'o mut Vec<u8>) -> Self {
         Self { out, level: None }
     }
 
     /// Opens a container element. `attributes` must be empty or start with a space.
-    pub fn open(&mut self, name: &str, attributes: &str) {
+    pub(crate) fn open(&mut self, name: &str, attributes: &str) {
         self.start_line();
         self.tag(&[b"<", name.as_bytes(), attributes.as_bytes(), b">"]);
         self.end_line();
         self.level = self.level.map(|level| level + 1);
     }
 
-    pub fn close(&mut self, name: &str) {
+    pub(crate) fn close(&mut self, name: &str) {
         self.level = self.level.map(|level| level.saturating_sub(1));
         self.start_line();
         self.tag(&[b"</", name.as_bytes(), b">"]);
@@ -35,27 +35,27 @@ impl<'o> XmlWriter<'o> {
     }
 
     /// Writes an empty element as `<name/>`.
-    pub fn empty(&mut self, name: &str, attributes: &str) {
+    pub(crate) fn empty(&mut self, name: &str, attributes: &str) {
         self.start_line();
         self.tag(&[b"<", name.as_bytes(), attributes.as_bytes(), b"/>"]);
         self.end_line();
     }
 
-    pub fn text(&mut self, name: &str, text: &str) {
+    pub(crate) fn text(&mut self, name: &str, text: &str) {
         self.text_with(name, "", text);
     }
 
-    pub fn optional_text(&mut self, name: &str, text: Option<&str>) {
+    pub(crate) fn optional_text(&mut self, name: &str, text: Option<&str>) {
         if let Some(text) = text {
             self.text(name, text);
         }
     }
 
-    pub fn number(&mut self, name: &str, number: i64) {
+    pub(crate) fn number(&mut self, name: &str, number: i64) {
         self.number_with(name, "", number);
     }
 
-    pub fn number_with(&mut self, name: &str, attributes: &str, number: i64) {
+    pub(crate) fn number_with(&mut self, name: &str, attributes: &str, number: i64) {
         self.start_line();
         self.tag(&[b"<", name.as_bytes(), attributes.as_bytes(), b">"]);
         write!(self.out, "{number}").expect("writing to a Vec cannot fail");
@@ -92,7 +92,7 @@ impl<'o> XmlWriter<'o> {
 
 /// Appends `text`, escaped as XStream does, except that characters illegal in XML become U+FFFD. XStream
 /// emits character references for those, which makes most parsers reject the whole document.
-pub fn escape(text: &str, out: &mut Vec<u8>) {
+pub(crate) fn escape(text: &str, out: &mut Vec<u8>) {
     // Fast path for almost all strings: a fold without short-circuiting is auto-vectorized.
     if !text.bytes().fold(false, |found, byte| found | may_need_escape(byte)) {
         return out.extend_from_slice(text.as_bytes());

@@ -16,7 +16,7 @@ use super::restart::{CRASH_WINDOW, CrashHistory, MAX_CRASHES, RESTART_DELAY};
 
 /// Whether the nodes should stop, and how.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StopRequest {
+pub(crate) enum StopRequest {
     No,
     Gracefully,
     Immediately,
@@ -24,7 +24,7 @@ pub enum StopRequest {
 
 /// Why supervision of a node ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SupervisorExit {
+pub(crate) enum SupervisorExit {
     /// The node was stopped on request.
     Stopped,
     /// The node crashed too often, or could not be started.
@@ -32,7 +32,7 @@ pub enum SupervisorExit {
 }
 
 /// Supervises the process of one node.
-pub struct NodeProcess {
+pub(crate) struct NodeProcess {
     id: u64,
     command: Command,
     console: Console,
@@ -46,7 +46,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(12);
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Builds the `serve` command for `node`, a member of the cluster `all`.
-pub fn command(executable: &Path, node: &NodePlan, all: &[NodePlan], data_dir: &Path) -> Command {
+pub(crate) fn command(executable: &Path, node: &NodePlan, all: &[NodePlan], data_dir: &Path) -> Command {
     let cluster: Vec<String> = all.iter().map(|member| format!("{}={}", member.id, member.peer)).collect();
     let mut command = Command::new(executable);
     command
@@ -74,7 +74,7 @@ pub fn command(executable: &Path, node: &NodePlan, all: &[NodePlan], data_dir: &
 
 impl NodeProcess {
     /// Publishes the node's PID on `pid`, or `None` while it is not running.
-    pub fn new(
+    pub(crate) fn new(
         id: u64,
         command: Command,
         console: Console,
@@ -85,7 +85,7 @@ impl NodeProcess {
     }
 
     /// Runs the node until it is stopped or crashes too often.
-    pub async fn run(mut self) -> SupervisorExit {
+    pub(crate) async fn run(mut self) -> SupervisorExit {
         let mut crashes = CrashHistory::default();
         loop {
             let mut child = match self.command.spawn() {

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 /// The parent of all node data directories. A persistent one is locked until [`ClusterDir::close`].
 #[derive(Debug)]
-pub enum ClusterDir {
+pub(crate) enum ClusterDir {
     Persistent { path: PathBuf, lock: DirLock },
     Ephemeral(TempDir),
 }
@@ -26,7 +26,7 @@ const LAYOUT_FILE: &str = "cluster.toml";
 
 impl ClusterDir {
     /// Opens or creates a persistent directory, and checks that it is writable and has the same layout.
-    pub fn persistent(path: &Path, nodes: u16, peer_port: u16) -> anyhow::Result<Self> {
+    pub(crate) fn persistent(path: &Path, nodes: u16, peer_port: u16) -> anyhow::Result<Self> {
         let lock = DirLock::acquire(path)?;
         check_layout(path, &ClusterLayout { nodes, peer_port })?;
         let directory = Self::Persistent { path: path.to_owned(), lock };
@@ -37,13 +37,13 @@ impl ClusterDir {
     }
 
     /// Creates a temporary directory, which [`ClusterDir::close`] removes.
-    pub fn ephemeral() -> anyhow::Result<Self> {
+    pub(crate) fn ephemeral() -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("rs-registry-dev-").tempdir();
         Ok(Self::Ephemeral(directory.context("cannot create a temporary directory")?))
     }
 
     /// The data directory of one node.
-    pub fn node_dir(&self, id: u64) -> PathBuf {
+    pub(crate) fn node_dir(&self, id: u64) -> PathBuf {
         let path = match self {
             Self::Persistent { path, .. } => path,
             Self::Ephemeral(directory) => directory.path(),
@@ -52,7 +52,7 @@ impl ClusterDir {
     }
 
     /// Describes the location and lifetime of the data for the startup message.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             Self::Persistent { path, .. } => format!("kept in {}", path.display()),
             Self::Ephemeral(directory) => format!("in {} until they stop", directory.path().display()),
@@ -60,7 +60,7 @@ impl ClusterDir {
     }
 
     /// Unlocks a persistent directory, or removes a temporary one.
-    pub fn close(self) -> anyhow::Result<()> {
+    pub(crate) fn close(self) -> anyhow::Result<()> {
         match self {
             Self::Persistent { lock, .. } => {
                 drop(lock);

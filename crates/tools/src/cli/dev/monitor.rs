@@ -12,7 +12,7 @@ use super::status::{NodeObservation, ObservedLeader, StatusClient, leader};
 use super::table::{NodeRow, overview};
 
 /// Tracks the nodes and what was last reported about them.
-pub struct ClusterMonitor {
+pub(crate) struct ClusterMonitor {
     plans: Vec<NodePlan>,
     pids: Vec<watch::Receiver<Option<u32>>>,
     console: Console,
@@ -30,7 +30,7 @@ const REMIND_INTERVAL: Duration = Duration::from_secs(15);
 
 impl ClusterMonitor {
     /// `pids` must be in the same order as `plans`.
-    pub fn new(
+    pub(crate) fn new(
         plans: Vec<NodePlan>,
         pids: Vec<watch::Receiver<Option<u32>>>,
         client: StatusClient,
@@ -42,7 +42,7 @@ impl ClusterMonitor {
     }
 
     /// Runs until the task is aborted.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let mut ticker = interval(POLL_INTERVAL);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 
 /// Writes to stdout, prefixing each line with its source.
 #[derive(Debug, Clone)]
-pub struct Console {
+pub(crate) struct Console {
     color: bool,
 }
 
@@ -19,22 +19,22 @@ const NODE_COLORS: [u8; 6] = [36, 33, 32, 35, 34, 31];
 
 impl Console {
     /// Uses color if stdout is a terminal and `NO_COLOR` is not set.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { color: io::stdout().is_terminal() && color_enabled() }
     }
 
     /// Writes a line from the supervisor.
-    pub fn log(&self, line: &str) {
+    pub(crate) fn log(&self, line: &str) {
         write(&label("dev", self.color.then_some(1), line));
     }
 
     /// Writes text without a prefix, so that it can be copied and pasted.
-    pub fn print_raw(&self, text: &str) {
+    pub(crate) fn print_raw(&self, text: &str) {
         write(&format!("\n{text}\n"));
     }
 
     /// Forwards a node's output until EOF.
-    pub async fn forward(self, id: u64, stream: impl AsyncRead + Unpin) {
+    pub(crate) async fn forward(self, id: u64, stream: impl AsyncRead + Unpin) {
         let mut stream = BufReader::new(stream);
         let mut line = Vec::new();
         loop {

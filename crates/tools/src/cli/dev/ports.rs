@@ -8,7 +8,7 @@ use thiserror::Error;
 
 /// A node's ID and addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodePlan {
+pub(crate) struct NodePlan {
     /// Starts at 1.
     pub id: u64,
     /// The bind address, which may be a wildcard.
@@ -18,7 +18,7 @@ pub struct NodePlan {
 
 impl NodePlan {
     /// The address that local clients use to reach the HTTP port.
-    pub fn local_http_addr(&self) -> SocketAddr {
+    pub(crate) fn local_http_addr(&self) -> SocketAddr {
         let ip = match self.http.ip() {
             IpAddr::V4(ip) if ip.is_unspecified() => LOCALHOST,
             IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
@@ -29,7 +29,7 @@ impl NodePlan {
 }
 
 #[derive(Debug, Error)]
-pub enum PortError {
+pub(crate) enum PortError {
     #[error("{flag} {first} is too high: {nodes} ports would exceed 65535; choose a lower port")]
     TooHigh { flag: &'static str, first: u16, nodes: u16 },
     #[error(
@@ -43,20 +43,25 @@ pub enum PortError {
 }
 
 /// The default bind address for HTTP ports. Peer ports always use it.
-pub const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+pub(crate) const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 const HTTP_FLAG: &str = "--http-port";
 const PEER_FLAG: &str = "--peer-port";
 
 /// Parses the value of `--listen`.
-pub fn parse_listen(text: &str) -> Result<IpAddr, String> {
+pub(crate) fn parse_listen(text: &str) -> Result<IpAddr, String> {
     text.parse().map_err(|_| {
         format!("expected an IP address without a port, such as 0.0.0.0; use {HTTP_FLAG} for the port")
     })
 }
 
 /// Assigns consecutive ports to nodes `1..=nodes`. HTTP ports bind to `listen`, peer ports to loopback.
-pub fn plan(nodes: u16, listen: IpAddr, http_port: u16, peer_port: u16) -> Result<Vec<NodePlan>, PortError> {
+pub(crate) fn plan(
+    nodes: u16,
+    listen: IpAddr,
+    http_port: u16,
+    peer_port: u16,
+) -> Result<Vec<NodePlan>, PortError> {
     let http_ports = ports(HTTP_FLAG, http_port, nodes)?;
     let peer_ports = ports(PEER_FLAG, peer_port, nodes)?;
     if http_port.abs_diff(peer_port) < nodes {
@@ -73,7 +78,7 @@ pub fn plan(nodes: u16, listen: IpAddr, http_port: u16, peer_port: u16) -> Resul
 }
 
 /// A warning that lists the addresses exposed to other machines, if there are any.
-pub fn exposure_warning(plans: &[NodePlan]) -> Option<String> {
+pub(crate) fn exposure_warning(plans: &[NodePlan]) -> Option<String> {
     let open: Vec<String> =
         plans.iter().filter(|plan| !plan.http.ip().is_loopback()).map(|plan| plan.http.to_string()).collect();
     (!open.is_empty()).then(|| {
@@ -85,7 +90,7 @@ pub fn exposure_warning(plans: &[NodePlan]) -> Option<String> {
 }
 
 /// Checks that all ports are free by briefly binding them.
-pub fn check_free(plans: &[NodePlan]) -> Result<(), PortError> {
+pub(crate) fn check_free(plans: &[NodePlan]) -> Result<(), PortError> {
     let mut bound = Vec::new();
     for plan in plans {
         for (purpose, address, flag) in [("HTTP", plan.http, HTTP_FLAG), ("peer", plan.peer, PEER_FLAG)] {

@@ -4,20 +4,20 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// Delay before restarting a crashed node.
-pub const RESTART_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// A node is not restarted after this many crashes within [`CRASH_WINDOW`].
-pub const MAX_CRASHES: usize = 5;
-pub const CRASH_WINDOW: Duration = Duration::from_secs(30);
+pub(crate) const MAX_CRASHES: usize = 5;
+pub(crate) const CRASH_WINDOW: Duration = Duration::from_secs(30);
 
 /// The recent crashes of one node.
 #[derive(Debug, Default)]
-pub struct CrashHistory {
+pub(crate) struct CrashHistory {
     times: VecDeque<Instant>,
 }
 
 impl CrashHistory {
     /// Records a crash and returns whether the node may be restarted.
-    pub fn record(&mut self, now: Instant) -> bool {
+    pub(crate) fn record(&mut self, now: Instant) -> bool {
         self.times.push_back(now);
         while self.times.front().is_some_and(|first| now.duration_since(*first) > CRASH_WINDOW) {
             self.times.pop_front();

@@ -10,11 +10,11 @@ use serde::Deserialize;
 use super::ports::NodePlan;
 
 #[derive(Debug, Clone)]
-pub struct StatusClient(HttpClient);
+pub(crate) struct StatusClient(HttpClient);
 
 /// A snapshot of one node's status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NodeObservation {
+pub(crate) struct NodeObservation {
     /// Whether `/readyz` returned 200.
     pub ready: bool,
     /// `None` if `/api/cluster` did not respond in time.
@@ -23,7 +23,7 @@ pub struct NodeObservation {
 
 /// The subset of the `/api/cluster` response that `dev` uses.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct NodeClusterView {
+pub(crate) struct NodeClusterView {
     pub role: String,
     pub leader_id: Option<u64>,
     pub term: u64,
@@ -31,7 +31,7 @@ pub struct NodeClusterView {
 
 /// The leader as reported by the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ObservedLeader {
+pub(crate) struct ObservedLeader {
     pub id: u64,
     pub term: u64,
 }
@@ -40,12 +40,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 
 impl StatusClient {
-    pub fn new() -> Result<Self, HttpClientError> {
+    pub(crate) fn new() -> Result<Self, HttpClientError> {
         HttpClient::new(None, REQUEST_TIMEOUT).map(Self)
     }
 
     /// Queries a node's status. A missing or malformed response is part of the observation, not an error.
-    pub async fn observe(&self, node: &NodePlan) -> NodeObservation {
+    pub(crate) async fn observe(&self, node: &NodePlan) -> NodeObservation {
         let ready = self.get(node, "/readyz").await.is_some();
         let cluster = self.get(node, "/api/cluster").await;
         NodeObservation { ready, cluster: cluster.and_then(|body| serde_json::from_slice(&body).ok()) }
@@ -61,7 +61,9 @@ impl StatusClient {
 }
 
 /// The leader with the highest term reported by any node.
-pub fn leader<'a>(observations: impl IntoIterator<Item = &'a NodeObservation>) -> Option<ObservedLeader> {
+pub(crate) fn leader<'a>(
+    observations: impl IntoIterator<Item = &'a NodeObservation>,
+) -> Option<ObservedLeader> {
     observations
         .into_iter()
         .filter_map(|observation| observation.cluster.as_ref())

@@ -3,7 +3,7 @@
 use super::ports::NodePlan;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeRow<'a> {
+pub(crate) struct NodeRow<'a> {
     pub plan: &'a NodePlan,
     /// `None` while the node is restarting.
     pub pid: Option<u32>,
@@ -14,7 +14,7 @@ pub struct NodeRow<'a> {
 const HEADER: [&str; 4] = ["node", "URL", "pid", "role"];
 
 /// Formats the table and the example commands, without a trailing newline.
-pub fn overview(rows: &[NodeRow<'_>]) -> String {
+pub(crate) fn overview(rows: &[NodeRow<'_>]) -> String {
     format!("{}\n\n{}", table(rows), commands_to_try(rows))
 }
 

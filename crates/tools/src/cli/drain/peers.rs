@@ -5,12 +5,12 @@ use std::time::Duration;
 use serde_json::Value;
 
 /// A duration from the `peers` field of a drain response. `None` if the instance is not replicated to any peer.
-pub fn peer_duration(response: &Value, field: &str) -> Option<Duration> {
+pub(crate) fn peer_duration(response: &Value, field: &str) -> Option<Duration> {
     response["peers"][field].as_u64().map(Duration::from_millis)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PeerWait {
+pub(crate) struct PeerWait {
     worst_case: Duration,
     /// Measured from the start of the drain.
     pub duration: Duration,
@@ -18,11 +18,11 @@ pub struct PeerWait {
 
 impl PeerWait {
     /// Applies the node's rule to the drain as a whole, which may consist of several requests.
-    pub fn new(worst_case: Duration, requested: Option<Duration>, timeout: Duration) -> Self {
+    pub(crate) fn new(worst_case: Duration, requested: Option<Duration>, timeout: Duration) -> Self {
         Self { worst_case, duration: requested.unwrap_or(worst_case).min(timeout) }
     }
 
-    pub fn warning(self) -> String {
+    pub(crate) fn warning(self) -> String {
         let [worst_case, duration] = [self.worst_case, self.duration].map(|time| time.as_secs_f64().round());
         if duration < worst_case {
             format!(

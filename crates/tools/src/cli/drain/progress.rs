@@ -13,14 +13,14 @@ use crate::cli::table::plain;
 /// Maximum number of callers listed in a message.
 const MAX_LISTED_CALLERS: usize = 5;
 
-pub struct ProgressLine {
+pub(crate) struct ProgressLine {
     bar: Option<ProgressBar>,
     /// The last line printed, with numbers removed.
     last: String,
 }
 
 impl ProgressLine {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         const DRAWS_PER_SECOND: u8 = 5;
         let bar = io::stderr().is_terminal().then(|| {
             let style = ProgressStyle::with_template("{spinner} {msg} ({elapsed})");
@@ -33,7 +33,7 @@ impl ProgressLine {
         Self { bar, last: String::new() }
     }
 
-    pub fn show(&mut self, text: String) {
+    pub(crate) fn show(&mut self, text: String) {
         if let Some(bar) = &self.bar {
             bar.set_message(plain(&text));
             return;
@@ -57,7 +57,7 @@ impl Drop for ProgressLine {
 }
 
 /// Describes what the drain is waiting for, given a progress line from the node.
-pub fn describe_progress(line: &Value) -> String {
+pub(crate) fn describe_progress(line: &Value) -> String {
     if line["state"] == "settling" {
         if let Some(left) = peer_duration(line, "left_ms").filter(|left| !left.is_zero()) {
             let seconds = left.as_millis().div_ceil(1000);
@@ -69,7 +69,7 @@ pub fn describe_progress(line: &Value) -> String {
 }
 
 /// Lists the callers that have not seen the change, followed by the node's advice.
-pub fn describe_pending_callers(line: &Value) -> String {
+pub(crate) fn describe_pending_callers(line: &Value) -> String {
     let mut names: Vec<String> =
         line["behind"].as_array().into_iter().flatten().take(MAX_LISTED_CALLERS).map(caller).collect();
     let count = line["behind_count"].as_u64().unwrap_or_default();

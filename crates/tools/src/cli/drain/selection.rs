@@ -9,7 +9,7 @@ use crate::cli::table::plain;
 
 /// A condition on an instance's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MetadataMatch {
+pub(crate) struct MetadataMatch {
     name: String,
     value: String,
 }
@@ -26,7 +26,7 @@ impl std::str::FromStr for MetadataMatch {
 
 /// An instance to drain.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct DrainTarget {
+pub(crate) struct DrainTarget {
     pub app: String,
     pub id: String,
 }
@@ -38,14 +38,14 @@ impl std::fmt::Display for DrainTarget {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct DrainSelection {
+pub(crate) struct DrainSelection {
     pub instances: Vec<DrainTarget>,
     /// Applications that would be left with no UP instance.
     pub emptied: BTreeSet<String>,
 }
 
 /// Selects the instance with `id` if there is one, otherwise all instances that satisfy every match.
-pub fn select(document: &Value, id: Option<&str>, matches: &[MetadataMatch]) -> DrainSelection {
+pub(crate) fn select(document: &Value, id: Option<&str>, matches: &[MetadataMatch]) -> DrainSelection {
     let mut selection = DrainSelection::default();
     let mut still_up = BTreeSet::new();
     for instance in listing::instances(document) {

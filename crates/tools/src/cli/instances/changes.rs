@@ -7,7 +7,7 @@ use crate::cli::table::{plain, table};
 const HEADER: [&str; 5] = ["ago", "application", "what", "by", "instances"];
 
 /// Formats an `/api/changes` response.
-pub fn text(response: &Value) -> String {
+pub(crate) fn text(response: &Value) -> String {
     let mut lines = vec![HEADER.map(str::to_owned)];
     let now_ms = response["now_ms"].as_i64().unwrap_or_default();
     lines.extend(response["changes"].as_array().into_iter().flatten().map(|change| line(change, now_ms)));
@@ -35,7 +35,7 @@ fn line(change: &Value, now_ms: i64) -> [String; 5] {
 }
 
 /// Formats a duration in its largest useful unit.
-pub fn format_duration(ms: i64) -> String {
+pub(crate) fn format_duration(ms: i64) -> String {
     let seconds = ms.max(0) / 1000;
     match seconds {
         0..120 => format!("{seconds} s"),

@@ -10,7 +10,7 @@ const HEADER: [&str; 3] = ["lane", "since", "applications"];
 const MAX_LISTED_APPLICATIONS: usize = 10;
 
 /// Formats an `/api/lanes` response.
-pub fn text(response: &Value) -> String {
+pub(crate) fn text(response: &Value) -> String {
     let now_ms = response["now_ms"].as_i64().unwrap_or_default();
     let mut lines = vec![HEADER.map(str::to_owned)];
     lines.extend(response["lanes"].as_array().into_iter().flatten().map(|lane| line(lane, now_ms)));

@@ -6,7 +6,7 @@ use super::changes::format_duration;
 use crate::cli::table::plain;
 
 /// Formats an `/api/troubles` response: the health summary, followed by one line per alert.
-pub fn text(response: &Value) -> String {
+pub(crate) fn text(response: &Value) -> String {
     let now_ms = response["now_ms"].as_i64().unwrap_or_default();
     let alerts = response["troubles"].as_array().into_iter().flatten();
     let summary = plain(response["verdict"]["text"].as_str().unwrap_or_default());

@@ -7,7 +7,7 @@ use crate::cli::table::{self, plain};
 const HEADER: [&str; 5] = ["application", "instance", "status", "address", "zone"];
 
 /// The instances in a full registry, application or single-instance response.
-pub fn instances(document: &Value) -> Vec<&Value> {
+pub(crate) fn instances(document: &Value) -> Vec<&Value> {
     if let Some(instance) = document.get("instance").filter(|instance| instance.is_object()) {
         return vec![instance];
     }
@@ -18,12 +18,12 @@ pub fn instances(document: &Value) -> Vec<&Value> {
 }
 
 /// The instance ID, or the host name for clients that register without one.
-pub fn id(instance: &Value) -> String {
+pub(crate) fn id(instance: &Value) -> String {
     let id = instance["instanceId"].as_str().or_else(|| instance["hostName"].as_str());
     id.unwrap_or_default().to_owned()
 }
 
-pub fn table(instances: &[&Value]) -> String {
+pub(crate) fn table(instances: &[&Value]) -> String {
     let mut lines = vec![HEADER.map(str::to_owned)];
     lines.extend(instances.iter().map(|instance| line(instance)));
     table::table(&lines, "")

@@ -8,7 +8,7 @@ use crate::cli::table::{plain, table};
 const HEADER: [&str; 6] = ["application", "instance", "status", "set", "by", "until"];
 
 /// Formats an `/api/overrides` response.
-pub fn text(response: &Value) -> String {
+pub(crate) fn text(response: &Value) -> String {
     let now_ms = response["now_ms"].as_i64().unwrap_or_default();
     let overrides = response["overrides"].as_array().map(Vec::as_slice).unwrap_or_default();
     let mut lines = vec![HEADER.map(str::to_owned)];

@@ -7,7 +7,7 @@ use crate::cli::table::{plain, table};
 const HEADER: [&str; 6] = ["reader", "reads", "every", "last", "has index", "node"];
 
 /// Formats an `/api/readers` response, with a line for each node that did not report its readers.
-pub fn text(response: &Value) -> String {
+pub(crate) fn text(response: &Value) -> String {
     let list = |name: &str| response[name].as_array().map(Vec::as_slice).unwrap_or_default();
     let readers = list("readers");
     let mut lines = vec![HEADER.map(str::to_owned)];

@@ -18,14 +18,14 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A health check URL such as `http://127.0.0.1:8000/health`, or a bare path on the command's port.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CheckUrl {
+pub(crate) struct CheckUrl {
     /// `None` for the command's own port.
     server: Option<ServerUrl>,
     path: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CheckUrlError {
+pub(crate) enum CheckUrlError {
     #[error("is neither a path such as /health nor a URL such as http://127.0.0.1:8000/health")]
     Malformed,
     #[error("is on another machine; use 127.0.0.1, [::1] or localhost, or just a path")]
@@ -63,7 +63,7 @@ fn require_loopback(server: ServerUrl) -> Result<ServerUrl, CheckUrlError> {
 }
 
 #[derive(Debug, Clone)]
-pub enum HealthCheck {
+pub(crate) enum HealthCheck {
     /// Passes if the port accepts connections.
     Port(u16),
     /// Passes if the first reachable server returns 2xx for `path`.
@@ -71,7 +71,7 @@ pub enum HealthCheck {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CheckOutcome {
+pub(crate) enum CheckOutcome {
     Passed,
     Failed(String),
     /// The check passed, but a different process owns the port.
@@ -80,7 +80,7 @@ pub enum CheckOutcome {
 
 impl HealthCheck {
     /// Creates an HTTP check for `url`, or a TCP check if there is none.
-    pub fn new(url: Option<CheckUrl>, port: u16, is_secure: bool) -> anyhow::Result<Self> {
+    pub(crate) fn new(url: Option<CheckUrl>, port: u16, is_secure: bool) -> anyhow::Result<Self> {
         let Some(CheckUrl { server, path }) = url else { return Ok(HealthCheck::Port(port)) };
         let scheme = if is_secure { "https" } else { "http" };
         let loopback_addrs = |port| LOOPBACK.map(|ip| SocketAddr::new(ip, port).to_string());
@@ -103,7 +103,7 @@ impl HealthCheck {
     }
 
     /// The port that the check connects to.
-    pub fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         match self {
             HealthCheck::Port(port) => *port,
             HealthCheck::Http { servers, .. } => servers.first().map_or(0, |url| url.host_and_port().1),
@@ -111,7 +111,7 @@ impl HealthCheck {
     }
 
     /// Runs the check. With `ports`, also verifies that the listener belongs to the command.
-    pub async fn run(&self, ports: Option<&CommandPorts>) -> CheckOutcome {
+    pub(crate) async fn run(&self, ports: Option<&CommandPorts>) -> CheckOutcome {
         let result = timeout(CHECK_TIMEOUT, self.probe()).await;
         match (result.unwrap_or_else(|_| Err(format!("no response within {CHECK_TIMEOUT:?}"))), ports) {
             (Ok(()), Some(ports)) => ports

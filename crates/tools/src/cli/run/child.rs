@@ -15,14 +15,14 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// The running command.
 #[derive(Debug)]
-pub struct CommandProcess {
+pub(crate) struct CommandProcess {
     child: Child,
     exited: bool,
 }
 
 impl CommandProcess {
     /// Starts the command with its port in the `PORT` environment variable.
-    pub fn start(executable: &OsString, arguments: &[OsString], port: u16) -> io::Result<Self> {
+    pub(crate) fn start(executable: &OsString, arguments: &[OsString], port: u16) -> io::Result<Self> {
         let mut command = Command::new(executable);
         // Use a separate process group so that Ctrl-C reaches only the wrapper, which drains first.
         command.args(arguments).env("PORT", port.to_string()).process_group(0);
@@ -33,12 +33,12 @@ impl CommandProcess {
         Ok(Self { child: command.spawn()?, exited: false })
     }
 
-    pub fn id(&self) -> u32 {
+    pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// Signals the command, unless it has exited.
-    pub fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         if !self.exited {
             // An error means that it has just exited.
             let _ = kill_process(self.pid(), signal);
@@ -46,7 +46,7 @@ impl CommandProcess {
     }
 
     /// Kills the command's entire process group.
-    pub fn kill(&self) {
+    pub(crate) fn kill(&self) {
         if !self.exited {
             let _ = kill_process_group(self.pid(), Signal::KILL);
         }
@@ -56,7 +56,7 @@ impl CommandProcess {
     /// container, the wrapper also inherits orphans, which would otherwise remain zombies.
     ///
     /// No other code may wait on a child, because that could consume the command's exit status.
-    pub fn reap(&mut self) -> Option<u8> {
+    pub(crate) fn reap(&mut self) -> Option<u8> {
         let mut code = None;
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             if !self.exited && pid == self.pid() {
@@ -73,7 +73,7 @@ impl CommandProcess {
 }
 
 /// The wrapper's exit code when the command cannot be started.
-pub fn start_error_code(error: &io::Error) -> u8 {
+pub(crate) fn start_error_code(error: &io::Error) -> u8 {
     if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE }
 }
 

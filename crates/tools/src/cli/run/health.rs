@@ -2,14 +2,14 @@
 
 /// The status to register the command with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CommandStatus {
+pub(crate) enum CommandStatus {
     Up,
     Down,
 }
 
 impl CommandStatus {
     /// The Eureka status name.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             CommandStatus::Up => "UP",
             CommandStatus::Down => "DOWN",
@@ -23,7 +23,7 @@ const FAILURE_THRESHOLD: u32 = 2;
 const SUCCESS_THRESHOLD: u32 = 3;
 
 #[derive(Debug, Default)]
-pub struct HealthTracker {
+pub(crate) struct HealthTracker {
     status: Option<CommandStatus>,
     /// Consecutive results that contradict the current status.
     streak: u32,
@@ -31,12 +31,12 @@ pub struct HealthTracker {
 
 impl HealthTracker {
     /// `None` until the first check has passed.
-    pub fn status(&self) -> Option<CommandStatus> {
+    pub(crate) fn status(&self) -> Option<CommandStatus> {
         self.status
     }
 
     /// Records a result and returns whether the status changed.
-    pub fn record(&mut self, passed: bool) -> bool {
+    pub(crate) fn record(&mut self, passed: bool) -> bool {
         let (next, needed) = match self.status {
             None if passed => (CommandStatus::Up, 1),
             Some(CommandStatus::Up) if !passed => (CommandStatus::Down, FAILURE_THRESHOLD),

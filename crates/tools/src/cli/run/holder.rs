@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde_json::Value;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LeaseHolder {
+pub(crate) enum LeaseHolder {
     /// There is no registration, or only one that this process may replace.
     Vacant,
     /// The latest registration of this process.
@@ -19,7 +19,7 @@ pub enum LeaseHolder {
 
 /// The registration currently stored in the registry.
 #[derive(Debug)]
-pub struct StoredRegistration {
+pub(crate) struct StoredRegistration {
     pub holder: LeaseHolder,
     /// Its `lastDirtyTimestamp`; 0 if there is none.
     pub dirty_ms: i64,
@@ -27,12 +27,12 @@ pub struct StoredRegistration {
 }
 
 impl StoredRegistration {
-    pub const NONE: StoredRegistration =
+    pub(crate) const NONE: StoredRegistration =
         StoredRegistration { holder: LeaseHolder::Vacant, dirty_ms: 0, is_overridden: false };
 
     /// Classifies a Eureka instance document. `address` is this process's address, and `registered_ms` is the
     /// `lastDirtyTimestamp` of its latest registration, or 0 before the first.
-    pub fn from_document(instance: &Value, address: (IpAddr, u16), registered_ms: i64) -> Self {
+    pub(crate) fn from_document(instance: &Value, address: (IpAddr, u16), registered_ms: i64) -> Self {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let dirty_ms = text(&instance["lastDirtyTimestamp"]).parse().unwrap_or_default();
         let (ip, port) = (text(&instance["ipAddr"]), text(&instance["port"]["$"]));

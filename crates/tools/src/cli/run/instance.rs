@@ -13,7 +13,7 @@ use super::health::CommandStatus;
 use super::registration::{LEASE_DURATION, RENEWAL_INTERVAL};
 
 #[derive(Debug, Clone)]
-pub struct CommandInstance {
+pub(crate) struct CommandInstance {
     pub app: String,
     pub id: String,
     pub vip: String,
@@ -26,7 +26,7 @@ pub struct CommandInstance {
 
 /// The address to advertise for the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AdvertiseAddress {
+pub(crate) enum AdvertiseAddress {
     /// The local address that routes to the registry.
     Auto,
     Fixed(IpAddr),
@@ -34,7 +34,7 @@ pub enum AdvertiseAddress {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("is neither an IP address nor auto")]
-pub struct AddressError;
+pub(crate) struct AddressError;
 
 impl FromStr for AdvertiseAddress {
     type Err = AddressError;
@@ -49,7 +49,7 @@ impl FromStr for AdvertiseAddress {
 
 impl AdvertiseAddress {
     /// Returns the fixed address, or the source address of the route to `registry`.
-    pub async fn resolve(self, registry: &ServerUrl) -> anyhow::Result<IpAddr> {
+    pub(crate) async fn resolve(self, registry: &ServerUrl) -> anyhow::Result<IpAddr> {
         match self {
             AdvertiseAddress::Fixed(ip) => Ok(ip),
             AdvertiseAddress::Auto => source_address(registry).await.with_context(|| {
@@ -77,7 +77,7 @@ async fn source_address(registry: &ServerUrl) -> anyhow::Result<IpAddr> {
 
 impl CommandInstance {
     /// Builds the registration document. The registry stores `dirty_ms` with it.
-    pub fn document(&self, ip: IpAddr, status: CommandStatus, dirty_ms: i64) -> Value {
+    pub(crate) fn document(&self, ip: IpAddr, status: CommandStatus, dirty_ms: i64) -> Value {
         let mut document = json!({"instance": {
             "instanceId": self.id,
             "app": self.app,

@@ -11,7 +11,7 @@ use crate::cli::drain::peers::PeerWait;
 
 /// User-configurable timings.
 #[derive(Debug, Clone, Copy)]
-pub struct LifecycleConfig {
+pub(crate) struct LifecycleConfig {
     /// `None` stops the command without draining.
     pub drain: Option<DrainConfig>,
     /// The command is killed if it is still running this long after the stop signal.
@@ -20,7 +20,7 @@ pub struct LifecycleConfig {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DrainConfig {
+pub(crate) struct DrainConfig {
     /// Wait for client-side caches after all callers have fetched the change.
     pub settle: Duration,
     /// Maximum wait for callers to fetch the change.
@@ -30,7 +30,7 @@ pub struct DrainConfig {
 }
 
 #[derive(Debug)]
-pub enum LifecycleEvent {
+pub(crate) enum LifecycleEvent {
     Checked(CheckOutcome),
     Written(LeaseWrite, WriteOutcome),
     Drained(DrainOutcome),
@@ -41,7 +41,7 @@ pub enum LifecycleEvent {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum DrainOutcome {
+pub(crate) enum DrainOutcome {
     Complete,
     /// Local callers have the change, but those of peers may need `worst_case`. The settle time is still due.
     PeersPending {
@@ -55,7 +55,7 @@ pub enum DrainOutcome {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LifecycleAction {
+pub(crate) enum LifecycleAction {
     Check {
         /// Whether to verify that the command owns the port. Once verified, it is trusted while it stays up.
         confirm: bool,
@@ -116,7 +116,7 @@ enum DrainStep {
 }
 
 #[derive(Debug)]
-pub struct Lifecycle {
+pub(crate) struct Lifecycle {
     config: LifecycleConfig,
     phase: LifecyclePhase,
     health: HealthTracker,
@@ -131,7 +131,7 @@ pub struct Lifecycle {
 
 impl Lifecycle {
     /// Call after starting the command. `port_conflict` describes any process that already owned its port.
-    pub fn new(config: LifecycleConfig, port_conflict: Option<String>) -> Self {
+    pub(crate) fn new(config: LifecycleConfig, port_conflict: Option<String>) -> Self {
         Self {
             config,
             phase: LifecyclePhase::Running,
@@ -145,7 +145,7 @@ impl Lifecycle {
         }
     }
 
-    pub fn handle(&mut self, event: LifecycleEvent, now: Duration) {
+    pub(crate) fn handle(&mut self, event: LifecycleEvent, now: Duration) {
         match event {
             LifecycleEvent::Checked(outcome) => self.on_check_result(outcome, now),
             LifecycleEvent::Written(write, outcome) => self.on_write_result(write, outcome, now),
@@ -162,7 +162,7 @@ impl Lifecycle {
     }
 
     /// Returns the actions that are due. Call after each event, and at [`Lifecycle::wake_at`].
-    pub fn actions(&mut self, now: Duration) -> Vec<LifecycleAction> {
+    pub(crate) fn actions(&mut self, now: Duration) -> Vec<LifecycleAction> {
         self.advance_phase(now);
         if matches!(self.phase, LifecyclePhase::Running) && !self.is_checking && now >= self.check_at {
             self.is_checking = true;
@@ -176,7 +176,7 @@ impl Lifecycle {
     }
 
     /// The time of the next scheduled action, unless an event arrives first.
-    pub fn wake_at(&self) -> Option<Duration> {
+    pub(crate) fn wake_at(&self) -> Option<Duration> {
         let phase = match &self.phase {
             LifecyclePhase::Running => (!self.is_checking).then_some(self.check_at),
             LifecyclePhase::Draining(drain) => match drain.step {

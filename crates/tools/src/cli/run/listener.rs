@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// Both are tried, because some servers listen on only one.
-pub const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+pub(crate) const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 /// A hung process with a full backlog still owns its port, so a connect timeout counts as in use.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,14 +43,14 @@ struct WatchedPort {
 
 /// The command's port, and the health check's port if it differs.
 #[derive(Debug, Clone)]
-pub struct CommandPorts {
+pub(crate) struct CommandPorts {
     command: WatchedPort,
     check: Option<WatchedPort>,
 }
 
 impl CommandPorts {
     /// Records which ports are already in use. Call before starting the command.
-    pub async fn before_start(command: u16, check: u16) -> Self {
+    pub(crate) async fn before_start(command: u16, check: u16) -> Self {
         let port = async |number| {
             let refused = timeout(CONNECT_TIMEOUT, connect(number)).await.is_ok_and(|result| result.is_err());
             WatchedPort { number, was_taken: !refused }
@@ -60,7 +60,7 @@ impl CommandPorts {
     }
 
     /// Describes the conflict if the command's port was in use before it started.
-    pub async fn initial_conflict(&self) -> Option<String> {
+    pub(crate) async fn initial_conflict(&self) -> Option<String> {
         if !self.command.was_taken {
             return None;
         }
@@ -74,7 +74,7 @@ impl CommandPorts {
 
     /// Verifies that it was the command that passed the check. The command's own port decides; if nothing
     /// listens there, the check's port does. The error names the process that responded instead.
-    pub async fn verify_owner(&self) -> Result<(), String> {
+    pub(crate) async fn verify_owner(&self) -> Result<(), String> {
         let ports = self.clone();
         // Scans the open file descriptors of all processes.
         spawn_blocking(move || ports.verify_owner_blocking()).await.unwrap_or(Ok(()))
@@ -112,7 +112,7 @@ impl WatchedPort {
 }
 
 /// Succeeds if either loopback address accepts a connection on `port`.
-pub async fn connect(port: u16) -> Result<(), String> {
+pub(crate) async fn connect(port: u16) -> Result<(), String> {
     let mut last = Ok(());
     for ip in LOOPBACK {
         match TcpStream::connect((ip, port)).await {
@@ -148,7 +148,7 @@ mod proc {
     /// Bounds the ancestor walk: `/proc` is not read atomically, so the parent links could form a cycle.
     const MAX_ANCESTORS: usize = 1000;
 
-    pub fn listener(port: u16) -> ProcResult<PortOwner> {
+    pub(crate) fn listener(port: u16) -> ProcResult<PortOwner> {
         let sockets = listening_sockets(port)?;
         if sockets.is_empty() {
             return Ok(PortOwner::NoListener);

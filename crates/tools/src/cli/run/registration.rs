@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::health::CommandStatus;
 
-pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 /// Long enough to tolerate two missed renewals.
-pub const LEASE_DURATION: Duration = Duration::from_secs(30);
+pub(crate) const LEASE_DURATION: Duration = Duration::from_secs(30);
 /// Delay before retrying a request that failed on all nodes.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Minimum interval between log lines about failed requests.
@@ -15,7 +15,7 @@ const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The desired state of this instance in the registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DesiredLease {
+pub(crate) enum DesiredLease {
     /// No lease.
     Absent,
     /// A lease with this status.
@@ -26,14 +26,14 @@ pub enum DesiredLease {
 
 /// A request that changes the registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LeaseWrite {
+pub(crate) enum LeaseWrite {
     Register(CommandStatus),
     Renew,
     Cancel,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum WriteOutcome {
+pub(crate) enum WriteOutcome {
     Done,
     /// The registry has no lease for this process.
     NoLease,
@@ -54,7 +54,7 @@ enum ObservedLease {
 }
 
 #[derive(Debug)]
-pub struct LeaseReconciler {
+pub(crate) struct LeaseReconciler {
     observed: ObservedLease,
     is_writing: bool,
     renew_at: Duration,
@@ -66,7 +66,7 @@ pub struct LeaseReconciler {
 }
 
 impl LeaseReconciler {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             observed: ObservedLease::NoLease,
             is_writing: false,
@@ -77,30 +77,30 @@ impl LeaseReconciler {
         }
     }
 
-    pub fn is_writing(&self) -> bool {
+    pub(crate) fn is_writing(&self) -> bool {
         self.is_writing
     }
 
-    pub fn is_unreachable(&self) -> bool {
+    pub(crate) fn is_unreachable(&self) -> bool {
         self.is_unreachable
     }
 
     /// Whether the registry acknowledged a lease that it has not lost since.
-    pub fn has_lease(&self) -> bool {
+    pub(crate) fn has_lease(&self) -> bool {
         matches!(self.observed, ObservedLease::Lease(_))
     }
 
-    pub fn is_deregistered(&self) -> bool {
+    pub(crate) fn is_deregistered(&self) -> bool {
         matches!(self.observed, ObservedLease::NoLease | ObservedLease::Replaced) && !self.is_writing
     }
 
     /// Skips the remaining retry delay.
-    pub fn reset_backoff(&mut self) {
+    pub(crate) fn reset_backoff(&mut self) {
         self.retry_at = Duration::ZERO;
     }
 
     /// Returns the request that is due, if any. No other is returned until its outcome is recorded.
-    pub fn next(&mut self, desired: DesiredLease, now: Duration) -> Option<LeaseWrite> {
+    pub(crate) fn next(&mut self, desired: DesiredLease, now: Duration) -> Option<LeaseWrite> {
         let (write, due) = self.next_planned_write(desired)?;
         if now < due {
             return None;
@@ -110,7 +110,7 @@ impl LeaseReconciler {
     }
 
     /// When the next request is due.
-    pub fn wake_at(&self, desired: DesiredLease) -> Option<Duration> {
+    pub(crate) fn wake_at(&self, desired: DesiredLease) -> Option<Duration> {
         self.next_planned_write(desired).map(|(_, due)| due)
     }
 
@@ -136,7 +136,7 @@ impl LeaseReconciler {
     }
 
     /// Records a request's outcome. Returns a log line if the state changed.
-    pub fn record_outcome(
+    pub(crate) fn record_outcome(
         &mut self,
         write: LeaseWrite,
         outcome: WriteOutcome,

@@ -35,7 +35,7 @@ const DRAIN_RESPONSE_GRACE: Duration = Duration::from_secs(10);
 /// Stays below the 15 s default route timeout of an Envoy proxy in front of the registry.
 const MAX_DRAIN_REQUEST_DURATION: Duration = Duration::from_secs(10);
 
-pub struct RegistryClient {
+pub(crate) struct RegistryClient {
     client: AdminClient,
     instance: CommandInstance,
     /// The lane in which the instance is registered.
@@ -47,12 +47,12 @@ pub struct RegistryClient {
 }
 
 impl RegistryClient {
-    pub fn new(client: AdminClient, instance: CommandInstance, lane: Option<LaneName>) -> Self {
+    pub(crate) fn new(client: AdminClient, instance: CommandInstance, lane: Option<LaneName>) -> Self {
         let current = watch::Sender::new(0);
         Self { client, instance, lane, current, registered_ms: AtomicI64::new(0) }
     }
 
-    pub async fn write(&self, write: LeaseWrite) -> WriteOutcome {
+    pub(crate) async fn write(&self, write: LeaseWrite) -> WriteOutcome {
         let first = *self.current.borrow();
         let mut last_error = String::new();
         for attempt in 0..self.client.node_count() {
@@ -142,7 +142,7 @@ impl RegistryClient {
     }
 
     /// Takes the instance out of service and waits until its callers have seen the change.
-    pub async fn drain(&self, config: DrainConfig) -> DrainOutcome {
+    pub(crate) async fn drain(&self, config: DrainConfig) -> DrainOutcome {
         let mut current = self.current.subscribe();
         let index = *current.borrow_and_update();
         tokio::select! {

@@ -19,7 +19,7 @@ const FORWARDED_SIGNALS: [(fn() -> SignalKind, Signal); 5] = [
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SignalEvent {
+pub(crate) enum SignalEvent {
     /// At least one child process has exited.
     ChildExited,
     /// The wrapper received the named stop signal.
@@ -28,7 +28,7 @@ pub enum SignalEvent {
     Forward(Signal),
 }
 
-pub struct SupervisorSignals {
+pub(crate) struct SupervisorSignals {
     child_exited: unix::Signal,
     stop: StopSignals,
     forwarded: Vec<(unix::Signal, Signal)>,
@@ -36,7 +36,7 @@ pub struct SupervisorSignals {
 
 impl SupervisorSignals {
     /// Installs the handlers. Call before starting the command, or its exit could be missed.
-    pub fn listen() -> io::Result<Self> {
+    pub(crate) fn listen() -> io::Result<Self> {
         let forwarded =
             FORWARDED_SIGNALS.iter().map(|(kind, child_signal)| Ok((signal(kind())?, *child_signal)));
         Ok(Self {
@@ -46,7 +46,7 @@ impl SupervisorSignals {
         })
     }
 
-    pub async fn next(&mut self) -> SignalEvent {
+    pub(crate) async fn next(&mut self) -> SignalEvent {
         let forwarded = &mut self.forwarded;
         let forward = poll_fn(|context| {
             let mut received = forwarded.iter_mut().filter_map(|(stream, child_signal)| {

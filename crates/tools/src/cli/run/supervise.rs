@@ -19,7 +19,7 @@ use crate::cli::print_to_stderr;
 use crate::cli::table::plain;
 
 /// The command to run and its configuration.
-pub struct RunPlan {
+pub(crate) struct RunPlan {
     /// The executable and its arguments.
     pub command: Vec<OsString>,
     pub port: u16,
@@ -33,7 +33,7 @@ pub struct RunPlan {
 const MAX_SLEEP: Duration = Duration::from_secs(3600);
 
 /// Returns the command's exit code.
-pub async fn supervise(plan: RunPlan) -> anyhow::Result<u8> {
+pub(crate) async fn supervise(plan: RunPlan) -> anyhow::Result<u8> {
     let RunPlan { command, port, check, registry, config, stop_signal } = plan;
     let mut signals = SupervisorSignals::listen().context("cannot listen for signals")?;
     let (executable, arguments) = command.split_first().context("no command specified")?;

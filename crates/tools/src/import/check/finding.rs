@@ -5,7 +5,7 @@ use std::fmt;
 const MAX_LISTED_NAMES: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
+pub(crate) enum Severity {
     /// The instance would not be imported.
     Error,
     /// The client is misconfigured, or needs a change before it moves.
@@ -15,18 +15,18 @@ pub enum Severity {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Finding {
+pub(crate) struct Finding {
     pub severity: Severity,
     pub message: String,
     pub advice: &'static str,
 }
 
 impl Finding {
-    pub fn warning(message: impl Into<String>, advice: &'static str) -> Self {
+    pub(crate) fn warning(message: impl Into<String>, advice: &'static str) -> Self {
         Self { severity: Severity::Warning, message: message.into(), advice }
     }
 
-    pub fn note(message: impl Into<String>, advice: &'static str) -> Self {
+    pub(crate) fn note(message: impl Into<String>, advice: &'static str) -> Self {
         Self { severity: Severity::Note, message: message.into(), advice }
     }
 }
@@ -42,7 +42,7 @@ impl fmt::Display for Severity {
 }
 
 /// Joins the first few names and counts the rest.
-pub fn abbreviate(names: impl ExactSizeIterator<Item = impl fmt::Display>) -> String {
+pub(crate) fn abbreviate(names: impl ExactSizeIterator<Item = impl fmt::Display>) -> String {
     let omitted = names.len().saturating_sub(MAX_LISTED_NAMES);
     let listed = names.take(MAX_LISTED_NAMES).map(|name| name.to_string()).collect::<Vec<_>>().join(", ");
     if omitted == 0 { listed } else { format!("{listed} and {omitted} more") }

@@ -9,14 +9,14 @@ use rs_registry_core::registry::Registration;
 use crate::import::listed::SourceInstance;
 
 #[derive(Debug, Default)]
-pub struct ImportEntry {
+pub(crate) struct ImportEntry {
     pub claims: Vec<SourceClaim>,
     pub local: LocalState,
 }
 
 /// One source's version of an instance.
 #[derive(Debug)]
-pub struct SourceClaim {
+pub(crate) struct SourceClaim {
     pub source: usize,
     pub listed: Arc<SourceInstance>,
     /// Set if the source may no longer list the instance. The claim is dropped at this time.
@@ -25,7 +25,7 @@ pub struct SourceClaim {
 
 /// The state of an instance in this cluster.
 #[derive(Debug, Default)]
-pub enum LocalState {
+pub(crate) enum LocalState {
     #[default]
     Unknown,
     /// Registered before the import, and not yet renewed by it.
@@ -38,7 +38,7 @@ pub enum LocalState {
 
 impl ImportEntry {
     /// The newest claim: by dirty timestamp, then fresh over stale, then by last renewal.
-    pub fn newest(&self) -> Option<&Arc<SourceInstance>> {
+    pub(crate) fn newest(&self) -> Option<&Arc<SourceInstance>> {
         let recency = |claim: &&SourceClaim| {
             let Registration { last_dirty_ms, lease, .. } = &claim.listed.registration;
             (*last_dirty_ms, claim.stale_deadline.is_none(), lease.renewed_ms)
@@ -48,7 +48,7 @@ impl ImportEntry {
 }
 
 impl SourceClaim {
-    pub fn remove_from_counts(&self, counts: &mut StatusCounts) {
+    pub(crate) fn remove_from_counts(&self, counts: &mut StatusCounts) {
         if self.stale_deadline.is_none() {
             counts.remove(self.listed.status());
         }
@@ -56,7 +56,7 @@ impl SourceClaim {
 }
 
 impl LocalState {
-    pub fn listed(&self) -> Option<&SourceInstance> {
+    pub(crate) fn listed(&self) -> Option<&SourceInstance> {
         match self {
             LocalState::Unknown | LocalState::Unmanaged(_) => None,
             LocalState::Preexisting(listed) | LocalState::Registered(listed) => Some(listed),

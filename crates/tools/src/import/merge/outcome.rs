@@ -29,7 +29,7 @@ pub enum TaskOutcome {
 
 impl ImportReconciler {
     /// Records the HTTP status of each step of a task.
-    pub fn record_result(&mut self, task: &ImportTask, statuses: &[u16], now: Instant) -> TaskOutcome {
+    pub(crate) fn record_result(&mut self, task: &ImportTask, statuses: &[u16], now: Instant) -> TaskOutcome {
         let steps = || task.steps.iter().zip(statuses.iter().copied());
         let on_registered = steps().find_map(|(step, status)| match step {
             ImportStep::Register(listed) => Some((listed, status)),

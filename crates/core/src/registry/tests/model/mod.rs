@@ -22,7 +22,7 @@ const YEAR_10000_MS: i64 = 253_402_300_800_000;
 
 /// An instance and its lease. The sequence is unspecified, so it is copied from the real registry.
 #[derive(Debug, Clone, PartialEq)]
-pub struct ModelRecord {
+pub(crate) struct ModelRecord {
     pub document: Instance,
     pub status: Status,
     pub overridden: Option<Status>,
@@ -44,7 +44,7 @@ pub struct ModelRecord {
 }
 
 #[derive(Debug, PartialEq)]
-pub enum ModelOutcome {
+pub(crate) enum ModelOutcome {
     Done,
     NotFound,
     Conflict(InstanceKey),
@@ -54,7 +54,7 @@ pub enum ModelOutcome {
 }
 
 #[derive(Debug, Default)]
-pub struct RegistryModel {
+pub(crate) struct RegistryModel {
     pub now_ms: i64,
     pub leases: BTreeMap<InstanceKey, ModelRecord>,
     /// The delta, oldest first: the time, the key, and the final record if the instance was removed.
@@ -74,7 +74,7 @@ pub struct RegistryModel {
 }
 
 impl RegistryModel {
-    pub fn advance(&mut self, stamped_ms: i64) {
+    pub(crate) fn advance(&mut self, stamped_ms: i64) {
         if stamped_ms > self.now_ms {
             self.now_ms = stamped_ms;
         }
@@ -82,7 +82,7 @@ impl RegistryModel {
         self.delta.retain(|(at_ms, _, _)| now_ms - at_ms <= RETENTION_MS);
     }
 
-    pub fn apply(&mut self, command: &Command) -> ModelOutcome {
+    pub(crate) fn apply(&mut self, command: &Command) -> ModelOutcome {
         self.renewed.clear();
         if self.is_protected(command) {
             return ModelOutcome::Protected;
@@ -264,7 +264,7 @@ impl RegistryModel {
     }
 
     /// Computes `apps__hashcode`.
-    pub fn hashcode(&self) -> String {
+    pub(crate) fn hashcode(&self) -> String {
         let mut hashcode = String::new();
         for name in ["DOWN", "OUT_OF_SERVICE", "STARTING", "UNKNOWN", "UP"] {
             let count = self.leases.values().filter(|record| record.status.as_str() == name).count();

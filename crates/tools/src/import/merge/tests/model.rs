@@ -19,27 +19,27 @@ use crate::import::source::{self, SourceListing};
 use crate::import::task::ImportTask;
 
 #[derive(Debug, Default)]
-pub struct ModelServer(pub Registry);
+pub(crate) struct ModelServer(pub Registry);
 
 impl ModelServer {
-    pub fn apply(&mut self, command: Command) -> Applied {
+    pub(crate) fn apply(&mut self, command: Command) -> Applied {
         command.apply(&mut self.0, &mut Vec::new())
     }
 
-    pub fn advance(&mut self, ms: i64) {
+    pub(crate) fn advance(&mut self, ms: i64) {
         let now_ms = self.0.now_ms() + ms;
         self.0.advance_time(now_ms, &mut Vec::new());
     }
 
     /// The response to `GET apps/`.
-    pub fn all(&self) -> SourceListing {
+    pub(crate) fn all(&self) -> SourceListing {
         let registrations: Vec<Registration> =
             self.0.registrations().map(|(_, registration)| (**registration).clone()).collect();
         source::decode_full(&self.page(&registrations)).expect("a registry")
     }
 
     /// The response to `GET apps/delta`.
-    pub fn delta(&self) -> SourceListing {
+    pub(crate) fn delta(&self) -> SourceListing {
         let last = |key: &InstanceKey| self.0.get(key).map(|registration| (**registration).clone());
         let entries = self.0.delta().entries().filter_map(|(_, entry)| {
             entry.deleted.as_ref().map(|deleted| (**deleted).clone()).or_else(|| last(&entry.key))
@@ -48,7 +48,7 @@ impl ModelServer {
     }
 
     /// Executes tasks until none remain.
-    pub fn run_tasks(&mut self, reconciler: &mut ImportReconciler, now: Instant) -> Vec<TaskOutcome> {
+    pub(crate) fn run_tasks(&mut self, reconciler: &mut ImportReconciler, now: Instant) -> Vec<TaskOutcome> {
         let mut outcomes = Vec::new();
         loop {
             let tasks = reconciler.tasks(now, MAX_OUTGOING_ITEMS);
@@ -122,12 +122,12 @@ impl ModelServer {
     }
 }
 
-pub fn key(app: &str, id: &str) -> InstanceKey {
+pub(crate) fn key(app: &str, id: &str) -> InstanceKey {
     InstanceKey::new(AppName::parse(app).expect("a name"), InstanceId::parse(id).expect("an id"))
 }
 
 /// A registration command from the instance's own client.
-pub fn register_command(id: &str, status: Status, last_dirty_ms: i64) -> Command {
+pub(crate) fn register_command(id: &str, status: Status, last_dirty_ms: i64) -> Command {
     let accepted = document(id, status, last_dirty_ms).into_registration("APP").expect("valid registration");
     Command::Register {
         key: accepted.key,
@@ -138,7 +138,7 @@ pub fn register_command(id: &str, status: Status, last_dirty_ms: i64) -> Command
 }
 
 /// An instance of APP as listed by a source.
-pub fn listed(
+pub(crate) fn listed(
     id: &str,
     status: Status,
     last_dirty_ms: i64,
