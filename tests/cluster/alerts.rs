@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{fs, thread};
 
-use rs_registry_testkit::people::{PASSWORD, bearer, enable_auth, hash_secret};
+use rs_registry_testkit::users::{PASSWORD, bearer, enable_auth, hash_secret};
 use rs_registry_testkit::{Cluster, Document, Request, TestDir, run, run_err, run_ok, until};
 use serde_json::{Value, json};
 

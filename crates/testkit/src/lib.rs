@@ -14,13 +14,13 @@ mod document;
 mod http;
 mod many_readers;
 mod node;
-pub mod people;
 mod ports;
 mod process;
 mod registry;
 mod samples;
 mod stream;
 pub mod test_ca;
+pub mod users;
 
 pub use cluster::Cluster;
 pub use commands::{run, run_err, run_ok};

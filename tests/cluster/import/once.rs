@@ -1,6 +1,6 @@
 //! One-shot `import`, without `--follow`.
 
-use rs_registry_testkit::people::{PASSWORD, start_node_with_auth};
+use rs_registry_testkit::users::{PASSWORD, start_node_with_auth};
 use rs_registry_testkit::{Cluster, Document, Request, applications, run_err, run_ok};
 use serde_json::json;
 

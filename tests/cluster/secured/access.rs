@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use rs_registry_testkit::people::{PASSWORD, basic, bearer, start_node_with_auth, write_auth_file};
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, start_node_with_auth, write_auth_file};
 use rs_registry_testkit::{Cluster, Credentials, Document, Node, Request, until};
 use serde_json::{Value, json};
 

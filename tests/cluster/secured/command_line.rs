@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Command, Output};
 
 use rs_registry_testkit::Document;
-use rs_registry_testkit::people::{PASSWORD, start_node_with_auth};
+use rs_registry_testkit::users::{PASSWORD, start_node_with_auth};
 
 /// A quick invocation of each subcommand that connects to a node.
 const COMMANDS: [&str; 7] = [

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::people::{PASSWORD, basic, start_node_with_auth};
+use rs_registry_testkit::users::{PASSWORD, basic, start_node_with_auth};
 use rs_registry_testkit::{Document, Request};
 
 use crate::clients::StopOnDrop;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rs_registry_testkit::people::{PASSWORD, basic, start_node_with_auth};
+use rs_registry_testkit::users::{PASSWORD, basic, start_node_with_auth};
 use rs_registry_testkit::{Cluster, Connection, Document, Request, until};
 
 #[test]

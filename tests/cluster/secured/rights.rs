@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use rs_registry_testkit::people::{PASSWORD, basic, bearer, enable_auth, hash_secret, write_auth_file};
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, hash_secret, write_auth_file};
 use rs_registry_testkit::{Cluster, Document, Request, run, until, until_within};
 use serde_json::json;
 

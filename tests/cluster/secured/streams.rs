@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use rs_registry_testkit::certificates::{CertFiles, tls_client_config};
-use rs_registry_testkit::people::{PASSWORD, bearer, enable_auth, write_auth_file};
 use rs_registry_testkit::test_ca::TestCa;
+use rs_registry_testkit::users::{PASSWORD, bearer, enable_auth, write_auth_file};
 use rs_registry_testkit::{Cluster, Document};
 use rustls::ClientConfig;
 use tonic::Code;
