@@ -80,7 +80,7 @@ impl fmt::Display for AllowedApplications {
 
 #[cfg(test)]
 impl AllowedApplications {
-    pub fn named(names: &[&str]) -> Self {
+    pub(crate) fn named(names: &[&str]) -> Self {
         Self::from_patterns(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).expect("names")
     }
 }

@@ -7,7 +7,7 @@ mod fields;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-pub use fields::FieldChange;
+pub(crate) use fields::FieldChange;
 use rs_registry_core::registry::{
     AppName, Author, ChangeCause, InstanceId, InstanceKey, PreservationScope, Registration, Status,
 };

@@ -88,7 +88,7 @@ pub struct HistoryBatch {
 pub struct PositionOutOfRange;
 
 #[derive(Debug)]
-pub struct ChangeHistory {
+pub(crate) struct ChangeHistory {
     changes: VecDeque<Arc<ChangeRecord>>,
     by_topic: HashMap<ChangeTopic, VecDeque<Arc<ChangeRecord>>, RandomState>,
     counts: OutageDetector,
@@ -143,7 +143,7 @@ impl ChangeRecord {
 
 impl ChangeHistory {
     /// An empty history that starts after log entry `index`. `registry` is the state after that entry.
-    pub fn after_entry(index: u64, registry: &Registry) -> Self {
+    pub(crate) fn after_entry(index: u64, registry: &Registry) -> Self {
         Self {
             changes: VecDeque::new(),
             by_topic: HashMap::default(),
@@ -156,18 +156,18 @@ impl ChangeHistory {
     }
 
     /// The position of the last evicted change. All later changes are retained.
-    pub fn start(&self) -> FeedPosition {
+    pub(crate) fn start(&self) -> FeedPosition {
         self.start
     }
 
     /// The position after the last applied entry.
-    pub fn end(&self) -> FeedPosition {
+    pub(crate) fn end(&self) -> FeedPosition {
         FeedPosition::end_of(self.end)
     }
 
     /// Records the changes of the next log entry and evicts old ones. `registry` is the state after the
     /// entry. Returns whether anything was recorded.
-    pub fn record(
+    pub(crate) fn record(
         &mut self,
         index: u64,
         changes: &[Change],
@@ -251,7 +251,7 @@ impl ChangeHistory {
     /// Up to `limit` changes after `position`, restricted to `topics` unless that is empty.
     ///
     /// Fails if changes after `position` were evicted or `position` is past the last applied entry.
-    pub fn after(
+    pub(crate) fn after(
         &self,
         position: FeedPosition,
         topics: &[ChangeTopic],
@@ -279,19 +279,19 @@ impl ChangeHistory {
     }
 
     /// The position just before the first change after log time `at_ms`.
-    pub fn position_at(&self, at_ms: i64) -> FeedPosition {
+    pub(crate) fn position_at(&self, at_ms: i64) -> FeedPosition {
         let first_later = self.changes.partition_point(|record| record.at_ms <= at_ms);
         let before = first_later.checked_sub(1).and_then(|change_index| self.changes.get(change_index));
         before.map_or(self.start, |record| record.position)
     }
 
     /// The log time after which all changes are retained.
-    pub fn since_ms(&self) -> i64 {
+    pub(crate) fn since_ms(&self) -> i64 {
         self.since_ms
     }
 
     /// Whether all changes after log time `at_ms` are retained.
-    pub fn covers(&self, at_ms: i64) -> bool {
+    pub(crate) fn covers(&self, at_ms: i64) -> bool {
         at_ms >= self.since_ms
     }
 }

@@ -14,6 +14,7 @@ use rs_registry_core::registry::{
 };
 use tokio::time::timeout;
 
+use super::history::ChangeHistory;
 use super::history::MAX_CHANGES;
 use super::*;
 

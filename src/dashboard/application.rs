@@ -16,7 +16,7 @@ const MAX_VALUES_PER_KEY: usize = 8;
 const MAX_CELLS: usize = 400;
 
 #[derive(Debug, Serialize)]
-pub struct ApplicationDetail {
+pub(crate) struct ApplicationDetail {
     app: String,
     view_index: u64,
     now_ms: i64,
@@ -63,7 +63,7 @@ impl From<&ExpiredInstance> for ExpiredInstanceRow {
 }
 
 /// Returns `None` if the application has neither instances nor an alert.
-pub fn application_detail(
+pub(crate) fn application_detail(
     app: &AppName,
     health: &HealthState,
     view: &View,

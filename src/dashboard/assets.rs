@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// An embedded static file.
 #[derive(Debug)]
-pub struct Asset {
+pub(crate) struct Asset {
     pub path: &'static str,
     pub media_type: &'static str,
     pub text: &'static str,
@@ -23,12 +23,12 @@ pub struct Asset {
 
 impl Asset {
     /// The content hash used in the `ETag` header.
-    pub fn tag(&self) -> &str {
+    pub(crate) fn tag(&self) -> &str {
         &self.tag
     }
 
     /// The gzip-compressed content, computed on first use.
-    pub fn packed(&self) -> &[u8] {
+    pub(crate) fn packed(&self) -> &[u8] {
         &self.packed
     }
 }
@@ -57,7 +57,7 @@ macro_rules! script {
     };
 }
 
-pub static ASSETS: [Asset; 47] = [
+pub(crate) static ASSETS: [Asset; 47] = [
     asset!("/", "text/html; charset=utf-8", "page.html"),
     asset!("/dashboard/style.css", "text/css; charset=utf-8", "style.css"),
     asset!("/favicon.svg", "image/svg+xml", "favicon.svg"),
@@ -109,7 +109,7 @@ pub static ASSETS: [Asset; 47] = [
 
 /// Returns the Content-Security-Policy hash of the page's only inline script. The script appends a missing
 /// trailing slash to the page URL, because all other assets use relative URLs.
-pub fn inline_script_hash() -> String {
+pub(crate) fn inline_script_hash() -> String {
     let script =
         include_str!("page.html").split_once("<script>").and_then(|(_, rest)| rest.split_once("</script>"));
     let (script, _) = script.unwrap_or_default();

@@ -36,7 +36,7 @@ const KINDS: [&str; 12] = [
 
 /// Filters and pagination for the change list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ChangesQuery {
+pub(crate) struct ChangesQuery {
     app: Option<String>,
     id: Option<String>,
     zone: Option<String>,
@@ -51,7 +51,7 @@ pub struct ChangesQuery {
 }
 
 impl ChangesQuery {
-    pub fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, QueryError> {
+    pub(crate) fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, QueryError> {
         let mut query = Self::default();
         for (name, value) in parameters {
             let invalid = |name, wanted| QueryError::InvalidValue { name, wanted };
@@ -96,7 +96,7 @@ impl ChangesQuery {
 
 /// A page of changes. Pass `next` as the `before` parameter to fetch the next page.
 #[derive(Debug, Serialize)]
-pub struct ChangeList {
+pub(crate) struct ChangeList {
     now_ms: i64,
     since_ms: i64,
     next: Option<u64>,
@@ -252,7 +252,7 @@ impl ChangeRow {
 type GroupKey = (&'static str, Option<String>, Option<String>, Option<String>, String);
 
 /// Returns the page of changes that match `query`.
-pub fn changes(events: &EventLogSnapshot, query: &ChangesQuery, now_ms: i64) -> ChangeList {
+pub(crate) fn changes(events: &EventLogSnapshot, query: &ChangesQuery, now_ms: i64) -> ChangeList {
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
     let mut rows: Vec<ChangeRow> = Vec::new();
     // Index of the last row per key. Earlier rows with that key are already outside the grouping window.

@@ -8,7 +8,7 @@ use crate::health::{Alert, AlertKind};
 use crate::raft::NodeId;
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub struct ClusterSummary {
+pub(crate) struct ClusterSummary {
     quorum_lost: bool,
     /// The nodes that are unreachable or not ready, with the kind of their alert.
     unavailable: BTreeMap<NodeId, AlertKind>,
@@ -18,7 +18,7 @@ pub struct ClusterSummary {
 
 impl ClusterSummary {
     /// Pass all alerts: a silence or a display limit must not hide a failed node.
-    pub fn new<'a>(
+    pub(crate) fn new<'a>(
         alerts: impl Iterator<Item = &'a Alert>,
         voters: &BTreeSet<NodeId>,
         has_leader: bool,

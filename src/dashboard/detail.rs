@@ -16,7 +16,7 @@ use crate::dashboard::event_log::{EventKind, LoggedEvent};
 use crate::health::scan::{InstanceHealth, LeaseClock};
 
 #[derive(Debug, Serialize)]
-pub struct InstanceDetail {
+pub(crate) struct InstanceDetail {
     app: String,
     id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,7 +51,7 @@ pub struct InstanceDetail {
 
 /// Returns `None` if the instance is not registered. `owner` must come from the registry, because views do
 /// not track lease ownership.
-pub fn detail(
+pub(crate) fn detail(
     view: &View,
     key: &InstanceKey,
     owner: Option<LeaseOwner>,
@@ -74,7 +74,7 @@ pub fn detail(
 }
 
 /// Describes an instance as of a change, without the current time or history. Secrets are not redacted.
-pub fn detail_at_change(key: &InstanceKey, registration: &Registration) -> InstanceDetail {
+pub(crate) fn detail_at_change(key: &InstanceKey, registration: &Registration) -> InstanceDetail {
     base_detail(key, registration, Some(registration.lease.owner))
 }
 
@@ -182,7 +182,7 @@ fn links(instance: &Instance) -> Vec<(&'static str, String)> {
 
 /// Serializes an instance's newest `limit` events and the number omitted. `since_ms` is the start of the
 /// history, in log time.
-pub fn events(events: &[LoggedEvent], limit: usize, since_ms: i64) -> Value {
+pub(crate) fn events(events: &[LoggedEvent], limit: usize, since_ms: i64) -> Value {
     let listed: Vec<Value> = events.iter().take(limit).map(event_json).collect();
     json!({"since_ms": since_ms, "events": listed, "more": events.len().saturating_sub(limit)})
 }

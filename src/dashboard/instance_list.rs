@@ -9,7 +9,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use labels::IdShortener;
-pub use query::{InstanceQuery, MAX_LIMIT, QueryError};
+pub(crate) use query::{InstanceQuery, QueryError};
 use rs_registry_core::registry::{AppName, InstanceId, Status};
 use rs_registry_core::view::{AppView, View};
 use serde::Serialize;
@@ -75,7 +75,7 @@ enum SortKey {
 
 /// A page of instances, with totals and facet counts.
 #[derive(Debug, Serialize)]
-pub struct InstancePage<'v> {
+pub(crate) struct InstancePage<'v> {
     view_index: u64,
     now_ms: i64,
     total: usize,
@@ -129,7 +129,11 @@ struct InstanceRow<'v> {
 }
 
 /// Returns the page of instances that match `query`.
-pub fn list_instances<'v>(view: &'v View, query: &InstanceQuery, clock: LeaseClock) -> InstancePage<'v> {
+pub(crate) fn list_instances<'v>(
+    view: &'v View,
+    query: &InstanceQuery,
+    clock: LeaseClock,
+) -> InstancePage<'v> {
     let mut zones: BTreeMap<String, usize> = BTreeMap::new();
     let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|health| (health, 0)));
     let mut matches = Vec::new();

@@ -10,13 +10,13 @@ mod instance_list;
 mod override_list;
 mod rates;
 
-pub use application::application_detail;
-pub use assets::{ASSETS, Asset, inline_script_hash};
-pub use changes::{ChangesQuery, changes};
-pub use cluster_summary::ClusterSummary;
-pub use detail::{InstanceDetail, detail, detail_at_change, events};
-pub use instance_list::{InstanceQuery, MAX_LIMIT, QueryError, list_instances};
-pub use override_list::override_list;
-pub use rates::{CounterTotals, RateHistory, Rates};
+pub(crate) use application::application_detail;
+pub(crate) use assets::{ASSETS, Asset, inline_script_hash};
+pub(crate) use changes::{ChangesQuery, changes};
+pub(crate) use cluster_summary::ClusterSummary;
+pub(crate) use detail::{detail, detail_at_change, events};
+pub(crate) use instance_list::{InstanceQuery, list_instances};
+pub(crate) use override_list::override_list;
+pub(crate) use rates::{CounterTotals, RateHistory, Rates};
 
 use crate::changes::event_log;

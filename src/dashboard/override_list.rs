@@ -15,7 +15,7 @@ const MAX_OVERRIDES: usize = 10_000;
 
 /// Overrides, sorted by application name and instance ID.
 #[derive(Debug, Serialize)]
-pub struct OverrideList {
+pub(crate) struct OverrideList {
     now_ms: i64,
     total: usize,
     overrides: Vec<OverrideRow>,
@@ -38,7 +38,7 @@ struct OverrideRow {
 }
 
 /// Lists the overrides in `view` and those pending for unregistered instances, optionally for one `app`.
-pub fn override_list(
+pub(crate) fn override_list(
     view: &View,
     pending: &[(InstanceKey, OperatorOverride)],
     app: Option<&AppName>,

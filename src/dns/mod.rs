@@ -12,5 +12,5 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-pub use responder::Responder;
-pub use server::{DnsService, DnsSockets, MAX_CONNECTIONS};
+pub(crate) use responder::Responder;
+pub(crate) use server::{DnsService, DnsSockets, MAX_CONNECTIONS};

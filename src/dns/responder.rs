@@ -33,7 +33,7 @@ type ParsedQuestion<'m> = Question<ParsedName<&'m [u8]>>;
 
 /// Answers queries for the configured domain.
 #[derive(Debug, Clone)]
-pub struct Responder {
+pub(crate) struct Responder {
     domain: OwnedName,
     /// The RNAME field of the SOA record.
     mailbox: OwnedName,
@@ -44,7 +44,7 @@ pub struct Responder {
 
 /// The source and transport of a query.
 #[derive(Debug, Clone, Copy)]
-pub struct QueryContext {
+pub(crate) struct QueryContext {
     pub address: IpAddr,
     pub transport: Transport,
     /// Seed for shuffling records.
@@ -52,7 +52,7 @@ pub struct QueryContext {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Transport {
+pub(crate) enum Transport {
     /// Responses are capped at this size in bytes, even if the client advertises a larger payload size.
     Udp {
         max_bytes: usize,
@@ -61,7 +61,7 @@ pub enum Transport {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DnsResponse {
+pub(crate) struct DnsResponse {
     pub message: Vec<u8>,
     pub question_type: DnsQueryType,
     pub result: DnsResult,
@@ -88,7 +88,7 @@ struct ResponseBuilder<'m> {
 impl Responder {
     /// # Panics
     /// If the DNS domain is invalid, which configuration validation rules out.
-    pub fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         let domain = OwnedName::from_str(config.dns_domain.as_str()).expect("DNS domain was validated");
         Self {
             mailbox: endpoints::subdomain("hostmaster", &domain).expect("DNS domain length was validated"),
@@ -101,7 +101,7 @@ impl Responder {
 
     /// Returns `None` if the message is shorter than a header or is itself a response. Without a view the
     /// node is not ready and returns SERVFAIL, so that the client tries another server.
-    pub fn respond(
+    pub(crate) fn respond(
         &self,
         message: &[u8],
         view: Option<&View>,

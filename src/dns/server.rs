@@ -17,7 +17,7 @@ use super::rate_limit::{ResponseRateLimiter, max_udp_response_bytes};
 use super::responder::{MAX_QUERY_BYTES, QueryContext, Responder, Transport, truncated_response};
 
 /// Maximum concurrent TCP connections. Further connections wait in the accept queue.
-pub const MAX_CONNECTIONS: usize = 256;
+pub(crate) const MAX_CONNECTIONS: usize = 256;
 /// Idle timeout for TCP connections. Also bounds reading a query and writing a response.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shorter timeout used when few connection slots are free, so that idle clients cannot starve others.
@@ -28,24 +28,25 @@ const ERROR_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A UDP socket and a TCP listener bound to the same address.
 #[derive(Debug)]
-pub struct DnsSockets {
+pub(crate) struct DnsSockets {
     udp: UdpSocket,
     tcp: TcpListener,
 }
 
 impl DnsSockets {
-    pub async fn bind(address: SocketAddr) -> io::Result<Self> {
+    pub(crate) async fn bind(address: SocketAddr) -> io::Result<Self> {
         let tcp = TcpListener::bind(address).await?;
         let udp = UdpSocket::bind(tcp.local_addr()?).await?;
         Ok(Self { udp, tcp })
     }
 
-    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+    #[cfg(test)]
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.tcp.local_addr()
     }
 }
 
-pub struct DnsService {
+pub(crate) struct DnsService {
     responder: Responder,
     view: Box<dyn Fn() -> Option<Arc<View>> + Send + Sync>,
     rate_limiter: ResponseRateLimiter,
@@ -54,7 +55,7 @@ pub struct DnsService {
 
 impl DnsService {
     /// `view` returns the current view, or `None` while the node is not ready to serve.
-    pub fn new(
+    pub(crate) fn new(
         responder: Responder,
         metrics: Arc<Metrics>,
         view: impl Fn() -> Option<Arc<View>> + Send + Sync + 'static,
@@ -63,7 +64,7 @@ impl DnsService {
     }
 
     /// Serves queries until the future is dropped.
-    pub async fn serve(self: Arc<Self>, sockets: Arc<DnsSockets>) {
+    pub(crate) async fn serve(self: Arc<Self>, sockets: Arc<DnsSockets>) {
         tokio::join!(self.serve_udp(&sockets.udp), self.serve_tcp(&sockets.tcp));
     }
 

@@ -7,7 +7,7 @@ use rs_registry_core::registry::{APPLICATION_LABEL, Author, Notification, Severi
 use serde::{Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64;
 
-pub const MAX_KEY_BYTES: usize = 400;
+pub(crate) const MAX_KEY_BYTES: usize = 400;
 /// The limit for each text and label in a notification, which is replicated.
 const MAX_TEXT_BYTES: usize = 1024;
 

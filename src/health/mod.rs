@@ -16,12 +16,12 @@ mod failure_domains;
 mod monitor;
 mod notifier;
 mod overview;
-pub mod reachability;
-pub mod scan;
+pub(crate) mod reachability;
+pub(crate) mod scan;
 #[cfg(test)]
 mod tests;
 
-pub use alert::{Alert, AlertKind, MAX_KEY_BYTES};
-pub use evaluation::{ActiveAlert, AlertList, Evaluation, Headline};
-pub use monitor::{HealthMonitor, update_command};
-pub use overview::Overview;
+pub(crate) use alert::{Alert, AlertKind, MAX_KEY_BYTES};
+pub(crate) use evaluation::{ActiveAlert, AlertList, Evaluation};
+pub(crate) use monitor::{HealthMonitor, update_command};
+pub(crate) use overview::Overview;

@@ -257,7 +257,7 @@ impl HealthMonitor {
 }
 
 /// The command for an update in a cluster that writes `format`. Format 6 can record only starts, resolutions and acknowledgments.
-pub fn update_command(format: StorageFormat, key: &str, update: AlertUpdate) -> Option<Command> {
+pub(crate) fn update_command(format: StorageFormat, key: &str, update: AlertUpdate) -> Option<Command> {
     let key = key.into();
     if format >= StorageFormat::ALERTS {
         return Some(Command::UpdateAlert { key, update });

@@ -16,7 +16,7 @@ const MAX_SHARING_APPLICATIONS: usize = 100;
 
 /// A likely misconfiguration of an application's instances.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ReachabilityWarning {
+pub(crate) struct ReachabilityWarning {
     pub text: String,
     pub ids: Vec<String>,
     /// The number of affected instances that `ids` omits.
@@ -27,7 +27,7 @@ pub struct ReachabilityWarning {
 
 /// A name that clients look up, and the number of routable instances it resolves to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct LookupName {
+pub(crate) struct LookupName {
     /// `application`, `vip` or `secure_vip`.
     pub by: &'static str,
     pub name: String,
@@ -39,7 +39,7 @@ pub struct LookupName {
 }
 
 /// Whether an instance is reachable only from its own host. This is fine if all instances are local.
-pub fn is_local(summary: &InstanceSummary) -> bool {
+pub(crate) fn is_local(summary: &InstanceSummary) -> bool {
     let host = summary.host_name.as_str();
     host.eq_ignore_ascii_case("localhost")
         || host.starts_with("127.")
@@ -53,7 +53,7 @@ fn names(address: Option<&str>) -> BTreeSet<String> {
 }
 
 /// Checks the instances of one application for likely misconfigurations.
-pub fn warnings(
+pub(crate) fn warnings(
     app: &str,
     scanned: &[ScannedInstance<'_>],
     is_distributed: bool,
@@ -143,7 +143,7 @@ fn differ_by_one(one: &str, other: &str) -> bool {
 }
 
 /// Counts the routable instances behind each lookup name of an application.
-pub struct LookupNameCounter<'a> {
+pub(crate) struct LookupNameCounter<'a> {
     app: &'a str,
     by_name: LookupName,
     vips: BTreeMap<String, LookupName>,
@@ -152,7 +152,7 @@ pub struct LookupNameCounter<'a> {
 
 impl<'a> LookupNameCounter<'a> {
     /// Collects the application's lookup names from its instances.
-    pub fn of<'s, 'v: 's>(
+    pub(crate) fn of<'s, 'v: 's>(
         app: &'a str,
         instances: impl IntoIterator<Item = &'s ScannedInstance<'v>>,
     ) -> Self {
@@ -179,7 +179,7 @@ impl<'a> LookupNameCounter<'a> {
     }
 
     /// Adds an instance to the counts. Call this for every instance in the registry.
-    pub fn count(&mut self, scanned: &ScannedInstance<'_>) {
+    pub(crate) fn count(&mut self, scanned: &ScannedInstance<'_>) {
         if !scanned.health.is_called() {
             return;
         }
@@ -206,7 +206,7 @@ impl<'a> LookupNameCounter<'a> {
     }
 
     /// Returns up to [`MAX_LOOKUP_NAMES`] names and the number omitted.
-    pub fn finish(self) -> (Vec<LookupName>, usize) {
+    pub(crate) fn finish(self) -> (Vec<LookupName>, usize) {
         let count = 1 + self.vips.len() + self.secure_vips.len();
         let Self { app, by_name, mut vips, secure_vips } = self;
         let default_vip = vips.remove(&app.to_lowercase());

@@ -111,7 +111,7 @@ impl LeaseRun {
 }
 
 #[derive(Debug)]
-pub struct ScannedInstance<'v> {
+pub(crate) struct ScannedInstance<'v> {
     pub app: &'v AppName,
     pub id: &'v InstanceId,
     pub instance: &'v InstanceView,
@@ -121,7 +121,7 @@ pub struct ScannedInstance<'v> {
 }
 
 impl<'v> ScannedInstance<'v> {
-    pub fn new(named: NamedInstance<'v>, clock: LeaseClock) -> Self {
+    pub(crate) fn new(named: NamedInstance<'v>, clock: LeaseClock) -> Self {
         Self::with_metadata(named, clock, |_| true)
     }
 
@@ -136,12 +136,12 @@ impl<'v> ScannedInstance<'v> {
         Self { app, id, instance, summary: summary.redacted(), health: clock.health(instance) }
     }
 
-    pub fn registration(&self) -> &'v Registration {
+    pub(crate) fn registration(&self) -> &'v Registration {
         self.instance.registration()
     }
 
     /// When it entered its current state.
-    pub fn changed_ms(&self) -> i64 {
+    pub(crate) fn changed_ms(&self) -> i64 {
         if self.health == InstanceHealth::Overdue {
             self.instance.renewed_ms()
         } else {
@@ -162,7 +162,7 @@ impl<'v> ScannedInstance<'v> {
 
 /// All instances, ordered by application and id. They are decoded lazily: the metadata of a large registry takes hundreds of
 /// megabytes.
-pub fn scan(view: &View, clock: LeaseClock) -> impl Iterator<Item = ScannedInstance<'_>> {
+pub(crate) fn scan(view: &View, clock: LeaseClock) -> impl Iterator<Item = ScannedInstance<'_>> {
     view.applications()
         .flat_map(AppView::named_instances)
         .map(move |named| ScannedInstance::new(named, clock))
@@ -177,7 +177,7 @@ pub(super) fn scan_all(view: &View, clock: LeaseClock) -> Vec<ScannedInstance<'_
 
 /// Instances by state. The serialized names are released.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct Counts {
+pub(crate) struct Counts {
     pub up: usize,
     #[serde(rename = "silent")]
     pub overdue: usize,
@@ -193,7 +193,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    pub fn registered(&self) -> usize {
+    pub(crate) fn registered(&self) -> usize {
         self.up + self.overdue + self.down + self.out_of_service + self.starting + self.unknown
     }
 
@@ -226,7 +226,7 @@ impl Counts {
 
 /// An application's instances and history. It may have no instances left.
 #[derive(Debug)]
-pub struct ScannedApplication<'s> {
+pub(crate) struct ScannedApplication<'s> {
     pub name: &'s str,
     pub instances: &'s [ScannedInstance<'s>],
     pub history: Option<&'s AppHistory>,
@@ -238,7 +238,7 @@ pub struct ScannedApplication<'s> {
 
 impl<'s> ScannedApplication<'s> {
     /// `None` if the application has neither instances nor a history worth reporting.
-    pub fn new(
+    pub(crate) fn new(
         app: &'s AppName,
         instances: &'s [ScannedInstance<'s>],
         state: &'s HealthState,
@@ -271,7 +271,7 @@ impl<'s> ScannedApplication<'s> {
     }
 
     /// The N in "2 of N UP". An application that is down keeps the size that it had.
-    pub fn total(&self) -> usize {
+    pub(crate) fn total(&self) -> usize {
         let previous = self.history.filter(|_| self.counts.up == 0).map_or(0, |it| it.departures.0 as usize);
         self.instances.len().max(previous).max(self.min_instances.unwrap_or(0)).max(1)
     }

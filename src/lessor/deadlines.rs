@@ -170,7 +170,7 @@ impl Deadlines {
     }
 
     #[cfg(test)]
-    pub fn contains(&self, key: &InstanceKey) -> bool {
+    pub(crate) fn contains(&self, key: &InstanceKey) -> bool {
         self.leases.contains_key(key)
     }
 

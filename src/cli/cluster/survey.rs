@@ -66,7 +66,7 @@ impl ClusterSurvey {
 
     /// Builds a survey from a single node's status.
     #[cfg(test)]
-    pub fn from_status(status: ClusterStatus) -> Self {
+    pub(crate) fn from_status(status: ClusterStatus) -> Self {
         let members = members([&status].into_iter());
         Self { status, raw: Value::Null, urls: Vec::new(), members }
     }

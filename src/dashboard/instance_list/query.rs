@@ -5,7 +5,7 @@ use rs_registry_core::registry::AppName;
 use super::SortColumn;
 use crate::health::scan::{InstanceHealth, ScannedInstance};
 
-pub const MAX_LIMIT: usize = 200;
+pub(crate) const MAX_LIMIT: usize = 200;
 const DEFAULT_LIMIT: usize = 50;
 pub(super) const MAX_TEXT_BYTES: usize = 256;
 const PARAMETERS: &str =
@@ -13,7 +13,7 @@ const PARAMETERS: &str =
 
 /// Filters, sort order and pagination for the instance list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InstanceQuery {
+pub(crate) struct InstanceQuery {
     /// All terms must match.
     terms: Vec<SearchTerm>,
     pub(super) app: Option<String>,
@@ -42,7 +42,7 @@ enum SearchTerm {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum QueryError {
+pub(crate) enum QueryError {
     #[error("unknown parameter {name:?}: use {known}")]
     UnknownParameter { name: String, known: &'static str },
     #[error("{name} must be {wanted}")]
@@ -69,7 +69,7 @@ impl Default for InstanceQuery {
 }
 
 impl InstanceQuery {
-    pub fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, QueryError> {
+    pub(crate) fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, QueryError> {
         let mut query = Self::default();
         for (name, value) in parameters {
             query.set(name, value)?;

@@ -122,7 +122,7 @@ fn first_unreadable(bytes: &[u8]) -> Option<UnreadableRecord> {
 }
 
 #[cfg(test)]
-pub fn decodes_completely(bytes: &[u8]) -> bool {
+pub(crate) fn decodes_completely(bytes: &[u8]) -> bool {
     first_unreadable(bytes).is_none()
 }
 

@@ -32,7 +32,7 @@ impl Resolver {
 /// Connects without TLS.
 #[cfg(test)]
 #[derive(Debug)]
-pub struct TcpConnector(pub Resolver);
+pub(crate) struct TcpConnector(pub Resolver);
 
 #[cfg(test)]
 #[tonic::async_trait]

@@ -9,7 +9,7 @@ use super::resource_type::ResourceType;
 
 /// How a client handles a response for a type that it has fully unsubscribed from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum UnsubscribedBehavior {
+pub(crate) enum UnsubscribedBehavior {
     #[default]
     Acks,
     /// Stores the nonce without acknowledging it, like recent grpc-java versions.
@@ -22,7 +22,7 @@ pub enum UnsubscribedBehavior {
 
 /// Models the strictest real clients: it NACKs any response that contains endpoints for `C`.
 #[derive(Default)]
-pub struct StrictClient {
+pub(crate) struct StrictClient {
     pub behavior: UnsubscribedBehavior,
     pub names: BTreeMap<ResourceType, Vec<String>>,
     pub nonces: BTreeMap<ResourceType, String>,
@@ -33,7 +33,7 @@ pub struct StrictClient {
 }
 
 impl StrictClient {
-    pub fn send_request(&mut self, resource_type: &ResourceType, error: Option<&str>) {
+    pub(crate) fn send_request(&mut self, resource_type: &ResourceType, error: Option<&str>) {
         let error_detail = error.map(|message| RpcStatus { code: 3, message: message.to_owned() });
         self.requests.push_back(DiscoveryRequest {
             type_url: resource_type.url().to_owned(),
@@ -44,7 +44,7 @@ impl StrictClient {
         });
     }
 
-    pub fn receive(&mut self, response: DiscoveryResponse) {
+    pub(crate) fn receive(&mut self, response: DiscoveryResponse) {
         let resource_type = ResourceType::from_url(&response.type_url);
         let resource_name = |value: &[u8]| match resource_type {
             ResourceType::Clusters => Cluster::decode(value).unwrap().name,

@@ -13,13 +13,13 @@ use super::source::SourceListing;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 #[derive(Debug)]
-pub struct Dump {
+pub(crate) struct Dump {
     pub path: PathBuf,
     pub(super) reading: SourceListing,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum DumpError {
+pub(crate) enum DumpError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("it exceeds the limit of {} MiB, uncompressed; save it as JSON, which is smaller than XML", MAX_APPLICATIONS_BYTES >> 20)]
@@ -35,7 +35,7 @@ impl Dump {
     ///
     /// # Errors
     /// If the file is unreadable, too large, or not a complete registry.
-    pub fn read(path: &Path) -> Result<Self, DumpError> {
+    pub(crate) fn read(path: &Path) -> Result<Self, DumpError> {
         let file: Box<dyn Read> =
             if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
         let mut bytes = Vec::new();

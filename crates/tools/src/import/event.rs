@@ -10,7 +10,7 @@ use super::stats::ImportStats;
 use super::writer::WriteError;
 
 #[derive(Debug)]
-pub enum ImportEvent {
+pub(crate) enum ImportEvent {
     SourceLost {
         url: ServerUrl,
         reason: SourceError,

@@ -36,7 +36,7 @@ const MAX_REPORTED: usize = 10_000;
 
 /// Keeps the cluster in sync with the sources until dropped.
 #[derive(Debug)]
-pub struct ContinuousImport {
+pub(crate) struct ContinuousImport {
     sources: Vec<SourceState>,
     reconciler: ImportReconciler,
     writer: BatchWriter,
@@ -76,7 +76,7 @@ struct SourceUpdate {
 
 impl ContinuousImport {
     /// Continues from the initial import, polling each source once per `interval`.
-    pub fn new(
+    pub(crate) fn new(
         sources: Vec<ImportSource>,
         imported: Import,
         writer: BatchWriter,
@@ -106,14 +106,14 @@ impl ContinuousImport {
     }
 
     /// Totals since the initial import.
-    pub fn stats(&self) -> ImportStats {
+    pub(crate) fn stats(&self) -> ImportStats {
         let mut stats = self.stats;
         stats.merge(&self.since_report);
         stats
     }
 
     /// Runs forever. The future may be dropped at any time.
-    pub async fn run(&mut self, mut report: impl FnMut(ImportEvent)) -> Infallible {
+    pub(crate) async fn run(&mut self, mut report: impl FnMut(ImportEvent)) -> Infallible {
         let mut polls = JoinSet::new();
         loop {
             while let Some(polled) = polls.try_join_next() {

@@ -16,13 +16,13 @@ const RENEWALS_PER_DURATION: u32 = 3;
 
 /// An instance as listed by a source. Only the timestamps needed to pick the newer entry are retained.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SourceInstance {
+pub(crate) struct SourceInstance {
     pub registration: Registration,
 }
 
 /// Instances that are not imported, with reasons. Beyond a limit, they are only counted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SkippedInstances {
+pub(crate) struct SkippedInstances {
     /// Keyed by printable instance name.
     reasons: BTreeMap<String, String>,
     overflow: usize,
@@ -32,7 +32,7 @@ const MAX_REASONS: usize = 1_000;
 
 impl SourceInstance {
     /// Validates an instance as if its client had registered it. The error is its name and the reason.
-    pub fn validate(instance: ListedInstance) -> Result<(InstanceKey, Arc<Self>), (String, String)> {
+    pub(crate) fn validate(instance: ListedInstance) -> Result<(InstanceKey, Arc<Self>), (String, String)> {
         let ListedInstance { document, renewed_ms, .. } = instance;
         let id = document.effective_id().unwrap_or("?");
         let name = format!("{}({})", printable_name(&document.app.to_uppercase()), printable_name(id));
@@ -70,16 +70,16 @@ impl SourceInstance {
         Ok((accepted.key, Arc::new(Self { registration })))
     }
 
-    pub fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> Status {
         self.registration.status
     }
 
-    pub fn overridden(&self) -> Option<Status> {
+    pub(crate) fn overridden(&self) -> Option<Status> {
         self.registration.overridden
     }
 
     /// Whether the two are indistinguishable to clients.
-    pub fn is_equivalent(&self, other: &Self) -> bool {
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
         let visible_fields = |listed: &Self| {
             let Registration { status, overridden, last_dirty_ms, .. } = listed.registration;
             (status, overridden, last_dirty_ms)
@@ -88,7 +88,7 @@ impl SourceInstance {
             && self.registration.instance == other.registration.instance
     }
 
-    pub fn renewal_interval(&self) -> Duration {
+    pub(crate) fn renewal_interval(&self) -> Duration {
         Duration::from_millis(self.registration.lease.duration_ms) / RENEWALS_PER_DURATION
     }
 }
@@ -100,7 +100,7 @@ pub(crate) fn key_of(instance: &ListedInstance) -> Option<InstanceKey> {
 }
 
 impl SkippedInstances {
-    pub fn add(&mut self, name: String, reason: String) {
+    pub(crate) fn add(&mut self, name: String, reason: String) {
         if self.reasons.len() < MAX_REASONS || self.reasons.contains_key(&name) {
             self.reasons.insert(name, reason);
         } else {
@@ -108,23 +108,23 @@ impl SkippedInstances {
         }
     }
 
-    pub fn add_unreadable(&mut self, unreadable: InvalidInstance) {
+    pub(crate) fn add_unreadable(&mut self, unreadable: InvalidInstance) {
         self.add(unreadable.name, unreadable.reason.to_string());
     }
 
-    pub fn merge(&mut self, others: Self) {
+    pub(crate) fn merge(&mut self, others: Self) {
         for (name, reason) in others.reasons {
             self.add(name, reason);
         }
         self.overflow += others.overflow;
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.reasons.len() + self.overflow
     }
 
     /// Names and reasons, excluding instances beyond the limit.
-    pub fn reasons(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn reasons(&self) -> impl Iterator<Item = (&str, &str)> {
         self.reasons.iter().map(|(name, reason)| (name.as_str(), reason.as_str()))
     }
 }

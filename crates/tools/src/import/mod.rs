@@ -18,12 +18,9 @@ mod stats;
 mod task;
 mod writer;
 
-pub use check::{Report, check};
-pub use dump::{Dump, DumpError};
-pub use event::ImportEvent;
-pub use follow::ContinuousImport;
-pub use listed::SkippedInstances;
-pub use once::{Import, ImportError, SourceOutcome};
-pub use source::{ImportSource, SourceError};
-pub use stats::ImportStats;
-pub use writer::{BatchWriter, NodeError, WriteError};
+pub(crate) use check::check;
+pub(crate) use dump::Dump;
+pub(crate) use follow::ContinuousImport;
+pub(crate) use once::{Import, ImportError, SourceOutcome};
+pub(crate) use source::ImportSource;
+pub(crate) use writer::{BatchWriter, NodeError, WriteError};

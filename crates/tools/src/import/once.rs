@@ -17,7 +17,7 @@ use super::writer::{BatchWriter, WriteError};
 
 /// The data read from the sources, and the result of writing it.
 #[derive(Debug)]
-pub struct Import {
+pub(crate) struct Import {
     pub(super) reconciler: ImportReconciler,
     /// In command-line order.
     pub sources: Vec<SourceOutcome>,
@@ -30,14 +30,14 @@ pub struct Import {
 }
 
 #[derive(Debug)]
-pub struct SourceOutcome {
+pub(crate) struct SourceOutcome {
     pub url: ServerUrl,
     /// The number of importable instances.
     pub read: Result<usize, SourceError>,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum ImportError {
+pub(crate) enum ImportError {
     #[error("none of the source servers could be read: {0}")]
     NoSource(String),
     #[error(transparent)]
@@ -51,7 +51,7 @@ impl Import {
     ///
     /// # Errors
     /// [`ImportError::NoSource`] if every source fails and there are no dumps.
-    pub async fn read(sources: &[ImportSource], dumps: Vec<Dump>) -> Result<Self, ImportError> {
+    pub(crate) async fn read(sources: &[ImportSource], dumps: Vec<Dump>) -> Result<Self, ImportError> {
         let now = Instant::now().into_std();
         let listings = join_all(sources.iter().map(ImportSource::read)).await;
         let (mut reconciler, mut skipped) =
@@ -81,7 +81,7 @@ impl Import {
     }
 
     /// Finds the instances that this cluster already has, so that they are only renewed.
-    pub async fn compare(&mut self, writer: &BatchWriter) -> Result<(), WriteError> {
+    pub(crate) async fn compare(&mut self, writer: &BatchWriter) -> Result<(), WriteError> {
         for (key, listed) in writer.read().await?.listed {
             self.reconciler.record_existing(&key, Arc::clone(&listed));
         }
@@ -89,12 +89,12 @@ impl Import {
     }
 
     /// The number of instances that already match the sources. Valid after [`Import::compare`].
-    pub fn existing_count(&self) -> usize {
+    pub(crate) fn existing_count(&self) -> usize {
         self.reconciler.existing_count()
     }
 
     /// Writes all instances, calling `progress` with the number completed.
-    pub async fn write(
+    pub(crate) async fn write(
         &mut self,
         writer: &mut BatchWriter,
         mut progress: impl FnMut(usize),

@@ -21,14 +21,14 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A Eureka server to import from.
 #[derive(Debug, Clone)]
-pub struct ImportSource {
+pub(crate) struct ImportSource {
     client: HttpClient,
     url: ServerUrl,
 }
 
 /// A decoded full registry or delta.
 #[derive(Debug, Default)]
-pub struct SourceListing {
+pub(crate) struct SourceListing {
     pub listed: Vec<(InstanceKey, Arc<SourceInstance>)>,
     /// Instances that a delta reports as deregistered.
     pub deleted: Vec<InstanceKey>,
@@ -49,7 +49,7 @@ impl SourceListing {
 
 /// An error reading a source. Every message names the server.
 #[derive(Debug, thiserror::Error)]
-pub enum SourceError {
+pub(crate) enum SourceError {
     #[error(transparent)]
     Http(#[from] HttpClientError),
     #[error(
@@ -76,16 +76,16 @@ pub enum SourceError {
 
 impl ImportSource {
     /// `url` must include the API path, such as `/eureka`.
-    pub fn new(client: HttpClient, url: ServerUrl) -> Self {
+    pub(crate) fn new(client: HttpClient, url: ServerUrl) -> Self {
         Self { client, url }
     }
 
-    pub fn url(&self) -> &ServerUrl {
+    pub(crate) fn url(&self) -> &ServerUrl {
         &self.url
     }
 
     /// Reads the full registry.
-    pub async fn read(&self) -> Result<SourceListing, SourceError> {
+    pub(crate) async fn read(&self) -> Result<SourceListing, SourceError> {
         let response = self.get("/apps/").await?;
         match response.status {
             StatusCode::OK => {}
@@ -100,7 +100,7 @@ impl ImportSource {
     }
 
     /// Reads recent changes. Returns `None` if the server does not serve a delta.
-    pub async fn read_delta(&self) -> Result<Option<SourceListing>, SourceError> {
+    pub(crate) async fn read_delta(&self) -> Result<Option<SourceListing>, SourceError> {
         let response = self.get("/apps/delta").await?;
         match response.status {
             // Eureka clients also treat an empty body as no delta.

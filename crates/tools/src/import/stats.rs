@@ -6,7 +6,7 @@ use super::merge::TaskOutcome;
 
 /// Instance counts by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ImportStats {
+pub(crate) struct ImportStats {
     pub registered: u64,
     /// The subset of `registered` that has an override.
     pub overridden: u64,
@@ -25,7 +25,7 @@ pub struct ImportStats {
 }
 
 impl ImportStats {
-    pub fn record(&mut self, outcome: TaskOutcome) {
+    pub(crate) fn record(&mut self, outcome: TaskOutcome) {
         match outcome {
             TaskOutcome::Registered { overridden } => {
                 self.registered += 1;
@@ -42,7 +42,7 @@ impl ImportStats {
         }
     }
 
-    pub fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         self.registered += other.registered;
         self.overridden += other.overridden;
         self.confirmed += other.confirmed;
@@ -55,7 +55,7 @@ impl ImportStats {
     }
 
     /// Whether anything other than renewals happened.
-    pub fn has_changes(&self) -> bool {
+    pub(crate) fn has_changes(&self) -> bool {
         let Self { registered, cancelled, owned_elsewhere, rejected, failed, abandoned, .. } = self;
         registered + cancelled + owned_elsewhere + rejected + failed + abandoned > 0
     }

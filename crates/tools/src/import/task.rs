@@ -9,13 +9,13 @@ use super::listed::SourceInstance;
 
 /// The steps for one instance. They must be sent in the same batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImportTask {
+pub(crate) struct ImportTask {
     pub key: InstanceKey,
     pub steps: Vec<ImportStep>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ImportStep {
+pub(crate) enum ImportStep {
     Register(Arc<SourceInstance>),
     SetStatus(Status),
     /// Removes the override and sets this status.
@@ -26,7 +26,11 @@ pub enum ImportStep {
 
 impl ImportTask {
     /// Registers an instance as listed. `local_override` is its current override in this cluster.
-    pub fn register(key: InstanceKey, listed: &Arc<SourceInstance>, local_override: Option<Status>) -> Self {
+    pub(crate) fn register(
+        key: InstanceKey,
+        listed: &Arc<SourceInstance>,
+        local_override: Option<Status>,
+    ) -> Self {
         let mut steps = Vec::new();
         let overridden = listed.overridden();
         // A registration does not change an existing override.
@@ -44,15 +48,15 @@ impl ImportTask {
         Self { key, steps }
     }
 
-    pub fn renew(key: InstanceKey, listed: &Arc<SourceInstance>) -> Self {
+    pub(crate) fn renew(key: InstanceKey, listed: &Arc<SourceInstance>) -> Self {
         Self { key, steps: vec![ImportStep::Renew(listed.clone())] }
     }
 
-    pub fn cancel(key: InstanceKey) -> Self {
+    pub(crate) fn cancel(key: InstanceKey) -> Self {
         Self { key, steps: vec![ImportStep::Cancel] }
     }
 
-    pub fn items(&self) -> Vec<OutgoingItem<'_>> {
+    pub(crate) fn items(&self) -> Vec<OutgoingItem<'_>> {
         self.steps.iter().map(|step| self.item(step)).collect()
     }
 

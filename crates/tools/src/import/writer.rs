@@ -25,7 +25,7 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub struct BatchWriter {
+pub(crate) struct BatchWriter {
     client: HttpClient,
     /// URLs including the Eureka API path, such as `/eureka`.
     nodes: Vec<ServerUrl>,
@@ -39,7 +39,7 @@ pub struct BatchWriter {
 
 /// The cluster's response to a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TaskResult {
+pub(crate) struct TaskResult {
     /// One HTTP status per step.
     pub statuses: Vec<u16>,
     /// Why a step was rejected, if the node gave a reason.
@@ -48,7 +48,7 @@ pub struct TaskResult {
 
 /// A failure to write to the cluster.
 #[derive(Debug, thiserror::Error)]
-pub enum WriteError {
+pub(crate) enum WriteError {
     #[error("no node accepts writes; last error: {0}")]
     Unavailable(#[source] Box<NodeError>),
     #[error(transparent)]
@@ -62,7 +62,7 @@ pub enum WriteError {
 
 /// Why a node did not accept a batch.
 #[derive(Debug, thiserror::Error)]
-pub enum NodeError {
+pub(crate) enum NodeError {
     #[error(transparent)]
     Http(#[from] HttpClientError),
     #[error("{0} returned {1}")]
@@ -107,17 +107,17 @@ impl NodeError {
 
 impl BatchWriter {
     /// `timeout` bounds each batch, including retries across all nodes.
-    pub fn new(client: HttpClient, nodes: Vec<ServerUrl>, timeout: Duration) -> Self {
+    pub(crate) fn new(client: HttpClient, nodes: Vec<ServerUrl>, timeout: Duration) -> Self {
         Self { client, nodes, current: 0, max_batch_size: MAX_OUTGOING_ITEMS, timeout }
     }
 
     #[must_use]
-    pub fn with_timeout(self, timeout: Duration) -> Self {
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
     /// Reads the registry from the first node that responds.
-    pub async fn read(&self) -> Result<SourceListing, WriteError> {
+    pub(crate) async fn read(&self) -> Result<SourceListing, WriteError> {
         let mut last_error = WriteError::NoNode;
         for node in &self.nodes {
             match ImportSource::new(self.client.clone(), node.clone()).read().await {
@@ -130,7 +130,7 @@ impl BatchWriter {
 
     /// Writes as many leading tasks as fit in one batch, and returns a result for each. Fails on a timeout or
     /// a non-retryable error.
-    pub async fn write(&mut self, tasks: &[ImportTask]) -> Result<Vec<TaskResult>, WriteError> {
+    pub(crate) async fn write(&mut self, tasks: &[ImportTask]) -> Result<Vec<TaskResult>, WriteError> {
         loop {
             let mut batch = OutgoingBatch::default();
             let fit =

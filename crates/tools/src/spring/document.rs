@@ -6,7 +6,7 @@ use super::key::{canonical_key, display_key};
 
 /// Deliberately not `Debug`: the value may be a password.
 #[derive(Clone)]
-pub struct Property {
+pub(crate) struct Property {
     key: String,
     /// Unexpanded. A list of scalars is joined with commas, which Spring binds the same way.
     pub(super) value: String,
@@ -15,7 +15,7 @@ pub struct Property {
 
 impl Property {
     /// The key as written in the file, as far as it is safe to print.
-    pub fn display_name(&self) -> String {
+    pub(crate) fn display_name(&self) -> String {
         // A lone word is more likely a value that wrapped onto its own line than a key.
         if self.value.is_empty() && !self.key.contains('.') {
             return format!("(line {})", self.line);
@@ -58,7 +58,7 @@ impl Document {
 /// A syntax error or an exceeded limit. The reason never quotes the file.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {reason}")]
-pub struct SyntaxError {
+pub(crate) struct SyntaxError {
     pub line: usize,
     pub reason: String,
 }

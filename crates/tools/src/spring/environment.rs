@@ -6,7 +6,7 @@ use super::document::{Document, Property};
 use super::key::canonical_key;
 
 #[derive(Clone)]
-pub struct Environment {
+pub(crate) struct Environment {
     /// By canonical key.
     properties: BTreeMap<String, Property>,
     /// Name and value, by [`variable_key`].
@@ -21,7 +21,7 @@ pub(super) struct RawValue<'a> {
 }
 
 impl Environment {
-    pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
+    pub(crate) fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
         let variables = variables.into_iter().map(|(name, value)| (variable_key(&name), (name, value)));
         Self { properties: BTreeMap::new(), variables: variables.collect() }
     }
@@ -32,12 +32,12 @@ impl Environment {
     }
 
     /// The properties from files, sorted by canonical key.
-    pub fn properties(&self) -> impl Iterator<Item = (&str, &Property)> {
+    pub(crate) fn properties(&self) -> impl Iterator<Item = (&str, &Property)> {
         self.properties.iter().map(|(key, property)| (key.as_str(), property))
     }
 
     /// Whether the key has a non-blank value.
-    pub fn is_set(&self, key: &str) -> bool {
+    pub(crate) fn is_set(&self, key: &str) -> bool {
         self.raw(key).is_some_and(|value| !value.text.trim().is_empty())
     }
 

@@ -13,7 +13,7 @@ use super::{properties, yaml};
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub(crate) enum FileError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("the file exceeds the limit of {} MiB; pass application.yml or application.properties", MAX_FILE_BYTES >> 20)]

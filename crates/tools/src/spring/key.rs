@@ -5,7 +5,7 @@ const SECRET_SUFFIXES: [&str; 8] =
     ["password", "passwd", "pass", "pwd", "secret", "token", "credential", "credentials"];
 
 /// Maps all spellings of a key to one: `serviceUrl`, `service-url` and `service_url` are equal, as are `a[b]` and `a.b`.
-pub fn canonical_key(key: &str) -> String {
+pub(crate) fn canonical_key(key: &str) -> String {
     let significant = key.chars().filter(|c| !matches!(c, '-' | '_' | ']'));
     let dotted: String = significant.map(|c| if c == '[' { '.' } else { c.to_ascii_lowercase() }).collect();
     dotted.replace("..", ".")
@@ -19,7 +19,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
 
 /// Truncates a key where a typo may have turned a value into part of it, as in `{password:hunter2}` or
 /// `password: {hunter2}`.
-pub fn display_key(key: &str) -> String {
+pub(crate) fn display_key(key: &str) -> String {
     let is_plain = |c: &char| c.is_ascii_alphanumeric() || "._-[]/*".contains(*c);
     let plain: String = key.chars().take_while(is_plain).take(MAX_DISPLAYED_CHARS).collect();
     let mut displayed = String::new();

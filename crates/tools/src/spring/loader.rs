@@ -17,7 +17,7 @@ const LEGACY_ON_PROFILE: &str = "spring.profiles";
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "properties"];
 const MAX_PROFILES: usize = 64;
 
-pub struct LoadedConfig {
+pub(crate) struct LoadedConfig {
     pub environment: Environment,
     /// In ascending precedence.
     pub files: Vec<PathBuf>,
@@ -28,7 +28,7 @@ pub struct LoadedConfig {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum LoadError {
+pub(crate) enum LoadError {
     #[error("cannot read {path:?}: {cause}")]
     File { path: PathBuf, cause: FileError },
     #[error("cannot read {path:?}: line {line}: invalid profile expression; write it like `a & (b | !c)`")]
@@ -48,7 +48,7 @@ struct ConfigFile {
 ///
 /// # Errors
 /// If a file is unreadable or malformed, or if profiles are defined and none of them was requested.
-pub fn load(
+pub(crate) fn load(
     paths: &[PathBuf],
     requested: &[String],
     variables: &Environment,

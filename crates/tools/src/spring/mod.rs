@@ -13,9 +13,7 @@ mod profile_expression;
 mod properties;
 mod yaml;
 
-pub use document::Property;
-pub use environment::Environment;
-pub use file::FileError;
-pub use key::{canonical_key, display_key};
-pub use loader::{LoadError, LoadedConfig, load};
-pub use placeholder::{Expansion, OPAQUE};
+pub(crate) use environment::Environment;
+pub(crate) use key::{canonical_key, display_key};
+pub(crate) use loader::{LoadedConfig, load};
+pub(crate) use placeholder::OPAQUE;

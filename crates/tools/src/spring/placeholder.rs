@@ -7,7 +7,7 @@ use super::key::{display_key, is_secret};
 
 /// Stands in for a placeholder that is unresolvable or names a secret. Secrets are never expanded, so they cannot
 /// leak through another key, and a URL stays usable when only its password is unknown.
-pub const OPAQUE: char = '\u{fffd}';
+pub(crate) const OPAQUE: char = '\u{fffd}';
 
 /// Also what ends a circular reference.
 const MAX_DEPTH: usize = 32;
@@ -16,7 +16,7 @@ const MAX_EXPANDED_BYTES: usize = 64 * 1024;
 
 /// An expanded value. The names in it are safe to print; the text is not.
 #[derive(Default)]
-pub struct Expansion {
+pub(crate) struct Expansion {
     pub text: String,
     /// Placeholders that are unset and have no default, are circular, or exceed a limit.
     pub unresolved: BTreeSet<String>,
@@ -29,7 +29,7 @@ pub struct Expansion {
 
 impl Environment {
     /// Returns the trimmed and expanded value of a key.
-    pub fn get(&self, key: &str) -> Option<Expansion> {
+    pub(crate) fn get(&self, key: &str) -> Option<Expansion> {
         let raw = self.raw(key)?;
         let mut expansion = Expansion::default();
         expansion.variables.extend(raw.variable.map(display_key));

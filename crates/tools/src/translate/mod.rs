@@ -16,13 +16,13 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU16;
 
 use self::key_reader::KeyReader;
-pub use self::output::Output;
+pub(crate) use self::output::Output;
 use self::security::Security;
 use self::topology::{EurekaServers, Topology};
-pub use self::topology::{NodeAddress, TopologyError};
+pub(crate) use self::topology::{NodeAddress, TopologyError};
 use crate::spring::LoadedConfig;
 
-pub struct Options<'a> {
+pub(crate) struct Options<'a> {
     /// The new nodes. If empty, each Eureka server is replaced by a node at the same address.
     pub nodes: &'a [NodeAddress],
     /// Defaults to the node that replaces the translated server, or to the first of `nodes`.
@@ -32,7 +32,7 @@ pub struct Options<'a> {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum TranslateError {
+pub(crate) enum TranslateError {
     #[error(
         "found no eureka.*, server.* or spring.* keys; pass the Eureka server's application.yml or .properties"
     )]
@@ -43,7 +43,7 @@ pub enum TranslateError {
 
 /// # Errors
 /// If the input is not a Spring configuration, or `options` do not describe a usable cluster.
-pub fn translate(config: &LoadedConfig, options: &Options<'_>) -> Result<Output, TranslateError> {
+pub(crate) fn translate(config: &LoadedConfig, options: &Options<'_>) -> Result<Output, TranslateError> {
     let is_spring_key =
         |key: &str| ["eureka.", "server.", "spring."].iter().any(|prefix| key.starts_with(prefix));
     if config.skipped_documents.is_empty()

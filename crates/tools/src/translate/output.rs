@@ -3,7 +3,7 @@
 use rs_registry_support::input::printable;
 
 #[derive(Debug, Default)]
-pub struct Output {
+pub(crate) struct Output {
     pub toml: String,
     /// What the operator still has to do. Each item is also a `TODO` comment in the text.
     pub todos: Vec<String>,

@@ -21,7 +21,7 @@ pub(crate) const UNKNOWN_HOST: &str = "this-server.invalid";
 pub(crate) const THIRD_NODE_HOST: &str = "third-node.invalid";
 
 #[derive(Debug, thiserror::Error)]
-pub enum TopologyError {
+pub(crate) enum TopologyError {
     #[error("--node-id {id} is out of range; the cluster has nodes 1 to {count}")]
     NodeId { id: usize, count: usize },
     #[error(
@@ -36,7 +36,7 @@ pub enum TopologyError {
 
 /// `HOST` or `HOST:HTTP_PORT` of a new node.
 #[derive(Debug, Clone)]
-pub struct NodeAddress {
+pub(crate) struct NodeAddress {
     host: String,
     http_port: Option<u16>,
 }

@@ -64,7 +64,7 @@ impl WatchProgress {
 #[cfg(test)]
 impl WatchProgress {
     /// Progress that is not registered as a reader, so no drain waits for it.
-    pub fn untracked() -> Self {
+    pub(crate) fn untracked() -> Self {
         Self(Arc::new(WatchProgressInner {
             taken: AtomicU64::new(0),
             sent: Arc::default(),
@@ -72,7 +72,7 @@ impl WatchProgress {
         }))
     }
 
-    pub fn sent_index(&self) -> u64 {
+    pub(crate) fn sent_index(&self) -> u64 {
         self.0.sent.load(Ordering::Relaxed)
     }
 }

@@ -11,16 +11,16 @@ use crate::config::SelfPreservationSettings;
 use crate::lessor::deadlines::{Deadlines, LeaseDiscovery, LeaseProfile};
 use crate::lessor::self_preservation::{LessorDecisions, SelfPreservation};
 
-pub const TICK_MS: u64 = 250;
-pub const DURATION_MS: u64 = 90_000;
-pub const INTERVAL_MS: u64 = 30_000;
-pub const HOLD_MS: u64 = 600_000;
+pub(crate) const TICK_MS: u64 = 250;
+pub(crate) const DURATION_MS: u64 = 90_000;
+pub(crate) const INTERVAL_MS: u64 = 30_000;
+pub(crate) const HOLD_MS: u64 = 600_000;
 /// Maximum delay in reporting an expired lease: one tick for its bucket and one for the next check.
-pub const SLACK_MS: u64 = 2 * TICK_MS;
+pub(crate) const SLACK_MS: u64 = 2 * TICK_MS;
 /// Log time at which the lease clock reads 0.
-pub const LOG_EPOCH_MS: i64 = 1_700_000_000_000;
+pub(crate) const LOG_EPOCH_MS: i64 = 1_700_000_000_000;
 
-pub fn settings() -> SelfPreservationSettings {
+pub(crate) fn settings() -> SelfPreservationSettings {
     SelfPreservationSettings {
         enabled: true,
         threshold_percent: 15,
@@ -38,7 +38,7 @@ struct SimulatedClient {
     profile: LeaseProfile,
 }
 
-pub struct Simulation {
+pub(crate) struct Simulation {
     pub settings: SelfPreservationSettings,
     pub deadlines: Deadlines,
     pub self_preservation: SelfPreservation,
@@ -54,7 +54,7 @@ pub struct Simulation {
 
 impl Simulation {
     /// Creates applications of the given sizes and runs them until renewals reach a steady state.
-    pub fn new(settings: SelfPreservationSettings, sizes: &[usize]) -> Self {
+    pub(crate) fn new(settings: SelfPreservationSettings, sizes: &[usize]) -> Self {
         let mut sim = Self {
             settings,
             deadlines: Deadlines::new(Duration::from_millis(TICK_MS), settings.window),
@@ -72,7 +72,7 @@ impl Simulation {
     }
 
     /// Starts `sizes[n]` new clients for application `n`.
-    pub fn start(&mut self, sizes: &[usize]) {
+    pub(crate) fn start(&mut self, sizes: &[usize]) {
         for (app, size) in sizes.iter().enumerate() {
             for _ in 0..*size {
                 let index = self.clients.len();
@@ -90,7 +90,7 @@ impl Simulation {
     }
 
     /// Moves these clients into a lane. With [`LeaseOwner::Peer`], the lane represents another site.
-    pub fn move_to_lane(&mut self, indexes: Range<usize>, lane: &str, owner: LeaseOwner) {
+    pub(crate) fn move_to_lane(&mut self, indexes: Range<usize>, lane: &str, owner: LeaseOwner) {
         for client in &mut self.clients[indexes] {
             self.deadlines.remove(&client.key);
             client.key = key_of(&format!("{}-LANE-{lane}", client.key.app), client.key.id.as_str());
@@ -105,7 +105,7 @@ impl Simulation {
         }
     }
 
-    pub fn renew(&mut self, index: usize) {
+    pub(crate) fn renew(&mut self, index: usize) {
         self.renew_seq += 1;
         let client = &mut self.clients[index];
         client.renewed_ms = self.now_ms;
@@ -114,7 +114,7 @@ impl Simulation {
         self.deadlines.renew(&client.key, &client.lease, LeaseDiscovery::Renewed, self.now_ms);
     }
 
-    pub fn advance(&mut self, length_ms: u64) {
+    pub(crate) fn advance(&mut self, length_ms: u64) {
         let end_ms = self.now_ms + length_ms;
         while self.now_ms < end_ms {
             self.now_ms += TICK_MS;
@@ -129,7 +129,7 @@ impl Simulation {
     }
 
     /// Runs one decision round and commits all of its results.
-    pub fn check(&mut self) {
+    pub(crate) fn check(&mut self) {
         let LessorDecisions { expire, activate, update, deactivate, has_more: _ } =
             self.self_preservation.decide(&mut self.deadlines, self.now_ms);
         self.activations += activate.len();
@@ -148,11 +148,11 @@ impl Simulation {
     }
 
     /// Replaces the leader. The new leader has only the replicated state.
-    pub fn change_leader(&mut self) {
+    pub(crate) fn change_leader(&mut self) {
         self.take_over(LeaseDiscovery::Inherited);
     }
 
-    pub fn restart_cluster(&mut self) {
+    pub(crate) fn restart_cluster(&mut self) {
         self.take_over(LeaseDiscovery::Restored);
     }
 
@@ -171,16 +171,16 @@ impl Simulation {
         self.self_preservation.reset(active_scopes.into_iter());
     }
 
-    pub fn disconnect(&mut self, indexes: Range<usize>) {
+    pub(crate) fn disconnect(&mut self, indexes: Range<usize>) {
         self.disconnected.extend(indexes);
     }
 
-    pub fn active_scopes(&self) -> Vec<String> {
+    pub(crate) fn active_scopes(&self) -> Vec<String> {
         self.self_preservation.active.keys().map(ToString::to_string).collect()
     }
 
     /// Asserts that each of these leases expired within `after_ms` of its last renewal.
-    pub fn assert_expired(&self, indexes: Range<usize>, after_ms: Range<u64>) {
+    pub(crate) fn assert_expired(&self, indexes: Range<usize>, after_ms: Range<u64>) {
         for index in indexes {
             let unrenewed_for_ms =
                 self.expired.get(&index).unwrap_or_else(|| panic!("{index} did not expire"));

@@ -8,11 +8,11 @@ mod instance_rules;
 mod registry_rules;
 mod report;
 
-pub use report::Report;
+pub(crate) use report::Report;
 
 use super::once::Import;
 
-pub fn check(import: &Import) -> Report {
+pub(crate) fn check(import: &Import) -> Report {
     let mut report = Report::new(import.skipped.count());
     for (key, listed) in import.reconciler.newest_entries() {
         for finding in instance_rules::findings(key, &listed.registration) {

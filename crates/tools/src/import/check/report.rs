@@ -10,7 +10,7 @@ use rs_registry_support::input::printable;
 use super::finding::{Finding, Severity, abbreviate};
 
 #[derive(Debug)]
-pub struct Report {
+pub(crate) struct Report {
     /// The ids of the affected instances, by application and finding.
     applications: BTreeMap<String, BTreeMap<Finding, Vec<String>>>,
     /// Rejected instances that have no finding, because the import retains only a limited number of reasons.

@@ -11,7 +11,7 @@ use crate::import::listed::SourceInstance;
 use crate::import::task::{ImportStep, ImportTask};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TaskOutcome {
+pub(crate) enum TaskOutcome {
     Registered {
         overridden: bool,
     },
