@@ -45,7 +45,7 @@ try {
       await keptBy(page, "its client");
 
       await new Promise((ready) => refuser.listen(given.refuser.port, "127.0.0.1", ready));
-      await seen(page, "#eureka-servers-rows td", "KEPT(<img src=http://127.0.0.1:1/x onerror=window.ran=1>): 500");
+      await seen(page, "#eureka-servers-rows td", "KEPT(<img src=http://127.0.0.1:1/x onerror=window.ran=1>) failed: 500");
       assert.equal(await page.$("#eureka-servers tr[data-state='away']"), null);
       assert.deepEqual(await page.evaluate(() => [window.ran ?? null, document.querySelectorAll("img").length]), [null, 0]);
     },
