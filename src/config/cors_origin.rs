@@ -1,4 +1,4 @@
-//! CORS origins, normalized to the form that browsers send in the `CorsOrigin` header.
+//! CORS origins, normalized to the form that browsers send in the `Origin` header.
 
 use std::str::FromStr;
 

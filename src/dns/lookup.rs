@@ -13,7 +13,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use rs_registry_core::registry::Endpoint;
 use rs_registry_core::view::{View, normalized};
 
-/// `_tcp` as normalized by `folded`, like every label in this module.
+/// `_tcp` after `normalized`, like every label in this module.
 const TCP_LABEL: &str = "-tcp";
 const ZONE_PREFIX: &str = "zone-";
 const TARGET_PREFIX: &str = "i-";
@@ -62,7 +62,7 @@ impl ServicePort {
     }
 }
 
-/// Resolves a name from its labels, which must be normalized with `folded`.
+/// Resolves a name from its labels, which must have passed through `normalized`.
 pub(crate) fn resolve<'v>(view: &'v View, labels: &[String]) -> LookupResult<'v> {
     let name = labels.join(".");
     if let Some(endpoints) = view.endpoints(&name) {

@@ -102,14 +102,14 @@ fn build_query(name: &str, qtype: Rtype, edns: EdnsOptions) -> Vec<u8> {
     builder.header_mut().set_id(4711);
     builder.header_mut().set_rd(true);
     let mut builder = builder.question();
-    builder.push((Name::<Vec<u8>>::from_str(name).expect(name), qtype)).expect("room");
+    builder.push((Name::<Vec<u8>>::from_str(name).expect(name), qtype)).expect("ports in range");
     let mut builder = builder.additional();
     if let Some(bytes) = edns.udp_payload_size {
         let add = builder.opt(|opt| {
             opt.set_udp_payload_size(bytes);
             edns.subnet.map_or(Ok(()), |(address, bits)| opt.client_subnet(bits, 0, address))
         });
-        add.expect("room");
+        add.expect("ports in range");
     }
     builder.finish()
 }

@@ -161,14 +161,14 @@ impl HealthMonitor {
 
     fn cluster_snapshot(&self) -> ClusterSnapshot {
         let (consensus, status) = (&self.consensus, self.consensus.status());
-        let (answers, descriptions) = (self.peers.poll_results(), self.peers.descriptions());
+        let (poll_results, descriptions) = (self.peers.poll_results(), self.peers.descriptions());
         let peer = |id: &u64| {
-            let answer = answers.get(id).map(|(_, answer)| answer);
-            let report = answer.and_then(|answer| answer.report());
+            let polled = poll_results.get(id).map(|(_, polled)| polled);
+            let report = polled.and_then(|polled| polled.report());
             let is_unreachable = if status.role == Role::Leader {
                 !status.is_responsive(*id)
             } else {
-                answer.is_some_and(|it| !it.is_reachable())
+                polled.is_some_and(|it| !it.is_reachable())
             };
             NodeSnapshot {
                 is_unreachable,

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::http::error::HttpError;
 use crate::http::request;
-use crate::http::response::{HttpResponse, json as json_answer};
+use crate::http::response::{HttpResponse, json as json_response};
 use crate::http::state::AppState;
 
 /// Maximum length of a parse error in a response.
@@ -79,7 +79,7 @@ pub(crate) async fn json<T: DeserializeOwned>(
     }
     let payload = read(state, &head.headers, body).await?;
     serde_json::from_slice(&payload.bytes)
-        .map_err(|error| json_answer(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})))
+        .map_err(|error| json_response(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})))
 }
 
 /// Builds the error for an unparsable body. The response echoes the request's media type, without parameters.

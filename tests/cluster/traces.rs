@@ -18,7 +18,7 @@ use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, free_addr, until};
 use tokio::runtime::Runtime;
 use tonic::transport::Server;
-use tonic::{Request as Call, Response as Answer, Status};
+use tonic::{Request as Call, Response as GrpcResponse, Status};
 
 const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT_SPAN_ID: &str = "00f067aa0ba902b7";
@@ -31,7 +31,7 @@ struct FakeCollector(Arc<Mutex<Vec<(String, Span)>>>);
 
 #[tonic::async_trait]
 impl TraceService for FakeCollector {
-    async fn export(&self, call: Call<Sent>) -> Result<Answer<Received>, Status> {
+    async fn export(&self, call: Call<Sent>) -> Result<GrpcResponse<Received>, Status> {
         let mut spans = self.0.lock().expect("spans");
         for resource_spans in call.into_inner().resource_spans {
             let attributes = resource_spans.resource.unwrap_or_default().attributes;
@@ -40,7 +40,7 @@ impl TraceService for FakeCollector {
             let node_spans = resource_spans.scope_spans.into_iter().flat_map(|scope| scope.spans);
             spans.extend(node_spans.map(|span| (node.clone(), span)));
         }
-        Ok(Answer::new(Received::default()))
+        Ok(GrpcResponse::new(Received::default()))
     }
 }
 

@@ -108,7 +108,7 @@ async fn subscribe(addr: SocketAddr, id: usize, arrived: mpsc::UnboundedSender<I
         response_nonce: nonce,
         ..DiscoveryRequest::default()
     };
-    requests.send(request_for(0, String::new())).await.expect("room");
+    requests.send(request_for(0, String::new())).await.expect("ports in range");
     let mut client = AggregatedDiscoveryServiceClient::new(channel);
     let received = stream::unfold(received, |mut received: mpsc::Receiver<DiscoveryRequest>| async move {
         received.recv().await.map(|request| (request, received))

@@ -122,7 +122,7 @@ async fn receive(stream: &mut TcpStream) -> io::Result<DeltaResponseHead> {
             continue;
         };
         if head.code != Some(200) {
-            return Err(io::Error::other(format!("the answer is {:?}", head.code)));
+            return Err(io::Error::other(format!("unexpected status {:?}", head.code)));
         }
         let value = |name: &str| {
             let header = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
@@ -130,7 +130,7 @@ async fn receive(stream: &mut TcpStream) -> io::Result<DeltaResponseHead> {
         };
         let length: usize = value("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
         let index = value("etag").and_then(|tag| tag.strip_prefix("W/\"")?.split_once('-')?.0.parse().ok());
-        let index = index.ok_or_else(|| io::Error::other("the answer has no ETag"))?;
+        let index = index.ok_or_else(|| io::Error::other("the response has no ETag"))?;
         let cookie = value("set-cookie").and_then(|cookie| cookie.split(';').next()).map(str::to_owned);
         break (DeltaResponseHead { index, cookie }, length.saturating_sub(received.len() - end));
     };

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use serde_json::json;
 
 use crate::http::admin::probes;
-use crate::http::response::{HttpResponse, json as json_answer};
+use crate::http::response::{HttpResponse, json as json_response};
 use crate::http::state::AppState;
 
 /// `GET /actuator`: the endpoint index. Links omit the host, because a proxy may expose a different one.
@@ -17,16 +17,16 @@ pub(crate) fn index(state: &AppState) -> HttpResponse {
         "health-path": link("/actuator/health/{*path}", true),
         "info": link("/actuator/info", false),
     });
-    json_answer(StatusCode::OK, &json!({"_links": links}))
+    json_response(StatusCode::OK, &json!({"_links": links}))
 }
 
 /// `GET /actuator/health` and `/actuator/health/readiness`: equivalent to `/readyz`.
 pub(crate) fn health(state: &AppState) -> HttpResponse {
     match probes::not_ready_reason(state) {
-        None => json_answer(StatusCode::OK, &json!({"status": "UP"})),
+        None => json_response(StatusCode::OK, &json!({"status": "UP"})),
         Some(reason) => {
             let details = json!({"status": "OUT_OF_SERVICE", "details": {"reason": reason}});
-            json_answer(StatusCode::SERVICE_UNAVAILABLE, &details)
+            json_response(StatusCode::SERVICE_UNAVAILABLE, &details)
         }
     }
 }
@@ -34,10 +34,10 @@ pub(crate) fn health(state: &AppState) -> HttpResponse {
 /// `GET /actuator/health/liveness`: equivalent to `/livez`.
 pub(crate) fn liveness(state: &AppState) -> HttpResponse {
     match probes::liveness_failure(state) {
-        None => json_answer(StatusCode::OK, &json!({"status": "UP"})),
+        None => json_response(StatusCode::OK, &json!({"status": "UP"})),
         Some(reason) => {
             let details = json!({"status": "DOWN", "details": {"reason": reason}});
-            json_answer(StatusCode::SERVICE_UNAVAILABLE, &details)
+            json_response(StatusCode::SERVICE_UNAVAILABLE, &details)
         }
     }
 }
@@ -50,5 +50,5 @@ pub(crate) fn info(state: &AppState) -> HttpResponse {
         "node": {"id": state.consensus.node_id()},
         "cluster": {"name": state.config.cluster_name},
     });
-    json_answer(StatusCode::OK, &info)
+    json_response(StatusCode::OK, &info)
 }

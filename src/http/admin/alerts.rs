@@ -23,7 +23,7 @@ use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
 use crate::http::request_body;
-use crate::http::response::{HttpResponse, empty, json as json_answer};
+use crate::http::response::{HttpResponse, empty, json as json_response};
 use crate::http::state::AppState;
 use crate::raft::propose::WriteMode;
 
@@ -54,7 +54,7 @@ pub struct Rejection(StatusCode, String);
 
 impl From<Rejection> for HttpResponse {
     fn from(Rejection(status, error): Rejection) -> Self {
-        json_answer(status, &json!({"error": error}))
+        json_response(status, &json!({"error": error}))
     }
 }
 

@@ -17,7 +17,7 @@ use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
 use crate::http::admin::troubles::Troubles;
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
-use crate::http::response::{HttpResponse, empty, json as json_answer, text};
+use crate::http::response::{HttpResponse, empty, json as json_response, text};
 use crate::http::state::AppState;
 
 #[derive(Serialize)]
@@ -58,7 +58,7 @@ pub(crate) async fn get_application(state: &Arc<AppState>, app: &str) -> Result<
     });
     Ok(match task.await {
         Ok(Some(application)) => as_json(&application),
-        Ok(None) => json_answer(StatusCode::NOT_FOUND, &json!({"error": "no such application"})),
+        Ok(None) => json_response(StatusCode::NOT_FOUND, &json!({"error": "no such application"})),
         Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),
     })
 }
@@ -66,7 +66,7 @@ pub(crate) async fn get_application(state: &Arc<AppState>, app: &str) -> Result<
 pub(crate) async fn list_changes(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
     let query = match ChangesQuery::parse(QueryParameters::new(query).pairs()) {
         Ok(query) => query,
-        Err(error) => return json_answer(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})),
+        Err(error) => return json_response(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})),
     };
     let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
         return busy_response();

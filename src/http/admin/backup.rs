@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::auth::audit::Requester;
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
-use crate::http::response::{HttpResponse, json as json_answer, with_header};
+use crate::http::response::{HttpResponse, json as json_response, with_header};
 use crate::http::state::AppState;
 use crate::raft::CapturedState;
 use crate::storage::low_priority;
@@ -59,7 +59,7 @@ pub(crate) async fn backup(state: &AppState, request: Request<Body>) -> HttpResp
 }
 
 fn unavailable(reason: &str) -> HttpResponse {
-    let response = json_answer(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": reason}));
+    let response = json_response(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": reason}));
     with_header(response, header::RETRY_AFTER, HeaderValue::from_static("1"))
 }
 

@@ -14,7 +14,7 @@ use crate::http::admin::probes::{disk_failures, not_ready_reason};
 use crate::http::admin::{eureka_peers, self_preservation};
 use crate::http::request;
 use crate::http::request::QueryParameters;
-use crate::http::response::{HttpResponse, empty, json as json_answer, text};
+use crate::http::response::{HttpResponse, empty, json as json_response, text};
 use crate::http::state::AppState;
 use crate::raft::{self, Role, VoterChange};
 use crate::storage::DiskPart;
@@ -28,7 +28,7 @@ pub(crate) async fn cluster(state: &AppState, query: Option<&str>) -> HttpRespon
     }
     let mut state_json = cluster_state(state);
     state_json["members_asked"] = json!(query_peers);
-    json_answer(StatusCode::OK, &state_json)
+    json_response(StatusCode::OK, &state_json)
 }
 
 pub(crate) fn cluster_state(state: &AppState) -> Value {

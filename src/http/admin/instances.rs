@@ -12,7 +12,7 @@ use crate::dashboard::{InstanceQuery, detail, events, list_instances};
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::error::HttpError;
 use crate::http::request::{self, QueryParameters};
-use crate::http::response::{HttpResponse, empty, json as json_answer, text, with_header};
+use crate::http::response::{HttpResponse, empty, json as json_response, text, with_header};
 use crate::http::state::AppState;
 
 /// Maximum time a request waits for a permit before it is rejected.
@@ -23,7 +23,7 @@ const MAX_EVENTS: usize = 16;
 pub(crate) async fn get_instances(state: &AppState, query: Option<&str>) -> HttpResponse {
     let query = match InstanceQuery::parse(QueryParameters::new(query).pairs()) {
         Ok(query) => query,
-        Err(error) => return json_answer(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})),
+        Err(error) => return json_response(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})),
     };
     let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
         return busy_response();
@@ -67,7 +67,7 @@ pub(crate) async fn get_instance(
         Ok((Some(Err(_)), _)) | Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),
         // Include the history: the operator may be investigating why the instance disappeared.
         Ok((None, history)) => {
-            json_answer(StatusCode::NOT_FOUND, &json!({"error": "no such instance", "history": history}))
+            json_response(StatusCode::NOT_FOUND, &json!({"error": "no such instance", "history": history}))
         }
     })
 }

@@ -10,7 +10,7 @@ use crate::auth::audit::Requester;
 use crate::config::HostPort;
 use crate::http::error::HttpError;
 use crate::http::request_body;
-use crate::http::response::{HttpResponse, json as json_answer};
+use crate::http::response::{HttpResponse, json as json_response};
 use crate::http::state::AppState;
 use crate::raft::propose::ProposeError;
 use crate::raft::{MembershipChange, MembershipError, NodeId};
@@ -110,18 +110,18 @@ async fn change(state: &AppState, requester: &Requester, change: MembershipChang
     });
     let result = task.await;
     match result.unwrap_or_else(|error| Err(MembershipError::Unknown(error.to_string()))) {
-        Ok(done) => json_answer(StatusCode::OK, &json!({"done": done})),
+        Ok(done) => json_response(StatusCode::OK, &json!({"done": done})),
         Err(error) => {
             let status = match error {
                 MembershipError::Rejected(_) => StatusCode::CONFLICT,
                 MembershipError::NoLeader => return HttpError::NoLeader.into(),
                 MembershipError::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
             };
-            json_answer(status, &json!({"error": error.to_string()}))
+            json_response(status, &json!({"error": error.to_string()}))
         }
     }
 }
 
 fn invalid_id(id: &str) -> HttpResponse {
-    json_answer(StatusCode::BAD_REQUEST, &json!({"error": format!("invalid node ID {id:?}")}))
+    json_response(StatusCode::BAD_REQUEST, &json!({"error": format!("invalid node ID {id:?}")}))
 }

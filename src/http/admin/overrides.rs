@@ -14,7 +14,7 @@ use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
 use crate::http::error::HttpError;
 use crate::http::eureka::read;
 use crate::http::request::QueryParameters;
-use crate::http::response::{HttpResponse, empty, json as json_answer, text};
+use crate::http::response::{HttpResponse, empty, json as json_response, text};
 use crate::http::state::AppState;
 
 /// Lists the overrides, optionally filtered by `?app=`.
@@ -46,5 +46,5 @@ pub(crate) async fn by_instance(state: &AppState, query: Option<&str>) -> Result
         let by_id = waiting.chain(active).map(|(id, status)| (id, Status::as_str(status)));
         by_id.collect::<BTreeMap<String, &'static str>>()
     };
-    Ok(json_answer(StatusCode::OK, &json!(state.state_machine.with_registry(overrides))))
+    Ok(json_response(StatusCode::OK, &json!(state.state_machine.with_registry(overrides))))
 }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::request::QueryParameters;
-use crate::http::response::{HttpResponse, json as json_answer};
+use crate::http::response::{HttpResponse, json as json_response};
 use crate::http::state::AppState;
 use crate::raft::{ClusterReaders, NodeId};
 use crate::readers::{Interest, ReaderInfo, ReaderQuery};
@@ -17,10 +17,10 @@ use crate::readers::{Interest, ReaderInfo, ReaderQuery};
 pub(crate) async fn list(state: &AppState, query: Option<&str>) -> HttpResponse {
     let query = match parse(&QueryParameters::new(query)) {
         Ok(query) => query,
-        Err(error) => return json_answer(StatusCode::BAD_REQUEST, &json!({ "error": error })),
+        Err(error) => return json_response(StatusCode::BAD_REQUEST, &json!({ "error": error })),
     };
     let cluster_readers = state.cluster.peers.readers(&state.readers, query).await;
-    with_nosniff(json_answer(StatusCode::OK, &readers_json(&cluster_readers, Instant::now())))
+    with_nosniff(json_response(StatusCode::OK, &readers_json(&cluster_readers, Instant::now())))
 }
 
 fn parse(parameters: &QueryParameters<'_>) -> Result<ReaderQuery, String> {

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use rs_registry_core::eureka::WireFormat;
 use serde_json::json;
 
-use crate::http::response::{HttpResponse, json as json_answer, text};
+use crate::http::response::{HttpResponse, json as json_response, text};
 use crate::http::state::AppState;
 
 pub(crate) fn status(state: &AppState, format: WireFormat) -> HttpResponse {
@@ -23,7 +23,7 @@ pub(crate) fn status(state: &AppState, format: WireFormat) -> HttpResponse {
     let replicas = replicas.join(", ");
     let healthy = consensus.knows_leader();
     match format.full() {
-        WireFormat::Json | WireFormat::CompactJson => json_answer(
+        WireFormat::Json | WireFormat::CompactJson => json_response(
             StatusCode::OK,
             &json!({
                 "generalStats": {"environment": "rs-registry", "num-of-cpus": cpus().to_string()},

@@ -26,7 +26,9 @@ use crate::auth::audit::Requester;
 use crate::http::error::HttpError;
 use crate::http::request::{QueryParameters, key, reason};
 use crate::http::request_body;
-use crate::http::response::{HttpResponse, LongPollDuration, empty, json as json_answer, text, with_header};
+use crate::http::response::{
+    HttpResponse, LongPollDuration, empty, json as json_response, text, with_header,
+};
 use crate::http::state::AppState;
 
 /// Spring Cloud LoadBalancer caches instances for 35 seconds.
@@ -97,7 +99,7 @@ async fn run_to_completion(mut drain: Drain) -> HttpResponse {
                 return with_header(empty(StatusCode::SERVICE_UNAVAILABLE), header::RETRY_AFTER, retry);
             }
         };
-        let mut response = json_answer(status, &progress_json(&drain, &progress));
+        let mut response = json_response(status, &progress_json(&drain, &progress));
         response.extensions_mut().insert(LongPollDuration(drain.start.elapsed()));
         return response;
     }

@@ -8,7 +8,7 @@ use crate::raft::consensus::ChangeQueueError;
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
 use crate::raft::rpc::peer::membership_change::Change;
-use crate::raft::rpc::peer::membership_response::Result as Answer;
+use crate::raft::rpc::peer::membership_response::Result as ChangeResult;
 use crate::raft::types::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,10 +113,10 @@ impl MembershipChange {
 impl From<Result<String, MembershipError>> for peer::MembershipResponse {
     fn from(outcome: Result<String, MembershipError>) -> Self {
         let result = match outcome {
-            Ok(summary) => Answer::Done(summary),
-            Err(MembershipError::Rejected(reason)) => Answer::Refused(reason),
-            Err(MembershipError::NoLeader) => Answer::NoLeader(true),
-            Err(MembershipError::Unknown(reason)) => Answer::Unknown(reason),
+            Ok(summary) => ChangeResult::Done(summary),
+            Err(MembershipError::Rejected(reason)) => ChangeResult::Refused(reason),
+            Err(MembershipError::NoLeader) => ChangeResult::NoLeader(true),
+            Err(MembershipError::Unknown(reason)) => ChangeResult::Unknown(reason),
         };
         Self { result: Some(result) }
     }
@@ -125,10 +125,10 @@ impl From<Result<String, MembershipError>> for peer::MembershipResponse {
 impl From<peer::MembershipResponse> for Result<String, MembershipError> {
     fn from(response: peer::MembershipResponse) -> Self {
         match response.result {
-            Some(Answer::Done(summary)) => Ok(summary),
-            Some(Answer::Refused(reason)) => Err(MembershipError::Rejected(reason)),
-            Some(Answer::NoLeader(_)) => Err(MembershipError::NoLeader),
-            Some(Answer::Unknown(reason)) => Err(MembershipError::Unknown(reason)),
+            Some(ChangeResult::Done(summary)) => Ok(summary),
+            Some(ChangeResult::Refused(reason)) => Err(MembershipError::Rejected(reason)),
+            Some(ChangeResult::NoLeader(_)) => Err(MembershipError::NoLeader),
+            Some(ChangeResult::Unknown(reason)) => Err(MembershipError::Unknown(reason)),
             None => Err(MembershipError::Unknown("cannot decode the leader's response".to_owned())),
         }
     }

@@ -14,7 +14,7 @@ use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::{Consensus, Leader, MAX_CAUGHT_UP_LAG, RaftStatus, Role};
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
-use crate::raft::rpc::peer::join_response::Result as Answer;
+use crate::raft::rpc::peer::join_response::Result as JoinResult;
 use crate::raft::types::{Node, NodeId};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -61,16 +61,16 @@ pub async fn replace_lost_node(consensus: &Consensus, peers: &Peers, peer_addr: 
             };
             let result = tokio::time::timeout(REQUEST_TIMEOUT, call).await;
             match result.ok().flatten() {
-                Some(Answer::Joined(_)) => {
+                Some(JoinResult::Joined(_)) => {
                     consensus.blockers().clear(BlockerKind::CannotJoin);
                     return tracing::info!(replaces, "this node is now a voter");
                 }
                 // Keep retrying: an operator may fix the cause.
-                Some(Answer::Refused(reason)) if reason != last_reason => {
+                Some(JoinResult::Refused(reason)) if reason != last_reason => {
                     tracing::error!(leader = id, replaces, "join request rejected: {reason}");
                     last_reason = reason;
                 }
-                Some(Answer::NotYet(reason)) if reason != last_reason => {
+                Some(JoinResult::NotYet(reason)) if reason != last_reason => {
                     tracing::info!(leader = id, "joining: {reason}");
                     last_reason = reason;
                 }
@@ -90,26 +90,26 @@ impl Consensus {
                 let consensus = self.clone();
                 let outcome =
                     self.change_queue.run(async move { consensus.advance_replacement(request).await }).await;
-                outcome.unwrap_or_else(|error| Answer::NotYet(MembershipError::from(error).to_string()))
+                outcome.unwrap_or_else(|error| JoinResult::NotYet(MembershipError::from(error).to_string()))
             }
-            _ => Answer::NotLeader(true),
+            _ => JoinResult::NotLeader(true),
         };
         peer::JoinResponse { result: Some(result) }
     }
 
-    async fn advance_replacement(&self, request: peer::JoinRequest) -> Answer {
+    async fn advance_replacement(&self, request: peer::JoinRequest) -> JoinResult {
         let peer::JoinRequest { node_id, peer_addr, replaces, oldest_format, newest_format } = request;
         let formats = StorageFormatRange::from_stored(oldest_format, newest_format);
         if let Err(error) = formats.check("the cluster", self.machine().format()) {
-            return Answer::Refused(error.to_string());
+            return JoinResult::Refused(error.to_string());
         }
         let changed = match next_step(&self.status(), node_id, &peer_addr, replaces) {
-            ReplacementStep::Joined => return Answer::Joined(true),
+            ReplacementStep::Joined => return JoinResult::Joined(true),
             ReplacementStep::Reject(reason) => {
                 tracing::debug!(node_id, replaces, "rejected join request: {reason}");
-                return Answer::Refused(reason);
+                return JoinResult::Refused(reason);
             }
-            ReplacementStep::Wait(reason) => return Answer::NotYet(reason),
+            ReplacementStep::Wait(reason) => return JoinResult::NotYet(reason),
             ReplacementStep::AddLearner => {
                 tracing::info!(node_id, replaces, peer_addr, "adding replacement node as a learner");
                 await_commit(self.raft.add_learner(node_id, Node { peer_addr }, false)).await
@@ -124,9 +124,9 @@ impl Consensus {
             }
         };
         match changed {
-            Ok(()) => Answer::NotYet("membership changed".to_owned()),
+            Ok(()) => JoinResult::NotYet("membership changed".to_owned()),
             // Another change is in progress, or leadership was lost. The node will retry.
-            Err(error) => Answer::NotYet(error.to_string()),
+            Err(error) => JoinResult::NotYet(error.to_string()),
         }
     }
 }

@@ -35,7 +35,7 @@ impl Peers {
         checked_at: Instant,
         timeout: Duration,
     ) -> Result<CommittedBatch, ForwardError> {
-        use peer::forward_response::Result as Answer;
+        use peer::forward_response::Result as ResponseResult;
         let not_proposed = |_| ForwardError::NotProposed(leader);
         let unknown = |reason: &str| ForwardError::Unknown { node: leader, reason: reason.to_owned() };
         let deadline = Instant::now() + timeout;
@@ -54,18 +54,18 @@ impl Peers {
             }
         };
         match response.result {
-            Some(Answer::Decided(decided)) => {
+            Some(ResponseResult::Decided(decided)) => {
                 let outcomes = decided.outcomes.into_iter().map(decode_outcome).collect::<Result<_, _>>();
                 let outcomes = outcomes.map_err(|error| unknown(&error.to_string()))?;
                 Ok(CommittedBatch { log_index: decided.log_index, term: decided.term, outcomes })
             }
-            Some(Answer::NotLeader(_)) => {
+            Some(ResponseResult::NotLeader(_)) => {
                 // If clock drift made the batch look late, a new stream resynchronizes the clocks.
                 lock(&self.forward_streams).remove(&leader);
                 Err(ForwardError::NotProposed(leader))
             }
-            Some(Answer::Overloaded(_)) => Err(ForwardError::Overloaded(leader)),
-            Some(Answer::Unknown(_)) | None => Err(unknown("leadership changed during the write")),
+            Some(ResponseResult::Overloaded(_)) => Err(ForwardError::Overloaded(leader)),
+            Some(ResponseResult::Unknown(_)) | None => Err(unknown("leadership changed during the write")),
         }
     }
 

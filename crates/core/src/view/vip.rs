@@ -106,7 +106,7 @@ impl VipIndex {
         self.0.get(name).into_iter().flat_map(|entry| entry.apps.keys())
     }
 
-    /// The instances with this VIP, grouped by application. `parse_target_label` extracts the plain or secure
+    /// The instances with this VIP, grouped by application. `address_of` extracts the plain or secure
     /// address.
     pub(super) fn members<'v>(
         &self,

@@ -51,10 +51,9 @@ impl DrainCallers {
 
     /// Computes the pending callers from the readers that the nodes currently report.
     pub(crate) fn check(&mut self, reported: ClusterReaders, now: Instant) -> PendingCallers {
-        let ClusterReaders { behind, total, unresponsive: unanswered, older_versions: older, restarted } =
-            reported;
+        let ClusterReaders { behind, total, unresponsive, older_versions: older, restarted } = reported;
         let unlisted = total.saturating_sub(behind.len());
-        for (node, interval) in unanswered {
+        for (node, interval) in unresponsive {
             let interval = interval.unwrap_or(DEFAULT_POLL_INTERVAL);
             // Readers of a node that runs an older version do not fail over.
             let failover = if older.contains(&node) { Duration::ZERO } else { FAILOVER_TIME };

@@ -61,12 +61,12 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::http::response::json as json_answer;
+    use crate::http::response::json as json_response;
 
     async fn response(status: StatusCode, after_secs: u64) -> HttpResponse {
         with_keep_alive(async move {
             sleep(Duration::from_secs(after_secs)).await;
-            json_answer(status, &json!({"state": "over"}))
+            json_response(status, &json!({"state": "over"}))
         })
         .await
     }

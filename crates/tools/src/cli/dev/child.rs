@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn command_includes_node_id_and_cluster_membership() {
-        let plans = plan(2, LOCALHOST, 8761, 9761).expect("room");
+        let plans = plan(2, LOCALHOST, 8761, 9761).expect("ports in range");
         let command = command(Path::new("/bin/rs-registry"), &plans[1], &plans, Path::new("/data/node-2"));
         let arguments: Vec<_> = command.as_std().get_args().filter_map(OsStr::to_str).collect();
         assert_eq!(
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn non_loopback_listener_passes_insecure_flag() {
-        let plans = plan(1, "0.0.0.0".parse().expect("an address"), 8761, 9761).expect("room");
+        let plans = plan(1, "0.0.0.0".parse().expect("an address"), 8761, 9761).expect("ports in range");
         let command = command(Path::new("/bin/rs-registry"), &plans[0], &plans, Path::new("/data/node-1"));
         let arguments: Vec<_> = command.as_std().get_args().filter_map(OsStr::to_str).collect();
         let arguments = arguments.join(" ");

@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn startup_message_lists_nodes_that_are_not_ready() {
-        let plans = plan(3, LOCALHOST, 8761, 9761).expect("room");
+        let plans = plan(3, LOCALHOST, 8761, 9761).expect("ports in range");
         let cluster = Some(NodeClusterView { role: "candidate".into(), leader_id: None, term: 1 });
         let ready = NodeObservation { ready: true, cluster: cluster.clone() };
         let starting = NodeObservation { ready: false, cluster };

@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn nodes_get_consecutive_ports() {
-        let plans = plan(3, LOCALHOST, 8761, 9761).expect("room");
+        let plans = plan(3, LOCALHOST, 8761, 9761).expect("ports in range");
         let formatted: Vec<_> = plans.iter().map(|p| format!("{} {} {}", p.id, p.http, p.peer)).collect();
         assert_eq!(
             formatted,
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn ports_above_65535_are_rejected() {
-        assert_eq!(plan(3, LOCALHOST, 65533, 9761).expect("room")[2].http.port(), 65535);
+        assert_eq!(plan(3, LOCALHOST, 65533, 9761).expect("ports in range")[2].http.port(), 65535);
         assert!(matches!(plan(3, LOCALHOST, 65534, 9761), Err(PortError::TooHigh { flag: HTTP_FLAG, .. })));
         assert!(matches!(plan(3, LOCALHOST, 8761, 65535), Err(PortError::TooHigh { flag: PEER_FLAG, .. })));
     }
@@ -139,7 +139,7 @@ mod tests {
     fn http_and_peer_ports_do_not_overlap() {
         assert!(matches!(plan(3, LOCALHOST, 8761, 8763), Err(PortError::Overlap { .. })));
         assert!(matches!(plan(3, LOCALHOST, 8763, 8761), Err(PortError::Overlap { .. })));
-        assert_eq!(plan(3, LOCALHOST, 8761, 8764).expect("room").len(), 3);
+        assert_eq!(plan(3, LOCALHOST, 8761, 8764).expect("ports in range").len(), 3);
     }
 
     #[test]
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn listen_address_applies_only_to_http_ports() {
-        let open = plan(2, parse_listen("0.0.0.0").expect("an address"), 8761, 9761).expect("room");
+        let open = plan(2, parse_listen("0.0.0.0").expect("an address"), 8761, 9761).expect("ports in range");
         let formatted: Vec<_> =
             open.iter().map(|p| format!("{} {} {}", p.http, p.local_http_addr(), p.peer)).collect();
         assert_eq!(
@@ -163,7 +163,7 @@ mod tests {
         );
         let warning = exposure_warning(&open).expect("a warning");
         assert!(warning.contains("can reach 0.0.0.0:8761 or 0.0.0.0:8762 can"), "{warning}");
-        assert_eq!(exposure_warning(&plan(2, LOCALHOST, 8761, 9761).expect("room")), None);
+        assert_eq!(exposure_warning(&plan(2, LOCALHOST, 8761, 9761).expect("ports in range")), None);
     }
 
     #[test]

@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn columns_line_up() {
-        let plans = plan(3, LOCALHOST, 8761, 9761).expect("room");
+        let plans = plan(3, LOCALHOST, 8761, 9761).expect("ports in range");
         assert_eq!(
             table(&rows(&plans)),
             "  node  URL                            pid    role\n\
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn examples_use_different_nodes_and_kill_the_leader() {
-        let plans = plan(3, LOCALHOST, 8761, 9761).expect("room");
+        let plans = plan(3, LOCALHOST, 8761, 9761).expect("ports in range");
         let text = commands_to_try(&rows(&plans));
         assert!(text.contains("curl -i -X POST http://127.0.0.1:8762/eureka/apps/DEMO "), "{text}");
         assert!(text.contains("json' http://127.0.0.1:8763/eureka/apps/DEMO\n"), "{text}");
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn examples_work_with_a_single_node() {
-        let plans = plan(1, LOCALHOST, 8761, 9761).expect("room");
+        let plans = plan(1, LOCALHOST, 8761, 9761).expect("ports in range");
         let text = commands_to_try(&rows(&plans));
         assert_eq!(text.matches("http://127.0.0.1:8761/eureka/apps/DEMO").count(), 2, "{text}");
         assert!(!text.contains("kill -9"), "{text}");
