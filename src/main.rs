@@ -1,3 +1,5 @@
+//! The `rs-registry` binary.
+
 use std::process::ExitCode;
 
 /// musl's allocator is many times slower than jemalloc. Other system allocators perform as well as jemalloc,

@@ -154,7 +154,13 @@ fn read(contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
     let anonymous =
         anonymous.map(|role| Arc::new(Principal { name: ANONYMOUS.into(), role, kind: None, scope: None }));
     let accounts = Accounts::new(by_name, anonymous).context("failed to hash the dummy password")?;
-    tracing::info!(target: "rs_registry::access::auth_file", users = user_count, tokens = token_count, anonymous = anonymous_role, "auth file loaded");
+    tracing::info!(
+        target: "rs_registry::access::auth_file",
+        users = user_count,
+        tokens = token_count,
+        anonymous = anonymous_role,
+        "auth file loaded"
+    );
     Ok(accounts)
 }
 
@@ -172,7 +178,10 @@ fn check_grants_access(file: &AuthFile, phase: LoadPhase) -> anyhow::Result<()> 
     match (file.anonymous, phase) {
         (Some(AnonymousRole::Read | AnonymousRole::Write), _) => Ok(()),
         (Some(AnonymousRole::None), LoadPhase::Startup) => {
-            tracing::warn!(target: "rs_registry::access::auth_file", "auth file has no users or tokens; all clients are denied");
+            tracing::warn!(
+                target: "rs_registry::access::auth_file",
+                "auth file has no users or tokens; all clients are denied"
+            );
             Ok(())
         }
         (None, LoadPhase::Startup) => {

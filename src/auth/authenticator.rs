@@ -114,7 +114,12 @@ impl Authenticator {
             drop(permit);
             if let Ok(principal) = verified {
                 if principal.is_none() {
-                    tracing::warn!(target: rs_registry_support::logging::AUDIT_TARGET, who = name.as_str(), %from, "wrong credentials");
+                    tracing::warn!(
+                        target: rs_registry_support::logging::AUDIT_TARGET,
+                        who = name.as_str(),
+                        %from,
+                        "wrong credentials"
+                    );
                 }
                 sender.send_replace(Some(principal));
             }

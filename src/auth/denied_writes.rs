@@ -54,7 +54,12 @@ impl DeniedWriteTracker {
         if is_enforced {
             tracing::warn!(target: "rs_registry::access::refused_writes", from, reason, "write denied");
         } else {
-            tracing::warn!(target: "rs_registry::access::refused_writes", from, reason, "unauthorized write allowed in log-only mode");
+            tracing::warn!(
+                target: "rs_registry::access::refused_writes",
+                from,
+                reason,
+                "unauthorized write allowed in log-only mode"
+            );
         }
     }
 

@@ -19,7 +19,8 @@ pub enum SecretError {
     #[error("not an argon2id hash in PHC format; generate one with `rs-registry hash`: {0}")]
     InvalidHash(String),
     #[error(
-        "hash is too expensive to verify: the limits are {MAX_MEMORY_KIB} KiB and {MAX_ROUNDS} rounds; generate one with `rs-registry hash`"
+        "hash is too expensive to verify: the limits are {MAX_MEMORY_KIB} KiB and {MAX_ROUNDS} rounds; \
+         generate one with `rs-registry hash`"
     )]
     TooExpensive,
     #[error("hashing failed: {0}")]

@@ -155,7 +155,8 @@ async fn execute(client: &AdminClient, subcommand: ClusterCommand) -> anyhow::Re
 async fn change(client: &AdminClient, method: Method, path: &str, body: Option<Value>) -> anyhow::Result<()> {
     let response = client.request(method, path, body.as_ref()).await?.into_body()?;
     let done = response["done"].as_str().context(
-        "the server responded with 200 but did not confirm the change; check that --urls points to rs-registry nodes",
+        "the server responded with 200 but did not confirm the change; check that --urls points to \
+         rs-registry nodes",
     )?;
     print(&format!("{done}\n"))
 }
@@ -208,7 +209,8 @@ async fn wait_healthy(client: &AdminClient, timeout: Duration) -> anyhow::Result
                 committed = committed.or_else(|| survey.committed_index());
                 match first_problem(&survey, committed.unwrap_or(0)) {
                     None if relies_on_leader(&survey) && start.elapsed() < FAILURE_DETECTION_DELAY => {
-                        "some members are visible only through the leader, which may not have detected a failure yet"
+                        "some members are visible only through the leader, which may not have detected a \
+                         failure yet"
                             .to_owned()
                     }
                     None => return print(&format!("healthy: {}\n", survey.status.summary())),

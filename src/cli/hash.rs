@@ -57,7 +57,8 @@ pub(crate) fn run(args: HashArgs) -> anyhow::Result<()> {
     let text = input::decode(&secret);
     if let Err(cause) = &text {
         print_to_stderr(&format!(
-            "the secret is not UTF-8 and is hashed as raw bytes; clients that send it as UTF-8 will be rejected: {cause}"
+            "the secret is not UTF-8 and is hashed as raw bytes; clients that send it as UTF-8 will be \
+             rejected: {cause}"
         ));
     }
     let secret = text.as_ref().map_or(&secret[..], |text| text.as_bytes());

@@ -48,7 +48,8 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
         &[
             (
                 "query all nodes",
-                "rs-registry cluster status \\\n    --urls http://node1:8761,http://node2:8761,http://node3:8761",
+                "rs-registry cluster status \\\n    --urls \
+                 http://node1:8761,http://node2:8761,http://node3:8761",
             ),
             ("fail if there is no leader", "rs-registry cluster status --exit-code --urls http://node1:8761"),
         ],
@@ -110,7 +111,8 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
             ("check a saved /eureka/apps response", "rs-registry import --dry-run --from-file apps.xml"),
             (
                 "copy the registry and keep it in sync",
-                "rs-registry import --follow --from http://eureka1:8761/eureka/ \\\n    --to http://node1:8761",
+                "rs-registry import --follow --from http://eureka1:8761/eureka/ \\\n    --to \
+                 http://node1:8761",
             ),
         ],
     ),
@@ -168,7 +170,8 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
             ),
             (
                 "configure node 2 of a cluster that runs next to the Eureka servers",
-                "rs-registry config from-eureka application.yml \\\n    --nodes node1,node2,node3 --node-id 2 > node2.toml",
+                "rs-registry config from-eureka application.yml \\\n    --nodes node1,node2,node3 --node-id \
+                 2 > node2.toml",
             ),
         ],
     ),

@@ -92,7 +92,8 @@ fn describe_plan(node: &StoppedNode, recovery: &RecoveryPlan) -> String {
             node.marker.node_id
         ),
         RecoveryPlan::ChangeAddresses(moved) => format!(
-            "The voters are unchanged, and nothing is lost. After it restarts, this node will connect to {}.\n",
+            "The voters are unchanged, and nothing is lost. After it restarts, this node will connect to \
+             {}.\n",
             describe_moves(moved)
         ),
     }

@@ -91,7 +91,8 @@ fn resolve_cluster_name(args: &RestoreArgs, backup: &Backup) -> anyhow::Result<S
     match args.cluster_name.as_deref() {
         Some(new) if args.same_name && new != old => {
             bail!(
-                "--same-name is set, but the backup is of {old:?} and --cluster-name is {new:?}; omit one of the two flags"
+                "--same-name is set, but the backup is of {old:?} and --cluster-name is {new:?}; omit one \
+                 of the two flags"
             )
         }
         Some(new) if !args.same_name && new == old => bail!(

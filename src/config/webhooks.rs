@@ -147,7 +147,8 @@ impl Config {
         Err(ConfigViolation {
             key: "webhook",
             problem: format!(
-                "too many webhooks and Eureka servers: got {total}, the combined maximum is {MAX_EUREKA_PEERS}"
+                "too many webhooks and Eureka servers: got {total}, the combined maximum is \
+                 {MAX_EUREKA_PEERS}"
             ),
         })
     }
@@ -186,7 +187,8 @@ mod tests {
             webhook: Webhooks,
         }
         let file: File = toml::from_str(
-            "[[webhook]]\nurl = \"http://a/x\"\nevents = \"outages\"\nsecret_file = \"/s\"\n[[webhook]]\nurl = \"http://b\"\n",
+            "[[webhook]]\nurl = \"http://a/x\"\nevents = \"outages\"\nsecret_file = \
+             \"/s\"\n[[webhook]]\nurl = \"http://b\"\n",
         )
         .expect("valid file");
         assert_eq!(file.webhook[0].events, WebhookEvents::Outages);

@@ -37,7 +37,8 @@ pub enum BaseOptionError {
     #[error("invalid hold- option in URL: use a duration from 1ms to 60s, such as hold-900ms or hold-4s")]
     Hold,
     #[error(
-        "invalid only- option in URL: list 1 to 100 application names separated by +, such as only-ORDERS+BILLING"
+        "invalid only- option in URL: list 1 to 100 application names separated by +, such as \
+         only-ORDERS+BILLING"
     )]
     Only,
     #[error("invalid lane- or else- option in URL: use a lane name, such as lane-pr-512: {0}")]
@@ -45,7 +46,8 @@ pub enum BaseOptionError {
     #[error("too many else- options in URL: the limit is {MAX_FALLBACK_LANES}")]
     TooManyFallbacks,
     #[error(
-        "conflicting options in URL: with-lanes lists lanes separately, but lane- and else- merge them; remove one"
+        "conflicting options in URL: with-lanes lists lanes separately, but lane- and else- merge them; \
+         remove one"
     )]
     WithLanes,
     #[error("duplicate option in URL: specify each option only once")]

@@ -37,7 +37,8 @@ pub enum HttpError {
     #[error("registration rejected: {rejection}")]
     InvalidRegistration { rejection: InvalidRegistration, format: WireFormat },
     #[error(
-        "request too large: the body is limited to --max-body-bytes, and an instance's text fields to {MAX_INSTANCE_BYTES} bytes"
+        "request too large: the body is limited to --max-body-bytes, and an instance's text fields to \
+         {MAX_INSTANCE_BYTES} bytes"
     )]
     TooLarge,
     #[error(

@@ -101,7 +101,11 @@ pub(crate) fn open_state(
         return Err(error.into());
     }
     let aside = dir.with_extension("damaged");
-    tracing::warn!(%error, aside = %aside.display(), "stored state is unreadable; moving it aside and rebuilding");
+    tracing::warn!(
+        %error,
+        aside = %aside.display(),
+        "stored state is unreadable; moving it aside and rebuilding"
+    );
     if aside.exists() {
         std::fs::remove_dir_all(&aside)?;
     }
@@ -153,7 +157,10 @@ pub(crate) async fn quarantine(config: &Config, divergence: StateDeviation) -> a
     let result = blocking(move || storage::quarantine(&data_dir, &reason)).await.flatten();
     if let Err(error) = result {
         let dir = config.data_dir.display();
-        tracing::error!(%error, "failed to quarantine the state: remove {dir}/state and {dir}/snapshot before restarting");
+        tracing::error!(
+            %error,
+            "failed to quarantine the state: remove {dir}/state and {dir}/snapshot before restarting"
+        );
     }
     divergence.into()
 }

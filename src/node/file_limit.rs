@@ -52,7 +52,12 @@ fn raise_limit() -> Option<u64> {
     match setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
         Ok(()) => maximum,
         Err(error) => {
-            tracing::warn!(%error, soft = current, hard = maximum, "failed to raise the soft open file limit");
+            tracing::warn!(
+                %error,
+                soft = current,
+                hard = maximum,
+                "failed to raise the soft open file limit"
+            );
             current
         }
     }

@@ -49,11 +49,19 @@ async fn upgrade_while_leading(
         let supported = peers.newest_formats_of(others).await;
         let target = newest_common_format(supported.into_values(), highest, is_new_cluster);
         if let Some(target) = target.filter(|target| *target > machine.format()) {
-            tracing::info!(target: "rs_registry::node::raise_format", format = target.number(), "all members support a newer storage format; upgrading");
+            tracing::info!(
+                target: "rs_registry::node::raise_format",
+                format = target.number(),
+                "all members support a newer storage format; upgrading"
+            );
             if let Err(error) =
                 proposer.propose(Submission::Leader(&upgrade_commands(consensus, target))).await
             {
-                tracing::info!(target: "rs_registry::node::raise_format", %error, "storage format upgrade failed; will retry");
+                tracing::info!(
+                    target: "rs_registry::node::raise_format",
+                    %error,
+                    "storage format upgrade failed; will retry"
+                );
             }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

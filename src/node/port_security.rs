@@ -29,7 +29,12 @@ pub(crate) fn check_listen_addresses(config: &Config, peer_addr: SocketAddr) -> 
                  unprotected reads and writes"
             );
         }
-        tracing::warn!(setting, %addr, lacking = missing, "insecure is set: anyone who can reach this port can use it");
+        tracing::warn!(
+            setting,
+            %addr,
+            lacking = missing,
+            "insecure is set: anyone who can reach this port can use it"
+        );
     }
     if let Some(addr) = config.dns_addr
         && !addr.ip().is_loopback()

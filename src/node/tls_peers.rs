@@ -109,7 +109,11 @@ async fn accept(listener: TcpListener, tls: PeerTls, accepted: mpsc::Sender<Peer
                 }
                 Err(error) => {
                     if let Some(suppressed) = failures.try_acquire() {
-                        tracing::warn!(%error, untold = suppressed, "failed to accept peer connection; retrying");
+                        tracing::warn!(
+                            %error,
+                            untold = suppressed,
+                            "failed to accept peer connection; retrying"
+                        );
                     }
                     tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }

@@ -94,7 +94,11 @@ impl ReadinessBlockers {
     pub fn clear(&self, kind: BlockerKind) {
         let previous = self.lock().remove(&kind);
         if previous.is_some() {
-            tracing::info!(target: "rs_registry::raft::obstacles", obstacle = kind.as_str(), "readiness blocker cleared");
+            tracing::info!(
+                target: "rs_registry::raft::obstacles",
+                obstacle = kind.as_str(),
+                "readiness blocker cleared"
+            );
         }
     }
 

@@ -29,7 +29,8 @@ pub enum BackupError {
     #[error("is not a backup; use a file created by rs-registry backup")]
     NotABackup,
     #[error(
-        "has format {0}, but this version supports up to {FORMAT_VERSION}; use the version that created it or a newer one"
+        "has format {0}, but this version supports up to {FORMAT_VERSION}; use the version that created it \
+         or a newer one"
     )]
     NewerFormat(u32),
     #[error("is truncated; use another copy or backup")]

@@ -66,7 +66,11 @@ impl ProvenanceFile {
         let path = dir.join(FILE_NAME);
         let provenance = match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                tracing::warn!(%error, path = %path.display(), "provenance file is corrupt; treating the state as a copy");
+                tracing::warn!(
+                    %error,
+                    path = %path.display(),
+                    "provenance file is corrupt; treating the state as a copy"
+                );
                 Provenance { copied_at: Some(0), ..Provenance::default() }
             }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Provenance::default(),

@@ -63,7 +63,8 @@ pub enum SubscriptionLimitError {
     #[error(transparent)]
     Names(#[from] TooManyNames),
     #[error(
-        "resource type limit exceeded: at most {MAX_RESOURCE_TYPES} types, with URLs of up to {MAX_URL_BYTES} bytes"
+        "resource type limit exceeded: at most {MAX_RESOURCE_TYPES} types, with URLs of up to \
+         {MAX_URL_BYTES} bytes"
     )]
     Types,
     #[error("resource names exceed {} MiB per stream: request fewer or shorter names", MAX_SUBSCRIPTION_BYTES >> 20)]

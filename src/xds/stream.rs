@@ -208,7 +208,10 @@ impl<P: XdsProtocol> XdsStream<P> {
             let reason: String = reason.chars().take(MAX_REASON_CHARS).collect();
             if let Some(suppressed) = self.shared.throttle_nack_log(&reason) {
                 tracing::warn!(
-                    client = connected.id, from = %self.caller.address, resources = resource_type.url(), reason,
+                    client = connected.id,
+                    from = %self.caller.address,
+                    resources = resource_type.url(),
+                    reason,
                     untold = suppressed,
                     "xDS client rejected an update and keeps its previous configuration"
                 );

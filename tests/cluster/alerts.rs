@@ -138,7 +138,7 @@ fn a_timed_override_ends_automatically() {
 }
 
 #[test]
-#[ignore = "takes long: .ci/full"]
+#[ignore = "slow: .ci/full"]
 fn webhooks_hear_an_alert_start_escalate_and_resolve_across_a_leader_change() {
     let (alerts, troubles) = (WebhookReceiver::start(0), WebhookReceiver::start(0));
     let webhook = |to: &WebhookReceiver, events: &str| {

@@ -12,7 +12,7 @@ use serde_json::Value;
 const INSTANCES: usize = 50;
 
 #[test]
-#[ignore = "takes long: .ci/full"]
+#[ignore = "slow: .ci/full"]
 fn every_workload_succeeds_and_cleans_up() {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();

@@ -16,13 +16,13 @@ use super::repair::{
 const WRITES: usize = 256;
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "slow: .ci/run"]
 fn diverged_node_stops_and_is_rebuilt_from_log() {
     assert_diverged_node_is_rebuilt(&[]);
 }
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "slow: .ci/run"]
 fn diverged_node_stops_and_is_rebuilt_from_peer_snapshot() {
     assert_diverged_node_is_rebuilt(&["--snapshot-entries", "200", "--snapshot-keep-entries", "20"]);
 }
@@ -100,7 +100,7 @@ fn wait_for_dispute_with_both(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "slow: .ci/run"]
 fn copied_corrupt_state_does_not_outvote_healthy_node() {
     let mut cluster = disputed_cluster();
     cluster.nodes[ABSENT].restart();
@@ -129,7 +129,7 @@ fn copied_corrupt_state_does_not_outvote_healthy_node() {
 }
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "slow: .ci/run"]
 fn snapshot_does_not_overwrite_disputed_state_after_restart() {
     let mut cluster = disputed_cluster();
     wait_for_dispute_with_both(&cluster);

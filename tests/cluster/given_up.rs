@@ -120,7 +120,7 @@ fn frozen_leader_drops_abandoned_requests() {
 }
 
 #[test]
-#[ignore = "takes long: .ci/full"]
+#[ignore = "slow: .ci/full"]
 fn abandoned_requests_are_dropped_after_long_freezes() {
     let mut cluster = Cluster::start(3);
     for seconds in [3, 10, 30] {

@@ -40,7 +40,7 @@ fn toggle_statuses(addr: SocketAddr, documents: &[Document]) -> Vec<Duration> {
 }
 
 #[test]
-#[ignore = "takes long: .ci/full"]
+#[ignore = "slow: .ci/full"]
 fn ten_thousand_long_polls_receive_every_change() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();

@@ -9,7 +9,7 @@ use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "slow: .ci/run"]
 fn minority_node_serves_reads_and_rejects_writes() {
     let mut cluster = Cluster::start(3);
     let document = Document::new("ALONE", "i-1");

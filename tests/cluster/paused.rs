@@ -12,7 +12,7 @@ const FREEZE_COUNT: usize = 4;
 const WRITERS: usize = 6;
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "slow: .ci/run"]
 fn follower_frozen_during_log_purge_catches_up() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100", "--snapshot-keep-entries", "0"]);
     let leader = cluster.leader();

@@ -106,7 +106,7 @@ fn instance_ids(addr: SocketAddr, app: &str) -> BTreeSet<String> {
 }
 
 #[test]
-#[ignore = "takes long: .ci/full"]
+#[ignore = "slow: .ci/full"]
 fn crashed_fifth_of_application_is_held_then_expires() {
     let mut cluster = Cluster::start_with(3, &["--self-preservation-longest-hold-ms", "8000"]);
     let addrs = cluster.addrs();
@@ -138,7 +138,7 @@ fn crashed_fifth_of_application_is_held_then_expires() {
 }
 
 #[test]
-#[ignore = "takes long: .ci/full"]
+#[ignore = "slow: .ci/full"]
 fn no_lease_expires_during_client_partition_despite_failover() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();

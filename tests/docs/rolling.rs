@@ -37,7 +37,7 @@ fn readme_alt_text_matches_plot() {
 }
 
 #[test]
-#[ignore = "writes docs/rolling.svg anew, after a change of tests/rolling/plot.rs"]
+#[ignore = "regenerates docs/rolling.svg after a change to tests/rolling/plot.rs"]
 fn write_the_plot() {
     fs::write(PLOT, plot::svg(&timeline::from_csv(DATA))).expect("write plot");
 }

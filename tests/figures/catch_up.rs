@@ -24,7 +24,7 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 const BASELINE_DURATION: Duration = Duration::from_secs(10);
 
 #[test]
-#[ignore = "a measurement, of many minutes"]
+#[ignore = "benchmark; takes many minutes"]
 fn catch_up() {
     let missed: u64 = setting("FIGURES_ENTRIES", 1_000_000);
     let instances: usize = setting("FIGURES_INSTANCES", 10_000);

@@ -31,7 +31,7 @@ const READ_INTERVAL: Duration = Duration::from_millis(2_500);
 const SAMPLES: u32 = 12;
 
 #[test]
-#[ignore = "a measurement, of an hour"]
+#[ignore = "benchmark; takes an hour"]
 fn churn() {
     let minutes: u32 = setting("FIGURES_MINUTES", 60);
     let mut report = BenchReport::new("churn");

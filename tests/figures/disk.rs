@@ -16,7 +16,7 @@ const CONNECTIONS: usize = 64;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 #[test]
-#[ignore = "a measurement, of minutes"]
+#[ignore = "benchmark; takes minutes"]
 fn disk() {
     let target_renewals: u64 = setting("FIGURES_RENEWALS", 1_000_000);
     let instances: usize = setting("FIGURES_INSTANCES", 10_000);

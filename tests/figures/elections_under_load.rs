@@ -25,7 +25,7 @@ const REGISTER_INTERVAL: Duration = Duration::from_millis(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[test]
-#[ignore = "a measurement, of minutes"]
+#[ignore = "benchmark; takes minutes"]
 fn elections_under_load() {
     let minutes: f64 = setting("FIGURES_MINUTES", 10.0);
     let mut report = BenchReport::new("elections_under_load");

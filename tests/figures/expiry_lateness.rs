@@ -40,7 +40,7 @@ struct ExpiryObservations {
 }
 
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "benchmark"]
 fn expiry_lateness() {
     let mut report = BenchReport::new("expiry_lateness");
     let runtime = runtime();

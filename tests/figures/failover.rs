@@ -19,7 +19,7 @@ const RENEWAL_INTERVAL: Duration = Duration::from_millis(40);
 const SETTLE_DELAY: Duration = Duration::from_millis(500);
 
 #[test]
-#[ignore = "a measurement, of minutes"]
+#[ignore = "benchmark; takes minutes"]
 fn failover() {
     let kills: usize = setting("FIGURES_KILLS", 200);
     let mut report = BenchReport::new("failover");

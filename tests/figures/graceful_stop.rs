@@ -22,7 +22,7 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 const SETTLE_DELAY: Duration = Duration::from_millis(500);
 
 #[test]
-#[ignore = "a measurement, of minutes"]
+#[ignore = "benchmark; takes minutes"]
 fn graceful_stop() {
     let stops: usize = setting("FIGURES_STOPS", 30);
     let mut report = BenchReport::new("graceful_stop");

@@ -84,7 +84,7 @@ fn tracking_micros(readers: usize) -> f64 {
 }
 
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "benchmark"]
 fn held_readers() {
     let mut report = BenchReport::new("held_readers");
     let count: usize = setting("FIGURES_READERS", 10_000);

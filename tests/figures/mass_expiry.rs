@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
-#[ignore = "a measurement, of minutes"]
+#[ignore = "benchmark; takes minutes"]
 fn mass_expiry() {
     let leases: usize = setting("FIGURES_LEASES", 100_000);
     let rate: f64 = setting("FIGURES_RENEWALS", 2000.0);

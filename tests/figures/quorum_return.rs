@@ -18,7 +18,7 @@ const LEASE_SECS: u32 = 90;
 const OUTAGE_DURATION: Duration = Duration::from_secs(2);
 
 #[test]
-#[ignore = "a measurement, of minutes"]
+#[ignore = "benchmark; takes minutes"]
 fn quorum_return() {
     let repetitions: usize = setting("FIGURES_RETURNS", 10);
     let mut report = BenchReport::new("quorum_return");

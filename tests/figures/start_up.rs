@@ -37,7 +37,7 @@ struct RestartTimings {
 }
 
 #[test]
-#[ignore = "a measurement, of minutes"]
+#[ignore = "benchmark; takes minutes"]
 fn start_up() {
     let instances: usize = setting("FIGURES_INSTANCES", 100_000);
     let restarts: usize = setting("FIGURES_RESTARTS", 10);

@@ -75,7 +75,7 @@ async fn watch(addr: SocketAddr, query: String, delays: Arc<DelayHistogram>) -> 
 }
 
 #[test]
-#[ignore = "measures"]
+#[ignore = "benchmark"]
 fn watchers() {
     let (watchers, apps) = (setting("WATCHERS", 10_000_u64), setting("APPS", 100_usize));
     let (changes, seconds) = (setting("CHANGES", 100_u32), setting("SECONDS", 20_u32));

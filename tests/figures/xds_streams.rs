@@ -28,7 +28,7 @@ const IDLE_DURATION: Duration = Duration::from_secs(5);
 const APP: &str = "ORDERS";
 
 #[test]
-#[ignore = "a measurement, of some minutes"]
+#[ignore = "benchmark; takes minutes"]
 fn xds_streams() {
     let streams: usize = setting("FIGURES_STREAMS", 10_000);
     let mut report = BenchReport::new("xds_streams");

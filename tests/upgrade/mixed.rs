@@ -12,7 +12,7 @@ use super::work::run_workload;
 const ROUNDS: usize = 24;
 
 #[test]
-#[ignore = "needs the released program: tests/upgrade/run.sh"]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn mixed_versions_replicate_and_exchange_snapshots() {
     let mut cluster = start_released(&[&SHORT_LOG[..], &STABLE_LEADER].concat());
     // The released version leads a mixed cluster.

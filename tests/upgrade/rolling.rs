@@ -22,13 +22,13 @@ enum FirstUpgraded {
 }
 
 #[test]
-#[ignore = "needs the released program: tests/upgrade/run.sh"]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn leader_first_upgrade_fails_no_operations() {
     upgrade_under_load(FirstUpgraded::Leader);
 }
 
 #[test]
-#[ignore = "needs the released program: tests/upgrade/run.sh"]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn followers_first_upgrade_fails_no_operations() {
     upgrade_under_load(FirstUpgraded::Follower);
 }

@@ -55,7 +55,7 @@ fn start_populated() -> (Cluster, VisibleState) {
 }
 
 #[test]
-#[ignore = "needs the released program: tests/upgrade/run.sh"]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn data_directories_open_without_data_loss() {
     let (mut cluster, before) = start_populated();
     // One node is stopped cleanly, and the others are killed.
@@ -74,7 +74,7 @@ fn data_directories_open_without_data_loss() {
 }
 
 #[test]
-#[ignore = "needs the released program: tests/upgrade/run.sh"]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn an_outage_and_its_acknowledgment_survive_the_upgrade() {
     let mut cluster = start_released(&[]);
     let addr = cluster.addrs()[0];
@@ -105,7 +105,7 @@ fn an_outage_and_its_acknowledgment_survive_the_upgrade() {
 }
 
 #[test]
-#[ignore = "needs the released program: tests/upgrade/run.sh"]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn upgrade_can_be_rolled_back_while_format_is_pinned() {
     let (mut cluster, _) = start_populated();
     let format = Request::get("/api/cluster").expect(cluster.addrs()[0]).value()["format"].to_string();
@@ -134,7 +134,7 @@ fn upgrade_can_be_rolled_back_while_format_is_pinned() {
 }
 
 #[test]
-#[ignore = "needs the released program: tests/upgrade/run.sh"]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn released_backup_restores_without_data_loss() {
     let (cluster, before) = start_populated();
     let file = cluster.scratch("backup").to_str().expect("UTF-8").to_owned();

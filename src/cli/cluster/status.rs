@@ -146,7 +146,8 @@ impl fmt::Display for ClusterStatus {
                 if self.eureka_peers.is_empty() { "" } else { " and the state of the Eureka servers" };
             write!(
                 f,
-                "\nthis is from node {}, which is not the leader: only the leader knows the lag of each node{servers}",
+                "\nthis is from node {}, which is not the leader: only the leader knows the lag of each \
+                 node{servers}",
                 self.node_id
             )?;
         }

@@ -158,7 +158,8 @@ mod tests {
                 "http://a/eureka,http://b/eureka",
                 &[
                     "eureka_peer = [\"http://u:secret@a\", \"http://b\"]\n",
-                    "[[eureka_peer]]\nurl = \"http://a\"\n[[eureka_peer]]\nurl = \"http://b\"\nca_file = \"/ca\"\n",
+                    "[[eureka_peer]]\nurl = \"http://a\"\n[[eureka_peer]]\nurl = \"http://b\"\nca_file = \
+                     \"/ca\"\n",
                 ],
             ),
             ("cors_origins", "http://a,http://b", &["cors_origins = [\"http://a\", \"http://b\"]\n"]),

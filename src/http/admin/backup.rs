@@ -41,7 +41,8 @@ pub(crate) async fn backup(state: &AppState, request: Request<Body>) -> HttpResp
         None | Some("linearizable") => {
             if state.linearizer.wait().await.is_err() {
                 return unavailable(
-                    "no leader with a quorum, or this node is lagging; use --consistency local to back up its local state",
+                    "no leader with a quorum, or this node is lagging; use --consistency local to back up \
+                     its local state",
                 );
             }
         }
@@ -77,10 +78,20 @@ fn stream_backup(captured: CapturedState, permit: OwnedSemaphorePermit) -> HttpR
         let written = blocking(move || low_priority(|| captured.write(out))).await.flatten().flatten();
         match written {
             Ok(()) => {
-                tracing::info!(target: "rs_registry::http::operators::backup", index, instances, "backup sent")
+                tracing::info!(
+                    target: "rs_registry::http::operators::backup",
+                    index,
+                    instances,
+                    "backup sent"
+                )
             }
             Err(error) => {
-                tracing::warn!(target: "rs_registry::http::operators::backup", %error, index, "backup transfer failed");
+                tracing::warn!(
+                    target: "rs_registry::http::operators::backup",
+                    %error,
+                    index,
+                    "backup transfer failed"
+                );
                 // The error aborts the connection, so the client can tell that the backup is incomplete.
                 let _ = timeout(FAILURE_TIMEOUT, sender.send(Err(error))).await;
             }

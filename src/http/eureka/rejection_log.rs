@@ -23,7 +23,14 @@ pub(crate) fn log(requester: &Requester, app: &str, instance: &str, reason: &dyn
     let reason = reason.to_string();
     if lock(&LOGGED).is_due(app, &reason) {
         let from = requester.from.map(tracing::field::display);
-        tracing::info!(target: "rs_registry::http::eureka::refusals", from, app, instance, reason, "rejected registration or replicated change");
+        tracing::info!(
+            target: "rs_registry::http::eureka::refusals",
+            from,
+            app,
+            instance,
+            reason,
+            "rejected registration or replicated change"
+        );
     }
 }
 

@@ -50,8 +50,12 @@ fn log_slash_in_name(path: &str, from: SocketAddr) {
     if let Some(suppressed) = lock(&SLASH_LOG_THROTTLE).try_acquire(&from.ip().to_string()) {
         let path: String = path.chars().take(MAX_PATH_CHARS).collect();
         tracing::info!(
-            target: "rs_registry::http::connection::wrong_url", %from, path, suppressed,
-            "request path has too many segments; if the instance id or name contains a slash, remove it or encode it as %2F"
+            target: "rs_registry::http::connection::wrong_url",
+            %from,
+            path,
+            suppressed,
+            "request path has too many segments; if the instance id or name contains a slash, remove it or \
+             encode it as %2F"
         );
     }
 }

@@ -80,7 +80,10 @@ impl Http2Port {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         if !matches!(timeout(PREFACE_TIMEOUT, stream.preface()).await, Ok(Ok(()))) {
-            return tracing::debug!(target: "rs_registry::http::connection::http2", "invalid or missing HTTP/2 preface");
+            return tracing::debug!(
+                target: "rs_registry::http::connection::http2",
+                "invalid or missing HTTP/2 preface"
+            );
         }
         let mut stream = TimeoutStream::new(stream);
         stream.set_write_timeout(Some(write_timeout));
@@ -109,7 +112,11 @@ impl Http2Port {
             }
         };
         if let Err(error) = result {
-            tracing::debug!(target: "rs_registry::http::connection::http2", %error, "HTTP/2 connection failed");
+            tracing::debug!(
+                target: "rs_registry::http::connection::http2",
+                %error,
+                "HTTP/2 connection failed"
+            );
         }
     }
 

@@ -138,7 +138,10 @@ impl ClientPort {
             Ok(true) => {}
             Ok(false) => return protocol_mismatch::reject_plaintext(stream, from).await,
             Err(_) => {
-                return tracing::debug!(target: "rs_registry::http::connection::listen", "timed out waiting for TLS client hello");
+                return tracing::debug!(
+                    target: "rs_registry::http::connection::listen",
+                    "timed out waiting for TLS client hello"
+                );
             }
         }
         let stream = ClientStream::new(stream);
@@ -148,7 +151,11 @@ impl ClientPort {
             Ok(Ok(stream)) => self.serve_any_version(is_single_request, stream, client, watcher).await,
             Ok(Err(error)) if log_if_certificate_rejected(RemoteSide::Client, &error) => {}
             Ok(Err(error)) => {
-                tracing::debug!(target: "rs_registry::http::connection::listen", %error, "TLS handshake failed")
+                tracing::debug!(
+                    target: "rs_registry::http::connection::listen",
+                    %error,
+                    "TLS handshake failed"
+                )
             }
             Err(_) => {
                 tracing::debug!(target: "rs_registry::http::connection::listen", "TLS handshake timed out")
@@ -253,14 +260,23 @@ impl LimitedListener {
             match self.listener.accept().await {
                 Ok((stream, from)) => {
                     if let Err(error) = stream.set_nodelay(true) {
-                        tracing::debug!(target: "rs_registry::http::connection::listen", %error, "cannot set TCP_NODELAY");
+                        tracing::debug!(
+                            target: "rs_registry::http::connection::listen",
+                            %error,
+                            "cannot set TCP_NODELAY"
+                        );
                     }
                     let is_single_request = self.is_single_request();
                     return AcceptedConnection { stream, from, is_single_request, _permit: permit };
                 }
                 Err(error) => {
                     if let Some(suppressed) = self.accept_warning.try_acquire() {
-                        tracing::warn!(target: "rs_registry::http::connection::listen", %error, untold = suppressed, "failed to accept connection; retrying");
+                        tracing::warn!(
+                            target: "rs_registry::http::connection::listen",
+                            %error,
+                            untold = suppressed,
+                            "failed to accept connection; retrying"
+                        );
                     }
                     tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }

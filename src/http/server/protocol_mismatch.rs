@@ -47,10 +47,16 @@ pub(crate) async fn starts_with_tls(stream: &TcpStream) -> bool {
 /// Responds with a plaintext 400, regardless of the request.
 pub(crate) async fn reject_plaintext(mut stream: TcpStream, from: SocketAddr) {
     if let Some(suppressed) = lock(&HTTP_WARNING).try_acquire() {
-        tracing::warn!(target: "rs_registry::http::connection::other_protocol", %from, untold = suppressed, "client sent HTTP to an HTTPS port: use https:// in its URL");
+        tracing::warn!(
+            target: "rs_registry::http::connection::other_protocol",
+            %from,
+            untold = suppressed,
+            "client sent HTTP to an HTTPS port: use https:// in its URL"
+        );
     }
     let response = format!(
-        "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{HTTPS_REQUIRED_MESSAGE}",
+        "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: \
+         close\r\n\r\n{HTTPS_REQUIRED_MESSAGE}",
         HTTPS_REQUIRED_MESSAGE.len()
     );
     let respond = async {

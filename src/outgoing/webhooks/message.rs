@@ -186,7 +186,8 @@ impl WebhookEvent {
             Some(SelfPreservation { stats: silence, .. }) => {
                 let OverdueStats { overdue: silent, leases } = silence;
                 format!(
-                    "Self-preservation began in {scope_name}: {silent} of {leases} leases missed heartbeats at the same time"
+                    "Self-preservation began in {scope_name}: {silent} of {leases} leases missed heartbeats \
+                     at the same time"
                 )
             }
             None => format!("Self-preservation ended in {scope_name}"),

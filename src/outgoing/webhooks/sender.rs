@@ -56,7 +56,8 @@ impl ChangeSink for Webhook {
             self.deliver_changes(machine).await;
             tracing::warn!(
                 webhook = self.name,
-                "the webhook answers 410 Gone, and this node sends it nothing more: remove it from the configuration"
+                "the webhook answers 410 Gone, and this node sends it nothing more: remove it from the \
+                 configuration"
             );
             pending().await
         })

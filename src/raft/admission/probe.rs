@@ -94,7 +94,11 @@ pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap
             }
             AdmissionDecision::NoCluster { unreachable: silent } if may_bootstrap => {
                 if !silent.is_empty() {
-                    tracing::warn!(target: "rs_registry::raft::admission::asking", ?silent, "bootstrapping cluster without a response from some nodes");
+                    tracing::warn!(
+                        target: "rs_registry::raft::admission::asking",
+                        ?silent,
+                        "bootstrapping cluster without a response from some nodes"
+                    );
                 }
                 consensus.open_admission(None, 0);
                 consensus.enable_campaign_when_caught_up().await;

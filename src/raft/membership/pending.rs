@@ -90,10 +90,19 @@ impl Consensus {
         let changes = ChangeMembers::SetNodes(new_addresses.collect());
         match await_commit(self.raft.change_membership(changes, false)).await {
             Ok(()) => {
-                tracing::info!(target: "rs_registry::raft::membership::unfinished", undone = ?pending, "completed pending membership change")
+                tracing::info!(
+                    target: "rs_registry::raft::membership::unfinished",
+                    undone = ?pending,
+                    "completed pending membership change"
+                )
             }
             Err(error) => {
-                tracing::debug!(target: "rs_registry::raft::membership::unfinished", %error, undone = ?pending, "pending membership change failed; retrying");
+                tracing::debug!(
+                    target: "rs_registry::raft::membership::unfinished",
+                    %error,
+                    undone = ?pending,
+                    "pending membership change failed; retrying"
+                );
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
         }

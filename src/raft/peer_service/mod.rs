@@ -164,7 +164,10 @@ impl Peer for PeerService {
                 let peer::ForwardRequest { commands, count, id, format, deferrable, trace_parent, .. } =
                     request?;
                 if is_late {
-                    tracing::debug!(target: "rs_registry::peer", "dropping forwarded batch that arrived late");
+                    tracing::debug!(
+                        target: "rs_registry::peer",
+                        "dropping forwarded batch that arrived late"
+                    );
                     return Ok(peer::ForwardResponse { result: Some(ForwardResult::NotLeader(true)), id });
                 }
                 let format = StorageFormat::from_stored(format);

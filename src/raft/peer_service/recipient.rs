@@ -48,7 +48,8 @@ impl RecipientCheck {
     fn log(&self, rejection: &str) {
         if lock(&self.log_throttle).should_log(rejection) {
             tracing::warn!(
-                target: "rs_registry::peer::recipient", "rejected peer request addressed to another node: {rejection}; check both peer addresses"
+                target: "rs_registry::peer::recipient",
+                "rejected peer request addressed to another node: {rejection}; check both peer addresses"
             );
         }
     }

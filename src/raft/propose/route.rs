@@ -115,7 +115,12 @@ impl BatchRouter {
         if writes > 0 {
             self.machine.metrics().proposals.failed.client_gone.inc_by(writes as u64);
             if let Some(untold) = lock(&DROPPED_WRITES_LOG).try_acquire() {
-                tracing::info!(target: "rs_registry::propose::route", writes, untold, "dropped writes from disconnected clients");
+                tracing::info!(
+                    target: "rs_registry::propose::route",
+                    writes,
+                    untold,
+                    "dropped writes from disconnected clients"
+                );
             }
         }
         fail_all(abandoned, ProposeError::ClientDisconnected);
@@ -199,7 +204,11 @@ impl BatchRouter {
         if let Some(ahead_ms) = log_clock.ahead_of_ms(wall_ms)
             && lock(&CLOCK_BEHIND_LOG).try_acquire().is_some()
         {
-            tracing::warn!(target: "rs_registry::propose::route", ahead_ms, "log time is ahead of the wall clock; check NTP on all nodes");
+            tracing::warn!(
+                target: "rs_registry::propose::route",
+                ahead_ms,
+                "log time is ahead of the wall clock; check NTP on all nodes"
+            );
         }
         log_clock.stamp(wall_ms)
     }

@@ -1,3 +1,5 @@
+//! Errors from opening or validating a data directory.
+
 use std::io;
 use std::path::PathBuf;
 
@@ -24,17 +26,20 @@ pub enum MarkerError {
     #[error("{} is corrupt: {problem}; restore it, or restart with an empty data_dir", path.display())]
     Corrupt { path: PathBuf, problem: String },
     #[error(
-        "data directory {} belongs to node {found}, not node {expected}; set node_id to {found} or use another data_dir",
+        "data directory {} belongs to node {found}, not node {expected}; set node_id to {found} or use \
+         another data_dir",
         dir.display()
     )]
     NodeMismatch { dir: PathBuf, found: u64, expected: u64 },
     #[error(
-        "data directory {} already belongs to node {node_id} of cluster {cluster_id:?}; use an empty data_dir",
+        "data directory {} already belongs to node {node_id} of cluster {cluster_id:?}; use an empty \
+         data_dir",
         dir.display()
     )]
     AlreadyInitialized { dir: PathBuf, node_id: u64, cluster_id: String },
     #[error(
-        "data directory {} belongs to cluster {found:?}, not {expected:?}; set cluster_name to {found:?} or use another data_dir",
+        "data directory {} belongs to cluster {found:?}, not {expected:?}; set cluster_name to {found:?} or \
+         use another data_dir",
         dir.display()
     )]
     ClusterMismatch { dir: PathBuf, found: String, expected: String },

@@ -20,7 +20,8 @@ pub enum DecodeError {
     #[error("body looks like {found} but is labeled as {label}; correct the Content-Type")]
     Mislabeled { found: &'static str, label: &'static str },
     #[error(
-        "line {line} of the body is not UTF-8; send UTF-8, or set the encoding in Content-Type, e.g. charset=windows-1252"
+        "line {line} of the body is not UTF-8; send UTF-8, or set the encoding in Content-Type, e.g. \
+         charset=windows-1252"
     )]
     NotUtf8 { line: usize },
     #[error("body is not valid {0}, its declared encoding; send UTF-8")]
@@ -38,7 +39,8 @@ pub enum DecodeError {
     #[error("field {field:?} is not {expected}")]
     WrongType { field: Box<str>, expected: &'static str },
     #[error(
-        "instance has neither an {{\"instance\":…}} wrapper nor a port; configure the client's JSON mapper for Eureka"
+        "instance has neither an {{\"instance\":…}} wrapper nor a port; configure the client's JSON mapper \
+         for Eureka"
     )]
     UnwrappedWithoutPort,
     #[error("{0}")]

@@ -34,7 +34,8 @@ mod tests {
         );
         assert_eq!(
             response(RequestFormat::Xml),
-            "<error><message>cannot parse request body</message><reason>no &quot;&lt;x&gt;&quot;</reason></error>"
+            "<error><message>cannot parse request body</message><reason>no \
+             &quot;&lt;x&gt;&quot;</reason></error>"
         );
     }
 }

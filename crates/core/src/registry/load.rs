@@ -34,7 +34,8 @@ pub struct RegistrySnapshot {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryLoadError {
     #[error(
-        "state hash mismatch (computed {found:016x}, expected {stored:016x}): some records are corrupt, missing or stale"
+        "state hash mismatch (computed {found:016x}, expected {stored:016x}): some records are corrupt, \
+         missing or stale"
     )]
     HashMismatch { stored: u64, found: u64 },
     #[error("delta entry {seq} refers to {key}, which is not registered")]

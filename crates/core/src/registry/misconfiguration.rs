@@ -65,7 +65,8 @@ impl fmt::Display for Misconfiguration {
                 };
                 write!(
                     f,
-                    "renewal interval of {interval} s is too long for a lease duration of {duration} s: {effect}"
+                    "renewal interval of {interval} s is too long for a lease duration of {duration} s: \
+                     {effect}"
                 )
             }
             Self::InvalidPort { field, number: 0 } => {

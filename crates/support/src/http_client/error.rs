@@ -17,7 +17,8 @@ pub enum HttpClientError {
     NotHttps { authority: String },
     /// The request was not sent.
     #[error(
-        "the certificate of {authority} failed TLS verification; use a host name that it covers, and provide the CA certificate"
+        "the certificate of {authority} failed TLS verification; use a host name that it covers, and \
+         provide the CA certificate"
     )]
     Certificate { authority: String, source: legacy::Error },
     /// The request was not sent. `problem` includes the suggested fix.

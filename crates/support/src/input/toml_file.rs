@@ -80,7 +80,8 @@ impl<'f> TomlFile<'f> {
         };
         let key_text = key.get_ref();
         let problem = format!(
-            "{key_text} is a top-level key but appears under [{name_text}]; move it above the first table header"
+            "{key_text} is a top-level key but appears under [{name_text}]; move it above the first table \
+             header"
         );
         error_at(key.span(), problem)
     }

@@ -88,7 +88,12 @@ impl<T: Send + Sync + 'static> FileWatcher<T> {
         match blocking(move || load(&contents)).await.map_err(anyhow::Error::from).flatten() {
             Ok(value) => {
                 self.current.0.store(Arc::new(value));
-                tracing::info!(target: "rs_registry::input::watched_file", files = %self.file_names(), "reloaded {}", self.name);
+                tracing::info!(
+                    target: "rs_registry::input::watched_file",
+                    files = %self.file_names(),
+                    "reloaded {}",
+                    self.name
+                );
             }
             Err(error) => self.log_error(&error),
         }
@@ -96,7 +101,12 @@ impl<T: Send + Sync + 'static> FileWatcher<T> {
 
     fn log_error(&self, error: &anyhow::Error) {
         let files = self.file_names();
-        tracing::error!(target: "rs_registry::input::watched_file", %files, "failed to reload {}: {error:#}; keeping the previous version until the files are fixed", self.name);
+        tracing::error!(
+            target: "rs_registry::input::watched_file",
+            %files,
+            "failed to reload {}: {error:#}; keeping the previous version until the files are fixed",
+            self.name
+        );
     }
 
     fn file_names(&self) -> String {

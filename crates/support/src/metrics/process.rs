@@ -18,7 +18,13 @@ impl ProcessStats {
     #[cfg(target_os = "linux")]
     pub fn read() -> Option<Self> {
         linux::read()
-            .inspect_err(|error| tracing::debug!(target: "rs_registry::metrics::process", %error, "failed to read process metrics"))
+            .inspect_err(|error| {
+                tracing::debug!(
+                    target: "rs_registry::metrics::process",
+                    %error,
+                    "failed to read process metrics"
+                )
+            })
             .ok()
     }
 

@@ -147,10 +147,19 @@ impl SpanExporter for LoggingExporter {
         queued.fetch_sub(count, Ordering::Relaxed);
         match &result {
             Err(error) if !was_failing => {
-                tracing::warn!(target: "rs_registry::trace::otlp", endpoint = self.endpoint, %error, "trace export failed; dropping spans");
+                tracing::warn!(
+                    target: "rs_registry::trace::otlp",
+                    endpoint = self.endpoint,
+                    %error,
+                    "trace export failed; dropping spans"
+                );
             }
             Ok(()) if was_failing => {
-                tracing::info!(target: "rs_registry::trace::otlp", endpoint = self.endpoint, "trace export recovered")
+                tracing::info!(
+                    target: "rs_registry::trace::otlp",
+                    endpoint = self.endpoint,
+                    "trace export recovered"
+                )
             }
             _ => {}
         }

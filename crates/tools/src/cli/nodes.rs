@@ -53,7 +53,8 @@ impl NodesArgs {
             CommaList::concat(&self.urls).iter().map(node_url::lane).collect::<Result<Vec<_>, _>>()?;
         if lanes.windows(2).any(|pair| pair[0] != pair[1]) {
             bail!(
-                "the URLs in --urls specify different lanes, or one lacks lane-…; the instance would switch lanes on failover"
+                "the URLs in --urls specify different lanes, or one lacks lane-…; the instance would switch \
+                 lanes on failover"
             );
         }
         Ok(lanes.into_iter().next().flatten())

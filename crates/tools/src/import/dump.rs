@@ -25,7 +25,8 @@ pub(crate) enum DumpError {
     #[error("it exceeds the limit of {} MiB, uncompressed; save it as JSON, which is smaller than XML", MAX_APPLICATIONS_BYTES >> 20)]
     TooLarge,
     #[error(
-        "not a registry dump ({0}); save one with: curl -f -H 'Accept: application/json' -o apps.json http://HOST:8761/eureka/apps"
+        "not a registry dump ({0}); save one with: curl -f -H 'Accept: application/json' -o apps.json \
+         http://HOST:8761/eureka/apps"
     )]
     NotARegistry(String),
 }

@@ -42,7 +42,8 @@ impl fmt::Display for ImportEvent {
         match self {
             ImportEvent::SourceLost { url, reason } => write!(
                 f,
-                "{url} is not responding; instances that only it lists are renewed for {} more minutes: {reason}",
+                "{url} is not responding; instances that only it lists are renewed for {} more minutes: \
+                 {reason}",
                 STALE_GRACE_PERIOD.as_secs() / 60
             ),
             ImportEvent::SourceRecovered { url } => write!(f, "{url} is responding again"),

@@ -57,11 +57,13 @@ pub(crate) enum SourceError {
     )]
     Unauthorized(ServerUrl),
     #[error(
-        "{0} returned 403; a standalone Netflix server does this for five minutes after startup; otherwise check the user's permissions"
+        "{0} returned 403; a standalone Netflix server does this for five minutes after startup; otherwise \
+         check the user's permissions"
     )]
     Forbidden(ServerUrl),
     #[error(
-        "{0}/apps/ does not exist; use the service URL configured in clients, such as http://HOST:8761/eureka/"
+        "{0}/apps/ does not exist; use the service URL configured in clients, such as \
+         http://HOST:8761/eureka/"
     )]
     NotFound(ServerUrl),
     #[error("{url} returned {status}")]

@@ -68,7 +68,8 @@ pub(crate) enum NodeError {
     #[error("{0} returned {1}")]
     Status(String, StatusCode),
     #[error(
-        "{0} returned 401; check the credentials in the URL (http://USER:PASSWORD@HOST:PORT) or in --token-file"
+        "{0} returned 401; check the credentials in the URL (http://USER:PASSWORD@HOST:PORT) or in \
+         --token-file"
     )]
     Unauthorized(String),
     #[error("{0} returned 403: {1}")]

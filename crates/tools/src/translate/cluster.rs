@@ -39,7 +39,8 @@ pub(crate) fn write_members(topology: &Topology, servers: &EurekaServers, output
     }
     if nodes.iter().any(|node| node.host == THIRD_NODE_HOST) {
         output.todo(&format!(
-            "two voters tolerate no failure, so a third was added; replace {THIRD_NODE_HOST} with its host, and rerun with --node-id 3 for its file"
+            "two voters tolerate no failure, so a third was added; replace {THIRD_NODE_HOST} with its host, \
+             and rerun with --node-id 3 for its file"
         ));
     }
     if nodes.iter().any(|node| node.host == UNKNOWN_HOST) {

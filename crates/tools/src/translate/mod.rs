@@ -34,7 +34,8 @@ pub(crate) struct Options<'a> {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TranslateError {
     #[error(
-        "found no eureka.*, server.* or spring.* keys; pass the Eureka server's application.yml or .properties"
+        "found no eureka.*, server.* or spring.* keys; pass the Eureka server's application.yml or \
+         .properties"
     )]
     NotSpringConfig,
     #[error(transparent)]

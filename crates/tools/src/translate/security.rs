@@ -71,7 +71,8 @@ impl Security {
         if !is_http_local || !(is_raft_local || needs_raft_tls) {
             output.blank_line();
             output.todo(&format!(
-                "like the Eureka server, this node listens without {missing}; unless the network is trusted, follow docs/security.md and remove `insecure`"
+                "like the Eureka server, this node listens without {missing}; unless the network is \
+                 trusted, follow docs/security.md and remove `insecure`"
             ));
             output.setting("insecure", true);
         }

@@ -33,9 +33,11 @@ impl PeerWait {
     /// The `peers` field of a response.
     pub(crate) fn to_json(self, elapsed: Duration) -> Value {
         let warning = if self.duration < self.worst_case {
-            "clients of Eureka peers and other sites are not covered: the wait is shorter than their worst case"
+            "clients of Eureka peers and other sites are not covered: the wait is shorter than their worst \
+             case"
         } else {
-            "clients of Eureka peers and other sites are not confirmed: the wait assumes default intervals and working replication"
+            "clients of Eureka peers and other sites are not confirmed: the wait assumes default intervals \
+             and working replication"
         };
         json!({
             "worst_case_ms": millis(self.worst_case),

@@ -284,7 +284,11 @@ async fn write_finish(state: &AppState, requester: &Requester, commands: &[Comma
             // A conflict means that an operator override keeps the replacement out of service too.
             Ok(written) => return !written.outcomes.contains(&CommandOutcome::Conflict(None)),
             Err(error @ (ProposeError::UnsupportedFormat | ProposeError::Stopped)) => {
-                tracing::debug!(target: "rs_registry::http::following::drain::run", %error, "cannot finish drain; instances stay out of service until the override is removed");
+                tracing::debug!(
+                    target: "rs_registry::http::following::drain::run",
+                    %error,
+                    "cannot finish drain; instances stay out of service until the override is removed"
+                );
                 return false;
             }
             Err(_) => sleep(INITIAL_POLL_INTERVAL).await,

@@ -33,11 +33,13 @@ pub(crate) enum PortError {
     #[error("{flag} {first} is too high: {nodes} ports would exceed 65535; choose a lower port")]
     TooHigh { flag: &'static str, first: u16, nodes: u16 },
     #[error(
-        "--http-port {http} and --peer-port {peer} overlap with {nodes} nodes; choose them at least {nodes} apart"
+        "--http-port {http} and --peer-port {peer} overlap with {nodes} nodes; choose them at least {nodes} \
+         apart"
     )]
     Overlap { http: u16, peer: u16, nodes: u16 },
     #[error(
-        "the {purpose} port of node {id}, {address}, is in use ({cause}); free it or choose other ports with {flag}"
+        "the {purpose} port of node {id}, {address}, is in use ({cause}); free it or choose other ports \
+         with {flag}"
     )]
     InUse { purpose: &'static str, id: u64, address: SocketAddr, flag: &'static str, cause: io::Error },
 }
@@ -83,7 +85,8 @@ pub(crate) fn exposure_warning(plans: &[NodePlan]) -> Option<String> {
         plans.iter().filter(|plan| !plan.http.ip().is_loopback()).map(|plan| plan.http.to_string()).collect();
     (!open.is_empty()).then(|| {
         format!(
-            "WARNING: authentication is disabled: any client that can reach {} can read and modify the registry",
+            "WARNING: authentication is disabled: any client that can reach {} can read and modify the \
+             registry",
             open.join(" or ")
         )
     })

@@ -275,7 +275,8 @@ impl Lifecycle {
         match (&self.phase, self.config.drain) {
             (LifecyclePhase::Running, Some(config)) if self.registration.has_lease() => {
                 self.log(format!(
-                    "{name}: out of service, waiting for callers to see the change; send another signal to skip the wait"
+                    "{name}: out of service, waiting for callers to see the change; send another signal to \
+                     skip the wait"
                 ));
                 self.phase = LifecyclePhase::Draining(Drain {
                     config,

@@ -155,7 +155,8 @@ impl LeaseReconciler {
                 let observed = std::mem::replace(&mut self.observed, ObservedLease::Replaced);
                 (observed != ObservedLease::Replaced).then(|| {
                     format!(
-                        "{address} has registered with the same id; not replacing it (use --id to set a different id)"
+                        "{address} has registered with the same id; not replacing it (use --id to set a \
+                         different id)"
                     )
                 })
             }

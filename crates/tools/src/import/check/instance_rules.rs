@@ -37,7 +37,8 @@ fn failover_timeout(instance: &Instance) -> Option<Finding> {
     };
     Some(Finding::warning(
         format!(
-            "Spring cancels a heartbeat after the renewal interval of {interval_secs} s, so failover needs client timeouts of at most {max_timeout_ms} ms"
+            "Spring cancels a heartbeat after the renewal interval of {interval_secs} s, so failover needs \
+             client timeouts of at most {max_timeout_ms} ms"
         ),
         "Check the client's connect-timeout and socket-timeout; see docs/clients.md.",
     ))
@@ -58,7 +59,8 @@ fn lease_lifetime(terms: LeaseTerms) -> Option<Finding> {
     };
     Some(Finding::note(
         format!(
-            "lease (interval {interval} s, duration {duration} s) expires {effective} s after the last heartbeat, {comparison}"
+            "lease (interval {interval} s, duration {duration} s) expires {effective} s after the last \
+             heartbeat, {comparison}"
         ),
         "Raise the lease duration if the client can pause for that long.",
     ))
@@ -76,7 +78,8 @@ fn unresolved_placeholder(key: &InstanceKey, instance: &Instance) -> Option<Find
     (!fields.is_empty()).then(|| {
         Finding::warning(
             format!("unresolved ${{…}} placeholder in {}", fields.join(", ")),
-            "Define the variable. Until then, all replicas register the same value and may share one instance id.",
+            "Define the variable. Until then, all replicas register the same value and may share one \
+             instance id.",
         )
     })
 }

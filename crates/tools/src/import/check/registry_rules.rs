@@ -22,7 +22,8 @@ fn shared_addresses(merged: &ImportReconciler, report: &mut Report) {
         let names = abbreviate(keys.iter().map(|key| printable_name(&key.to_string())));
         let finding = Finding::warning(
             format!("address {address} is shared by {names}"),
-            "All of them stay registered. Unless they are behind one proxy, register an address that callers can reach.",
+            "All of them stay registered. Unless they are behind one proxy, register an address that \
+             callers can reach.",
         );
         for key in keys {
             report.add(key, finding.clone());
@@ -43,7 +44,8 @@ fn ids_shared_by_processes(merged: &ImportReconciler, report: &mut Report) {
             }));
             let finding = Finding::warning(
                 format!("one instance id is registered with different addresses: {addresses}"),
-                "Unless the instance has just moved, two processes share the id. Give each its own eureka.instance.instance-id.",
+                "Unless the instance has just moved, two processes share the id. Give each its own \
+                 eureka.instance.instance-id.",
             );
             report.add(key, finding);
         }
@@ -59,7 +61,8 @@ fn ids_shared_by_applications(merged: &ImportReconciler, report: &mut Report) {
         let apps = abbreviate(keys.iter().map(|key| printable_name(key.app.as_str())));
         let finding = Finding::note(
             format!(
-                "instance id is used by {apps}; unlike on Eureka, a status override applies to only one of them"
+                "instance id is used by {apps}; unlike on Eureka, a status override applies to only one of \
+                 them"
             ),
             "Set overrides per application, and do not look the instance up by id alone.",
         );

@@ -67,7 +67,8 @@ impl fmt::Display for Report {
         let on_eureka = 2 * DEFAULT_DURATION_SECS;
         writeln!(
             f,
-            "  The default lease expires {DEFAULT_DURATION_SECS} s after the last heartbeat, instead of {on_eureka} s on Eureka."
+            "  The default lease expires {DEFAULT_DURATION_SECS} s after the last heartbeat, instead of \
+             {on_eureka} s on Eureka."
         )?;
         writeln!(
             f,
