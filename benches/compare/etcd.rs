@@ -84,7 +84,7 @@ impl<'a> Etcd<'a> {
     }
 
     pub fn notes(&self) -> Option<String> {
-        self.multiplexing.describe("Connections to etcd, with 64 requests under way at a time")
+        self.multiplexing.describe("Connections to etcd, with 64 requests in flight")
     }
 
     fn measure(&mut self, round: &mut BenchRound<'_>) -> anyhow::Result<()> {
