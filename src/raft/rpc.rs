@@ -19,7 +19,7 @@ pub const MAX_MESSAGE_BYTES: usize = 32 << 20;
 
 /// The generated messages of `peer.proto`.
 pub mod peer {
-    tonic::include_proto!("rs_registry.peer.v1");
+    include!("../../proto/generated/rs_registry.peer.v1.rs");
 }
 
 type Vote = VoteOf<TypeConfig>;
