@@ -15,6 +15,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The process listening on a local port. If there are several, earlier variants take precedence.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux reports the owner"))]
 enum PortOwner {
     /// The command or one of its descendants.
     Command,
