@@ -139,6 +139,11 @@ impl BaseOptions {
     }
 }
 
+/// Whether the path may have a `hold-` option. Much cheaper than routing it.
+pub(crate) fn may_hold(path: &str) -> bool {
+    path.contains(HOLD)
+}
+
 /// An offset fits in a `u16` because the server rejects longer paths.
 fn path_offset(at: usize) -> Option<NonZeroU16> {
     NonZeroU16::new(u16::try_from(at).ok()?)

@@ -38,12 +38,16 @@ impl<'a> QueryParameters<'a> {
         Self(query.unwrap_or_default())
     }
 
-    pub fn first(&self, name: &str) -> Option<String> {
-        self.pairs().find(|(key, _)| key == name).map(|(_, value)| value)
+    pub fn first(&self, name: &str) -> Option<Cow<'a, str>> {
+        self.borrowed_pairs().find(|(key, _)| key == name).map(|(_, value)| value)
     }
 
     pub fn pairs(&self) -> impl Iterator<Item = (String, String)> {
-        form_urlencoded::parse(self.0.as_bytes()).into_owned().filter(|(name, _)| !name.is_empty())
+        self.borrowed_pairs().map(|(name, value)| (name.into(), value.into()))
+    }
+
+    fn borrowed_pairs(&self) -> impl Iterator<Item = (Cow<'a, str>, Cow<'a, str>)> {
+        form_urlencoded::parse(self.0.as_bytes()).filter(|(name, _)| !name.is_empty())
     }
 
     /// Parses `lastDirtyTimestamp`, in epoch milliseconds.

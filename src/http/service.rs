@@ -9,6 +9,7 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Method, Request, StatusCode, header};
 
 use crate::auth::WriteAuthorizer;
+use crate::auth::audit::Requester;
 use crate::http::response::{HttpResponse, empty, not_utf8, redirect, text, with_header};
 use crate::http::routing::{Destination, RouteMatch, is_eureka, is_prefix};
 use crate::http::state::AppState;
@@ -59,7 +60,8 @@ impl HttpService {
         B::Error: Into<BoxError>,
     {
         let target = RouteMatch::new(request.method(), request.uri().path());
-        self.handle_routed(target, request).await
+        let requester = Requester::from_extensions(request.extensions());
+        self.handle_routed(&target, request, requester).await
     }
 
     /// Returns a future to await before handling the request, if it must wait: either for this node to
@@ -102,7 +104,12 @@ impl HttpService {
     }
 
     /// Handles a request that has already been routed.
-    pub async fn handle_routed<B>(&self, target: RouteMatch, request: Request<B>) -> HttpResponse
+    pub async fn handle_routed<B>(
+        &self,
+        target: &RouteMatch,
+        request: Request<B>,
+        requester: Requester,
+    ) -> HttpResponse
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<BoxError>,
@@ -113,11 +120,19 @@ impl HttpService {
             return redirect(&format!("{last}/"));
         }
         let is_non_eureka_head = request.method() == Method::HEAD && !is_eureka(path);
-        let request = request.map(|body| if body.is_end_stream() { Body::empty() } else { Body::new(body) });
-        // Rarely used handlers are boxed, here and in `eureka`, to keep the per-connection future small.
+        let mut request =
+            request.map(|body| if body.is_end_stream() { Body::empty() } else { Body::new(body) });
+        // The larger handlers are boxed, here and in `eureka`, to keep the per-connection future small.
         let response = match target.destination {
-            Destination::Eureka(action) => eureka::handle(&self.state, target, action, request).await,
-            Destination::Node(action) => Box::pin(admin::handle(&self.state, target, action, request)).await,
+            Destination::Eureka(action) => {
+                let (head, body) = request.into_parts();
+                let result = eureka::handle(&self.state, target, action, &requester, &head, body).await;
+                result.unwrap_or_else(HttpResponse::from)
+            }
+            Destination::Node(action) => {
+                request.extensions_mut().insert(requester);
+                Box::pin(admin::handle(&self.state, *target, action, request)).await
+            }
             // CONNECT has no path.
             Destination::MethodNotAllowed(methods) if !request.uri().path().is_empty() => {
                 let is_options = request.method() == Method::OPTIONS;

@@ -1,10 +1,12 @@
-//! Load test: 10,000 clients long-poll while the registry changes continuously.
+//! Many clients that long-poll: their memory, and a load test with 10,000 of them.
 
 use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, Connection, Document, ReaderPool, Request, resident_kib, until};
+use rs_registry_testkit::{
+    Cluster, Connection, Document, MetricSamples, ReaderPool, Request, resident_kib, until,
+};
 
 const READERS: usize = 10_000;
 /// The nodes are unoptimized builds here, so limit each to a few hundred responses per second.
@@ -82,4 +84,33 @@ fn ten_thousand_long_polls_receive_every_change() {
             "{per_reader} KiB per reader: {before} KiB before, {after} KiB after"
         );
     }
+}
+
+#[test]
+fn waiting_clients_hold_no_connection_buffers() {
+    const CLIENTS: usize = 400;
+    // One more of hyper's 8 KiB buffers would exceed either limit.
+    const MAX_IDLE_KIB: u64 = 8;
+    const MAX_LONG_POLL_KIB: u64 = 12;
+    let cluster = Cluster::start(1);
+    let (addrs, pid) = (cluster.addrs(), cluster.nodes[0].pid());
+    assert_eq!(Document::new("MANY", "i-1").register().expect(addrs[0]).status, 204);
+    let (mut pools, mut held) = (Vec::new(), 0);
+    let mut kib_per_client = |clients: usize, path: &str, interval_secs| {
+        let before = resident_kib(pid);
+        let pool = ReaderPool::start(&addrs, clients, path, Duration::from_secs(interval_secs));
+        until("all clients have read the delta", || pool.all_reached(1));
+        held += if path.contains("hold-") { clients } else { 0 };
+        until("all long polls are waiting", || {
+            let waiting = MetricSamples::scrape(addrs[0]).value("rs_registry_held_requests");
+            if waiting == held as f64 { Ok(()) } else { Err(format!("{waiting} of {held}")) }
+        });
+        pools.push(pool);
+        resident_kib(pid).saturating_sub(before) / clients as u64
+    };
+    // Loads the code, which counts toward the RSS.
+    kib_per_client(20, "/eureka/hold-60s/apps/delta", 1);
+    let idle = kib_per_client(CLIENTS, "/eureka/apps/delta", 3);
+    let long_poll = kib_per_client(CLIENTS, "/eureka/hold-60s/apps/delta", 3);
+    assert!(idle <= MAX_IDLE_KIB && long_poll <= MAX_LONG_POLL_KIB, "{idle} KiB; {long_poll} KiB");
 }

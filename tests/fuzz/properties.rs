@@ -95,7 +95,7 @@ pub fn path_and_query(bytes: &[u8]) {
     assert_eq!(QueryParameters::new(Some(&round_tripped)).pairs().collect::<Vec<_>>(), pairs, "{query:?}");
     for name in ["value", "lastDirtyTimestamp", ""] {
         let first = pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
-        assert_eq!(parameters.first(name), first, "{name} of {query:?}");
+        assert_eq!(parameters.first(name).map(String::from), first, "{name} of {query:?}");
     }
     // Only check that these do not panic.
     let _ = (parameters.last_dirty_ms(), parameters.status("value"));

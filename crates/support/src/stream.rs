@@ -14,6 +14,8 @@ pub trait StreamHook<S: AsyncRead + AsyncWrite + Unpin>: Unpin {
         stream.poll_read(cx, buf)
     }
 
+    fn before_write(&mut self) {}
+
     fn poll_flush(&mut self, stream: Pin<&mut S>, cx: &mut Context<'_>) -> PollIo {
         stream.poll_flush(cx)
     }
@@ -37,6 +39,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: StreamHook<S>> AsyncRead for HookedSt
 
 impl<S: AsyncRead + AsyncWrite + Unpin, H: StreamHook<S>> AsyncWrite for HookedStream<S, H> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> PollIo<usize> {
+        self.hook.before_write();
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
@@ -45,6 +48,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin, H: StreamHook<S>> AsyncWrite for HookedS
         cx: &mut Context<'_>,
         bufs: &[IoSlice],
     ) -> PollIo<usize> {
+        self.hook.before_write();
         Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
     }
 

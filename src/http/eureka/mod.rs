@@ -10,7 +10,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{Request, StatusCode, header};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
 use rs_registry_core::eureka::accepts_gzip;
 use rs_registry_core::view::{FetchKind, PageQuery, Resource};
 
@@ -26,22 +27,13 @@ use crate::http::watch::reader_cookie;
 
 pub(crate) async fn handle(
     state: &Arc<AppState>,
-    target: RouteMatch,
+    target: &RouteMatch,
     action: EurekaAction,
-    request: Request<Body>,
-) -> HttpResponse {
-    dispatch(state, target, action, request).await.unwrap_or_else(HttpResponse::from)
-}
-
-async fn dispatch(
-    state: &Arc<AppState>,
-    target: RouteMatch,
-    action: EurekaAction,
-    request: Request<Body>,
+    requester: &Requester,
+    head: &Parts,
+    body: Body,
 ) -> Result<HttpResponse, HttpError> {
-    let (head, body) = request.into_parts();
     let headers = &head.headers;
-    let requester = Requester::from_extensions(&head.extensions);
     let parameters = QueryParameters::new(head.uri.query());
     let Ok([name, id]) = target.names(head.uri.path()) else {
         return Ok(not_utf8());
@@ -49,8 +41,7 @@ async fn dispatch(
     // Like Eureka, validate Content-Type before Accept.
     let has_body = matches!(action, EurekaAction::Register | EurekaAction::Replicate);
     if has_body && headers.contains_key(header::CONTENT_TYPE) {
-        request_body::format(headers)
-            .inspect_err(|error| rejection_log::log(&requester, &name, "", error))?;
+        request_body::format(headers).inspect_err(|error| rejection_log::log(requester, &name, "", error))?;
     }
     let format = request::format(headers)?;
     let path = head.uri.path();
@@ -82,20 +73,27 @@ async fn dispatch(
             Ok(read::server_status(state, format))
         }
         EurekaAction::Register => {
-            register::register(state, &requester, &qualified_name, lane.as_ref(), headers, format, body).await
+            Box::pin(register::register(
+                state,
+                requester,
+                &qualified_name,
+                lane.as_ref(),
+                headers,
+                format,
+                body,
+            ))
+            .await
         }
-        EurekaAction::Renew => {
-            instance::renew(state, &requester, instance, lane.as_ref(), &head, format).await
-        }
-        EurekaAction::Cancel => instance::cancel(state, &requester, instance, &head).await,
-        EurekaAction::SetStatus => Box::pin(instance::set_status(state, &requester, instance, &head)).await,
-        EurekaAction::RemoveStatus => instance::remove_status(state, &requester, instance, &head).await,
+        EurekaAction::Renew => instance::renew(state, requester, instance, lane.as_ref(), head, format).await,
+        EurekaAction::Cancel => instance::cancel(state, requester, instance, head).await,
+        EurekaAction::SetStatus => Box::pin(instance::set_status(state, requester, instance, head)).await,
+        EurekaAction::RemoveStatus => instance::remove_status(state, requester, instance, head).await,
         EurekaAction::PutMetadata => {
             let lane_metadata = lane.map(|lane| lane.metadata(&name)).unwrap_or_default();
-            instance::put_metadata(state, &requester, instance, &lane_metadata, &parameters).await
+            Box::pin(instance::put_metadata(state, requester, instance, &lane_metadata, &parameters)).await
         }
         EurekaAction::Replicate => {
-            replication::replicate(state, &requester, lane.as_ref(), headers, body).await
+            Box::pin(replication::replicate(state, requester, lane.as_ref(), headers, body)).await
         }
         // Sets the status of an AWS Auto Scaling group. Eureka servers outside AWS also return 400.
         EurekaAction::SetAsg => Ok(empty(StatusCode::BAD_REQUEST)),

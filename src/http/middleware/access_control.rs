@@ -51,10 +51,10 @@ impl AccessControl {
         request: &mut Request<B>,
         client: &ConnectedClient,
         write_permissions: &WriteAuthorizer,
-    ) -> Result<Option<SemaphorePermit<'_>>, HttpResponse> {
+    ) -> Result<(Option<SemaphorePermit<'_>>, Requester), HttpResponse> {
         let from = client.from;
         let Some(required_role) = target.role() else {
-            return Ok(None);
+            return Ok((None, Requester::default()));
         };
         if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
             return Err(retry_after(StatusCode::TOO_MANY_REQUESTS, wait));
@@ -87,16 +87,13 @@ impl AccessControl {
                 text(StatusCode::FORBIDDEN, "text/plain", forbidden.to_string())
             });
         }
-        if target.needs_requester() {
-            let connection = client.connection.clone();
-            request.extensions_mut().insert(Requester {
-                principal,
-                from: Some(from),
-                connection,
-                reason: None,
-            });
-        }
-        Ok(Some(permit))
+        let requester = target.needs_requester().then(|| Requester {
+            principal,
+            from: Some(from),
+            connection: client.connection.clone(),
+            reason: None,
+        });
+        Ok((Some(permit), requester.unwrap_or_default()))
     }
 
     /// Admits a read-only stream, which does not count toward the in-flight limit. Returns a handle for

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::http::{HeaderMap, Response, StatusCode, header};
 use http_body::{Body as _, Frame, SizeHint};
 use rs_registry_support::runtime::lock;
@@ -14,6 +14,7 @@ use rs_registry_support::stream::{PollIo, StreamHook};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
+use crate::http::middleware::vectored_body::{Chunks, VectoredBody};
 use crate::http::response::{HttpResponse, INDEX_HEADER, etag_index};
 use crate::http::watch::reader_cookie::{ReaderCookie, RegistryVersion};
 use crate::http::watch::watchers::WatchProgress;
@@ -38,7 +39,7 @@ pub(crate) struct PendingDelivery(Arc<Mutex<Option<Delivery>>>);
 
 /// A response body. `read` is set until the last frame is taken; `progress` is set for watchers.
 pub(crate) struct TrackedBody {
-    body: Body,
+    body: VectoredBody<Body>,
     read: Option<(PendingRead, PendingDelivery)>,
     progress: Option<(WatchProgress, PendingDelivery)>,
 }
@@ -62,7 +63,7 @@ impl PendingDelivery {
             reading.zip(index(response.headers())).map(|(reading, index)| PendingRead { reading, index });
         let Some(read) = read else {
             let progress = response.extensions_mut().remove().map(|progress| (progress, self.clone()));
-            return response.map(|body| TrackedBody { body, read: None, progress });
+            return response.map(|body| TrackedBody { progress, ..body.into() });
         };
         let existing = read.reading.cookie().filter(|_| reads_all);
         let reader = read.reading.new_cookie().or(existing);
@@ -82,7 +83,7 @@ impl PendingDelivery {
             *self.lock() = Some(Delivery::Read(read));
             return response.map(TrackedBody::from);
         }
-        response.map(|body| TrackedBody { body, read: Some((read, self.clone())), progress: None })
+        response.map(|body| TrackedBody { read: Some((read, self.clone())), ..body.into() })
     }
 
     fn on_flush(&self) {
@@ -101,18 +102,18 @@ fn index(headers: &HeaderMap) -> Option<u64> {
 
 impl From<Body> for TrackedBody {
     fn from(body: Body) -> Self {
-        Self { body, read: None, progress: None }
+        Self { body: VectoredBody(body), read: None, progress: None }
     }
 }
 
 impl http_body::Body for TrackedBody {
-    type Data = Bytes;
+    type Data = Chunks;
     type Error = axum::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+    ) -> Poll<Option<Result<Frame<Chunks>, Self::Error>>> {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         // A streaming body only discovers that it has ended on the poll after its last frame.
         let is_taken = matches!(polled, Poll::Pending | Poll::Ready(None)) || self.body.is_end_stream();
@@ -155,6 +156,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamHook<S> for PendingDelivery {
 mod tests {
     use std::convert::Infallible;
 
+    use bytes::Bytes;
     use futures_util::stream;
     use http_body_util::BodyExt;
 

@@ -2,8 +2,8 @@
 //!
 //! Spans omit headers and the query string, which may contain secrets.
 
+use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -20,28 +20,28 @@ use crate::http::routing::RouteMatch;
 
 /// Per-connection service that resolves the route, passes it to the handler with the request, and records
 /// metrics.
-pub(crate) struct InstrumentedService<A> {
+pub(crate) struct InstrumentedService<'m, A> {
     inner: A,
-    metrics: Arc<Metrics>,
+    metrics: &'m Metrics,
 }
 
-impl<A> InstrumentedService<A> {
-    pub(crate) fn new(inner: A, metrics: Arc<Metrics>) -> Self {
+impl<'m, A> InstrumentedService<'m, A> {
+    pub(crate) fn new(inner: A, metrics: &'m Metrics) -> Self {
         Self { inner, metrics }
     }
 }
 
-impl<A, F, E, B, C> Service<Request<B>> for InstrumentedService<A>
+impl<'m, A, F, B, C> Service<Request<B>> for InstrumentedService<'m, A>
 where
     A: Fn(RouteMatch, Request<B>) -> F,
-    F: Future<Output = Result<Response<C>, E>>,
+    F: Future<Output = Response<C>>,
 {
     type Response = Response<C>;
-    type Error = E;
-    type Future = InstrumentedFuture<F>;
+    type Error = Infallible;
+    type Future = InstrumentedFuture<'m, F>;
 
     fn call(&self, request: Request<B>) -> Self::Future {
-        let (start, metrics) = (Instant::now(), self.metrics.clone());
+        let (start, metrics) = (Instant::now(), self.metrics);
         let target = RouteMatch::new(request.method(), request.uri().path());
         let span = begin_span(&metrics.traces, &target, &request);
         let inner = in_span(span.as_ref().map(Span::context), || (self.inner)(target, request));
@@ -51,32 +51,30 @@ where
 
 pin_project! {
     /// Resolves with the response head; the body may still be streaming.
-    pub struct InstrumentedFuture<F> {
+    pub struct InstrumentedFuture<'m, F> {
         #[pin]
         inner: F,
         label: RouteLabel,
         start: Instant,
-        metrics: Arc<Metrics>,
+        metrics: &'m Metrics,
         span: Option<Span>,
     }
 }
 
-impl<B, E, F: Future<Output = Result<Response<B>, E>>> Future for InstrumentedFuture<F> {
-    type Output = F::Output;
+impl<B, F: Future<Output = Response<B>>> Future for InstrumentedFuture<'_, F> {
+    type Output = Result<Response<B>, Infallible>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
         let context = this.span.as_ref().map(Span::context);
         let response = ready!(in_span(context, || this.inner.poll(cx)));
-        if let Ok(response) = &response {
-            let held = response.extensions().get().map_or(Duration::ZERO, |LongPollDuration(held)| *held);
-            if let Some(span) = this.span.take() {
-                end_span(span, response.status(), held);
-            }
-            let latency = this.start.elapsed().saturating_sub(held);
-            this.metrics.http.record(*this.label, response.status().as_u16(), latency);
+        let held = response.extensions().get().map_or(Duration::ZERO, |LongPollDuration(held)| *held);
+        if let Some(span) = this.span.take() {
+            end_span(span, response.status(), held);
         }
-        Poll::Ready(response)
+        let latency = this.start.elapsed().saturating_sub(held);
+        this.metrics.http.record(*this.label, response.status().as_u16(), latency);
+        Poll::Ready(Ok(response))
     }
 }
 

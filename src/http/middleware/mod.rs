@@ -6,6 +6,7 @@ pub(crate) mod delivery;
 pub(crate) mod idle_marker;
 pub(crate) mod instrumented;
 pub(crate) mod normalize_path;
+mod vectored_body;
 mod wrong_url;
 
 use std::net::IpAddr;
@@ -27,7 +28,6 @@ use crate::http::watch::long_poll::LastSentIndex;
 use crate::http::watch::reading::{self, ReaderIdentity};
 
 /// State that the requests of one connection share.
-#[derive(Clone)]
 pub(crate) struct ConnectionState {
     pub client: ConnectedClient,
     /// The last version sent. `None` on a single-request connection, which may not long-poll.
@@ -54,10 +54,10 @@ impl Pipeline {
         &self,
         target: RouteMatch,
         mut request: Request<Incoming>,
-        connection: ConnectionState,
+        connection: &ConnectionState,
     ) -> Response<TrackedBody> {
         let Self { cors, access_control, service, .. } = self;
-        let ConnectionState { client, last_sent, pending_delivery } = &connection;
+        let ConnectionState { client, last_sent, pending_delivery } = connection;
 
         // 1. CORS
         if let Some(response) = cors.preflight(&request) {
@@ -70,9 +70,9 @@ impl Pipeline {
         };
 
         // 2. Rate limit, authentication and in-flight limit
-        let mut permit =
+        let (mut permit, requester) =
             match access_control.admit(&target, &mut request, client, service.write_permissions()).await {
-                Ok(permit) => permit,
+                Ok(admitted) => admitted,
                 Err(rejection) => return finish(rejection, None),
             };
         wrong_url::log_if_wrong(&target, request.uri().path(), client.from, &self.api_url);
@@ -95,7 +95,7 @@ impl Pipeline {
         }
 
         // 5. Handler
-        let mut response = service.handle_routed(target, request).await;
+        let mut response = service.handle_routed(&target, request, requester).await;
         drop(permit);
         if let Some(last_sent) = last_sent.as_ref().filter(|_| target.options.hold.is_some()) {
             last_sent.record(&target, response.headers());

@@ -13,6 +13,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until};
+use tokio_io_timeout::TimeoutWriter;
 
 use crate::raft::propose::{ClientConnection, ClientSocket};
 
@@ -21,6 +22,22 @@ use crate::raft::propose::{ClientConnection, ClientSocket};
 const PEER_CLOSED: PollFlags = PollFlags::RDHUP;
 #[cfg(not(target_os = "linux"))]
 const PEER_CLOSED: PollFlags = PollFlags::HUP;
+
+/// A client that does not read its response for this long is disconnected.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A plaintext or TLS stream. Erasing the type compiles the HTTP servers once instead of twice.
+pub(super) type ClientIo = Pin<Box<dyn Duplex>>;
+
+pub(super) trait Duplex: AsyncRead + AsyncWrite + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Send> Duplex for S {}
+
+pub(super) fn with_write_timeout(stream: impl Duplex + 'static) -> ClientIo {
+    let mut stream = TimeoutWriter::new(stream);
+    stream.set_timeout(Some(WRITE_TIMEOUT));
+    Box::pin(stream)
+}
 
 pub(crate) struct ClientStream(Arc<SharedSocket>);
 

@@ -4,26 +4,23 @@
 //! The last connection slots have keep-alive disabled, so that idle connections cannot lock out new clients.
 
 mod client_stream;
+mod http1;
 mod http2;
 mod protocol_mismatch;
+mod read_ahead;
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use rs_registry_support::logging::LogThrottle;
 use rs_registry_support::metrics::{GaugeGuard, Metrics};
 use rs_registry_support::stream::HookedStream;
-use rs_registry_support::tls::{ClientTls, RemoteSide, log_if_certificate_rejected, sniff};
-use tokio::io::{AsyncRead, AsyncWrite};
+use rs_registry_support::tls::{ClientTls, RemoteSide, log_if_certificate_rejected};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_io_timeout::TimeoutStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::{BasePath, Config};
@@ -35,15 +32,13 @@ use crate::http::middleware::normalize_path::NormalizePath;
 use crate::http::middleware::{ConnectionState, Pipeline};
 use crate::http::request::ConnectedClient;
 use crate::http::routing::RouteMatch;
-use crate::http::server::client_stream::{ClientStream, lingering};
-use crate::http::server::http2::{Http2Port, MaybeHttp1};
+use crate::http::server::client_stream::{ClientIo, ClientStream, lingering, with_write_timeout};
+use crate::http::server::http1::{Http1Connection, Http1Settings};
+use crate::http::server::http2::{Http2Port, is_http2};
+use crate::http::server::read_ahead::ReadAhead;
 use crate::http::service::HttpService;
 use crate::http::watch::long_poll::LastSentIndex;
 
-/// Limit for the request line and headers combined.
-const MAX_HEAD_BYTES: usize = 64 * 1024;
-/// A client that does not read its response for this long is disconnected.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Backoff after an `accept` error, which usually means that file descriptors are exhausted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// One in N connection slots has keep-alive disabled.
@@ -56,9 +51,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// State shared by all connections.
 struct ClientPort {
-    http: http1::Builder,
-    /// For single-request connections.
-    single_request_http: http1::Builder,
+    head_timeout: Duration,
     http2: Arc<Http2Port>,
     tls: Option<ClientTls>,
     pipeline: Pipeline,
@@ -82,20 +75,10 @@ pub async fn serve(
     metrics: Arc<Metrics>,
     stop: impl Future<Output = ()>,
 ) {
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new())
-        .header_read_timeout(Duration::from_millis(config.request_header_timeout_ms))
-        .max_buf_size(MAX_HEAD_BYTES);
-    let mut single_request_http = http.clone();
-    let header_timeout = Duration::from_millis(config.request_header_timeout_ms);
-    single_request_http
-        .keep_alive(false)
-        .header_read_timeout(header_timeout.min(SINGLE_REQUEST_HEAD_TIMEOUT));
     let PortSecurity { tls, access_control } = security;
     let access_control = Arc::new(access_control);
     let port = Arc::new(ClientPort {
-        http,
-        single_request_http,
+        head_timeout: Duration::from_millis(config.request_header_timeout_ms),
         http2: Arc::new(Http2Port::new(service.xds().clone(), access_control.clone())),
         tls,
         pipeline: Pipeline::new(service.clone(), access_control, config),
@@ -104,55 +87,91 @@ pub async fn serve(
         metrics,
     });
     let mut acceptor = LimitedListener::new(listener, config.max_connections);
-    let graceful = GracefulShutdown::new();
+    let stopping = watch::Sender::new(());
     tokio::pin!(stop);
     loop {
         let accepted = tokio::select! {
             () = &mut stop => break,
             accepted = acceptor.accept() => accepted,
         };
-        let (port, watcher) = (port.clone(), graceful.watcher());
-        tokio::spawn(async move {
-            let AcceptedConnection { stream, from, is_single_request, _permit } = accepted;
-            port.serve_connection(stream, from, is_single_request, watcher).await;
-        });
+        tokio::spawn(port.clone().serve_connection(accepted, stopping.subscribe()));
     }
     drop(acceptor);
-    graceful.shutdown().await;
+    stopping.send_replace(());
+    stopping.closed().await;
 }
 
 impl ClientPort {
-    async fn serve_connection(
-        self: &Arc<Self>,
-        stream: TcpStream,
-        from: SocketAddr,
-        is_single_request: bool,
-        watcher: Watcher,
-    ) {
-        let Some(tls) = &self.tls else {
-            let stream = ClientStream::new(stream);
-            let client = ConnectedClient { from, connection: stream.connection() };
-            let stream = sniff(stream, move |first| {
-                protocol_mismatch::log_if_tls(first, from);
-                Ok(())
-            });
-            return self.serve_any_version(is_single_request, stream, client, watcher).await;
+    async fn serve_connection(self: Arc<Self>, accepted: AcceptedConnection, mut stop: watch::Receiver<()>) {
+        let AcceptedConnection { stream, from, is_single_request, _permit } = accepted;
+        // The steps that few connections are in are boxed, to keep this future small.
+        let Some((mut stream, client)) = Box::pin(self.handshake(stream, from)).await else {
+            return;
         };
-        match tokio::time::timeout(HANDSHAKE_TIMEOUT, protocol_mismatch::starts_with_tls(&stream)).await {
-            Ok(true) => {}
-            Ok(false) => return protocol_mismatch::reject_plaintext(stream, from).await,
-            Err(_) => {
-                return tracing::debug!(
+        let _open = GaugeGuard::new(&self.metrics.http.connections);
+        let max_head_timeout = if is_single_request { SINGLE_REQUEST_HEAD_TIMEOUT } else { Duration::MAX };
+        let settings = Http1Settings {
+            keep_alive: !is_single_request,
+            head_timeout: self.head_timeout.min(max_head_timeout),
+        };
+        let (accepted_at, mut input) = (Instant::now(), ReadAhead::default());
+        tokio::select! {
+            biased;
+            result = timeout_at(accepted_at + settings.head_timeout, input.fill(&mut stream)) => {
+                let Ok(Ok(())) = result else { return };
+            }
+            _ = stop.changed() => return,
+        }
+        if self.tls.is_none() {
+            protocol_mismatch::log_if_tls(input.bytes(), from);
+        }
+        if is_http2(input.bytes()) {
+            // HTTP/2 connections end with the xDS service.
+            drop(stop);
+            // If the connection closes before the HTTP/2 handshake, the client tries its next address.
+            if !is_single_request && self.service.accepts_xds_streams() {
+                Box::pin(self.http2.serve(HookedStream { stream, hook: input }, from)).await;
+            }
+            return;
+        }
+
+        // Long polls are not allowed in single-request slots.
+        let last_sent = (!is_single_request).then(LastSentIndex::default);
+        let state = &ConnectionState { client, last_sent, pending_delivery: PendingDelivery::default() };
+        let handler = |target: RouteMatch, request| self.pipeline.handle(target, request, state);
+        let service = InstrumentedService::new(handler, &self.metrics);
+        let service = IdleMarker::new(NormalizePath::new(service, self.base_path.clone()));
+        let stream = HookedStream { stream: lingering(stream), hook: state.pending_delivery.clone() };
+        if let Err(error) =
+            Http1Connection::new(stream, input, accepted_at, service, settings, stop).serve().await
+        {
+            tracing::debug!(target: "rs_registry::http::connection::listen", %error, "connection failed");
+        }
+    }
+
+    /// Completes the TLS handshake if the port requires one. Returns `None` if that fails.
+    async fn handshake(&self, stream: TcpStream, from: SocketAddr) -> Option<(ClientIo, ConnectedClient)> {
+        if self.tls.is_some() {
+            let Ok(is_tls) = timeout(HANDSHAKE_TIMEOUT, protocol_mismatch::starts_with_tls(&stream)).await
+            else {
+                tracing::debug!(
                     target: "rs_registry::http::connection::listen",
                     "timed out waiting for TLS client hello"
                 );
+                return None;
+            };
+            if !is_tls {
+                protocol_mismatch::reject_plaintext(stream, from).await;
+                return None;
             }
         }
         let stream = ClientStream::new(stream);
         let client = ConnectedClient { from, connection: stream.connection() };
-        let handshake = TlsAcceptor::from(tls.current()).accept(stream);
-        match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
-            Ok(Ok(stream)) => self.serve_any_version(is_single_request, stream, client, watcher).await,
+        let Some(tls) = &self.tls else {
+            return Some((with_write_timeout(stream), client));
+        };
+        match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls.current()).accept(stream)).await {
+            Ok(Ok(stream)) => return Some((with_write_timeout(stream), client)),
             Ok(Err(error)) if log_if_certificate_rejected(RemoteSide::Client, &error) => {}
             Ok(Err(error)) => {
                 tracing::debug!(
@@ -165,59 +184,7 @@ impl ClientPort {
                 tracing::debug!(target: "rs_registry::http::connection::listen", "TLS handshake timed out")
             }
         }
-    }
-
-    /// Serves HTTP/1 or HTTP/2, depending on the client's first bytes.
-    async fn serve_any_version<S>(
-        self: &Arc<Self>,
-        is_single_request: bool,
-        stream: S,
-        client: ConnectedClient,
-        watcher: Watcher,
-    ) where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
-        let (stream, http2) = MaybeHttp1::new(stream);
-        let from = client.from;
-        self.serve_http1(is_single_request, stream, client, watcher).await;
-        // If the connection closes before the HTTP/2 handshake, the client tries its next address.
-        if let Some(stream) =
-            http2.take().filter(|_| !is_single_request && self.service.accepts_xds_streams())
-        {
-            let _open = GaugeGuard::new(&self.metrics.http.connections);
-            // Boxed to keep the connection future small; few connections use HTTP/2.
-            Box::pin(self.http2.serve(stream, from, WRITE_TIMEOUT)).await;
-        }
-    }
-
-    async fn serve_http1<S>(
-        self: &Arc<Self>,
-        is_single_request: bool,
-        stream: S,
-        client: ConnectedClient,
-        watcher: Watcher,
-    ) where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
-        // Long polls are not allowed in single-request slots.
-        let last_sent = (!is_single_request).then(LastSentIndex::default);
-        let pending_delivery = PendingDelivery::default();
-        let connection = ConnectionState { client, last_sent, pending_delivery: pending_delivery.clone() };
-        let handler = |target: RouteMatch, request| {
-            let (port, connection) = (self.clone(), connection.clone());
-            async move { Ok::<_, Infallible>(port.pipeline.handle(target, request, connection).await) }
-        };
-        let service = InstrumentedService::new(handler, self.metrics.clone());
-        let service = IdleMarker::new(NormalizePath::new(service, self.base_path.clone()));
-        let _open = GaugeGuard::new(&self.metrics.http.connections);
-        let mut stream =
-            TimeoutStream::new(HookedStream { stream: lingering(stream), hook: pending_delivery });
-        stream.set_write_timeout(Some(WRITE_TIMEOUT));
-        let http = if is_single_request { &self.single_request_http } else { &self.http };
-        let serve_connection = http.serve_connection(TokioIo::new(Box::pin(stream)), service);
-        if let Err(error) = watcher.watch(serve_connection).await {
-            tracing::debug!(target: "rs_registry::http::connection::listen", %error, "connection failed");
-        }
+        None
     }
 }
 

@@ -100,7 +100,7 @@ async fn run_to_completion(mut drain: Drain) -> HttpResponse {
 pub(crate) async fn drain_many(state: &Arc<AppState>, request: Request<Body>) -> HttpResponse {
     let requester = Requester::from_extensions(request.extensions());
     // Also accepted in the query, which older versions ignore; they reject an unknown field in the body.
-    let peer_wait = QueryParameters::new(request.uri().query()).first("peer_wait");
+    let peer_wait = QueryParameters::new(request.uri().query()).first("peer_wait").map(String::from);
     let drain_request = match request_body::json::<DrainRequest>(state, request).await {
         Ok(drain_request) => {
             DrainRequest { peer_wait: drain_request.peer_wait.or(peer_wait), ..drain_request }
