@@ -18,6 +18,8 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 pub(super) const LARGE_BATCH_COMMANDS: u32 = 256;
 /// If fewer commands than this are expected, lingering adds more latency than it saves in CPU time.
 pub(super) const MIN_LINGER_COMMANDS: u32 = 16;
+/// Lingering ends at this share of the expected commands, so that one slow client does not delay the rest.
+const LINGER_TARGET_PERCENT: u32 = 85;
 /// Maximum time to linger for more commands after a batch, roughly a client's turnaround time. Subject to
 /// the timer's millisecond granularity.
 pub(super) const MAX_LINGER: Duration = Duration::from_millis(1);
@@ -66,7 +68,7 @@ impl BatchQueue {
     ///
     /// Deferrable commands wait for the next flush, `until_flush` from now. Other commands are sent
     /// immediately, unless `linger` is set and they arrive right after the previous batch. In that case the
-    /// batch waits for half of the recent command count: those clients send again as soon as they get a
+    /// batch waits for most of the recent command count: those clients send again as soon as they get a
     /// response, and a small batch costs as much as a large one.
     ///
     /// This method is cancel safe.
@@ -74,7 +76,8 @@ impl BatchQueue {
         if self.batch.is_empty() {
             self.linger_deadline = linger.then(|| Instant::now() + MAX_LINGER);
             let expected = if linger { self.fill(&until_flush) + self.last_commands } else { 0 };
-            self.target_commands = if expected < MIN_LINGER_COMMANDS { 0 } else { expected / 2 };
+            self.target_commands =
+                if expected < MIN_LINGER_COMMANDS { 0 } else { expected * LINGER_TARGET_PERCENT / 100 };
         }
         loop {
             let is_large = self.leftover.is_some() || self.commands >= LARGE_BATCH_COMMANDS;
@@ -141,9 +144,11 @@ impl BatchQueue {
     }
 }
 
-/// Number of yields before a batch is sent. Clients served by the previous batch send again at about the same
-/// time, and yielding lets their requests be read. A yield is nearly free if there are none.
-const YIELDS_BEFORE_SEND: usize = 10;
+/// Clients served by the previous batch send again at about the same time, and yielding before the next batch
+/// lets their requests be read. Each yield costs a system call.
+const MAX_YIELDS_BEFORE_SEND: usize = 10;
+/// A request takes two yields to reach the queue: one to poll the sockets and one to run its task.
+const MAX_IDLE_YIELDS: usize = 2;
 
 /// Batches and submits the proposals of a [`Proposer`](super::Proposer).
 pub struct Batcher {
@@ -178,7 +183,7 @@ impl Batcher {
                         since.get_or_insert_with(Instant::now);
                         was_none
                     });
-                    yield_to_pending_requests().await;
+                    yield_to_pending_requests(&queue).await;
                     in_flight.push(route.submit(queue.take_batch()));
                 }
             }
@@ -186,9 +191,15 @@ impl Batcher {
     }
 }
 
-async fn yield_to_pending_requests() {
-    for _ in 0..YIELDS_BEFORE_SEND {
+async fn yield_to_pending_requests(queue: &BatchQueue) {
+    let mut idle_yields = 0;
+    for _ in 0..MAX_YIELDS_BEFORE_SEND {
+        let queued = queue.proposals.len();
         tokio::task::yield_now().await;
+        idle_yields = if queue.proposals.len() == queued { idle_yields + 1 } else { 0 };
+        if idle_yields == MAX_IDLE_YIELDS {
+            return;
+        }
     }
 }
 

@@ -279,10 +279,10 @@ impl Proposer {
     /// Whether the cluster's storage format supports these commands.
     async fn is_format_supported(&self, request: &ProposalRequest) -> bool {
         let needed = request.commands.required_format();
-        let mut format = self.format.clone();
-        if needed <= Some(*format.borrow()) {
+        if needed <= Some(*self.format.borrow()) {
             return true;
         }
+        let mut format = self.format.clone();
         let upgraded = format.wait_for(|format| needed <= Some(*format));
         request.source == ProposalSource::Peer
             && matches!(tokio::time::timeout(FORMAT_UPGRADE_TIMEOUT, upgraded).await, Ok(Ok(_)))

@@ -119,17 +119,17 @@ fn queue_after_batch(commands: u32) -> (mpsc::Sender<Proposal>, BatchQueue) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn batch_lingers_for_half_the_recent_command_count() {
+async fn batch_lingers_for_most_of_the_recent_command_count() {
     let (sender, mut queue) = queue_after_batch(20);
     // These arrive while that batch is in flight.
     (0..4).for_each(|number| enqueue(&sender, &number.to_string(), false));
     assert_eq!(queue.batch_due(full_interval, true).now_or_never(), None);
-    (4..11).for_each(|number| enqueue(&sender, &number.to_string(), false));
+    (4..19).for_each(|number| enqueue(&sender, &number.to_string(), false));
     assert_eq!(queue.batch_due(full_interval, true).now_or_never(), None);
-    enqueue(&sender, "the twelfth", false);
+    enqueue(&sender, "85% of 24", false);
     assert_eq!(queue.batch_due(full_interval, true).now_or_never(), Some(true));
     enqueue(&sender, "on the way to the log", false);
-    assert_eq!(take_batch_len(&mut queue), 13);
+    assert_eq!(take_batch_len(&mut queue), 21);
 }
 
 #[tokio::test(start_paused = true)]
