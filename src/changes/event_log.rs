@@ -79,9 +79,10 @@ pub struct LoggedEvent {
     /// `None` for cluster-wide events.
     pub app: Option<AppName>,
     pub id: Option<InstanceId>,
-    pub zone: Option<Box<str>>,
+    pub zone: Option<Arc<str>>,
     pub event: EventKind,
-    pub author: Author,
+    /// Shared with the change feed, like the names.
+    pub author: Arc<Author>,
 }
 
 impl LoggedEvent {
@@ -119,6 +120,7 @@ pub struct EventLog {
     bytes: usize,
     since_ms: i64,
     seq: u64,
+    unknown_author: Arc<Author>,
 }
 
 impl EventLog {
@@ -143,7 +145,7 @@ impl EventLog {
 
     fn record_change(&mut self, recorded: &ChangeRecord) {
         let at_ms = recorded.at_ms;
-        let author = recorded.author.as_deref().cloned().unwrap_or_default();
+        let author = recorded.author.as_ref().unwrap_or(&self.unknown_author).clone();
         let (key, before, after, cause) = match &recorded.kind {
             ChangeKind::Instance { cause: ChangeCause::AddressLost, .. } => return,
             ChangeKind::Instance { key, before, after, cause, .. } => (key, before, after, cause),
@@ -181,13 +183,19 @@ impl EventLog {
 
     /// Records a cluster event as observed by this node.
     pub fn record_cluster_event(&mut self, at_ms: i64, event: EventKind) {
-        self.add(at_ms, None, None, None, event, Author::default());
+        self.add(at_ms, None, None, None, event, self.unknown_author.clone());
     }
 
-    fn record_new_instance(&mut self, at_ms: i64, key: &InstanceKey, zone: Option<Box<str>>, author: Author) {
+    fn record_new_instance(
+        &mut self,
+        at_ms: i64,
+        key: &InstanceKey,
+        zone: Option<String>,
+        author: Arc<Author>,
+    ) {
         let mergeable = self.entries.iter_mut().rev().take(MAX_MERGE_SCAN).find_map(|entry| {
             let is_same = entry.app.as_ref() == Some(&key.app)
-                && entry.zone == zone
+                && entry.zone.as_deref() == zone.as_deref()
                 && entry.author == author
                 && at_ms.saturating_sub(entry.at_ms) <= MERGE_WINDOW_MS;
             (is_same && matches!(entry.event, EventKind::Registered { .. })).then_some(entry)
@@ -206,9 +214,9 @@ impl EventLog {
         &mut self,
         at_ms: i64,
         key: &InstanceKey,
-        zone: Option<Box<str>>,
+        zone: Option<String>,
         event: EventKind,
-        author: Author,
+        author: Arc<Author>,
     ) {
         self.add(at_ms, Some(key.app.clone()), Some(key.id.clone()), zone, event, author);
     }
@@ -218,11 +226,15 @@ impl EventLog {
         at_ms: i64,
         app: Option<AppName>,
         id: Option<InstanceId>,
-        zone: Option<Box<str>>,
+        zone: Option<String>,
         event: EventKind,
-        author: Author,
+        author: Arc<Author>,
     ) {
         self.seq += 1;
+        let zone = zone.map(|zone| {
+            let mut recent = self.newest_first().take(MAX_MERGE_SCAN).filter_map(|entry| entry.zone.as_ref());
+            recent.find(|recent| ***recent == zone).map_or_else(|| zone.as_str().into(), Arc::clone)
+        });
         let entry = LoggedEvent { seq: self.seq, at_ms, app, id, zone, event, author };
         self.bytes += entry.bytes();
         self.entries.push_back(Arc::new(entry));
@@ -263,8 +275,8 @@ impl EventLog {
     }
 }
 
-fn zone(registration: &Registration) -> Option<Box<str>> {
-    registration.instance.summary().zone.map(String::into_boxed_str)
+fn zone(registration: &Registration) -> Option<String> {
+    registration.instance.summary().zone
 }
 
 #[cfg(test)]
@@ -296,7 +308,7 @@ mod tests {
     }
 
     fn record(history: &mut EventLog, at_ms: i64, id: &str, event: EventKind) {
-        history.record(at_ms, &key(id), None, event, Author::default());
+        history.record(at_ms, &key(id), None, event, Arc::default());
     }
 
     #[test]
@@ -363,10 +375,10 @@ mod tests {
     #[test]
     fn snapshot_is_unaffected_by_later_merges() {
         let mut history = EventLog::default();
-        history.record_new_instance(1000, &key("a"), None, Author::default());
+        history.record_new_instance(1000, &key("a"), None, Arc::default());
         let read = history.snapshot();
-        history.record_new_instance(1500, &key("a"), None, Author::default());
-        history.record_new_instance(2000, &key("b"), None, Author::default());
+        history.record_new_instance(1500, &key("a"), None, Arc::default());
+        history.record_new_instance(2000, &key("b"), None, Arc::default());
         assert_eq!(read.newest_first[0].event, EventKind::Registered { instances: 1 });
         assert_eq!(history.snapshot().newest_first[0].event, EventKind::Registered { instances: 2 });
     }
@@ -394,7 +406,7 @@ mod tests {
         let mut history = EventLog::default();
         history.record_with_authors(&changes, &authors, &registry);
         let logged: Vec<&LoggedEvent> = history.newest_first().collect();
-        assert_eq!((&logged[0].event, &logged[0].author), (&EventKind::Cancelled, &oncall));
+        assert_eq!((&logged[0].event, &*logged[0].author), (&EventKind::Cancelled, &oncall));
         assert!(logged[1].author.is_unknown());
         let EventKind::Changed(diff) = &logged[1].event else { panic!("{:?}", logged[1]) };
         let fields: Vec<_> = diff

@@ -173,7 +173,7 @@ impl ChangeTopic {
         key: &InstanceKey,
         before: Option<&Registration>,
         after: Option<&Registration>,
-    ) -> Box<[Self]> {
+    ) -> Vec<Self> {
         let mut topics = vec![Self::App(key.app.clone())];
         for registration in before.into_iter().chain(after) {
             let vips = registration.instance.vips();
@@ -182,7 +182,7 @@ impl ChangeTopic {
         }
         topics.sort_unstable();
         topics.dedup();
-        topics.into()
+        topics
     }
 }
 

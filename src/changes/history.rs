@@ -40,7 +40,8 @@ pub struct ChangeRecord {
     pub author: Option<Arc<Author>>,
     /// The cluster ID prefix, or 0 if there is no ID yet.
     cluster: u32,
-    topics: Box<[ChangeTopic]>,
+    /// Shared by consecutive changes of an application.
+    topics: Arc<[ChangeTopic]>,
     /// Boxed, like `text`, because most changes never need it.
     zones: OnceLock<Box<ZoneChange>>,
     text: OnceLock<Box<Bytes>>,
@@ -207,9 +208,9 @@ impl ChangeHistory {
             let position = FeedPosition::of_change(index, number);
             let topics = match &kind {
                 ChangeKind::Instance { key, before, after, .. } => {
-                    ChangeTopic::for_change(key, before.as_deref(), after.as_deref())
+                    self.share_topics(ChangeTopic::for_change(key, before.as_deref(), after.as_deref()))
                 }
-                ChangeKind::SelfPreservation { .. } | ChangeKind::Alert(_) => Box::default(),
+                ChangeKind::SelfPreservation { .. } | ChangeKind::Alert(_) => Arc::default(),
             };
             let (author, zones, text) = (authors.get(change_index), OnceLock::new(), OnceLock::new());
             self.add(ChangeRecord { position, at_ms, kind, author, cluster, topics, zones, text });
@@ -218,10 +219,15 @@ impl ChangeHistory {
         number > 0
     }
 
+    fn share_topics(&self, topics: Vec<ChangeTopic>) -> Arc<[ChangeTopic]> {
+        let previous = topics.first().and_then(|app| self.by_topic.get(app)?.back());
+        previous.filter(|it| *it.topics == topics).map_or_else(|| topics.into(), |it| it.topics.clone())
+    }
+
     fn add(&mut self, record: ChangeRecord) {
         let record = Arc::new(record);
         self.bytes += record.bytes();
-        for topic in &record.topics {
+        for topic in record.topics() {
             self.by_topic.entry(topic.clone()).or_default().push_back(record.clone());
         }
         self.changes.push_back(record);
@@ -236,7 +242,7 @@ impl ChangeHistory {
             let Some(oldest) = self.changes.pop_front() else { break };
             (self.start, self.since_ms) = (oldest.position, oldest.at_ms);
             self.bytes -= oldest.bytes();
-            for topic in &oldest.topics {
+            for topic in oldest.topics() {
                 if let Some(topic_changes) = self.by_topic.get_mut(topic) {
                     topic_changes.pop_front();
                     if topic_changes.is_empty() {
@@ -321,5 +327,27 @@ impl ChangeAuthors {
         let next = self.0.partition_point(|(range, _)| range.end <= index);
         let (_, author) = self.0.get(next).filter(|(range, _)| range.contains(&index))?;
         Some(author.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rs_registry_core::registry::Origin;
+    use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+
+    use super::*;
+
+    #[test]
+    fn changes_of_one_application_share_their_topics() {
+        let (mut registry, mut changes) = (Registry::default(), Vec::new());
+        let mut history = ChangeHistory::after_entry(0, &registry);
+        for key in [key_of("A", "1"), key_of("B", "1"), key_of("A", "2")] {
+            let instance = plain_registration(&key).instance;
+            registry.register(key, instance, None, Origin::Client, &mut changes);
+        }
+        history.record(1, &changes, &ChangeAuthors::default(), &registry);
+        let topics = |index: usize| &history.changes[index].topics;
+        assert!(Arc::ptr_eq(topics(0), topics(2)));
+        assert_ne!(topics(0), topics(1));
     }
 }

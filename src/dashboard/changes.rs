@@ -148,9 +148,9 @@ pub(super) fn api_diff(InstanceDiff { status, overridden, fields, .. }: &Instanc
 }
 
 /// Returns the author's name and reason, mapping empty strings to `None`.
-pub(super) fn author_and_reason(author_and_reason: &Author) -> (Option<String>, Option<String>) {
+pub(super) fn author_and_reason(author: &Author) -> (Option<String>, Option<String>) {
     let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-    (text(&author_and_reason.user), text(&author_and_reason.reason))
+    (text(&author.user), text(&author.reason))
 }
 
 impl ChangeGroup {
