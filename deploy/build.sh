@@ -48,7 +48,7 @@ build() {
 check_allocator() {
     local settings
     settings=$(_RJEM_MALLOC_CONF=stats_print:true "$1" --version 2>&1)
-    if [[ $settings != *"opt.tcache_max: 1024"* ]]; then
+    if [[ $settings != *"opt.tcache_max: 8192"* ]]; then
         echo "$1 was linked without the allocator settings in src/allocator_settings.c" >&2
         return 1
     fi

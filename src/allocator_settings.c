@@ -1,9 +1,9 @@
 // The settings of the allocator: one arena, because memory that one thread frees and another asks for is taken again only where
 // both have the same. They are in C because Rust needs unsafe code for them.
 
-// jemalloc's, in static programs. The environment variable _RJEM_MALLOC_CONF of a process changes them. Each thread keeps
-// little, and what is free is given back after 50 ms. Huge pages would double what an empty node takes.
-const char *_rjem_malloc_conf = "narenas:1,dirty_decay_ms:50,muzzy_decay_ms:0,tcache_max:1024,thp:never";
+// jemalloc's, in static binaries; _RJEM_MALLOC_CONF overrides them. Threads cache sizes up to hyper's 8 KiB buffer, which each
+// request allocates. Free memory is released after 50 ms. Huge pages would double the RSS of an empty node.
+const char *_rjem_malloc_conf = "narenas:1,dirty_decay_ms:50,muzzy_decay_ms:0,tcache_max:8192,thp:never";
 
 // glibc's, in all others. GLIBC_TUNABLES replaces them. By default glibc raises the size from which on memory is given back at
 // once, and then keeps what a node needs only while it stores its state.

@@ -21,7 +21,7 @@ fn all_threads_share_one_arena() {
     let stats = jemalloc_stats();
     if !stats.is_empty() {
         for setting in
-            ["narenas: 1", "dirty_decay_ms: 50", "muzzy_decay_ms: 0", "tcache_max: 1024", "thp: \"never\""]
+            ["narenas: 1", "dirty_decay_ms: 50", "muzzy_decay_ms: 0", "tcache_max: 8192", "thp: \"never\""]
         {
             let line = format!("opt.{setting}");
             assert!(stats.lines().any(|found| found.trim_start().starts_with(&line)), "no {line} in {stats}");
