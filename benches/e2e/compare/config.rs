@@ -73,6 +73,7 @@ pub enum BenchMetric {
     VisibleP99,
     Read(Read),
     Memory10k,
+    Memory10kRenewed,
     Memory100k,
     Start,
     PacedCpu,
@@ -115,7 +116,7 @@ impl Read {
 }
 
 impl BenchMetric {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::RenewRate,
         Self::RenewP99,
         Self::RenewCpu,
@@ -134,6 +135,7 @@ impl BenchMetric {
         Self::Read(Read::App),
         Self::Read(Read::Instance),
         Self::Memory10k,
+        Self::Memory10kRenewed,
         Self::Memory100k,
         Self::Start,
         Self::PacedCpu,
@@ -160,6 +162,9 @@ impl BenchMetric {
             Self::Read(Read::App) => ("`GET` of one application, 100 instances", "/s"),
             Self::Read(Read::Instance) => ("`GET` of one instance", "/s"),
             Self::Memory10k => ("memory (RSS) of the largest node, 10,000 instances", "MiB"),
+            Self::Memory10kRenewed => {
+                ("memory (RSS) of the largest node, 10,000 instances, after renewal load", "MiB")
+            }
             Self::Memory100k => ("memory (RSS) of the largest node, 100,000 instances", "MiB"),
             Self::Start => ("cold start → first acknowledged write", "ms"),
             Self::PacedCpu => {

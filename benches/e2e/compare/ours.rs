@@ -197,12 +197,18 @@ pub fn measure_paced_cpu(
 }
 
 fn measure_memory(round: &mut BenchRound<'_>, cluster: &Cluster) {
-    let pids = crate::common::pids(cluster);
-    for (measure, instances) in [(BenchMetric::Memory10k, 10_000), (BenchMetric::Memory100k, 100_000)] {
-        round.measure_and_record([measure], |_| {
-            Ok([max_rss_with_instances(instances, &cluster.addrs(), &pids)?])
-        });
-    }
+    let (addrs, pids) = (cluster.addrs(), crate::common::pids(cluster));
+    round.measure_and_record([BenchMetric::Memory10k], |_| {
+        Ok([max_rss_with_instances(READ_INSTANCES, &addrs, &pids)?])
+    });
+    round.measure_and_record([BenchMetric::Memory10kRenewed], |settings| {
+        let load = settings.with_durations(LoadCommand::new("renew", &addrs)).flag("--keep");
+        load.option("--instances", READ_INSTANCES).option("--connections", CONNECTIONS).run()?;
+        Ok([max_rss_mib(&pids)])
+    });
+    round.measure_and_record([BenchMetric::Memory100k], |_| {
+        Ok([max_rss_with_instances(100_000, &addrs, &pids)?])
+    });
 }
 
 /// Registers `instances` instances and returns the largest RSS among the processes, in MiB.

@@ -27,6 +27,16 @@ pub struct MetricSummary {
     pub max: f64,
 }
 
+impl MetricSummary {
+    fn of(values: &[f64]) -> Option<Self> {
+        Some(Self {
+            median: median(values)?,
+            min: values.iter().copied().reduce(f64::min)?,
+            max: values.iter().copied().reduce(f64::max)?,
+        })
+    }
+}
+
 /// The results of one server in one round.
 pub struct BenchRound<'a> {
     pub settings: &'a CompareConfig,
@@ -45,12 +55,16 @@ impl BenchResults {
     }
 
     pub fn summary(&self, measure: BenchMetric, server: Server) -> Option<MetricSummary> {
-        let values = self.samples.get(&(measure, server))?;
-        Some(MetricSummary {
-            median: median(values)?,
-            min: values.iter().copied().reduce(f64::min)?,
-            max: values.iter().copied().reduce(f64::max)?,
-        })
+        MetricSummary::of(self.samples.get(&(measure, server))?)
+    }
+
+    /// rs-registry's result divided by that of `server` in the same round, because the machine's speed drifts.
+    /// `None` unless both were measured equally often.
+    fn ratio(&self, measure: BenchMetric, server: Server) -> Option<MetricSummary> {
+        let (ours, theirs) =
+            (self.samples.get(&(measure, Server::Ours))?, self.samples.get(&(measure, server))?);
+        let ratios: Vec<f64> = ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs).collect();
+        MetricSummary::of(&ratios).filter(|_| ours.len() == theirs.len())
     }
 
     pub fn json(&self, settings: &CompareConfig, machine: &HostInfo) -> Value {
@@ -126,11 +140,8 @@ pub fn markdown(settings: &CompareConfig, machine: &HostInfo, results: &BenchRes
     let others: Vec<Server> = Server::ALL.into_iter().filter(|server| *server != Server::Ours).collect();
     let columns: Vec<Server> = [Server::Ours].into_iter().chain(others.iter().copied()).collect();
     table(&mut text, &columns, |measure, server| results.summary(measure, server).map(cell));
-    text.push_str("\n## Ratios: rs-registry ÷ other server\n\n");
-    table(&mut text, &others, |measure, server| {
-        let ours = results.summary(measure, Server::Ours)?;
-        Some(format!("{}×", format_number(ours.median / results.summary(measure, server)?.median)))
-    });
+    text.push_str("\n## Ratios: rs-registry ÷ other server, per round\n\n");
+    table(&mut text, &others, |measure, server| results.ratio(measure, server).map(cell));
     list(&mut text, "Chosen in the first round", &results.notes);
     list(&mut text, "Not measured", &results.problems);
     text

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, ClusterView, Document, Request, env_value};
+use rs_registry_testkit::{Cluster, ClusterView, Document, Node, Request, env_value};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
@@ -21,9 +21,24 @@ const FAILOVER_INSTANCES: usize = 100;
 /// Delay before and after a node is stopped.
 const SETTLE_DELAY: Duration = Duration::from_millis(500);
 
-/// Measures failover time: from killing the leader until another node acknowledges a new registration.
-/// `BENCH_KILLS` sets the number of repetitions.
+/// Measures the time from killing the leader until another node acknowledges a new registration.
 pub fn failover(cluster: &mut Cluster, runtime: &Runtime) {
+    measure_failover(cluster, runtime, "kill -9", Node::kill, Node::start);
+}
+
+/// Like [`failover`], but the leader is frozen. As in a partition, its connections stay open and fall silent.
+pub fn frozen_failover(cluster: &mut Cluster, runtime: &Runtime) {
+    measure_failover(cluster, runtime, "SIGSTOP", |node| node.pause(), |node| node.resume());
+}
+
+/// `BENCH_KILLS` sets the number of repetitions.
+fn measure_failover(
+    cluster: &mut Cluster,
+    runtime: &Runtime,
+    fault: &str,
+    fail: fn(&mut Node),
+    recover: fn(&mut Node),
+) {
     let kills: usize = env_value("BENCH_KILLS").unwrap_or(200);
     let addrs = cluster.addrs();
     let documents = minimal_documents("LIGHT", FAILOVER_INSTANCES, 90);
@@ -42,21 +57,20 @@ pub fn failover(cluster: &mut Cluster, runtime: &Runtime) {
         let term = cluster.nodes[leader].view().map(|view| view.term);
         let survivors = addrs_except(&addrs, leader);
         let killed_at = Instant::now();
-        cluster.nodes[leader].kill();
+        fail(&mut cluster.nodes[leader]);
         let acknowledged_at = wait_for_first_write(runtime, &survivors, &format!("i-{kill}"));
         latency.record(acknowledged_at.duration_since(killed_at));
-        let next = cluster.leader();
-        let next_term = cluster.nodes[next].view().map(|view| view.term);
+        let next_term = cluster.nodes[(leader + 1) % addrs.len()].view().map(|view| view.term);
         elections.extend(next_term.and_then(|next| Ok(next - term?)).ok());
-        cluster.nodes[leader].start();
+        recover(&mut cluster.nodes[leader]);
         cluster.nodes[leader].wait_ready();
     }
     background.take_stats().assert_no_lease_lost();
     cluster.wait_converged();
     cluster.assert_states_equal();
-    report("kill -9 of the leader -> next acknowledged registration", latency);
+    report(format!("{fault} of the leader -> next acknowledged registration"), latency);
     let split_votes = elections.iter().filter(|terms| **terms > 1).count();
-    report("kills that took more than one election", format!("{split_votes} of {kills}"));
+    report("failovers that took more than one election", format!("{split_votes} of {kills}"));
 }
 
 /// Lets each client fail over from its node to the others.

@@ -20,13 +20,14 @@ use tokio::runtime::Runtime;
 
 type Scenario = fn(&mut Cluster, &Runtime);
 
-pub const ALL: [(&str, Scenario); 13] = [
+pub const ALL: [(&str, Scenario); 14] = [
     ("catch_up", restarts::catch_up),
     ("churn", resources::churn),
     ("disk", resources::disk),
     ("elections_under_load", availability::elections_under_load),
     ("expiry_lag", expiry::expiry_lag),
     ("failover", availability::failover),
+    ("frozen_failover", availability::frozen_failover),
     ("graceful_shutdown", availability::graceful_shutdown),
     ("long_polls", readers::long_polls),
     ("mass_expiry", expiry::mass_expiry),

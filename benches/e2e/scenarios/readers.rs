@@ -11,7 +11,9 @@ use rs_registry::readers::{CacheBehavior, Interest, ReadRequester, ReaderId, Rea
 use rs_registry::xds::message::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
 use rs_registry::xds::message::{DiscoveryRequest, Node};
 use rs_registry_core::view::View;
-use rs_registry_testkit::{Cluster, Document, ReaderPool, Request, env_value, until, until_within};
+use rs_registry_testkit::{
+    Cluster, Document, MetricSamples, ReaderPool, Request, env_value, until, until_within,
+};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::json;
@@ -29,6 +31,8 @@ const INSTANCES: usize = 1000;
 /// Java clients sleep for their fetch interval after each response.
 const FETCH_INTERVAL: Duration = Duration::from_secs(1);
 const LONG_POLL_PATH: &str = "/eureka/hold-900ms/apps/delta";
+/// Long enough that all clients wait at the same time.
+const WAITING_PATH: &str = "/eureka/hold-60s/apps/delta";
 const DELTA_PATH: &str = "/eureka/apps/delta";
 /// Longer than any measurement, so the connections stay idle.
 const IDLE_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -41,7 +45,6 @@ struct LoadCost {
     per_sec: f64,
     /// CPU usage as a percentage of one core.
     cpu_percent: f64,
-    kib: u64,
 }
 
 impl LoadCost {
@@ -51,8 +54,8 @@ impl LoadCost {
 }
 
 /// Starts the clients, lets each complete two reads as a warm-up, and then measures.
-fn measure(cluster: &Cluster, readers: usize, path: &str, interval: Duration) -> LoadCost {
-    let load = ReaderPool::start(&cluster.addrs(), readers, path, interval);
+fn measure(cluster: &Cluster, readers: usize, path: &str) -> LoadCost {
+    let load = ReaderPool::start(&cluster.addrs(), readers, path, FETCH_INTERVAL);
     until("all readers have started", || load.all_reached(1));
     thread::sleep(2 * FETCH_INTERVAL);
     let (start, responses, before) = (Instant::now(), load.responses(), total_cpu_time(cluster));
@@ -61,8 +64,26 @@ fn measure(cluster: &Cluster, readers: usize, path: &str, interval: Duration) ->
     LoadCost {
         per_sec: (load.responses() - responses) as f64 / seconds,
         cpu_percent: cpu_time.as_secs_f64() / seconds * 100.0,
-        kib: total_rss_kib(cluster),
     }
+}
+
+/// The RSS of all nodes once every client has read the delta, and `waiting` of them are in a long poll.
+fn rss_kib_with_readers(
+    cluster: &Cluster,
+    readers: usize,
+    path: &str,
+    interval: Duration,
+    waiting: usize,
+) -> u64 {
+    let load = ReaderPool::start(&cluster.addrs(), readers, path, interval);
+    until("all readers have started", || load.all_reached(1));
+    until("the long polls are waiting", || {
+        let scrape = |addr| MetricSamples::scrape(addr).value("rs_registry_held_requests");
+        let held: f64 = cluster.addrs().into_iter().map(scrape).sum();
+        if held == waiting as f64 { Ok(()) } else { Err(format!("{held} of {waiting}")) }
+    });
+    thread::sleep(FETCH_INTERVAL);
+    total_rss_kib(cluster)
 }
 
 /// The CPU time to record one read in the reader list, in microseconds.
@@ -102,9 +123,10 @@ pub fn long_polls(cluster: &mut Cluster, runtime: &Runtime) {
         if delta.contains("POLLED-") { Err(format!("{} bytes", delta.len())) } else { Ok(()) }
     });
     let baseline_kib = total_rss_kib(cluster);
-    let idle = measure(cluster, count, DELTA_PATH, IDLE_INTERVAL);
-    let long_polling = measure(cluster, count, LONG_POLL_PATH, FETCH_INTERVAL);
-    let polling = measure(cluster, count, DELTA_PATH, FETCH_INTERVAL);
+    let idle_kib = rss_kib_with_readers(cluster, count, DELTA_PATH, IDLE_INTERVAL, 0);
+    let waiting_kib = rss_kib_with_readers(cluster, count, WAITING_PATH, FETCH_INTERVAL, count);
+    let long_polling = measure(cluster, count, LONG_POLL_PATH);
+    let polling = measure(cluster, count, DELTA_PATH);
     let tracking = tracking_micros(count);
 
     let row = |label: &str, cost: &LoadCost| {
@@ -117,9 +139,9 @@ pub fn long_polls(cluster: &mut Cluster, runtime: &Runtime) {
     };
     row("poll every second", &polling);
     row("long-poll for 0.9 s, then sleep for 1 s", &long_polling);
-    let each = |cost: &LoadCost| cost.kib.saturating_sub(baseline_kib) as f64 / count as f64;
-    report("memory per idle connection", format!("{:.1} KiB", each(&idle)));
-    report("memory per long poll", format!("{:.1} KiB", each(&long_polling)));
+    let each = |kib: u64| kib.saturating_sub(baseline_kib) as f64 / count as f64;
+    report("memory per idle connection", format!("{:.1} KiB", each(idle_kib)));
+    report("memory per waiting long poll", format!("{:.1} KiB", each(waiting_kib)));
     report(
         "reader tracking per read",
         format!("{tracking:.2} µs, {:.1} % of a fetch", tracking / polling.micros_per_fetch() * 100.0),
