@@ -4,6 +4,7 @@ use std::panic::resume_unwind;
 use std::{io, thread};
 
 /// At this `nice` value the thread gets about a tenth of a contended CPU.
+#[cfg(target_os = "linux")]
 const NICENESS: i32 = 10;
 
 /// Runs `work` on a low-priority thread and waits for it. Do not hold a contended lock across this call.
