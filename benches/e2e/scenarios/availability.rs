@@ -66,7 +66,7 @@ fn measure_failover(
         cluster.nodes[leader].wait_ready();
     }
     background.take_stats().assert_no_lease_lost();
-    cluster.wait_converged();
+    drop(background);
     cluster.assert_states_equal();
     report(format!("{fault} of the leader -> next acknowledged registration"), latency);
     let split_votes = elections.iter().filter(|terms| **terms > 1).count();

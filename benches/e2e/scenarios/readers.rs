@@ -67,7 +67,7 @@ fn measure(cluster: &Cluster, readers: usize, path: &str) -> LoadCost {
     }
 }
 
-/// The RSS of all nodes once every client has read the delta, and `waiting` of them are in a long poll.
+/// The RSS of all nodes once all clients are connected, and `waiting` of them are in a long poll.
 fn rss_kib_with_readers(
     cluster: &Cluster,
     readers: usize,
@@ -76,7 +76,8 @@ fn rss_kib_with_readers(
     waiting: usize,
 ) -> u64 {
     let load = ReaderPool::start(&cluster.addrs(), readers, path, interval);
-    until("all readers have started", || load.all_reached(1));
+    // A long poll can wait from its first request on, so it may not have read anything.
+    until("all readers have started", || load.all_reached(u64::from(waiting == 0)));
     until("the long polls are waiting", || {
         let scrape = |addr| MetricSamples::scrape(addr).value("rs_registry_held_requests");
         let held: f64 = cluster.addrs().into_iter().map(scrape).sum();
