@@ -137,7 +137,9 @@ async fn malformed_request_is_rejected_with_a_lingering_close() {
 
 #[tokio::test(start_paused = true)]
 async fn response_to_a_slow_reader_is_not_truncated() {
-    let requests = ["GET /large HTTP/1.1\r\n\r\n", "POST /large HTTP/1.1\r\ncontent-length: 1\r\n\r\nx"];
+    // hyper drains this body after the response is buffered, and then waits for a head while it is writing.
+    let unread_body = "POST /large HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
+    let requests = ["GET /large HTTP/1.1\r\n\r\n", unread_body];
     let mut client = Client::connect();
     for request in requests.iter().chain(&requests) {
         client.send(request).await;
