@@ -18,7 +18,8 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 pub(super) const LARGE_BATCH_COMMANDS: u32 = 256;
 /// If fewer commands than this are expected, lingering adds more latency than it saves in CPU time.
 pub(super) const MIN_LINGER_COMMANDS: u32 = 16;
-/// Lingering ends at this share of the expected commands, so that one slow client does not delay the rest.
+/// Lingering ends at this share of the expected commands, which trades throughput for CPU time if
+/// clients are slow to send again.
 const LINGER_TARGET_PERCENT: u32 = 85;
 /// Maximum time to linger for more commands after a batch, roughly a client's turnaround time. Subject to
 /// the timer's millisecond granularity.
