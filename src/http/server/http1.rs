@@ -215,7 +215,7 @@ where
     }
 }
 
-/// Moving a deadline back is much cheaper than creating a timer for each request.
+/// Extending a deadline is much cheaper than creating a timer for each request.
 fn poll_until(mut timer: Pin<&mut Sleep>, deadline: Instant, cx: &mut Context<'_>) -> Poll<()> {
     if timer.deadline() != deadline {
         timer.as_mut().reset(deadline);

@@ -104,7 +104,7 @@ pub async fn serve(
 impl ClientPort {
     async fn serve_connection(self: Arc<Self>, accepted: AcceptedConnection, mut stop: watch::Receiver<()>) {
         let AcceptedConnection { stream, from, is_single_request, _permit } = accepted;
-        // The steps that few connections are in are boxed, to keep this future small.
+        // The handshake and HTTP/2 are boxed, because every idle connection holds this future.
         let Some((mut stream, client)) = Box::pin(self.handshake(stream, from)).await else {
             return;
         };
