@@ -1,6 +1,7 @@
 //! Simulated clients. Like real ones, they stick to one node, time out after a second, and fail over to the
 //! next node. They report everything they observe to the invariant checker.
 
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,13 +22,14 @@ use super::invariants::{ClientWrite, InvariantChecker, LATE_DISCONNECT_PREFIX};
 use super::latest_reports::ReportedDetails;
 use super::network::{NodeId, peer_addr};
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// The application that all instances belong to.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The application that these clients belong to.
 pub const APP: &str = "SIM";
 const MEMBERS_PATH: &str = "/api/cluster/members";
 
 /// A request to a node, and the channel for its response.
 pub struct ClientRequest {
+    pub from: Option<SocketAddr>,
     pub to: NodeId,
     pub request: Request<Body>,
     pub reply: oneshot::Sender<SimResponse>,
@@ -415,6 +417,7 @@ impl SimClient {
         let (reply, response) = oneshot::channel();
         let disconnect_delay_ms = if self.id.starts_with(LATE_DISCONNECT_PREFIX) { MAX_FAULT_MS } else { 0 };
         drop(self.outbox.send(ClientRequest {
+            from: None,
             to: self.nodes[self.node_index],
             request,
             reply,

@@ -169,6 +169,9 @@ fn record_writes(now_ms: u64, entry: &Entry, checker: &InvariantChecker) {
         if let Command::Register { key, last_dirty_ms: Some(since_ms), .. } = command {
             checker.check_committed_registration(key.id.as_str(), *since_ms);
         }
+        if let Command::Expire { leases } = command {
+            checker.record_expirations(leases);
+        }
         if let Some((key, write)) = client_write(command) {
             checker.record_commit(key.id.as_str(), write, now_ms);
         }

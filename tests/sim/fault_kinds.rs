@@ -1,5 +1,8 @@
 //! The faults that a run can inject, in named groups. `FAULTS=usual,empty_disk` selects groups, and
-//! `FAULTS=all` selects all of them.
+//! `FAULTS=all` selects all of them. Node faults, [`OPERATOR_ROUTINES`] and [`CLIENT_FAULTS`] each have their own
+//! schedule, so that they overlap.
+
+use super::network::NodeId;
 
 /// A kind of fault and the nodes that it affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +41,29 @@ pub enum FaultKind {
     CorruptBeforeCatchUp(Corruption),
     /// Corrupts a follower's snapshot, then loses its persisted state in a power cut.
     CorruptBeforePowerCut(Corruption),
+    /// An operator restarts the nodes one after the other.
+    RollingRestart,
+    TransferLeadership,
+    /// An operator stops a voter for good, and starts an empty node that replaces it. At most once per run.
+    ReplaceMember,
+    /// Clients of the [fleet](super::fleet) cannot reach any node.
+    CutOff(ClientGroup),
+    /// In half of the runs, the fleet's local clients arrive through one proxy.
+    Proxy,
+}
+
+impl FaultKind {
+    pub fn cut_off_group(&self) -> Option<ClientGroup> {
+        if let Self::CutOff(group) = self { Some(*group) } else { None }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientGroup {
+    /// Each local client and laptop, with this probability.
+    Percent(u32),
+    Application(&'static str),
+    Site,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +82,7 @@ pub enum TargetNodes {
     Follower,
     BothFollowers,
     All,
+    Node(NodeId),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,6 +144,21 @@ pub const FAULT_GROUPS: &[FaultGroup] = &[
         kinds: &[FaultKind::AbandonedMemberChange],
     },
     FaultGroup { name: "corruption", enabled_by_default: true, kinds: CORRUPTION },
+    FaultGroup { name: "operator", enabled_by_default: true, kinds: OPERATOR_ROUTINES },
+    FaultGroup { name: "clients", enabled_by_default: true, kinds: CLIENT_FAULTS },
+];
+
+pub const OPERATOR_ROUTINES: &[FaultKind] =
+    &[FaultKind::RollingRestart, FaultKind::TransferLeadership, FaultKind::ReplaceMember];
+
+pub const CLIENT_FAULTS: &[FaultKind] = &[
+    FaultKind::CutOff(ClientGroup::Percent(20)),
+    FaultKind::CutOff(ClientGroup::Percent(80)),
+    FaultKind::CutOff(ClientGroup::Percent(100)),
+    FaultKind::CutOff(ClientGroup::Application("ORDERS")),
+    FaultKind::CutOff(ClientGroup::Application("BILLING")),
+    FaultKind::CutOff(ClientGroup::Site),
+    FaultKind::Proxy,
 ];
 
 pub const CORRUPTION: &[FaultKind] = &[

@@ -9,20 +9,25 @@ use rand::{RngExt, SeedableRng};
 use rs_registry::raft::Role;
 
 use super::corruption::Corrupter;
-use super::fault_kinds::{Corruption, DataLoss, FaultKind, TargetNodes};
+use super::fault_kinds::{CLIENT_FAULTS, Corruption, DataLoss, FaultKind, OPERATOR_ROUTINES, TargetNodes};
 use super::host::{CpuAllocation, SimHost};
 use super::invariants::InvariantChecker;
 use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 
 /// Fault-free periods at the start and end of a run.
-const QUIET_START_MS: u64 = 5000;
-const QUIET_END_MS: u64 = 30_000;
+pub const QUIET_START_MS: u64 = 5000;
+pub const QUIET_END_MS: u64 = 30_000;
 /// Maximum fault duration; longer than any lease.
 pub const MAX_FAULT_MS: u64 = 15_000;
 /// Time for a node with a stale disk to learn from the leader that it lacks acknowledged writes.
 const STALE_DISK_DETECTION_MS: u64 = 1000;
 /// The time a follower gets to reject a corrupt snapshot and install the rebuilt one.
 const CATCH_UP_MS: u64 = 3000;
+/// How long each node is down during a rolling restart, and the time from one node's restart to the next's.
+const RESTART_MS: u64 = 1200;
+const RESTART_INTERVAL_MS: u64 = 2500;
+/// The spare node that replaces a member.
+pub const REPLACEMENT_NODE: NodeId = 5;
 
 /// One fault and the nodes that it affects.
 struct ScheduledFault {
@@ -67,7 +72,11 @@ impl FaultInjector {
         kinds: &[FaultKind],
     ) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut faults = Vec::new();
+        let (routines, kinds): (Vec<FaultKind>, Vec<FaultKind>) = kinds
+            .iter()
+            .filter(|kind| !CLIENT_FAULTS.contains(kind))
+            .partition(|kind| OPERATOR_ROUTINES.contains(kind));
+        let mut faults = schedule_routines(&routines, run_ms, &mut StdRng::seed_from_u64(!seed));
         let mut begin_ms = QUIET_START_MS;
         while begin_ms + QUIET_END_MS < run_ms {
             let kind = *kinds.choose(&mut rng).unwrap_or(&FaultKind::SlowDisks);
@@ -99,6 +108,11 @@ impl FaultInjector {
         self.faults.iter().any(|fault| predicate(fault.kind))
     }
 
+    /// The member that [`REPLACEMENT_NODE`] is scheduled to replace.
+    pub fn replaced_member(&self) -> Option<NodeId> {
+        self.faults.iter().find(|fault| fault.kind == FaultKind::ReplaceMember).map(|fault| fault.nodes[0])
+    }
+
     /// When the last fault ended, or `None` while a fault is active.
     pub fn fault_free_since_ms(&self) -> Option<u64> {
         self.fault_free_since_ms
@@ -108,11 +122,15 @@ impl FaultInjector {
         for index in 0..self.faults.len() {
             let ScheduledFault { kind, begin_ms, end_ms, state, ref nodes } = self.faults[index];
             let is_corruption = matches!(kind, FaultKind::Corrupt(..)) && !nodes.is_empty();
+            let is_replacing = kind == FaultKind::ReplaceMember && !nodes.is_empty();
             match state {
                 FaultState::Pending if begin_ms <= now_ms => self.inject(now_ms, index, hosts),
                 FaultState::Active if end_ms <= now_ms => {
                     // A corruption lasts until it is repaired.
                     if is_corruption && !self.corrupter.resolve(hosts, &self.checker) {
+                        continue;
+                    }
+                    if is_replacing && !self.checker.is_stable_voter(REPLACEMENT_NODE) {
                         continue;
                     }
                     self.heal(now_ms, index, hosts);
@@ -126,10 +144,13 @@ impl FaultInjector {
 
     fn inject(&mut self, now_ms: u64, index: usize, hosts: &mut [SimHost]) {
         let kind = self.faults[index].kind;
-        let mut nodes = targets(kind, hosts);
+        let mut nodes = match kind {
+            FaultKind::ReplaceMember if hosts.len() > 1 => self.faults[index].nodes.clone(),
+            _ => targets(kind, hosts),
+        };
         let (witnesses, until_ms) = &self.witnesses;
         nodes.retain(|id| now_ms >= *until_ms || !witnesses.contains(id));
-        if matches!(kind, FaultKind::Corrupt(..)) && !self.may_lose_disk(hosts) {
+        if matches!(kind, FaultKind::Corrupt(..) | FaultKind::ReplaceMember) && !self.may_lose_disk(hosts) {
             nodes.clear();
         }
         self.checker.trace(format!("{kind:?} at {nodes:?} begins"));
@@ -139,6 +160,9 @@ impl FaultInjector {
         }
         for host in hosts.iter_mut().filter(|host| nodes.contains(&host.id)) {
             self.inject_on_host(kind, host);
+        }
+        if kind == FaultKind::ReplaceMember && !nodes.is_empty() {
+            hosts.iter_mut().filter(|host| host.id == REPLACEMENT_NODE).for_each(SimHost::commission);
         }
         let fault = &mut self.faults[index];
         (fault.nodes, fault.state) = (nodes, FaultState::Active);
@@ -167,9 +191,14 @@ impl FaultInjector {
             FaultKind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(by_ms),
             FaultKind::StaleDisk(_) => host.back_up_disk(),
             FaultKind::Corrupt(_, corruption) => self.corrupter.inject(corruption, host, &mut self.rng),
+            FaultKind::TransferLeadership => host.transfer_leadership(),
+            FaultKind::ReplaceMember => host.retire(),
             FaultKind::SwapMembers(_)
             | FaultKind::SwapClusters
             | FaultKind::AbandonedMemberChange
+            | FaultKind::RollingRestart
+            | FaultKind::CutOff(_)
+            | FaultKind::Proxy
             | FaultKind::LoseWrites(_)
             | FaultKind::CorruptBeforeCatchUp(_)
             | FaultKind::CorruptBeforePowerCut(_) => {}
@@ -204,18 +233,18 @@ impl FaultInjector {
         self.faults[index].state = FaultState::Finished;
     }
 
-    /// Whether the last node to lose data, through disk loss or corruption, has recovered. A cluster cannot
-    /// survive two concurrent losses.
+    /// Whether the last node to lose data, through disk loss, corruption or replacement, has recovered. A
+    /// cluster cannot survive two concurrent losses.
     fn may_lose_disk(&self, hosts: &[SimHost]) -> bool {
         let has_caught_up =
             |id, index| hosts.iter().any(|host| host.id == id && host.last_applied() >= index);
-        let is_active_corruption = |fault: &ScheduledFault| {
-            matches!(fault.kind, FaultKind::Corrupt(..))
+        let is_active_loss = |fault: &ScheduledFault| {
+            matches!(fault.kind, FaultKind::Corrupt(..) | FaultKind::ReplaceMember)
                 && fault.state == FaultState::Active
                 && !fault.nodes.is_empty()
         };
         self.lost_disk.is_none_or(|(id, index)| has_caught_up(id, index))
-            && !self.faults.iter().any(is_active_corruption)
+            && !self.faults.iter().any(is_active_loss)
     }
 
     fn heal_on_host(&self, kind: FaultKind, host: &mut SimHost, may_lose_disk: bool) {
@@ -257,6 +286,11 @@ impl FaultInjector {
             | FaultKind::SwapMembers(_)
             | FaultKind::SwapClusters
             | FaultKind::AbandonedMemberChange
+            | FaultKind::RollingRestart
+            | FaultKind::TransferLeadership
+            | FaultKind::ReplaceMember
+            | FaultKind::CutOff(_)
+            | FaultKind::Proxy
             | FaultKind::LoseWrites(_)
             | FaultKind::Corrupt(..)
             | FaultKind::CorruptBeforeCatchUp(_)
@@ -266,7 +300,7 @@ impl FaultInjector {
 
     /// Cuts or heals the links between a node and its peers.
     fn set_links(&self, kind: FaultKind, node: NodeId, cut: bool) {
-        for other in (1..=4).filter(|other| *other != node) {
+        for other in (1..=REPLACEMENT_NODE).filter(|other| *other != node) {
             let outbound = !matches!(kind, FaultKind::DropInbound(_));
             let inbound = !matches!(kind, FaultKind::DropOutbound(_));
             let links = [(outbound, node, other), (inbound, other, node)];
@@ -279,6 +313,25 @@ impl FaultInjector {
             }
         }
     }
+}
+
+/// Schedules an operator's routines, one at a time and regardless of the node faults.
+fn schedule_routines(routines: &[FaultKind], run_ms: u64, rng: &mut StdRng) -> Vec<ScheduledFault> {
+    const MAX_ROUTINE_MS: u64 = 3 * RESTART_INTERVAL_MS;
+    let (mut routines, mut faults) = (routines.to_vec(), Vec::new());
+    let mut begin_ms = QUIET_START_MS + rng.random_range(0..30_000);
+    while begin_ms + MAX_ROUTINE_MS + QUIET_END_MS < run_ms
+        && let Some(kind) = routines.choose(rng).copied()
+    {
+        let mut steps = expand(kind, begin_ms, begin_ms + RESTART_MS);
+        if kind == FaultKind::ReplaceMember {
+            steps[0].nodes.push(rng.random_range(1..=3));
+            routines.retain(|other| *other != kind);
+        }
+        faults.extend(steps);
+        begin_ms += MAX_ROUTINE_MS + rng.random_range(0..30_000);
+    }
+    faults
 }
 
 /// Expands a compound fault into its individual faults.
@@ -300,6 +353,13 @@ fn expand(kind: FaultKind, begin_ms: u64, end_ms: u64) -> Vec<ScheduledFault> {
                 fault(FaultKind::Kill(TargetNodes::Follower), begin_ms, end_ms),
                 fault(FaultKind::Corrupt(TargetNodes::Leader, corruption), corrupt_ms, end_ms + CATCH_UP_MS),
             ];
+        }
+        FaultKind::RollingRestart => {
+            let restart = |(step, node): (u64, NodeId)| {
+                let delay_ms = step * RESTART_INTERVAL_MS;
+                fault(FaultKind::Restart(TargetNodes::Node(node)), begin_ms + delay_ms, end_ms + delay_ms)
+            };
+            return (0..).zip([3, 2, 1]).map(restart).collect();
         }
         FaultKind::CorruptBeforePowerCut(corruption) => {
             return vec![
@@ -363,8 +423,13 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
         | FaultKind::Corrupt(target, _)
         | FaultKind::PauseAcrossPurge(target) => target,
         FaultKind::SlowDisks | FaultKind::SlowNetwork => TargetNodes::All,
+        FaultKind::TransferLeadership => TargetNodes::Leader,
         FaultKind::SwapClusters => return vec![3, NEIGHBOR_ID_OFFSET + 3],
         FaultKind::AbandonedMemberChange
+        | FaultKind::RollingRestart
+        | FaultKind::ReplaceMember
+        | FaultKind::CutOff(_)
+        | FaultKind::Proxy
         | FaultKind::LoseWrites(_)
         | FaultKind::CorruptBeforeCatchUp(_)
         | FaultKind::CorruptBeforePowerCut(_) => return Vec::new(),
@@ -378,6 +443,7 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
         TargetNodes::Leader => healthy().filter(is_leader).map(|host| host.id).take(1).collect(),
         TargetNodes::Follower => followers().take(1).collect(),
         TargetNodes::BothFollowers => followers().take(max_targets).collect(),
+        TargetNodes::Node(node) => healthy().map(|host| host.id).filter(|id| *id == node).collect(),
         TargetNodes::All => healthy().map(|host| host.id).take(max_targets).collect(),
     }
 }

@@ -1,5 +1,6 @@
 //! A simulated machine: its disks, its clocks, and a node process that can be killed, paused or throttled.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -56,6 +57,7 @@ pub struct SimHost {
     pub quarantines: usize,
     /// Defers the restart to the next step, so that the checker first sees what the process last applied.
     is_outvoted: bool,
+    pub had_clock_jump: bool,
     cpu: CpuAllocation,
     /// Time that elapsed while the process was paused.
     paused_ms: u64,
@@ -65,7 +67,7 @@ pub struct SimHost {
     backup: Option<(DiskContents, TempDir)>,
     /// The state divergence that permanently stopped the process.
     divergence: Option<StateDeviation>,
-    /// Whether the node was removed from the cluster.
+    /// Whether the node was removed from the cluster, or is a spare that has not been started.
     retired: bool,
     rng: StdRng,
 }
@@ -136,6 +138,7 @@ impl SimHost {
             restores: 0,
             quarantines: 0,
             is_outvoted: false,
+            had_clock_jump: false,
             cpu: CpuAllocation::Unlimited,
             paused_ms: 0,
             lost_states: 0,
@@ -286,6 +289,20 @@ impl SimHost {
         }
     }
 
+    /// Starts a retired node.
+    pub fn commission(&mut self) {
+        self.retired = false;
+        self.start();
+    }
+
+    /// Hands leadership to another voter, if this node is the leader.
+    pub fn transfer_leadership(&self) {
+        if let Some(process) = &self.process {
+            let consensus = process.consensus.clone();
+            process.runtime.spawn(async move { consensus.transfer_leadership(Duration::from_secs(1)).await });
+        }
+    }
+
     /// Simulates a power cut. Unsynced data is lost, except the log writes that `surviving` selects.
     pub fn cut_power(&mut self, surviving: impl FnOnce(usize) -> usize) {
         self.network.power_off(self.id);
@@ -349,7 +366,8 @@ impl SimHost {
         self.cpu = cpu;
     }
 
-    pub fn shift_wall_clock(&self, by_ms: i64) {
+    pub fn shift_wall_clock(&mut self, by_ms: i64) {
+        self.had_clock_jump = true;
         self.wall_ms.fetch_add(by_ms, Ordering::Relaxed);
     }
 
@@ -414,6 +432,7 @@ impl SimHost {
     pub fn serve(
         &self,
         mut request: Request<Body>,
+        from: Option<SocketAddr>,
         socket: Arc<SimSocket>,
         mut reply: oneshot::Sender<SimResponse>,
     ) {
@@ -421,7 +440,7 @@ impl SimHost {
             return;
         };
         let connection = ClientConnection::new(&socket);
-        request.extensions_mut().insert(Requester { connection, ..Requester::default() });
+        request.extensions_mut().insert(Requester { from, connection, ..Requester::default() });
         let http_service = process.http_service.clone();
         process.runtime.spawn(async move {
             let _open = socket;

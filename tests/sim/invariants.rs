@@ -10,6 +10,7 @@ use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, Registry};
 use super::client::APP;
 use super::host::SimHost;
 use super::latest_reports::{LatestReports, ReportedDetails};
+use super::lease_model::{ClusterCondition, LeaseModel};
 use super::network::{NodeId, id_in_cluster};
 
 /// Maximum delay between a lease's expiry and the removal of its instance.
@@ -42,6 +43,7 @@ struct Observations {
     instances: BTreeMap<String, TrackedInstance>,
     counts: BTreeMap<String, CounterState>,
     latest_reports: LatestReports,
+    lease_model: LeaseModel,
     leaders: BTreeMap<u64, NodeId>,
     /// The highest term, its leader, and when it was elected.
     latest_election: Option<(u64, NodeId, u64)>,
@@ -115,6 +117,7 @@ impl InvariantChecker {
         let checker = Self::default();
         let mut observations = checker.observations();
         (observations.hold_ms, observations.diverging_node) = (hold_ms, diverging_node);
+        observations.lease_model = LeaseModel::new(hold_ms);
         drop(observations);
         checker
     }
@@ -189,6 +192,10 @@ impl InvariantChecker {
     /// Records a committed write.
     pub fn record_commit(&self, id: &str, write: ClientWrite, now_ms: u64) {
         self.observations().commit_times.insert((id.to_owned(), write), now_ms);
+    }
+
+    pub fn record_expirations(&self, leases: &[(InstanceKey, u64)]) {
+        self.observations().lease_model.record_expirations(leases);
     }
 
     /// Checks that an acknowledged write was committed after it was sent.
@@ -396,6 +403,7 @@ impl InvariantChecker {
             self.check_state(host);
             self.check_removals(now_ms, host);
         }
+        self.check_lease_model(now_ms, hosts);
         let fault_free_since_ms = self.observations().fault_free_since_ms;
         if let Some(fault_free_since_ms) = fault_free_since_ms {
             self.check_overdue(now_ms, hosts, fault_free_since_ms);
@@ -458,7 +466,8 @@ impl InvariantChecker {
         }
     }
 
-    /// Checks that every instance removed from the newest state was canceled or had expired.
+    /// Checks that every instance removed from the newest state was canceled or had expired, and was not
+    /// protected by self-preservation.
     fn check_removals(&self, now_ms: u64, host: &SimHost) {
         let Some(machine) = host.machine() else {
             return;
@@ -481,7 +490,9 @@ impl InvariantChecker {
             removals.push((id.clone(), lease != LeaseState::Cancelled && now_ms < expires_ms, expires_ms));
         }
         observations.present = present;
+        let unheld = machine.with_registry(|registry| observations.lease_model.observe(now_ms, registry));
         drop(observations);
+        unheld.into_iter().for_each(|message| self.record_violation(message));
         for (id, early, expires_ms) in removals {
             if early {
                 self.record_violation(format!("{id} was removed before its lease expired at {expires_ms}"))
@@ -489,6 +500,28 @@ impl InvariantChecker {
                 self.trace(format!("{id} is gone"))
             }
         }
+    }
+
+    /// Checks that no lease is held for longer than the rules allow.
+    fn check_lease_model(&self, now_ms: u64, hosts: &[SimHost]) {
+        let mut observations = self.observations();
+        let is_restarting = |id: &&NodeId| {
+            let host = hosts.iter().find(|host| id_in_cluster(host.id) == **id);
+            host.and_then(SimHost::consensus).is_none_or(|consensus| !consensus.caught_up())
+        };
+        let has_restarted =
+            |voters: &BTreeSet<NodeId>| voters.iter().filter(is_restarting).count() > voters.len() / 2;
+        let elected_ms = observations.latest_election.map_or(now_ms, |(.., since_ms)| since_ms);
+        let condition = ClusterCondition {
+            now_ms,
+            stable_since_ms: observations.fault_free_since_ms.map(|since_ms| since_ms.max(elected_ms)),
+            is_every_node_down: !hosts.iter().any(SimHost::is_running),
+            is_majority_restarting: observations.voters.iter().any(has_restarted),
+            had_clock_jump: hosts.iter().any(|host| host.had_clock_jump),
+        };
+        let late = observations.lease_model.check(condition);
+        drop(observations);
+        late.into_iter().for_each(|message| self.record_violation(message));
     }
 
     /// Checks that log time keeps advancing, regardless of earlier wall clock jumps.

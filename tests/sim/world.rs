@@ -15,11 +15,11 @@ use super::bug_injection::BugInjection;
 use super::client::{ClientContext, ClientRequest, SimClient};
 use super::committed::CommittedLog;
 use super::fault_kinds::{self, FaultKind};
-use super::faults::FaultInjector;
+use super::faults::{FaultInjector, REPLACEMENT_NODE};
 use super::host::{SimHost, SimResponse, SimSocket};
 use super::invariants::{InvariantChecker, LATE_DISCONNECT_PREFIX, STEADY_PREFIX};
 use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
-use super::paused_runtime;
+use super::{fleet, paused_runtime};
 
 const THREE_NODES: &[NodeId] = &[1, 2, 3];
 /// A single node cannot rely on missed peer messages to detect that it was paused.
@@ -112,7 +112,7 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     simulate(seed);
     let mut rng = StdRng::seed_from_u64(seed);
     let nodes = if rng.random_bool(0.2) { SINGLE_NODE } else { THREE_NODES };
-    let self_preservation = rng.random_bool(0.3);
+    let self_preservation = rng.random_bool(0.5);
     let hold_ms = if self_preservation { MAX_HOLD_MS } else { 0 };
     let checker = InvariantChecker::new(hold_ms, bug.diverging_node());
     let network = SimNetwork::new(rng.random());
@@ -155,6 +155,14 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         let operator = SimClient::new("operator", &context, rng.random());
         clients.spawn(operator.change_members(JOINING_NODE, LAST_CHANGE_MS));
     }
+    if let Some(replaced) = faults.replaced_member().filter(|_| nodes == THREE_NODES) {
+        let settings = [settings.as_slice(), &[("replaces", replaced.to_string())]].concat();
+        let members: Vec<_> =
+            nodes.iter().map(|id| if *id == replaced { REPLACEMENT_NODE } else { *id }).collect();
+        let mut spare = SimHost::new(REPLACEMENT_NODE, &members, &network, rng.random(), bug, &settings);
+        spare.retire();
+        cluster.hosts.push(spare);
+    }
     if short_log {
         for index in 0..WRITERS {
             clients.spawn(
@@ -165,6 +173,7 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     if faults.includes(|kind| matches!(kind, FaultKind::EmptyDisk(_) | FaultKind::StaleDisk(_))) {
         clients.spawn(SimClient::new("reader", &context, rng.random()).read_all_instances());
     }
+    fleet::spawn(&clients, &context, rng.random(), RUN_MS, kinds);
     let client_network =
         ClientNetwork { outbox: received, in_transit: BTreeMap::new(), next_seq: 0, in_flight: Vec::new() };
     let mut world = World { now_ms, network, cluster, neighbor, clients, client_network, faults };
@@ -300,13 +309,13 @@ impl ClientNetwork {
             match due.remove() {
                 ClientMessage::Response(response, reply) => drop(reply.send(response)),
                 ClientMessage::Request(sent) => {
-                    let ClientRequest { to, request, reply, disconnect_delay_ms } = *sent;
+                    let ClientRequest { from, to, request, reply, disconnect_delay_ms } = *sent;
                     let Some(host) = hosts().find(|host| host.id == to) else {
                         continue;
                     };
                     let (response, response_rx) = oneshot::channel();
                     let socket = Arc::<SimSocket>::default();
-                    host.serve(request, socket.clone(), response);
+                    host.serve(request, from, socket.clone(), response);
                     let abandoned_ms = None;
                     self.in_flight.push(InFlightRequest {
                         socket,

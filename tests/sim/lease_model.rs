@@ -1,0 +1,332 @@
+//! A model of the lease and self-preservation rules in `docs/concepts.md`, which shares no code with the lessor.
+//! It checks both directions: a lease that must be held is held, and a lease that must expire does.
+//!
+//! The model sees renewals and expirations as they commit, but not the leader's lease clock, which pauses during
+//! faults. Each rule therefore has two bounds: what certainly applies obliges the cluster, and what possibly
+//! applies excuses it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rs_registry_core::registry::{InstanceKey, Registry};
+
+use super::fleet::{LAPTOP_LANE, SITE_LANE};
+
+const THRESHOLD_PERCENT: usize = 15;
+const MIN_LEASES: usize = 6;
+/// Instances that started within this time of each other are no deployment. The lessor rounds to seconds.
+const CONCURRENT_START_MS: i64 = 29_000;
+/// Maximum difference between the leader's and the model's time for the same event.
+const TOLERANCE_MS: u64 = 300;
+/// Time for the leader to commit a decision while there is no fault.
+const COMMIT_DELAY_MS: u64 = 1000;
+
+/// The condition of the cluster at one instant.
+#[derive(Clone, Copy)]
+pub struct ClusterCondition {
+    pub now_ms: u64,
+    /// The later of the last election and the end of the last fault, or `None` during a fault.
+    pub stable_since_ms: Option<u64>,
+    pub is_every_node_down: bool,
+    /// Whether a majority has lost its processes and not caught up since.
+    pub is_majority_restarting: bool,
+    /// Whether a wall clock has been wrong, which makes downtime unmeasurable.
+    pub had_clock_jump: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Scope {
+    Cluster,
+    Site,
+    Application(String),
+}
+
+/// Whether a lease has been through a stop of the whole cluster that outlasted it, and not renewed since.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LongStop {
+    No,
+    Possible,
+    /// The stop was long enough, but the next leader has not had time to record it.
+    Unrecorded,
+    Certain,
+}
+
+struct ModelLease {
+    app: String,
+    /// The cluster or site, and the application. Empty for a laptop, which is neither counted nor held.
+    scopes: Vec<Scope>,
+    is_registered: bool,
+    renew_seq: u64,
+    duration_ms: u64,
+    renewed_ms: u64,
+    /// The earliest and the latest time at which an instance with this ID became `UP`, in log time.
+    up_ms: (i64, i64),
+    long_stop: LongStop,
+    /// Whether self-preservation has certainly applied without interruption since the lease ran out.
+    is_protected: bool,
+    must_be_held_until_ms: u64,
+    may_be_held_until_ms: u64,
+}
+
+impl ModelLease {
+    fn overdue_after_ms(&self) -> u64 {
+        self.duration_ms - self.duration_ms / 3
+    }
+
+    fn may_be_older_than(&self, age_ms: u64, now_ms: u64) -> bool {
+        now_ms + TOLERANCE_MS >= self.renewed_ms + age_ms
+    }
+
+    fn is_from_site(&self) -> bool {
+        self.scopes.contains(&Scope::Site)
+    }
+}
+
+#[derive(Default)]
+pub struct LeaseModel {
+    /// The maximum hold, or 0 if self-preservation is disabled.
+    max_hold_ms: u64,
+    /// Includes removed instances.
+    leases: BTreeMap<InstanceKey, ModelLease>,
+    expirations: BTreeSet<(InstanceKey, u64)>,
+    may_be_active_until_ms: BTreeMap<Scope, u64>,
+    /// The first renewal since the cluster became stable, by whether it came from the site.
+    first_contact_ms: BTreeMap<bool, u64>,
+    committed_ms: u64,
+    stopped_ms: Option<u64>,
+    was_majority_restarting: bool,
+}
+
+impl LeaseModel {
+    pub fn new(max_hold_ms: u64) -> Self {
+        Self { max_hold_ms, ..Self::default() }
+    }
+
+    /// Records the leases of a committed expiry command.
+    pub fn record_expirations(&mut self, leases: &[(InstanceKey, u64)]) {
+        self.expirations.extend(leases.iter().cloned());
+    }
+
+    /// Updates the model from a newer state. Returns a violation for each lease that had to be held.
+    pub fn observe(&mut self, now_ms: u64, registry: &Registry) -> Vec<String> {
+        let expired = self.leases.iter().filter(|(key, lease)| {
+            lease.is_registered
+                && registry.get(key).is_none()
+                && self.expirations.contains(&((*key).clone(), lease.renew_seq))
+        });
+        let violations = expired
+            .filter_map(|(key, lease)| {
+                Some(format!("{key} expired but must be held: {}", self.reason_to_hold(lease, now_ms)?))
+            })
+            .collect();
+        for (key, lease) in &mut self.leases {
+            lease.is_registered = registry.get(key).is_some();
+        }
+        for (key, registration) in registry.registrations() {
+            let (lease, previous) = (&registration.lease, self.leases.get(&key));
+            if previous.is_some_and(|previous| previous.renew_seq == lease.renew_seq) {
+                continue;
+            }
+            // An instance that was never `UP` replaces none, but any other can replace it.
+            let up_ms = lease.service_up_ms;
+            // A renewal that commits right after a stop may have been sent before it.
+            let may_predate_stop = self.was_majority_restarting;
+            let renewed = ModelLease {
+                app: key.app.to_string(),
+                scopes: scopes_of(key.app.as_str()),
+                is_registered: true,
+                renew_seq: lease.renew_seq,
+                duration_ms: lease.duration_ms,
+                renewed_ms: now_ms,
+                up_ms: previous.map_or((up_ms, up_ms), |it| (it.up_ms.0.min(up_ms), it.up_ms.1.max(up_ms))),
+                long_stop: if may_predate_stop { LongStop::Possible } else { LongStop::No },
+                is_protected: true,
+                must_be_held_until_ms: 0,
+                may_be_held_until_ms: 0,
+            };
+            self.first_contact_ms.entry(renewed.is_from_site()).or_insert(now_ms);
+            self.leases.insert(key, renewed);
+            self.committed_ms = if may_predate_stop { self.committed_ms } else { now_ms };
+        }
+        violations
+    }
+
+    /// Advances the model. Returns a violation for each lease that had to expire.
+    pub fn check(&mut self, cluster: ClusterCondition) -> Vec<String> {
+        let ClusterCondition { now_ms, stable_since_ms, .. } = cluster;
+        if stable_since_ms.is_none_or(|since_ms| now_ms < since_ms + TOLERANCE_MS) {
+            self.first_contact_ms.clear();
+        }
+        self.track_stops(cluster);
+        if self.max_hold_ms > 0 {
+            self.track_possible_holds(cluster);
+            self.track_certain_holds(cluster);
+        }
+        let Some(stable_since_ms) = stable_since_ms else {
+            return Vec::new();
+        };
+        let late = self.leases.iter().filter(|(_, lease)| lease.is_registered).filter_map(|(key, lease)| {
+            let due_ms = self.latest_expiry_ms(lease, stable_since_ms);
+            (now_ms > due_ms + COMMIT_DELAY_MS).then(|| {
+                format!("{key} is held but must expire: renewed at {}, due at {due_ms}", lease.renewed_ms)
+            })
+        });
+        late.collect()
+    }
+
+    fn latest_expiry_ms(&self, lease: &ModelLease, stable_since_ms: u64) -> u64 {
+        let expiry_ms = lease.renewed_ms.max(stable_since_ms) + lease.duration_ms;
+        let held_ms = expiry_ms.max(lease.may_be_held_until_ms.min(expiry_ms + self.max_hold_ms));
+        let after_contact_ms =
+            self.first_contact_ms.get(&lease.is_from_site()).map(|ms| ms + lease.duration_ms);
+        match (lease.long_stop, after_contact_ms) {
+            (LongStop::No, _) | (_, None) => held_ms,
+            (LongStop::Possible | LongStop::Unrecorded, Some(after_contact_ms)) => {
+                held_ms.max(after_contact_ms)
+            }
+            (LongStop::Certain, Some(after_contact_ms)) => after_contact_ms,
+        }
+    }
+
+    fn reason_to_hold(&self, expired: &ModelLease, now_ms: u64) -> Option<String> {
+        if self.max_hold_ms == 0
+            || expired.long_stop != LongStop::No
+            || expired.may_be_older_than(expired.duration_ms + self.max_hold_ms, now_ms)
+        {
+            return None;
+        }
+        if now_ms < expired.must_be_held_until_ms {
+            return Some(format!("self-preservation gave it until {}", expired.must_be_held_until_ms));
+        }
+        // All leases age on the same clock, so the order of their renewals shows which ones were overdue.
+        let was_overdue = |other: &ModelLease| {
+            let younger_by_ms = other.renewed_ms.saturating_sub(expired.renewed_ms);
+            expired.duration_ms >= other.overdue_after_ms() + younger_by_ms + TOLERANCE_MS
+        };
+        let scope = self.certain_scope(expired, &was_overdue)?;
+        Some(format!("too many leases of {scope:?} are overdue"))
+    }
+
+    /// A scope in which self-preservation certainly protects `lease`, given the certainly overdue leases.
+    fn certain_scope<'l>(
+        &self,
+        lease: &'l ModelLease,
+        is_overdue: &impl Fn(&ModelLease) -> bool,
+    ) -> Option<&'l Scope> {
+        lease.scopes.iter().find(|scope| {
+            let in_scope = || self.leases.values().filter(|other| other.scopes.contains(scope));
+            let is_counted = |other: &&ModelLease| other.is_registered && other.long_stop == LongStop::No;
+            let (mut leases, mut overdue_by_app) = (0, BTreeMap::new());
+            for app in in_scope().map(|other| &other.app).collect::<BTreeSet<_>>() {
+                let of_app = || in_scope().filter(|other| other.app == *app);
+                let first_up_ms = of_app().map(|other| other.up_ms.0).min().unwrap_or(0);
+                let replacements =
+                    of_app().filter(|it| it.up_ms.1 > first_up_ms + CONCURRENT_START_MS).count();
+                // Leases that were registered after the decision must not make the scope large enough.
+                let existed = |other: &&ModelLease| is_overdue(other) || other.up_ms.0 == other.up_ms.1;
+                leases += of_app().filter(is_counted).filter(existed).count().saturating_sub(replacements);
+                let overdue = of_app().filter(is_counted).filter(|other| is_overdue(other)).count();
+                overdue_by_app.extend((overdue > replacements).then(|| (app, overdue - replacements)));
+            }
+            let overdue = overdue_by_app.values().sum();
+            overdue_by_app.contains_key(&lease.app)
+                && meets_minimums(scope, leases, overdue, overdue_by_app.len())
+                && exceeds_threshold(overdue, in_scope().count())
+        })
+    }
+
+    fn track_stops(&mut self, cluster: ClusterCondition) {
+        let ClusterCondition { now_ms, stable_since_ms, had_clock_jump, .. } = cluster;
+        self.was_majority_restarting = cluster.is_majority_restarting;
+        self.stopped_ms = cluster.is_every_node_down.then(|| self.stopped_ms.unwrap_or(now_ms));
+        for lease in self.leases.values_mut() {
+            let is_long = |since_ms: u64| now_ms > since_ms + lease.duration_ms + TOLERANCE_MS;
+            let may_be_long = now_ms + TOLERANCE_MS > self.committed_ms + lease.duration_ms || had_clock_jump;
+            lease.long_stop = match (lease.long_stop, stable_since_ms) {
+                (LongStop::Certain, _) => LongStop::Certain,
+                _ if self.stopped_ms.is_some_and(is_long) && !had_clock_jump => LongStop::Unrecorded,
+                (LongStop::Unrecorded, None) => LongStop::Possible,
+                (LongStop::Unrecorded, Some(since_ms))
+                    if !cluster.is_majority_restarting && now_ms > since_ms + COMMIT_DELAY_MS =>
+                {
+                    LongStop::Certain
+                }
+                (LongStop::No, _) if cluster.is_majority_restarting && may_be_long => LongStop::Possible,
+                (unchanged, _) => unchanged,
+            };
+        }
+    }
+
+    fn track_possible_holds(&mut self, ClusterCondition { now_ms, stable_since_ms, .. }: ClusterCondition) {
+        let mut by_scope: BTreeMap<&Scope, Vec<&ModelLease>> = BTreeMap::new();
+        for lease in self.leases.values().filter(|lease| lease.is_registered) {
+            lease.scopes.iter().for_each(|scope| by_scope.entry(scope).or_default().push(lease));
+        }
+        for (scope, leases) in by_scope {
+            let is_overdue = |lease: &&&ModelLease| lease.may_be_older_than(lease.overdue_after_ms(), now_ms);
+            let overdue = leases.iter().filter(is_overdue).count();
+            let apps: BTreeSet<&String> = leases.iter().filter(is_overdue).map(|lease| &lease.app).collect();
+            let may_start = leases.iter().any(|lease| lease.may_be_older_than(lease.duration_ms, now_ms))
+                && meets_minimums(scope, leases.len(), overdue, apps.len())
+                && exceeds_threshold(overdue, leases.len());
+            // A new leader does not end self-preservation before it has seen the leases being renewed.
+            let may_continue = stable_since_ms.is_none_or(|since_ms| {
+                let is_unconfirmed =
+                    |lease: &&&ModelLease| is_overdue(lease) || lease.renewed_ms < since_ms + TOLERANCE_MS;
+                exceeds_threshold(leases.iter().filter(is_unconfirmed).count(), leases.len())
+            });
+            let until_ms = self.may_be_active_until_ms.entry(scope.clone()).or_default();
+            if may_start || (now_ms <= *until_ms && may_continue) {
+                *until_ms = now_ms + TOLERANCE_MS;
+            }
+        }
+        let may_be_active =
+            |scope: &Scope| self.may_be_active_until_ms.get(scope).is_some_and(|ms| now_ms <= *ms);
+        for lease in self.leases.values_mut() {
+            if lease.may_be_older_than(lease.duration_ms, now_ms) && lease.scopes.iter().any(may_be_active) {
+                lease.may_be_held_until_ms = now_ms + lease.duration_ms;
+            }
+        }
+    }
+
+    /// A lease that self-preservation certainly holds now gets at least one more duration.
+    fn track_certain_holds(&mut self, ClusterCondition { now_ms, stable_since_ms, .. }: ClusterCondition) {
+        let is_older_than = |lease: &ModelLease, age_ms: u64| {
+            stable_since_ms.is_some_and(|since_ms| now_ms >= lease.renewed_ms.max(since_ms) + age_ms)
+        };
+        let is_overdue =
+            |lease: &ModelLease| is_older_than(lease, lease.overdue_after_ms() + COMMIT_DELAY_MS);
+        let due = self.leases.iter().filter(|(_, lease)| {
+            lease.is_registered && lease.is_protected && lease.may_be_older_than(lease.duration_ms, now_ms)
+        });
+        let due: Vec<_> =
+            due.map(|(key, it)| (key.clone(), self.certain_scope(it, &is_overdue).is_some())).collect();
+        for (key, is_protected) in due {
+            let lease = self.leases.get_mut(&key).expect("a tracked lease");
+            lease.is_protected = is_protected;
+            // A hold becomes final at the lease's second check, after the activation has committed.
+            if is_protected && is_older_than(lease, lease.duration_ms + 2 * COMMIT_DELAY_MS) {
+                lease.must_be_held_until_ms = now_ms + lease.duration_ms - TOLERANCE_MS;
+            }
+        }
+    }
+}
+
+fn scopes_of(app: &str) -> Vec<Scope> {
+    let is_in = |lane: &str| app.ends_with(&format!("-LANE-{}", lane.to_uppercase()));
+    if is_in(LAPTOP_LANE) {
+        return Vec::new();
+    }
+    vec![if is_in(SITE_LANE) { Scope::Site } else { Scope::Cluster }, Scope::Application(app.to_owned())]
+}
+
+fn meets_minimums(scope: &Scope, leases: usize, overdue: usize, overdue_apps: usize) -> bool {
+    leases >= MIN_LEASES
+        && match scope {
+            Scope::Application(_) => overdue >= 2,
+            Scope::Cluster | Scope::Site => overdue >= 5 && overdue_apps >= 2,
+        }
+}
+
+fn exceeds_threshold(overdue: usize, leases: usize) -> bool {
+    overdue * 100 > leases * THRESHOLD_PERCENT
+}
