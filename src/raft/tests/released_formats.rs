@@ -13,10 +13,10 @@ use rs_registry_core::command::Command;
 
 use super::*;
 
-const NEWEST_RECORDED_FORMAT: u32 = 6;
+const NEWEST_RECORDED_FORMAT: u32 = 7;
 
 /// Each command, and the first format whose recording contains it.
-const COMMANDS: [(&str, u32); 16] = [
+const COMMANDS: [(&str, u32); 20] = [
     ("Register", 1),
     ("Renew", 1),
     ("Cancel", 1),
@@ -33,7 +33,14 @@ const COMMANDS: [(&str, u32); 16] = [
     ("ForgetLostInstance", 6),
     ("UpdateLegacyAlert", 6),
     ("AcknowledgeLegacyAlert", 6),
+    ("UpdateAlert", 7),
+    ("ClearApplication", 7),
+    ("SetTimedOverride", 7),
+    ("ExpireOverride", 7),
 ];
+
+/// The commands that only format 6 writes.
+const FORMAT_6_COMMANDS: [&str; 3] = ["ForgetLostInstance", "UpdateLegacyAlert", "AcknowledgeLegacyAlert"];
 
 struct Recording {
     format: u32,
@@ -125,9 +132,12 @@ async fn every_recorded_snapshot_and_log_tail_replays_to_the_recorded_hashes() {
 #[tokio::test]
 async fn every_recording_contains_all_commands_of_its_format() {
     for format in 1..=NEWEST_RECORDED_FORMAT {
+        let is_current = |name: &String| format <= 6 || !FORMAT_6_COMMANDS.contains(&name.as_str());
         let expected =
             COMMANDS.iter().filter(|(_, since)| *since <= format).map(|(name, _)| (*name).to_owned());
-        assert_eq!(Recording::load(format).await.command_names(), expected.collect(), "format {format}");
+        let mut recorded = Recording::load(format).await.command_names();
+        recorded.retain(is_current);
+        assert_eq!(recorded, expected.filter(is_current).collect(), "format {format}");
     }
 }
 
