@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::message::StateHeader;
-use rs_registry_core::registry::{InstanceKey, Registry, RegistryLoadError, RegistrySnapshot};
+use rs_registry_core::registry::{ClusterOutage, InstanceKey, Registry, RegistryLoadError, RegistrySnapshot};
 
 use crate::state_machine::StateMachine;
 
@@ -33,6 +33,12 @@ pub enum InjectedBug {
     FreezesLogTime,
     /// A state copied from another node's snapshot counts as an independent witness.
     TrustsCopies,
+    /// A leader treats its own last restart as a long stop of the whole cluster.
+    MistakesRestartForOutage,
+    /// A long stop of the whole cluster is not recorded, so dead instances are held.
+    IgnoresOutages,
+    /// Self-preservation holds leases although too few are overdue.
+    HoldsBelowThreshold,
 }
 
 thread_local! {
@@ -66,6 +72,17 @@ pub fn mutate_command(command: Command, registry: &Registry) -> Command {
             }
         }
         command => command,
+    }
+}
+
+/// The outage to record instead of the detected one.
+pub fn mutate_outage(outage: ClusterOutage) -> Option<ClusterOutage> {
+    match ACTIVE_BUG.get() {
+        Some(InjectedBug::IgnoresOutages) => None,
+        Some(InjectedBug::MistakesRestartForOutage) => {
+            Some(ClusterOutage { duration_ms: u64::MAX, ..outage })
+        }
+        _ => Some(outage),
     }
 }
 

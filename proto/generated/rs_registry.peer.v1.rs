@@ -416,6 +416,9 @@ pub struct DescribeResponse {
     /// have their own field so that older nodes do not count them.
     #[prost(message, repeated, tag = "10")]
     pub unconfirmed_checkpoints: ::prost::alloc::vec::Vec<Checkpoint>,
+    /// The term in which this process first caught up; absent before that, and from older nodes.
+    #[prost(uint64, optional, tag = "11")]
+    pub first_term: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeLogRequest {

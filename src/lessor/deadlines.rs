@@ -35,6 +35,7 @@ pub(crate) struct Deadlines {
     held: BTreeMap<AppName, BTreeSet<InstanceKey>>,
     /// When this leader first saw a renewal from each source.
     first_contact_ms: BTreeMap<RenewalSource, u64>,
+    shortest_ms: u64,
 }
 
 /// The path over which renewals arrive. Each path can fail independently.
@@ -59,11 +60,11 @@ impl LeaseProfile {
     }
 }
 
-/// Whether a lease has been renewed since this node started.
+/// Whether a lease has been renewed since the last stop of the whole cluster that outlasted it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Provenance {
     Live,
-    /// Loaded from disk and not renewed since. Treated as live, because the network may still be down.
+    /// Not renewed since. Treated as live, because the network may still be down.
     Restored,
     /// Restored and not renewed although its source is reachable, so it is not evidence of a network fault.
     Abandoned,
@@ -102,10 +103,16 @@ impl Deadline {
         )
     }
 
-    /// Returns `None` if the lease is exempt from self-preservation: it is neither counted nor held.
+    fn exemption(&self) -> Option<Exemption> {
+        if self.profile.is_in_lane && self.is_client_owned {
+            return Some(Exemption::Lane);
+        }
+        (self.provenance == Provenance::Abandoned).then_some(Exemption::Abandoned)
+    }
+
+    /// Returns `None` if the lease is exempt from self-preservation.
     fn as_counted(&self) -> Option<CountedLease> {
-        let is_developer_owned = self.profile.is_in_lane && self.is_client_owned;
-        if is_developer_owned || self.provenance == Provenance::Abandoned {
+        if self.exemption().is_some() {
             return None;
         }
         let role = match self.state {
@@ -125,8 +132,15 @@ pub(crate) struct ExpiredLease {
     pub renew_seq: u64,
     /// Time since the deadline.
     pub overdue_ms: u64,
-    /// Whether self-preservation may hold the lease.
-    pub can_hold: bool,
+    /// Why self-preservation may not hold the lease, if it may not.
+    pub exemption: Option<Exemption>,
+}
+
+/// Why a lease is neither counted nor held by self-preservation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Exemption {
+    Lane,
+    Abandoned,
 }
 
 /// How this leader learned of a lease.
@@ -136,7 +150,7 @@ pub(crate) enum LeaseDiscovery {
     Renewed,
     /// It already existed when this node became leader.
     Inherited,
-    /// It was inherited and last renewed before this node started.
+    /// It was inherited, and last renewed before a stop of the whole cluster that outlasted it.
     Restored,
 }
 
@@ -153,6 +167,7 @@ impl Deadlines {
             counts: CountsByScope::default(),
             held: BTreeMap::new(),
             first_contact_ms: BTreeMap::new(),
+            shortest_ms: u64::MAX,
         }
     }
 
@@ -162,6 +177,7 @@ impl Deadlines {
         self.counts = CountsByScope::default();
         self.held = BTreeMap::new();
         self.first_contact_ms = BTreeMap::new();
+        self.shortest_ms = u64::MAX;
     }
 
     /// Preallocates capacity. Growing incrementally would double the cost of inserting the leases.
@@ -177,6 +193,11 @@ impl Deadlines {
     /// Whether this leader has seen a renewal of the lease and the lease is not yet overdue.
     pub(crate) fn is_renewed(&self, key: &InstanceKey) -> bool {
         self.leases.get(key).is_some_and(|deadline| deadline.state == LeaseState::Renewed)
+    }
+
+    /// The shortest effective duration that this leader has seen, or `None` if there are no leases.
+    pub(crate) fn shortest_ms(&self) -> Option<u64> {
+        (!self.leases.is_empty()).then_some(self.shortest_ms)
     }
 
     pub(crate) fn counts(&self) -> &CountsByScope {
@@ -229,7 +250,9 @@ impl Deadlines {
             up_ms: lease.service_up_ms,
             renewed_ms: lease.renewed_ms,
         };
-        renewed.at_ms = now_ms.saturating_add(renewed.terms().effective_ms());
+        let effective_ms = renewed.terms().effective_ms();
+        self.shortest_ms = self.shortest_ms.min(effective_ms);
+        renewed.at_ms = now_ms.saturating_add(effective_ms);
         renewed.bucket = self.bucket(self.next_check_ms(&renewed, now_ms));
         match previous {
             Some(previous) if previous.bucket <= renewed.bucket => renewed.bucket = previous.bucket,
@@ -365,12 +388,7 @@ impl Deadlines {
         };
         self.reschedule(&key, self.next_check_ms(&deadline, now_ms), state);
         let overdue_ms = now_ms.checked_sub(deadline.at_ms)?;
-        Some(ExpiredLease {
-            key,
-            renew_seq: deadline.renew_seq,
-            overdue_ms,
-            can_hold: deadline.as_counted().is_some(),
-        })
+        Some(ExpiredLease { key, renew_seq: deadline.renew_seq, overdue_ms, exemption: deadline.exemption() })
     }
 
     fn next_check_ms(&self, deadline: &Deadline, now_ms: u64) -> u64 {

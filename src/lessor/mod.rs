@@ -20,8 +20,8 @@ use deadlines::{Deadlines, LeaseDiscovery, LeaseProfile};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    Change, ChangeCause, CommandOutcome, InstanceKey, Lease, OverdueStats, PreservationScope, Registration,
-    Registry,
+    Change, ChangeCause, ClusterOutage, CommandOutcome, InstanceKey, Lease, LeaseTerms, OverdueStats,
+    PreservationScope, Registration, Registry,
 };
 use rs_registry_support::runtime::lock;
 use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
@@ -35,6 +35,8 @@ use crate::state_machine::StateObserver;
 const PULSE_INTERVAL: Duration = Duration::from_millis(50);
 /// Leases taken over per batch. Log entries cannot be applied while a batch runs.
 const TAKEOVER_BATCH_SIZE: usize = 2000;
+/// Minimum interval between entries that only advance log time.
+const MIN_IDLE_MS: u64 = 1000;
 /// Maximum leases listed in one log line. Thousands can expire together.
 const MAX_LOGGED_LEASES: usize = 10;
 
@@ -50,16 +52,14 @@ struct LessorState {
     self_preservation: SelfPreservation,
     expiry_pause: ExpiryPause,
     take_over: TakeoverProgress,
-    startup: Option<StartupInfo>,
-}
-
-/// The on-disk state at startup, used to distinguish restored leases from those renewed since.
-#[derive(Debug, Clone, Copy)]
-pub struct StartupInfo {
-    /// Log time of the last entry on disk.
-    pub last_entry_ms: i64,
-    /// Time between that entry and startup.
-    pub downtime_ms: u64,
+    /// Log time of the last entry that was on disk at startup.
+    startup_log_ms: Option<i64>,
+    /// The outage that this node detected. Formats before 8 cannot replicate it.
+    detected_outage: Option<ClusterOutage>,
+    /// The detected and the replicated outages, as of the takeover.
+    outages: Vec<ClusterOutage>,
+    /// When this leader last advanced log time, on the lease clock.
+    last_write_ms: Option<u64>,
 }
 
 /// A new leader's progress in assigning deadlines to the leases that it inherited.
@@ -82,14 +82,17 @@ impl Lessor {
             self_preservation: SelfPreservation::new(settings),
             expiry_pause: ExpiryPause::default(),
             take_over: TakeoverProgress::Done,
-            startup: None,
+            startup_log_ms: None,
+            detected_outage: None,
+            outages: Vec::new(),
+            last_write_ms: None,
         };
         Self { state: Mutex::new(state) }
     }
 
     /// Must be called before this node can become leader.
-    pub fn set_startup(&self, startup: StartupInfo) {
-        self.state().startup = Some(startup);
+    pub fn set_startup_log_time(&self, last_entry_ms: i64) {
+        self.state().startup_log_ms = Some(last_entry_ms);
     }
 
     /// Starts tracking deadlines. Every lease gets a full duration again when [`Self::take_over`] reaches it.
@@ -134,6 +137,21 @@ impl Lessor {
         is_ready.then(|| self_preservation.decide(deadlines, clock.at_last_pulse_ms()))
     }
 
+    /// Whether an entry must be written only to advance log time. An outage is measured from the last entry, so
+    /// a log that is idle because all clients are cut off would make a brief restart look like a long stop.
+    fn should_advance_log_time(&self) -> bool {
+        let mut state = self.state();
+        let now_ms = state.clock.at_last_pulse_ms();
+        let max_idle_ms = state.deadlines.shortest_ms().map(|ms| (ms / 3).max(MIN_IDLE_MS));
+        let is_due = state.is_leader
+            && state.self_preservation.is_enabled()
+            && max_idle_ms.is_some_and(|max_ms| state.last_write_ms.is_none_or(|ms| now_ms > ms + max_ms));
+        if is_due {
+            state.last_write_ms = Some(now_ms);
+        }
+        is_due
+    }
+
     fn state(&self) -> MutexGuard<'_, LessorState> {
         lock(&self.state)
     }
@@ -146,16 +164,19 @@ impl StateObserver for Lessor {
             return;
         }
         let now_ms = state.clock.now_ms(Instant::now());
+        if !changes.is_empty() {
+            state.last_write_ms = Some(now_ms);
+        }
         for change in changes {
             match change {
                 Change::Put { cause: ChangeCause::AddressLost, .. } => {}
                 Change::Put { key, registration, .. } => {
                     let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
-                    let discovery = state.classify(lease, LeaseDiscovery::Renewed);
+                    let discovery = state.classify(lease, profile, state.discovery_of_write(lease));
                     state.deadlines.put(key, lease, profile, discovery, now_ms);
                 }
                 Change::Renewed { key, lease, .. } => {
-                    let discovery = state.classify(lease, LeaseDiscovery::Renewed);
+                    let discovery = state.discovery_of_write(lease);
                     state.deadlines.renew(key, lease, discovery, now_ms);
                 }
                 Change::Removed { key, .. } => state.deadlines.remove(key),
@@ -182,22 +203,27 @@ impl StateObserver for Lessor {
 }
 
 impl LessorState {
-    /// Returns `Restored` if the lease was last renewed before this node started. This also covers renewals
-    /// in the log tail, which a restarted node may apply only after it has become leader.
-    fn classify(&self, lease: &Lease, fallback: LeaseDiscovery) -> LeaseDiscovery {
-        let Some(startup) = self.startup.filter(|startup| lease.renewed_ms <= startup.last_entry_ms) else {
-            return fallback;
-        };
-        // A brief restart during a network fault, as in a rolling upgrade, must not end self-preservation.
-        let is_ongoing_fault =
-            self.self_preservation.is_active_anywhere() && startup.downtime_ms <= lease.duration_ms;
-        if is_ongoing_fault { LeaseDiscovery::Inherited } else { LeaseDiscovery::Restored }
+    /// A restarted node may apply the tail of its log only after it has become leader. Those renewals do not
+    /// show that a client can reach it.
+    fn discovery_of_write(&self, lease: &Lease) -> LeaseDiscovery {
+        let is_log_tail = matches!(self.take_over, TakeoverProgress::NotStarted)
+            && self.startup_log_ms.is_some_and(|startup_ms| lease.renewed_ms <= startup_ms);
+        if is_log_tail { LeaseDiscovery::Inherited } else { LeaseDiscovery::Renewed }
+    }
+
+    /// Returns `Restored` if the whole cluster was stopped for longer than the lease since its last renewal.
+    fn classify(&self, lease: &Lease, profile: LeaseProfile, fallback: LeaseDiscovery) -> LeaseDiscovery {
+        let effective_ms =
+            LeaseTerms { interval_ms: profile.interval_ms, duration_ms: lease.duration_ms }.effective_ms();
+        let is_restored = self.outages.iter().any(|outage| outage.outlasted(lease, effective_ms));
+        if is_restored { LeaseDiscovery::Restored } else { fallback }
     }
 
     fn reset(&mut self, registry: &Registry) {
         self.deadlines.clear();
         self.deadlines.reserve(registry.instance_count());
         self.take_over = TakeoverProgress::NotStarted;
+        self.last_write_ms = None;
         let active = registry.self_preservation();
         self.self_preservation.reset(active.map(|(scope, entry)| (scope.clone(), entry.stats)));
     }
@@ -205,7 +231,10 @@ impl LessorState {
     fn take_over(&mut self, registry: &Registry) -> bool {
         let last = match std::mem::take(&mut self.take_over) {
             TakeoverProgress::Done => None,
-            TakeoverProgress::NotStarted => self.inherit(registry.registrations()),
+            TakeoverProgress::NotStarted => {
+                self.outages = registry.outages().iter().copied().chain(self.detected_outage).collect();
+                self.inherit(registry.registrations())
+            }
             TakeoverProgress::After(key) => self.inherit(registry.registrations_after(&key)),
         };
         if let Some(last) = last {
@@ -230,7 +259,7 @@ impl LessorState {
                 LeaseDiscovery::Inherited
             };
             let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
-            self.deadlines.put(&key, lease, profile, self.classify(lease, discovery), now_ms);
+            self.deadlines.put(&key, lease, profile, self.classify(lease, profile, discovery), now_ms);
             count += 1;
             if count == TAKEOVER_BATCH_SIZE {
                 return Some(key);
@@ -247,6 +276,18 @@ pub async fn run(lessor: &Lessor, proposer: &Proposer, has_quorum: impl Fn() -> 
     loop {
         pulses.tick().await;
         lessor.pulse(PauseReason::detect(has_quorum(), proposer.stalled_for()));
+    }
+}
+
+/// Records a stop of the whole cluster that this leader has detected. Must precede [`expire`].
+pub async fn record_outage(lessor: &Lessor, proposer: &Proposer, outage: ClusterOutage) {
+    #[cfg(feature = "injected-bugs")]
+    let Some(outage) = crate::injected_bugs::mutate_outage(outage) else { return };
+    lessor.state().detected_outage = Some(outage);
+    tracing::info!(downtime_ms = outage.duration_ms, "resuming after a stop of the whole cluster");
+    // Without the record, a later leader holds dead instances for longer, which is the safe direction.
+    if let Err(error) = proposer.propose(Submission::Leader(&[Command::RecordOutage { outage }])).await {
+        tracing::debug!(%error, "outage was not replicated");
     }
 }
 
@@ -279,6 +320,13 @@ pub async fn expire(
             }
             // Cap the duty cycle at 50% so that mass expiration cannot starve renewals.
             tokio::time::sleep(started_at.elapsed()).await;
+        }
+        // An empty expiry changes nothing but the time, in every format.
+        if lessor.should_advance_log_time()
+            && let Err(error) =
+                proposer.propose(Submission::Leader(&[Command::Expire { leases: Vec::new() }])).await
+        {
+            tracing::debug!(%error, "log time was not advanced");
         }
     }
 }

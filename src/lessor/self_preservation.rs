@@ -8,10 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rs_registry_core::registry::{AppName, InstanceKey, OverdueStats, PreservationScope};
+use rs_registry_core::registry::{InstanceKey, OverdueStats, PreservationScope};
 
 use super::counts::LeaseCounts;
-use super::deadlines::{Deadlines, ExpiredLease};
+use super::deadlines::{Deadlines, Exemption, ExpiredLease};
 use crate::config::SelfPreservationSettings;
 
 /// Below this size the overdue ratio is not evidence of a network fault: a small application can crash
@@ -26,6 +26,8 @@ const MIN_OVERDUE_APPLICATIONS: u32 = 2;
 const PROVISIONAL_HOLD_MS: u64 = 1000;
 /// Minimum interval between log entries that update the overdue counts.
 const UPDATE_INTERVAL_MS: u64 = 1000;
+
+type HoldDecision = Result<(PreservationScope, u64), &'static str>;
 
 /// Why self-preservation was deactivated in a scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,12 +85,12 @@ impl SelfPreservation {
         let mut decisions =
             LessorDecisions { has_more: deadlines.has_backlog(now_ms), ..LessorDecisions::default() };
         self.deactivate_scopes(deadlines, &mut decisions, now_ms);
-        for ExpiredLease { key, renew_seq, overdue_ms, can_hold } in due {
-            let held_ms =
-                if can_hold { self.hold_ms(&key.app, overdue_ms, deadlines, &mut decisions) } else { None };
-            match held_ms {
-                Some(hold_ms) => deadlines.hold(&key, now_ms.saturating_add(hold_ms)),
-                None => decisions.expire.push((key, renew_seq)),
+        for lease in due {
+            let hold = self.hold(&lease, deadlines, &mut decisions);
+            log_decision(&lease, &hold, deadlines);
+            match hold {
+                Ok((_, hold_ms)) => deadlines.hold(&lease.key, now_ms.saturating_add(hold_ms)),
+                Err(_) => decisions.expire.push((lease.key, lease.renew_seq)),
             }
         }
         self.update_overdue_counts(deadlines, &mut decisions, now_ms);
@@ -123,32 +125,38 @@ impl SelfPreservation {
         }
     }
 
-    /// Returns how long to hold an expired lease, or `None` to let it expire.
-    fn hold_ms(
+    /// Returns the scope that holds an expired lease and for how long, or the reason to let it expire.
+    fn hold(
         &self,
-        app: &AppName,
-        overdue_ms: u64,
+        lease: &ExpiredLease,
         deadlines: &Deadlines,
         decisions: &mut LessorDecisions,
-    ) -> Option<u64> {
-        let remaining_ms = self.max_hold_ms().saturating_sub(overdue_ms);
-        if !self.settings.enabled || remaining_ms == 0 {
-            return None;
+    ) -> HoldDecision {
+        let remaining_ms = self.max_hold_ms().saturating_sub(lease.overdue_ms);
+        match lease.exemption {
+            _ if !self.settings.enabled => return Err("self-preservation is disabled"),
+            Some(Exemption::Lane) => return Err("instances in lanes are never held"),
+            Some(Exemption::Abandoned) => return Err("not renewed after a stop of the whole cluster"),
+            None if remaining_ms == 0 => return Err("the maximum hold time has passed"),
+            None => {}
         }
-        let scopes = deadlines.counts().scopes_of(app);
+        let scopes = deadlines.counts().scopes_of(&lease.key.app);
         let [_, application] = &scopes;
         if deadlines.counts().get(application).overdue == 0 {
-            return None;
+            return Err("a new instance has replaced it");
         }
-        if scopes.iter().any(|scope| self.is_active(scope)) {
-            return Some(remaining_ms);
+        if let Some(scope) = scopes.iter().find(|scope| self.is_active(scope)) {
+            return Ok((scope.clone(), remaining_ms));
         }
-        if !scopes.iter().any(|scope| decisions.activate.contains_key(scope)) {
-            let scope = scopes.into_iter().find(|scope| self.should_activate(scope, deadlines))?;
-            let overdue_counts = overdue_counts(deadlines.counts().get(&scope));
-            decisions.activate.insert(scope, overdue_counts);
-        }
-        Some(remaining_ms.min(PROVISIONAL_HOLD_MS))
+        let activating = scopes.iter().find(|scope| decisions.activate.contains_key(scope));
+        let scope = activating
+            .or_else(|| scopes.iter().find(|scope| self.should_activate(scope, deadlines)))
+            .ok_or("too few leases are overdue for self-preservation")?;
+        decisions
+            .activate
+            .entry(scope.clone())
+            .or_insert_with(|| overdue_counts(deadlines.counts().get(scope)));
+        Ok((scope.clone(), remaining_ms.min(PROVISIONAL_HOLD_MS)))
     }
 
     fn update_overdue_counts(&mut self, deadlines: &Deadlines, decisions: &mut LessorDecisions, now_ms: u64) {
@@ -170,8 +178,8 @@ impl SelfPreservation {
         u64::try_from(self.settings.max_hold.as_millis()).unwrap_or(u64::MAX)
     }
 
-    pub(crate) fn is_active_anywhere(&self) -> bool {
-        !self.active.is_empty()
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.settings.enabled
     }
 
     fn is_active(&self, scope: &PreservationScope) -> bool {
@@ -179,6 +187,10 @@ impl SelfPreservation {
     }
 
     fn should_activate(&self, scope: &PreservationScope, deadlines: &Deadlines) -> bool {
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::HoldsBelowThreshold) {
+            return true;
+        }
         let counts = deadlines.counts();
         let LeaseCounts { leases, overdue, .. } = counts.get(scope);
         let min_overdue = match scope {
@@ -197,6 +209,23 @@ impl SelfPreservation {
 
     fn exceeds_threshold(&self, overdue: u32, leases: u32) -> bool {
         u64::from(overdue) * 100 > u64::from(leases) * u64::from(self.settings.threshold_percent)
+    }
+}
+
+fn log_decision(lease: &ExpiredLease, decision: &HoldDecision, deadlines: &Deadlines) {
+    if !tracing::enabled!(tracing::Level::DEBUG) {
+        return;
+    }
+    let ExpiredLease { key, overdue_ms, .. } = lease;
+    let counts = deadlines.counts();
+    let [enclosing, application] = counts.scopes_of(&key.app).map(|scope| {
+        let LeaseCounts { overdue, leases, .. } = counts.get(&scope);
+        format!("{overdue} of {leases} in {scope}")
+    });
+    let overdue = format!("{application}, {enclosing}");
+    match decision {
+        Ok((scope, hold_ms)) => tracing::debug!(instance = %key, %scope, hold_ms, overdue, "holding lease"),
+        Err(reason) => tracing::debug!(instance = %key, reason, overdue_ms, overdue, "expiring lease"),
     }
 }
 

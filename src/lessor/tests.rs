@@ -209,8 +209,12 @@ proptest! {
 }
 
 fn lessor() -> Lessor {
+    lessor_with(false)
+}
+
+fn lessor_with(self_preservation: bool) -> Lessor {
     let settings = SelfPreservationSettings {
-        enabled: false,
+        enabled: self_preservation,
         threshold_percent: 15,
         window: Duration::from_secs(30),
         max_hold: Duration::from_secs(600),
@@ -285,21 +289,45 @@ async fn no_lease_expires_while_writes_are_stalled() {
 }
 
 #[test]
-fn brief_restart_during_self_preservation_does_not_mark_leases_as_restored() {
-    let classify = |renewed_ms, downtime_ms, is_preserving: bool| {
+fn only_an_outage_longer_than_the_lease_marks_it_as_restored() {
+    let classify = |renewed_ms, duration_ms, lease_ms| {
         let lessor = lessor();
-        lessor.set_startup(StartupInfo { last_entry_ms: 1000, downtime_ms });
         let mut state = lessor.state();
-        state.self_preservation.set(
-            &PreservationScope::Cluster,
-            is_preserving.then_some(OverdueStats { overdue: 9, leases: 9 }),
-        );
-        state.classify(&Lease { renewed_ms, ..lease(90_000) }, LeaseDiscovery::Renewed)
+        state.outages = vec![ClusterOutage { since_ms: 1000, duration_ms }];
+        let profile = LeaseProfile { interval_ms: 5000, is_in_lane: false };
+        state.classify(&Lease { renewed_ms, ..lease(lease_ms) }, profile, LeaseDiscovery::Inherited)
     };
-    assert_eq!(classify(1001, 5_000, false), LeaseDiscovery::Renewed);
-    assert_eq!(classify(1000, 5_000, false), LeaseDiscovery::Restored);
-    assert_eq!(classify(1000, 5_000, true), LeaseDiscovery::Inherited);
-    assert_eq!(classify(1000, 86_400_000, true), LeaseDiscovery::Restored);
+    assert_eq!(classify(1000, 90_001, 90_000), LeaseDiscovery::Restored);
+    assert_eq!(classify(1001, 90_001, 90_000), LeaseDiscovery::Inherited);
+    assert_eq!(classify(1000, 90_000, 90_000), LeaseDiscovery::Inherited);
+    assert_eq!(classify(1000, 7000, 5000), LeaseDiscovery::Inherited, "the effective duration is 10 s");
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_log_is_advanced_three_times_per_lease() {
+    let lessor = lessor_with(true);
+    lessor.promote(&Registry::default());
+    assert!(!lessor.should_advance_log_time(), "an empty registry needs no entries");
+    let renewal = [Change::Renewed {
+        key: key_of("APP", "a"),
+        lease: lease(9000),
+        cause: ChangeCause::Renewed(Origin::Client),
+    }];
+    for (is_renewing, expected) in [(true, 0), (false, 3)] {
+        let mut entries = 0;
+        for pulse in 0..200 {
+            if is_renewing && pulse % 50 == 0 {
+                lessor.applied(&renewal);
+            }
+            tokio::time::advance(PULSE_INTERVAL).await;
+            lessor.pulse(None);
+            entries += u32::from(lessor.should_advance_log_time());
+        }
+        assert!(
+            (expected..=expected * 4 / 3).contains(&entries),
+            "{entries} entries, renewing: {is_renewing}"
+        );
+    }
 }
 
 /// Batches of commands to apply between takeover steps.

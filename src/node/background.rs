@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_core::registry::ClusterOutage;
 use rs_registry_support::metrics::WarningKind;
 use rs_registry_support::runtime::blocking;
 use tokio::task::JoinSet;
@@ -10,6 +11,7 @@ use tokio::time::Instant;
 
 use super::format_upgrade::upgrade_format;
 use super::node_core::bootstrap_or_join;
+use super::outage::is_cluster_outage;
 use super::supervisor::TaskSupervisor;
 use crate::auth::WriteAuthorizer;
 use crate::config::Config;
@@ -32,6 +34,8 @@ pub(crate) struct BackgroundTasks {
     pub proposer: Proposer,
     pub peers: Arc<Peers>,
     pub lessor: Arc<Lessor>,
+    /// The gap between the last log entry on this node's disk and its start.
+    pub downtime: ClusterOutage,
 }
 
 impl BackgroundTasks {
@@ -121,7 +125,7 @@ impl BackgroundTasks {
     }
 
     async fn expire_leases(self) {
-        let Self { config, consensus, state_machine, proposer, lessor, .. } = self;
+        let Self { config, consensus, state_machine, proposer, peers, lessor, downtime } = self;
         let tick = Duration::from_millis(config.lease_tick_ms);
         // After this long without contact with a quorum, the node rejects writes, including renewals.
         let quorum_timeout = Duration::from_millis(config.election_timeout_max_ms);
@@ -129,10 +133,13 @@ impl BackgroundTasks {
         let work = || async {
             let clock_task = lessor::run(&lessor, &proposer, &has_quorum_contact);
             let take_over = || state_machine.with_registry(|registry| lessor.take_over(registry));
-            tokio::join!(
-                clock_task,
-                lessor::expire(&lessor, &proposer, tick, take_over, || state_machine.format())
-            );
+            let expiry_task = async {
+                if is_cluster_outage(&consensus, &peers, downtime).await {
+                    lessor::record_outage(&lessor, &proposer, downtime).await;
+                }
+                lessor::expire(&lessor, &proposer, tick, take_over, || state_machine.format()).await;
+            };
+            tokio::join!(clock_task, expiry_task);
         };
         consensus.while_leading(work).await;
     }

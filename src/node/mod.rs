@@ -9,6 +9,7 @@ mod data_dir;
 mod file_limit;
 mod format_upgrade;
 mod node_core;
+mod outage;
 mod peer_connections;
 mod preflight;
 mod recover;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt};
+use rs_registry_core::registry::ClusterOutage;
 use rs_registry_support::runtime::{WallClock, blocking};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
@@ -16,7 +17,7 @@ use super::background::{BackgroundTasks, publish_warnings};
 use super::supervisor::{TaskSupervisor, first_panic, unexpected_exit};
 use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
-use crate::lessor::{Lessor, StartupInfo};
+use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
 use crate::raft::peer::peer_server::PeerServer;
 use crate::raft::peer_service::{PeerService, RecipientCheck};
@@ -73,7 +74,7 @@ impl NodeCore {
         restore(&mut log, &state_machine, &peers).await?;
         let last_entry_ms = last_entry_ms(&mut log, &state_machine).await?;
         let downtime_ms = u64::try_from(wall_clock.epoch_ms().saturating_sub(last_entry_ms)).unwrap_or(0);
-        lessor.set_startup(StartupInfo { last_entry_ms, downtime_ms });
+        lessor.set_startup_log_time(last_entry_ms);
         let consensus =
             Consensus::start(config, identity.clone(), log, state_machine.clone(), connector).await?;
         consensus.close_admission();
@@ -110,6 +111,7 @@ impl NodeCore {
             proposer: proposer.clone(),
             peers: peers.clone(),
             lessor,
+            downtime: ClusterOutage { since_ms: last_entry_ms, duration_ms: downtime_ms },
         };
         let mut supervisor = TaskSupervisor::new(state_machine.metrics().clone());
         background.start_delivery_tasks(&outgoing, &mut supervisor);

@@ -23,7 +23,11 @@ struct RenewingClients {
 
 impl RenewingClients {
     fn register(app: &str, count: usize, addrs: &[SocketAddr]) -> Self {
-        let document = |client| Document::new(app, &format!("i-{client}")).lease_secs(LEASE_SECS);
+        Self::register_for(app, count, LEASE_SECS, addrs)
+    }
+
+    fn register_for(app: &str, count: usize, lease_secs: u32, addrs: &[SocketAddr]) -> Self {
+        let document = |client| Document::new(app, &format!("i-{client}")).lease_secs(lease_secs);
         let documents: Vec<Document> = (0..count).map(document).collect();
         for (client, document) in documents.iter().enumerate() {
             assert_eq!(document.register().expect(addrs[client % addrs.len()]).status, 204);
@@ -170,6 +174,90 @@ fn no_lease_expires_during_client_partition_despite_failover() {
     let at_end: Vec<_> = addrs.iter().map(|addr| registrations(*addr)).collect();
     assert_eq!(at_end, at_start);
     cluster.assert_states_equal();
+}
+
+/// Long enough that a rolling restart ends before it does.
+const RESTART_LEASE_SECS: u32 = 6;
+
+/// Registers ten instances, of which only the first two keep renewing while `operation` runs and for two lease
+/// durations afterward. Returns how many are still registered.
+fn survivors_of_cut_off(cluster: &mut Cluster, operation: impl FnOnce(&mut Cluster)) -> usize {
+    let addrs = cluster.addrs();
+    let orders = RenewingClients::register_for("ORDERS", 10, RESTART_LEASE_SECS, &addrs);
+    orders.set_muted(2..10, true);
+    with_clients(cluster, &[&orders], |cluster| {
+        operation(cluster);
+        cluster.leader();
+        // The assertion is that nothing happens in this time, or that it has happened by then.
+        thread::sleep(2 * restart_lease());
+    });
+    instance_ids(addrs[cluster.leader()], "ORDERS").len()
+}
+
+fn restart_lease() -> Duration {
+    Duration::from_secs(RESTART_LEASE_SECS.into())
+}
+
+#[test]
+fn rolling_restart_does_not_evict_cut_off_instances() {
+    let survivors = survivors_of_cut_off(&mut Cluster::start(3), |cluster| {
+        for node in &mut cluster.nodes {
+            node.terminate();
+            node.start();
+            node.wait_ready();
+        }
+    });
+    assert_eq!(survivors, 10);
+}
+
+#[test]
+fn long_quorum_loss_with_a_running_node_does_not_evict_cut_off_instances() {
+    let survivors = survivors_of_cut_off(&mut Cluster::start(3), |cluster| {
+        // The survivor misses the last write, so one of the restarted nodes must become the leader.
+        let survivor = cluster.follower();
+        let leader = cluster.leader();
+        cluster.nodes[survivor].pause();
+        Document::new("OTHER", "i").register().expect(cluster.nodes[leader].spec.http);
+        let others = (0..3).filter(|node| *node != survivor);
+        others.clone().for_each(|node| cluster.nodes[node].kill());
+        thread::sleep(restart_lease() + Duration::from_secs(1));
+        cluster.nodes[survivor].resume();
+        others.for_each(|node| cluster.nodes[node].start());
+    });
+    assert_eq!(survivors, 10);
+}
+
+#[test]
+fn dead_instances_expire_after_a_long_stop_despite_another_restart() {
+    let mut cluster = Cluster::start_with(1, &["--log-filter", "info,rs_registry::lessor=debug"]);
+    let survivors = survivors_of_cut_off(&mut cluster, |cluster| {
+        let node = &mut cluster.nodes[0];
+        node.kill();
+        thread::sleep(restart_lease() + Duration::from_secs(1));
+        node.start();
+        node.wait_for_log("resuming after a stop of the whole cluster");
+        node.wait_ready();
+        assert_eq!(Document::new("OTHER", "i").register().expect(node.spec.http).status, 204);
+        node.kill();
+        node.start();
+    });
+    assert_eq!(survivors, 2);
+    cluster.nodes[0].wait_for_log("not renewed after a stop of the whole cluster");
+}
+
+#[test]
+fn brief_restart_after_a_long_total_cut_off_does_not_evict() {
+    let mut cluster = Cluster::start_with(1, &["--log-filter", "info,rs_registry::lessor=debug"]);
+    let addrs = cluster.addrs();
+    let orders = RenewingClients::register_for("ORDERS", 10, RESTART_LEASE_SECS, &addrs);
+    wait_until_active(addrs[0], "application", 10);
+    cluster.nodes[0].wait_for_log("holding lease");
+    thread::sleep(restart_lease() + Duration::from_secs(1));
+    cluster.nodes[0].kill();
+    cluster.start_nodes();
+    orders.set_muted(2..10, true);
+    with_clients(&mut cluster, &[&orders], |_| thread::sleep(restart_lease() + Duration::from_secs(3)));
+    assert_eq!(instance_ids(addrs[0], "ORDERS").len(), 10);
 }
 
 #[test]

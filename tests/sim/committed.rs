@@ -196,6 +196,7 @@ fn client_write(command: &Command) -> Option<(&InstanceKey, ClientWrite)> {
         | Command::UpdateLegacyAlert { .. }
         | Command::AcknowledgeLegacyAlert { .. }
         | Command::SetSelfPreservation { .. }
+        | Command::RecordOutage { .. }
         | Command::SetPeerProgress { .. }
         | Command::RaiseFormat { .. }
         | Command::SetClusterId { .. } => {

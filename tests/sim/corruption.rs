@@ -66,6 +66,7 @@ impl Corrupter {
             return false;
         }
         hosts.retain(|host| rules.is_member(host.id));
+        let members: Vec<NodeId> = hosts.iter().map(|host| host.id).collect();
         let has_alarm = hosts.iter().any(|host| host.has_dispute());
         let (corrupt, healthy): (Vec<_>, Vec<_>) =
             hosts.into_iter().partition(|host| host.has_corrupt_state());
@@ -78,6 +79,8 @@ impl Corrupter {
             let is_usable = reach >= corrupt.iter().map(|host| host.purged_index()).max();
             for host in if is_usable { corrupt } else { healthy } {
                 rules.trace(format!("the operator discards the state of node {}", host.id));
+                // As the manual says: without its state, a node knows only the configured members.
+                host.configure_members(&members);
                 host.restart_without_state();
             }
             self.interventions += 1;

@@ -261,6 +261,11 @@ impl SimHost {
         self.consensus().map_or(0, |consensus| consensus.status().purged_index)
     }
 
+    /// Sets `initial_cluster` for the next start.
+    pub fn configure_members(&mut self, members: &[NodeId]) {
+        self.config.initial_cluster = initial_cluster(members).parse().expect("valid members");
+    }
+
     /// Quarantines the state and restarts the process with its log intact.
     pub fn restart_without_state(&mut self) {
         self.kill();
@@ -471,11 +476,14 @@ impl SimHost {
     }
 }
 
-fn config(id: NodeId, nodes: &[NodeId], dir: &Path, settings: &[(&str, String)]) -> Config {
+fn initial_cluster(nodes: &[NodeId]) -> String {
     let member = |id: &NodeId| format!("{}={}", id_in_cluster(*id), peer_addr(*id));
-    let cluster: Vec<String> = nodes.iter().map(member).collect();
+    nodes.iter().map(member).collect::<Vec<_>>().join(",")
+}
+
+fn config(id: NodeId, nodes: &[NodeId], dir: &Path, settings: &[(&str, String)]) -> Config {
     let (id_text, http_addr) = (id_in_cluster(id).to_string(), format!("127.0.0.1:{}", 8000 + id));
-    let (cluster, peer_addr, dir) = (cluster.join(","), peer_addr(id), dir.display().to_string());
+    let (cluster, peer_addr, dir) = (initial_cluster(nodes), peer_addr(id), dir.display().to_string());
     let node_settings = [
         ("node_id", id_text.as_str()),
         ("data_dir", &dir),

@@ -4,7 +4,7 @@ use rs_registry::injected_bugs::InjectedBug;
 
 use super::bug_injection::BugInjection;
 use super::disk::DiskBug;
-use super::fault_kinds::{Corruption, FaultKind};
+use super::fault_kinds::{ClientGroup, Corruption, FaultKind, TargetNodes};
 use super::world;
 
 /// Each bug must be detected within this many seeds. Some surface only if a power cut hits at the right time.
@@ -37,6 +37,21 @@ fn invariants_detect_every_injected_bug() {
         }
     }
     assert_eq!(undetected, [], "bugs not detected within {SEEDS} seeds");
+}
+
+#[test]
+fn lease_model_detects_bugs_in_both_directions() {
+    let cut_off = FaultKind::CutOff(ClientGroup::Percent(80));
+    for (bug, fault, expected) in [
+        (InjectedBug::MistakesRestartForOutage, FaultKind::RollingRestart, "expired but must be held"),
+        (InjectedBug::HoldsBelowThreshold, FaultKind::TransferLeadership, "is held but must expire"),
+        (InjectedBug::IgnoresOutages, FaultKind::Kill(TargetNodes::All), "is held but must expire"),
+    ] {
+        let violation =
+            |seed| world::run_with(seed, BugInjection::AllNodes(bug), &[cut_off, fault]).violations.pop();
+        let violation = (1..=SEEDS).find_map(violation).unwrap_or_else(|| panic!("{bug:?} was not detected"));
+        assert!(violation.contains(expected), "{bug:?}: {violation}");
+    }
 }
 
 #[test]

@@ -142,6 +142,8 @@ impl StorageFormat {
     pub const INDEPENDENT_SITES: Self = Self(7);
     /// Application histories and alert records replace format 6's churn and alerts, and overrides can expire.
     pub const ALERTS: Self = Self(7);
+    /// Stops of the whole cluster are recorded.
+    pub const CLUSTER_OUTAGES: Self = Self(8);
 
     /// Decodes a stored or received format number. The first format is encoded as 0.
     pub fn from_stored(number: u32) -> Self {
@@ -199,7 +201,7 @@ impl Default for StorageFormatRange {
 
 impl StorageFormatRange {
     /// The formats that this binary supports.
-    pub const SUPPORTED: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat(7) };
+    pub const SUPPORTED: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat(8) };
 
     /// Extends the range by one format to simulate a future version in upgrade tests.
     #[must_use]

@@ -5,8 +5,8 @@
 
 use crate::cluster::{ClusterId, StorageFormat};
 use crate::registry::{
-    AlertUpdate, AppName, Change, CommandOutcome, EncodedInstance, InstanceKey, LegacyAlertDetails, Metadata,
-    Origin, OverdueStats, PeerProgress, PreservationScope, Registry, Status,
+    AlertUpdate, AppName, Change, ClusterOutage, CommandOutcome, EncodedInstance, InstanceKey,
+    LegacyAlertDetails, Metadata, Origin, OverdueStats, PeerProgress, PreservationScope, Registry, Status,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +101,10 @@ pub enum Command {
     SetSelfPreservation {
         scope: PreservationScope,
         stats: Option<OverdueStats>,
+    },
+    /// Records a stop of the whole cluster.
+    RecordOutage {
+        outage: ClusterOutage,
     },
     /// Replaces the replication checkpoints of all Eureka peers.
     SetPeerProgress {
@@ -298,6 +302,13 @@ impl Command {
                 },
                 counter: None,
             },
+            Command::RecordOutage { .. } => CommandProperties {
+                origin: None,
+                audit: None,
+                retry: RetryPolicy::Idempotent,
+                format: RequiredFormat::AtLeast(StorageFormat::CLUSTER_OUTAGES),
+                counter: None,
+            },
             Command::SetPeerProgress { .. } => CommandProperties {
                 origin: None,
                 audit: None,
@@ -360,6 +371,7 @@ impl Command {
             Command::SetSelfPreservation { scope, stats } => {
                 registry.set_self_preservation(scope, stats, changes)
             }
+            Command::RecordOutage { outage } => registry.record_outage(outage),
             Command::SetPeerProgress { progress } => registry.set_peer_progress(progress),
             Command::RaiseFormat { to } => registry.raise_format(to),
             Command::SetClusterId { id, replaces } => registry.set_cluster_id(id, replaces),

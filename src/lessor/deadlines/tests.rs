@@ -111,7 +111,7 @@ fn held_lease_is_not_reported_until_hold_expires() {
     deadlines.hold(&key("a"), 200_000);
     assert!(due(&mut deadlines, 199_900).is_empty());
     let due = deadlines.take_expired(200_000);
-    assert_eq!(due, [ExpiredLease { key: key("a"), renew_seq: 1, overdue_ms: 199_000, can_hold: true }]);
+    assert_eq!(due, [ExpiredLease { key: key("a"), renew_seq: 1, overdue_ms: 199_000, exemption: None }]);
 }
 
 #[test]

@@ -91,18 +91,21 @@ impl Consensus {
 
     /// Whether this node has [caught up](Self::caught_up) since startup. Stays true if it falls behind again.
     pub fn was_caught_up(&self) -> bool {
-        if !self.was_caught_up.load(Ordering::Relaxed) && self.caught_up() {
+        self.first_term().is_some()
+    }
+
+    /// The term in which this node first [caught up](Self::caught_up) after startup.
+    pub fn first_term(&self) -> Option<u64> {
+        if self.first_term.get().is_none() && self.caught_up() {
             self.mark_caught_up();
         }
-        self.was_caught_up.load(Ordering::Relaxed)
+        self.first_term.get().copied()
     }
 
     /// Latches [`Consensus::was_caught_up`]. Call as soon as this node has applied a commit index observed
     /// since startup, so that it serves that state even if its disk fails right afterward.
     pub(super) fn mark_caught_up(&self) {
-        if !self.was_caught_up.load(Ordering::Relaxed) {
-            self.was_caught_up.store(true, Ordering::Relaxed);
-        }
+        self.first_term.get_or_init(|| self.raft.metrics().borrow_watched().current_term);
     }
 
     /// Waits for [`Consensus::was_caught_up`]. This latches the flag even if the node loses the cluster or

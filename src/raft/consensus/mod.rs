@@ -12,7 +12,6 @@ mod status;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -71,7 +70,7 @@ pub struct Consensus {
     pub(super) admission: Admission,
     /// Whether this node had registry state at startup.
     had_state: bool,
-    was_caught_up: Arc<AtomicBool>,
+    first_term: Arc<OnceLock<u64>>,
     identity: ClusterIdentity,
     node_id: NodeId,
     /// After this long without contact, the leader counts as unknown.
@@ -129,7 +128,7 @@ impl Consensus {
             blockers: ReadinessBlockers::default(),
             admission: Admission::default(),
             had_state,
-            was_caught_up: Arc::default(),
+            first_term: Arc::default(),
             identity,
             log_bytes: Arc::new(move || log.disk_bytes()),
             node_id: config.node_id,

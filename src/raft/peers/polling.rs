@@ -180,6 +180,8 @@ pub struct PeerDescription {
     pub report: Option<NodeReport>,
     /// The longest poll interval among the peer's readers; `None` for older versions.
     pub max_poll_interval: Option<Duration>,
+    /// The term in which the peer's process first caught up; `None` before that, and for older versions.
+    pub first_term: Option<u64>,
 }
 
 impl Peers {
@@ -193,6 +195,15 @@ impl Peers {
         let connection = PeerConnection::new(&self.identity, id, addr, self.connector.clone())
             .map_err(|error| error.to_string())?;
         describe(id, &connection, self.describe_request()).await.map_err(|status| status.message().to_owned())
+    }
+
+    /// Queries [`PeerDescription::first_term`] of each peer. Omits those that do not respond within `timeout`.
+    pub async fn first_terms(&self, timeout: Duration) -> BTreeMap<NodeId, Option<u64>> {
+        let queries = self.connections().into_iter().map(|(id, connection)| async move {
+            let response = tokio::time::timeout(timeout, describe(id, &connection, self.describe_request()));
+            Some((id, response.await.ok()?.ok()?.first_term))
+        });
+        join_all(queries).await.into_iter().flatten().collect()
     }
 
     /// Queries the newest storage format that each node can read; `None` for an unreachable node.
@@ -230,6 +241,7 @@ pub(crate) async fn describe(
         state_hashes,
         report: response.report.map(NodeReport::from),
         max_poll_interval: response.longest_interval_ms.map(Duration::from_millis),
+        first_term: response.first_term,
     })
 }
 

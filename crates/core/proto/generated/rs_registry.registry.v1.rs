@@ -620,6 +620,15 @@ pub struct SetPeerProgress {
     #[prost(message, repeated, tag = "1")]
     pub progress: ::prost::alloc::vec::Vec<PeerProgress>,
 }
+/// A stop of the whole cluster; from format 8 on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterOutage {
+    /// log time of the last entry before it
+    #[prost(sint64, tag = "1")]
+    pub since_ms: i64,
+    #[prost(uint64, tag = "2")]
+    pub duration_ms: u64,
+}
 /// Active self-preservation for an application, a site or the whole cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SelfPreservation {
@@ -643,7 +652,7 @@ pub struct Command {
     pub reason: ::prost::alloc::string::String,
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -701,6 +710,9 @@ pub mod command {
         /// from format 7 on
         #[prost(message, tag = "22")]
         ExpireOverride(super::ExpireOverride),
+        /// from format 8 on
+        #[prost(message, tag = "23")]
+        RecordOutage(super::ClusterOutage),
     }
 }
 /// Batches are merged by concatenating their bytes; the leader appends the timestamp last.
@@ -883,6 +895,9 @@ pub struct StateHeader {
     pub legacy_alerts: ::prost::alloc::vec::Vec<LegacyAlert>,
     #[prost(uint64, tag = "16")]
     pub health_records: u64,
+    /// from format 8 on
+    #[prost(message, repeated, tag = "17")]
+    pub outages: ::prost::alloc::vec::Vec<ClusterOutage>,
 }
 /// One block of the persisted state. If a record appears in several blocks, the last one wins.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -7,7 +7,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 
 use super::state::{
-    decode_peer_progress, encode_peer_progress, overdue_stats, overdue_stats_to_message, scope,
+    decode_outage, decode_peer_progress, encode_outage, encode_peer_progress, overdue_stats,
+    overdue_stats_to_message, scope,
 };
 use super::{DecodeError, message, parse_key};
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat, StorageFormatRange};
@@ -322,6 +323,7 @@ impl From<&Command> for message::Command {
                     silence: silence.map(overdue_stats_to_message),
                 })
             }
+            Command::RecordOutage { outage } => Message::RecordOutage(encode_outage(outage)),
             Command::SetPeerProgress { progress } => Message::SetPeerProgress(message::SetPeerProgress {
                 progress: encode_peer_progress(progress),
             }),
@@ -458,6 +460,7 @@ impl TryFrom<message::Command> for Command {
                 scope: scope(set.app.as_deref(), set.site.as_deref())?,
                 stats: set.silence.map(overdue_stats),
             },
+            Message::RecordOutage(outage) => Command::RecordOutage { outage: decode_outage(&outage) },
             Message::SetPeerProgress(set) => {
                 Command::SetPeerProgress { progress: decode_peer_progress(&set.progress) }
             }

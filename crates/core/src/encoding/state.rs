@@ -9,10 +9,10 @@ use super::{DecodeError, decode_cluster_ids, encode_cluster_ids, message, parse_
 use crate::cluster::StorageFormat;
 use crate::registry::instance_message::{optional_status, status, status_to_message};
 use crate::registry::{
-    Action, AppName, Author, DeltaEntry, EncodedInstance, InstanceChurn, InstanceId, InstanceKey, LaneName,
-    Lease, LeaseOwner, LegacyAcknowledgment, LegacyAlert, LostInstance, OperatorOverride, OverdueStats,
-    OverrideLifetime, OverrideOrigin, PeerProgress, PreservationScope, Registration, Registry,
-    RegistrySnapshot, SelfPreservation,
+    Action, AppName, Author, ClusterOutage, DeltaEntry, EncodedInstance, InstanceChurn, InstanceId,
+    InstanceKey, LaneName, Lease, LeaseOwner, LegacyAcknowledgment, LegacyAlert, LostInstance,
+    OperatorOverride, OverdueStats, OverrideLifetime, OverrideOrigin, PeerProgress, PreservationScope,
+    Registration, Registry, RegistrySnapshot, SelfPreservation,
 };
 
 /// Encodes a registration without its document.
@@ -241,6 +241,7 @@ pub fn decode_header(header: &message::StateHeader) -> Result<RegistrySnapshot, 
         state_hash: header.state_hash,
         self_preservation: decode_self_preservation(&header.self_preservation)?,
         peer_progress: decode_peer_progress(&header.peer_progress),
+        outages: header.outages.iter().map(decode_outage).collect(),
         format: StorageFormat::from_stored(header.format),
         cluster_ids: decode_cluster_ids(&header.cluster_ids)?,
         legacy_alerts: header.legacy_alerts.iter().map(decode_legacy_alert).collect(),
@@ -258,6 +259,7 @@ pub fn encode_header(registry: &Registry) -> message::StateHeader {
         delta_entries: registry.delta().entries().len() as u64,
         self_preservation: registry.self_preservation().map(encode_self_preservation).collect(),
         peer_progress: encode_peer_progress(registry.peer_progress()),
+        outages: registry.outages().iter().map(encode_outage).collect(),
         format: registry.format().to_stored(),
         cluster_ids: encode_cluster_ids(registry.cluster_ids()),
         operator_overrides: registry.operator_overrides().len() as u64,
@@ -266,6 +268,14 @@ pub fn encode_header(registry: &Registry) -> message::StateHeader {
         legacy_alerts: registry.legacy_alerts().map(encode_legacy_alert).collect(),
         ..Default::default()
     }
+}
+
+pub(super) fn encode_outage(outage: &ClusterOutage) -> message::ClusterOutage {
+    message::ClusterOutage { since_ms: outage.since_ms, duration_ms: outage.duration_ms }
+}
+
+pub(super) fn decode_outage(message: &message::ClusterOutage) -> ClusterOutage {
+    ClusterOutage { since_ms: message.since_ms, duration_ms: message.duration_ms }
 }
 
 pub fn encode_churn(app: &AppName, churn: &InstanceChurn) -> message::InstanceChurn {

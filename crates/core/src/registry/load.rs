@@ -8,8 +8,8 @@ use super::lease::Registration;
 use super::name::{AppName, InstanceKey};
 use super::state_hash::{delta_entry_hash, document_hash, registration_hash};
 use super::{
-    HealthState, InstanceChurn, LegacyAlert, OperatorOverride, PeerProgress, PreservationScope, Registry,
-    SelfPreservation,
+    ClusterOutage, HealthState, InstanceChurn, LegacyAlert, OperatorOverride, PeerProgress,
+    PreservationScope, Registry, SelfPreservation,
 };
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 
@@ -26,6 +26,7 @@ pub struct RegistrySnapshot {
     pub churn_by_app: Vec<(AppName, InstanceChurn)>,
     pub legacy_alerts: Vec<(Box<str>, LegacyAlert)>,
     pub self_preservation: Vec<(PreservationScope, SelfPreservation)>,
+    pub outages: Vec<ClusterOutage>,
     pub peer_progress: PeerProgress,
     pub format: StorageFormat,
     pub cluster_ids: ClusterIds,
@@ -89,6 +90,7 @@ impl Registry {
             churn_by_app: self.churn_by_app.clone().into_iter().collect(),
             legacy_alerts: self.legacy_alerts.clone().into_iter().collect(),
             self_preservation: self.self_preservation.clone().into_iter().collect(),
+            outages: self.outages.clone(),
             peer_progress: self.peer_progress.clone(),
             format: self.format,
             cluster_ids: self.cluster_ids.clone(),
@@ -118,6 +120,7 @@ impl Registry {
             sequence: snapshot.sequence,
             format: snapshot.format,
             cluster_ids: snapshot.cluster_ids.clone(),
+            outages: snapshot.outages.clone(),
             peer_progress: snapshot.peer_progress.clone(),
             ..Registry::default()
         };

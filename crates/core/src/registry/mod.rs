@@ -24,6 +24,7 @@ mod load;
 mod misconfiguration;
 mod mutation;
 mod name;
+mod outage;
 mod overrides;
 mod register;
 mod secrets;
@@ -58,6 +59,7 @@ pub use load::{RegistryLoadError, RegistrySnapshot};
 pub use misconfiguration::{Misconfiguration, duplicate_addresses};
 pub use mutation::{Change, ChangeCause};
 pub use name::{AppName, InstanceId, InstanceKey, MAX_NAME_BYTES, NameError, check_name};
+pub use outage::ClusterOutage;
 use overrides::OperatorOverrides;
 pub use overrides::{
     Author, MAX_OPERATOR_OVERRIDES, MAX_REASON_BYTES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES,
@@ -82,6 +84,7 @@ pub struct Registry {
     lost_count: usize,
     legacy_alerts: LegacyAlerts,
     self_preservation: BTreeMap<PreservationScope, SelfPreservation>,
+    outages: Vec<ClusterOutage>,
     /// The replication checkpoint of each Eureka peer.
     peer_progress: PeerProgress,
     /// The cluster's active storage format.
@@ -159,6 +162,7 @@ impl Registry {
         hash.add(state_hash::clock_hash(self.now_ms, self.sequence));
         hash.add(state_hash::format_hash(self.format));
         hash.add(state_hash::peer_progress_hash(&self.peer_progress));
+        hash.add(state_hash::outages_hash(&self.outages));
         hash.add(state_hash::cluster_ids_hash(&self.cluster_ids));
         hash
     }

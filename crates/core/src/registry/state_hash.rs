@@ -15,6 +15,7 @@ use super::format_6::LegacyAlert;
 use super::health_state::HealthRecord;
 use super::lease::{Action, LeaseOwner, Registration};
 use super::name::{AppName, InstanceId, InstanceKey};
+use super::outage::ClusterOutage;
 use super::overrides::{OperatorOverride, OverrideOrigin};
 use super::self_preservation::{PreservationScope, SelfPreservation};
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
@@ -162,6 +163,13 @@ pub(super) fn peer_progress_hash(progress: &PeerProgress) -> u64 {
     let parts =
         progress.iter().map(|(url, at_ms)| words_hash(xxh3_64(url.as_bytes()), [at_ms.cast_unsigned()]));
     parts.fold(0, u64::wrapping_add)
+}
+
+/// 0 without outages, to match the state hashes of older formats.
+pub(super) fn outages_hash(outages: &[ClusterOutage]) -> u64 {
+    outages
+        .iter()
+        .fold(0, |hash, outage| words_hash(hash, [outage.since_ms.cast_unsigned(), outage.duration_ms]))
 }
 
 /// 0 without an ID, to match state hashes that predate cluster IDs.

@@ -184,6 +184,7 @@ impl RegistryModel {
             | Command::ExpireOverride { .. }
             | Command::UpdateAlert { .. }
             | Command::ClearApplication { .. }
+            | Command::RecordOutage { .. }
             | Command::ForgetLostInstance { .. }
             | Command::UpdateLegacyAlert { .. }
             | Command::AcknowledgeLegacyAlert { .. } => {
