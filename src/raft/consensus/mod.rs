@@ -38,7 +38,7 @@ use super::blockers::ReadinessBlockers;
 use super::identity::ClusterIdentity;
 use super::log::NodeLog;
 use super::runtime::PanicMonitor;
-use super::transport::{AddressBook, LogRetention, NetworkFactory, PeerConnector};
+use super::transport::{AddressBook, LogLosses, LogRetention, NetworkFactory, PeerConnector};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
 use crate::config::Config;
 use crate::raft::types::position;
@@ -111,6 +111,7 @@ impl Consensus {
             connector,
             metrics,
             retention: log_retention.clone(),
+            log_losses: LogLosses::default(),
         };
         let raft = Raft::new(config.node_id, Arc::new(settings), network, log.clone(), machine.clone());
         let panics = PanicMonitor::default();

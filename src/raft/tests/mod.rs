@@ -3,8 +3,10 @@
 mod checkpoints;
 mod failures;
 mod joint_consensus;
+mod late_responses;
 mod log_clock;
 mod released_formats;
+mod skipped_snapshot;
 mod snapshots;
 mod stored_state;
 mod suite;

@@ -16,8 +16,8 @@ use openraft::alias::VoteOf;
 use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use rs_registry_support::metrics::{Histogram, Metrics};
 use rs_registry_support::runtime::blocking;
@@ -25,6 +25,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::append_stream::{StreamKind, append_stream};
 use super::connection::{AddressBook, ConnectError, PeerConnection, PeerConnector, PeerRpcClient};
+use super::log_loss::LogLosses;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
 use super::{RpcError, malformed};
@@ -59,6 +60,7 @@ pub(crate) struct NetworkFactory {
     pub connector: Arc<dyn PeerConnector>,
     pub metrics: Arc<Metrics>,
     pub retention: LogRetention,
+    pub log_losses: LogLosses,
 }
 
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
@@ -219,6 +221,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         Box::pin(async move {
             let (reachability, seconds) = (self.reachability.clone(), self.round_trip_seconds.clone());
             let retention = self.factory.retention.clone();
+            let follower_log = self.factory.log_losses.generation(self.target);
             let connection = self.connection()?;
             let Some(reachability) = reachability else {
                 let opened =
@@ -229,12 +232,26 @@ impl RaftNetworkV2<TypeConfig> for Network {
                     // connection.
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
-                return opened;
+                let results = opened?.map(move |result| {
+                    match &result {
+                        Ok(Ok(Some(_))) => follower_log.accept_acknowledgment()?,
+                        Ok(Err(StreamAppendError::Conflict(_))) => follower_log.record_conflict(),
+                        _ => {}
+                    }
+                    result
+                });
+                return Ok(results.boxed());
             };
             let opened =
                 append_stream(connection, requests, APPEND_TIMEOUT, StreamKind::Heartbeat(seconds)).await;
             let results = opened.inspect_err(|error| reachability.record(Some(error)))?;
-            Ok(results.inspect(move |result| reachability.record(result.as_ref().err())).boxed())
+            let results = results.inspect(move |result| {
+                reachability.record(result.as_ref().err());
+                if matches!(result, Ok(Err(StreamAppendError::Conflict(_)))) {
+                    follower_log.record_conflict();
+                }
+            });
+            Ok(results.boxed())
         })
     }
 
@@ -284,6 +301,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
             format: file.header().map_err(|error| NetworkError::new(&error))?.format,
         };
         let chunks = snapshot_chunks(head, &file).await.map_err(|error| NetworkError::new(&error))?;
+        let follower_log = self.factory.log_losses.generation(self.target);
         let transfer = self.send_snapshot(chunks, &file);
         let response = tokio::select! {
             biased;
@@ -291,6 +309,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
             closed = cancel => return Err(closed.into()),
         };
         let vote = vote_from_message(response.vote).map_err(malformed)?;
+        follower_log.accept_acknowledgment()?;
         Ok(SnapshotResponse::new(vote))
     }
 
@@ -368,8 +387,8 @@ mod tests {
         const ATTEMPTS: u32 = 20;
         let (identity, connector) = (ClusterIdentity::named("test"), Arc::new(RefusingConnector));
         let (addresses, metrics) = (AddressBook::default(), Arc::default());
-        let retention = LogRetention::default();
-        let mut factory = NetworkFactory { identity, addresses, connector, metrics, retention };
+        let (retention, log_losses) = (LogRetention::default(), LogLosses::default());
+        let mut factory = NetworkFactory { identity, addresses, connector, metrics, retention, log_losses };
         let node = Node { peer_addr: "peer.test:1".to_owned() };
         let option = RPCOption::new(Duration::from_millis(100));
         let time_attempts = async |mut network: Network| {
