@@ -368,6 +368,9 @@ pub struct NodeReport {
     /// one for each of the warnings; absent from older nodes
     #[prost(message, repeated, tag = "14")]
     pub warning_sources: ::prost::alloc::vec::Vec<WarningSource>,
+    /// it lost acknowledged entries and may not vote; absent from older nodes
+    #[prost(bool, tag = "15")]
+    pub has_lost_state: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WarningSource {

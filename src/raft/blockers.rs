@@ -25,7 +25,7 @@ pub enum BlockerKind {
     CannotJoin,
     /// This node was removed from the cluster.
     Removed,
-    /// Fewer than a quorum of voters are reachable.
+    /// Fewer than a quorum of voters are reachable, or have their data.
     NoQuorum,
     /// A voter is unreachable.
     Unreachable,

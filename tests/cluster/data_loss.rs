@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use rs_registry_testkit::{Cluster, Document, Node, Request, applications, copy_dir, until};
+use rs_registry_testkit::{Cluster, Document, Node, Request, applications, copy_dir, run, run_ok, until};
 
 pub fn register(node: &Node, id: &str) {
     let document = Document::new("DEMO", id).lease_secs(600);
@@ -91,4 +91,85 @@ fn stale_member_does_not_elect_node_missing_acknowledged_writes() {
     cluster.nodes.iter_mut().for_each(Node::wait_ready);
     assert!(cluster.nodes.iter().all(|node| has_instance(node, "acknowledged")));
     cluster.assert_states_equal();
+}
+
+/// Restarts two of three voters with empty data directories, and waits until every node reports the cause and
+/// the remedy. Returns the `--members` value that they suggest. The old data is moved to `old-ID`.
+fn wipe_all_but(cluster: &mut Cluster, survivor: usize) -> String {
+    register(&cluster.nodes[survivor], "acknowledged");
+    let lost: Vec<usize> = (0..3).filter(|index| *index != survivor).collect();
+    lost.iter().for_each(|index| cluster.nodes[*index].kill());
+    for index in &lost {
+        let old_data = cluster.scratch(&format!("old-{}", index + 1));
+        fs::rename(&cluster.nodes[*index].spec.data_dir, old_data).expect("move data directory");
+        cluster.nodes[*index].start();
+    }
+    let members = format!("{}={}", survivor + 1, cluster.nodes[survivor].spec.peer);
+    let cause = format!("2 of 3 voters (nodes {}, {}) have an empty or stale data", lost[0] + 1, lost[1] + 1);
+    let remedy = format!("rs-registry recover --data-dir DIR --members {members} on node {}", survivor + 1);
+    for node in &cluster.nodes {
+        until(&format!("node {} explains the outage", node.spec.id), || {
+            let readiness =
+                Request::get("/readyz").send(node.spec.http).map_err(|error| error.to_string())?;
+            let status = run(&["cluster", "--urls", &format!("http://{}", node.spec.http), "status"]);
+            for text in [readiness.text(), String::from_utf8_lossy(&status.stdout).into_owned()] {
+                let is_misleading = text.contains("election in progress") || text.contains("start node");
+                if is_misleading || !text.contains(&cause) || !text.contains(&remedy) {
+                    return Err(text);
+                }
+            }
+            Ok(())
+        });
+        node.wait_for_log(&cause);
+        node.wait_for_log(&remedy);
+    }
+    members
+}
+
+#[test]
+fn wiped_majority_is_diagnosed_and_the_suggested_recovery_works() {
+    let mut cluster = Cluster::start(3);
+    let survivor = cluster.follower();
+    let members = wipe_all_but(&mut cluster, survivor);
+
+    cluster.nodes.iter_mut().for_each(|node| assert!(node.terminate().success()));
+    cluster.nodes.swap(0, survivor);
+    let data_dir = cluster.nodes[0].spec.data_dir.to_str().expect("UTF-8");
+    run_ok(&["recover", "--data-dir", data_dir, "--members", &members, "--yes"]);
+    cluster.nodes[0].restart();
+    let new_members = format!("{members},4={},5={}", cluster.nodes[1].spec.peer, cluster.nodes[2].spec.peer);
+    for (id, node) in (4..).zip(&mut cluster.nodes[1..]) {
+        wipe_data_dir(node);
+        node.spec.id = id;
+        node.spec.initial_cluster.clone_from(&new_members);
+        node.spec.extra_flags = vec!["--auto-join".to_owned()];
+        node.start();
+    }
+    let urls = format!("http://{}", cluster.nodes[0].spec.http);
+    run_ok(&["cluster", "--urls", &urls, "wait-healthy", "--member=4", "--member=5"]);
+    for id in ["4", "5"] {
+        run_ok(&["cluster", "--urls", &urls, "promote", id]);
+    }
+    register(&cluster.nodes[2], "recovered");
+    cluster.assert_states_equal();
+    assert!(cluster.nodes.iter().all(|node| has_instance(node, "acknowledged")));
+}
+
+#[test]
+fn wiped_majority_is_diagnosed_and_recovers_with_its_original_data() {
+    let mut cluster = Cluster::start(3);
+    let survivor = cluster.leader();
+    wipe_all_but(&mut cluster, survivor);
+
+    for index in (0..3).filter(|index| *index != survivor) {
+        let old_data = cluster.scratch(&format!("old-{}", index + 1));
+        let node = &mut cluster.nodes[index];
+        node.kill();
+        node.spec.data_dir = old_data;
+        node.start();
+    }
+    cluster.nodes.iter_mut().for_each(Node::wait_ready);
+    register(&cluster.nodes[survivor], "recovered");
+    cluster.assert_states_equal();
+    assert!(cluster.nodes.iter().all(|node| has_instance(node, "acknowledged")));
 }

@@ -144,6 +144,10 @@ pub struct NodeReport {
     /// The kind and subject of each warning, sent only to peers. Older versions do not report them.
     #[serde(skip)]
     pub warning_sources: Vec<(String, String)>,
+    /// Whether the node has lost acknowledged entries and may not vote, sent only to peers. Older versions do
+    /// not report it.
+    #[serde(skip)]
+    pub has_lost_state: bool,
 }
 
 /// A reason why there is no leader, or why a node is not ready.

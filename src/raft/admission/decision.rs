@@ -20,6 +20,13 @@ pub(crate) struct PeerLogState {
     pub leader_progress: Option<LeaderProgress>,
 }
 
+impl PeerLogState {
+    /// Whether the peer has a cluster's log, with everything that it acknowledged.
+    pub(crate) fn is_intact(&self) -> bool {
+        has_entries_after_bootstrap(self.last_log) && !self.has_lost_state
+    }
+}
+
 /// The leader's replication progress for the probing node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct LeaderProgress {
@@ -108,9 +115,8 @@ pub(crate) fn decide_admission(
             return AdmissionDecision::Admit { min_log_id, lost_vote_term: 0 };
         }
     }
-    let intact_peers: BTreeMap<NodeId, &PeerLogState> = responders()
-        .filter(|(_, state)| has_entries_after_bootstrap(state.last_log) && !state.has_lost_state)
-        .collect();
+    let intact_peers: BTreeMap<NodeId, &PeerLogState> =
+        responders().filter(|(_, state)| state.is_intact()).collect();
     let newest = intact_peers.values().max_by_key(|state| *state.membership.log_id());
     let Some(newest) = newest else {
         if local.has_lost_state {
@@ -151,11 +157,7 @@ pub(crate) fn decide_admission(
 /// Returns the cluster ID reported by the intact peer with the latest membership.
 pub(crate) fn intact_peers_cluster_id(results: &BTreeMap<NodeId, ProbeResult>) -> Option<ClusterId> {
     let states = results.values().filter_map(|result| match result {
-        ProbeResult::Responded(state)
-            if has_entries_after_bootstrap(state.last_log) && !state.has_lost_state =>
-        {
-            Some((state, state.cluster?))
-        }
+        ProbeResult::Responded(state) if state.is_intact() => Some((state, state.cluster?)),
         _ => None,
     });
     states.max_by_key(|(state, _)| *state.membership.log_id()).map(|(_, cluster)| cluster)

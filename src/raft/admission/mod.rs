@@ -76,11 +76,11 @@ pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap
             has_lost_state,
             has_timed_out: started_at.elapsed() >= probe_timeout,
         };
-        let (decision, cluster) = peers.probe_and_decide(consensus.node_id(), local_state).await;
+        let (decision, responses) = peers.probe_and_decide(consensus.node_id(), local_state).await;
         match decision {
             AdmissionDecision::Admit { min_log_id, lost_vote_term } => {
                 if !in_use || has_lost_state {
-                    consensus.identity().expect_cluster(cluster);
+                    consensus.identity().expect_cluster(intact_peers_cluster_id(&responses));
                 }
                 consensus.open_admission(min_log_id, lost_vote_term);
                 consensus.enable_campaign_when_caught_up().await;
@@ -124,7 +124,7 @@ pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap
                 {
                     continue;
                 }
-                consensus.report_lost_state(&missing, in_use);
+                consensus.report_lost_state(&missing, &responses, in_use);
             }
             AdmissionDecision::NoCluster { .. } | AdmissionDecision::Retry => {}
         }
@@ -138,7 +138,7 @@ impl Peers {
         &self,
         id: NodeId,
         local_state: impl Fn() -> LocalLogState,
-    ) -> (AdmissionDecision, Option<ClusterId>) {
+    ) -> (AdmissionDecision, BTreeMap<NodeId, ProbeResult>) {
         let connections = self.connections();
         let mut responses: BTreeMap<NodeId, ProbeResult> =
             connections.keys().map(|peer| (*peer, ProbeResult::Unreachable { failed_fast: false })).collect();
@@ -150,10 +150,10 @@ impl Peers {
             responses.insert(peer, result);
             let decision = decide_admission(&local_state(), &responses);
             if matches!(decision, AdmissionDecision::Admit { .. }) {
-                return (decision, intact_peers_cluster_id(&responses));
+                return (decision, responses);
             }
         }
-        (decide_admission(&local_state(), &responses), intact_peers_cluster_id(&responses))
+        (decide_admission(&local_state(), &responses), responses)
     }
 }
 
@@ -221,17 +221,27 @@ impl Consensus {
         self.raft.runtime_config().elect(true);
     }
 
-    fn report_lost_state(&self, missing: &[NodeId], in_use: bool) {
+    fn report_lost_state(&self, missing: &[NodeId], responses: &BTreeMap<NodeId, ProbeResult>, in_use: bool) {
         self.admission.set(AdmissionState::LostState);
         let disk = if in_use { "is missing acknowledged entries" } else { "is empty" };
-        let missing: Vec<String> = missing.iter().map(NodeId::to_string).collect();
+        let is_running_without_data = |id: &NodeId| matches!(responses.get(id), Some(ProbeResult::Responded(peer)) if !peer.is_intact());
+        let (lost, stopped): (Vec<NodeId>, Vec<NodeId>) =
+            missing.iter().copied().partition(is_running_without_data);
+        let list = |ids: &[NodeId]| ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
+        let mut details = Vec::new();
+        if !lost.is_empty() {
+            details.push(format!("data is also missing on node {}", list(&lost)));
+        }
+        if !stopped.is_empty() {
+            details.push(format!("start node {}", list(&stopped)));
+        }
         self.blockers().set(
             BlockerKind::LostState,
             format!(
                 "this node's data directory {disk}; it rejoins automatically once a majority of the voters, \
-                 not counting itself, responds: start node {}; if their data is permanently lost, see \
-                 `rs-registry recover --help`",
-                missing.join(", ")
+                 not counting itself, responds with intact data: {}; if their data is permanently lost, \
+                 see `rs-registry recover --help`",
+                details.join("; ")
             ),
         );
     }

@@ -94,7 +94,7 @@ fn diagnose(input: &DiagnosisInput) -> Vec<ReadinessBlocker> {
         diagnosed.push(not_member);
         return diagnosed;
     }
-    diagnosed.extend(input.no_quorum());
+    diagnosed.extend(input.quorum_lost_its_data().or_else(|| input.no_quorum()));
     diagnosed.extend(input.unreachable_voters());
     diagnosed.extend(input.address_mismatches());
     let has_moved = diagnosed.iter().any(|blocker| blocker.kind == BlockerKind::AddressMismatch);
@@ -204,6 +204,37 @@ impl DiagnosisInput {
             voters.len() / 2 + 1,
             ids(&missing),
             longest_log.unwrap_or_default(),
+        );
+        Some(ReadinessBlocker { kind: BlockerKind::NoQuorum, text })
+    }
+
+    /// Set if so many voters have lost their data that none of them can be admitted again, even if all other
+    /// voters are running. The text is the same on every node.
+    fn quorum_lost_its_data(&self) -> Option<ReadinessBlocker> {
+        let has_lost_state =
+            |id: &NodeId| self.reports().any(|(reporter, report)| reporter == *id && report.has_lost_state);
+        let voters = self.voters();
+        let (lost, survivors): (Vec<NodeId>, Vec<NodeId>) = voters.iter().copied().partition(has_lost_state);
+        // A single voter is also admitted once all others respond, as in a cluster of two.
+        if lost.len() < 2 || survivors.len() > voters.len() / 2 {
+            return None;
+        }
+        let recovery = match survivors[..] {
+            [] => "restore a backup with rs-registry restore".to_owned(),
+            [id] => format!(
+                "run rs-registry recover --data-dir DIR --members {id}={} on node {id}",
+                self.latest_report().1.members.get(&id).map_or("HOST:PORT", String::as_str)
+            ),
+            _ => format!("run rs-registry recover on whichever of {} has the latest log", ids(&survivors)),
+        };
+        let text = format!(
+            "no quorum: {} of {} voters ({}) have an empty or stale data directory and cannot vote, so the \
+             cluster cannot recover automatically. If their data still exists, such as on an unmounted volume, \
+             restart them with it. Otherwise stop all nodes and {recovery}; see \"{}\" in backup.md",
+            lost.len(),
+            voters.len(),
+            ids(&lost),
+            if survivors.is_empty() { "Restore" } else { "Permanent quorum loss" },
         );
         Some(ReadinessBlocker { kind: BlockerKind::NoQuorum, text })
     }

@@ -36,6 +36,7 @@ impl Consensus {
             voters: status.voters,
             reached: reachable.map(|(id, _)| id).collect(),
             duplicate_ids: peers.duplicate_ids(),
+            has_lost_state: self.admission.has_lost_state(),
             warning_sources: warnings
                 .iter()
                 .map(|it| (it.kind.as_str().to_owned(), it.subject.clone()))

@@ -262,6 +262,7 @@ impl From<NodeReport> for peer::NodeReport {
             voters: report.voters.into_iter().collect(),
             reached: report.reached.into_iter().collect(),
             twice: report.duplicate_ids.into_iter().collect(),
+            has_lost_state: report.has_lost_state,
             warnings: report.warnings,
             warning_sources: report
                 .warning_sources
@@ -287,6 +288,7 @@ impl From<peer::NodeReport> for NodeReport {
             voters: message.voters.into_iter().collect(),
             reached: message.reached.into_iter().collect(),
             duplicate_ids: message.twice.into_iter().collect(),
+            has_lost_state: message.has_lost_state,
             warnings: message.warnings,
             warning_sources: message.warning_sources.into_iter().map(|it| (it.kind, it.subject)).collect(),
         }
@@ -328,6 +330,7 @@ mod tests {
             voters: BTreeSet::from([1, 3]),
             reached: BTreeSet::from([3]),
             duplicate_ids: BTreeSet::from([1]),
+            has_lost_state: true,
             warnings: vec!["disk failure".to_owned()],
             warning_sources: vec![("disk".to_owned(), "log".to_owned())],
         };

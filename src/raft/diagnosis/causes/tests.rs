@@ -199,3 +199,36 @@ fn failed_node_reports_only_its_failure() {
     assert_eq!(kinds, [BlockerKind::Stopped]);
     assert!(text.contains("node 1 is not participating in the cluster: the log cannot be written"), "{text}");
 }
+
+/// Diagnoses a cluster of `size` running voters, of which `lost` have lost their data.
+fn diagnose_data_loss(size: NodeId, lost: &[NodeId]) -> (Vec<BlockerKind>, String) {
+    let report = |id| NodeReport {
+        members: (1..=size).map(|id| (id, addr(id))).collect(),
+        voters: (1..=size).collect(),
+        reached: (1..=size).filter(|other| *other != id).collect(),
+        has_lost_state: lost.contains(&id),
+        ..report(id)
+    };
+    diagnose_with(|input| {
+        input.local_report = report(1);
+        input.peers = (2..=size).map(|id| (id, (addr(id), reported(report(id))))).collect();
+    })
+}
+
+#[test]
+fn data_loss_is_reported_only_if_the_cluster_cannot_recover_automatically() {
+    for (size, lost, remedy) in [
+        (3, &[2, 3][..], "recover --data-dir DIR --members 1=h1:1 on node 1"),
+        (3, &[1, 2], "recover --data-dir DIR --members 3=h3:1 on node 3"),
+        (3, &[1, 2, 3], "restore a backup"),
+        (4, &[3, 4], "recover on whichever of nodes 1, 2 has the latest log"),
+        (5, &[1, 3, 5], "recover on whichever of nodes 2, 4 has the latest log"),
+    ] {
+        let (kinds, text) = diagnose_data_loss(size, lost);
+        assert_eq!(kinds, [BlockerKind::NoQuorum], "{text}");
+        assert!(text.contains(&ids(lost)) && text.contains(remedy), "{text}");
+    }
+    for (size, lost) in [(2, &[2][..]), (3, &[2]), (5, &[1, 2])] {
+        assert_eq!(diagnose_data_loss(size, lost).0, [BlockerKind::Election], "{lost:?} of {size}");
+    }
+}
