@@ -46,6 +46,27 @@ tests:
                 All nodes are down, or Prometheus no longer discovers them. If you removed the cluster, silence this
                 alert; it resolves after 6 hours.
 
+  - name: a log collector stalls
+    interval: 15s
+    input_series:
+      - series: rs_registry_dropped_log_lines_total{namespace="production", job="registry-peers", instance="10.0.0.1:8761"}
+        values: 0x8 500x100
+    alert_rule_test:
+      - alertname: RsRegistryLogLinesDropped
+        eval_time: 1m
+        exp_alerts: []
+      - alertname: RsRegistryLogLinesDropped
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: production, job: registry-peers, instance: "10.0.0.1:8761"}
+            exp_annotations:
+              summary: 10.0.0.1:8761 is dropping log lines
+              description: >-
+                The node keeps serving, but its audit log is incomplete. Check the log collector that reads its stderr.
+      - alertname: RsRegistryLogLinesDropped
+        eval_time: 20m
+        exp_alerts: []
+
   - name: follower lag is measured within each cluster
     interval: 15s
     input_series:

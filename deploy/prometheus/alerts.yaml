@@ -130,6 +130,15 @@ groups:
             The node restarted the component and keeps running. Report a bug with the log lines before "background task
             panicked".
 
+      - alert: RsRegistryLogLinesDropped
+        expr: increase(rs_registry_dropped_log_lines_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is dropping log lines"
+          description: >-
+            The node keeps serving, but its audit log is incomplete. Check the log collector that reads its stderr.
+
       - alert: RsRegistryDiskFailed
         expr: rs_registry_disk_failed == 1
         labels:

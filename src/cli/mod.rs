@@ -19,9 +19,9 @@ use std::sync::LazyLock;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::input::PathParser;
+use rs_registry_support::logging::{self, FlushGuard, print_to_stderr};
 use rs_registry_tools::cli::{
-    alerts, bench, cluster, dev, drain, health, import, instances, nodes, one_line, print, print_to_stderr,
-    run,
+    alerts, bench, cluster, dev, drain, health, import, instances, nodes, one_line, print, run,
 };
 
 use self::cluster::ClusterCommandOutcome;
@@ -63,6 +63,13 @@ enum CliCommand {
     Man(manual::ManArgs),
 }
 
+impl CliCommand {
+    /// Whether instances could expire if the command blocked on stderr.
+    fn maintains_leases(&self) -> bool {
+        matches!(self, Self::Serve(_) | Self::Run(_) | Self::Import(_))
+    }
+}
+
 /// The exit code of `cluster status --exit-code` if there is no leader.
 const EXIT_NO_LEADER: u8 = 3;
 
@@ -82,6 +89,13 @@ pub fn run_with(argv: impl IntoIterator<Item = OsString>, formats: StorageFormat
         suggestions::with_suggestion(error, &argv, &root_command).exit()
     });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let _flush = FlushGuard;
+    if cli.subcommand.maintains_leases()
+        && let Err(error) = logging::start_queue()
+    {
+        print_to_stderr(&format!("cannot start the log writer thread: {error}"));
+        return ExitCode::FAILURE;
+    }
     let outcome = match cli.subcommand {
         CliCommand::Serve(args) => serve::run(args, formats),
         CliCommand::Dev(args) => dev::run(args),

@@ -1,6 +1,7 @@
 //! `serve`: runs one node until a signal stops it.
 
 use std::io::{self, Read};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use rs_registry_tools::cli::StopSignals;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use crate::cli::{cli_env_vars, print_to_stderr};
+use crate::cli::cli_env_vars;
 use crate::config::{Config, ConfigFlags, env_var_warnings, process_env_vars};
 use crate::node;
 
@@ -51,9 +52,10 @@ pub(crate) fn run(args: ServeArgs, formats: StorageFormatRange) -> anyhow::Resul
     };
     let runtime = runtime.worker_threads(config.threads).enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
-    let outcome = runtime.block_on(serve(config, args.stop_on_stdin_eof));
+    // If a panic dropped the runtime, it would wait indefinitely for blocked threads.
+    let outcome = catch_unwind(AssertUnwindSafe(|| runtime.block_on(serve(config, args.stop_on_stdin_eof))));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
-    outcome
+    outcome.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 async fn serve(config: Config, stop_on_stdin_eof: bool) -> anyhow::Result<()> {
@@ -83,7 +85,8 @@ async fn watch(mut signals: StopSignals, stdin_eof_rx: oneshot::Receiver<()>, st
     tracing::info!(cause, "stopping");
     let _ = stop.send(());
     let signal = signals.next().await;
-    print_to_stderr(&format!("{signal} while stopping: exiting immediately"));
+    logging::print_to_stderr(&format!("{signal} while stopping: exiting immediately"));
+    logging::flush();
     std::process::exit(1);
 }
 

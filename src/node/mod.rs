@@ -55,7 +55,13 @@ use crate::{dns, http};
 /// state diverges from the other replicas.
 pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     let config = file_limit::limit_connections(config);
-    let peer_addr = peer_listen_addr(&config).await?;
+    tokio::pin!(stop);
+    let peer_addr = tokio::select! {
+        biased;
+        resolved = peer_listen_addr(&config) => resolved?,
+        // DNS may be unresponsive, and there is nothing to shut down yet.
+        () = &mut stop => return Ok(()),
+    };
     security::check_listen_addresses(&config, peer_addr)?;
     let http_listener = listen(config.http_addr).await.context("http_addr")?;
     let peer_listener = listen(peer_addr).await.context("peer_addr")?;
@@ -74,7 +80,6 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
     );
     let mut status_reports = JoinSet::new();
     status_reports.spawn(systemd::report_status(node.core.consensus().clone()));
-    tokio::pin!(stop);
     tokio::select! {
         () = &mut stop => {}
         // The state has diverged, so exit without transferring leadership or persisting it.

@@ -47,6 +47,7 @@ mod self_preservation;
 mod sites;
 mod slow_link;
 mod snapshot;
+mod stalled_log;
 mod start_errors;
 mod surface;
 mod systemd;

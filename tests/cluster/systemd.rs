@@ -3,7 +3,7 @@
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, retry_on_eintr};
+use rs_registry_testkit::{Cluster, Document, retry_on_eintr};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -46,4 +46,26 @@ fn systemd_is_notified_of_readiness_status_watchdog_and_stop() {
     systemd.wait_for(role_status);
     assert_eq!(cluster.nodes[0].terminate().code(), Some(0));
     systemd.wait_for("STOPPING=1");
+}
+
+#[test]
+fn node_serves_and_stops_while_systemd_does_not_read() {
+    let mut cluster = Cluster::start(1);
+    let path = cluster.scratch("notify");
+    let _systemd = UnixDatagram::bind(&path).expect("bind notify socket");
+    // A sender's own buffer may fill first, so continue until a new one cannot send either.
+    let mut fillers = Vec::new();
+    loop {
+        let filler = UnixDatagram::unbound().expect("create socket");
+        filler.set_nonblocking(true).expect("set nonblocking");
+        if std::iter::repeat_with(|| filler.send_to(b"x", &path)).take_while(Result::is_ok).count() == 0 {
+            break;
+        }
+        fillers.push(filler);
+    }
+    let node = &mut cluster.nodes[0];
+    node.spec.environment = vec![("NOTIFY_SOCKET".to_owned(), path.display().to_string())];
+    node.restart();
+    Document::new("ORDERS", "i-1").register().expect_eventually(node.spec.http, 204);
+    assert_eq!(node.terminate().code(), Some(0));
 }

@@ -2,11 +2,14 @@
 //!
 //! To be deterministic, a simulation is single-threaded and derives all randomness from a seed.
 
+mod resolver;
+
 use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+pub use resolver::BoundedResolver;
 pub use rs_registry_core::lock;
 
 /// Building a response from more instances than this takes longer than a thread handoff, so it runs on the

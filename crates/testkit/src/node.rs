@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::http::{Credentials, Request};
-use crate::process::{print_log_tail, spawn_logged, until, until_within};
+use crate::process::{print_log_tail, spawn_logged, until, until_within, wait_for_log_writer};
 
 /// Path of the server binary: the one built with the tests, unless `NODE_BINARY` overrides it.
 pub static SERVER: LazyLock<String> =
@@ -147,6 +147,13 @@ impl Node {
         self.child = Some(child.unwrap_or_else(|error| panic!("cannot start the server: {error}")));
     }
 
+    /// Like [`Node::start`], with stderr redirected instead of appended to the log file.
+    pub fn start_with_stderr(&mut self, stderr: impl Into<Stdio>) {
+        assert!(self.child.is_none(), "node {} is already running", self.spec.id);
+        let child = self.spec.command().stdout(Stdio::null()).stderr(stderr).spawn();
+        self.child = Some(child.unwrap_or_else(|error| panic!("cannot start the server: {error}")));
+    }
+
     pub fn restart(&mut self) {
         self.kill();
         self.start();
@@ -242,8 +249,12 @@ impl Node {
         serde_json::from_str(&text).map_err(|error| format!("{error} in {text}"))
     }
 
-    /// Everything that the process wrote to stdout and stderr, including earlier runs.
+    /// Everything that the process wrote to stdout and stderr, including earlier runs. On Linux, this
+    /// includes lines that were still queued when it was called.
     pub fn log(&self) -> String {
+        if let Some(child) = &self.child {
+            wait_for_log_writer(child.id());
+        }
         fs::read_to_string(&self.spec.log_file).unwrap_or_default()
     }
 

@@ -186,6 +186,21 @@ pub(crate) fn spawn_logged(command: &mut Command, log_file: &Path) -> io::Result
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
 }
 
+/// Waits until a server's log writer thread sleeps, which it does once its queue is empty. Otherwise a test
+/// could receive a response, and then read the log before the request's lines are in it.
+pub(crate) fn wait_for_log_writer(pid: u32) {
+    const MAX_WAIT: Duration = Duration::from_secs(2);
+    let is_writing = || {
+        let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+        let mut stats = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+        stats.any(|stat| stat.contains("(log-writer) R") || stat.contains("(log-writer) D"))
+    };
+    let start = Instant::now();
+    while is_writing() && start.elapsed() < MAX_WAIT {
+        thread::sleep(Duration::from_millis(1));
+    }
+}
+
 pub(crate) fn print_log_tail(log_file: &Path) {
     let log = fs::read_to_string(log_file).unwrap_or_default();
     let lines: Vec<&str> = log.lines().collect();

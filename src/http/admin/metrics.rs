@@ -6,6 +6,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
 use rs_registry_core::registry::Status;
+use rs_registry_support::logging;
 use rs_registry_support::metrics::{ExpositionFormat, LabeledFamily, ProcessStats, Scrape};
 use rs_registry_support::runtime::blocking;
 use tokio::time::Instant;
@@ -37,6 +38,8 @@ pub(crate) async fn handle(state: &AppState, headers: &HeaderMap) -> HttpRespons
     let help = "Maximum number of concurrent HTTP connections";
     to.gauge("http_connections_max", help, state.config.max_connections as u64);
     to.gauge("readers", "Clients that fetch the registry from this node", readers as u64);
+    let help = "Log lines, including audit records, dropped because stderr was blocked or failing";
+    to.counter("dropped_log_lines", help, logging::dropped_lines());
     consensus(&mut to, state);
     registry(&mut to, state);
     alerts(&mut to, firing);

@@ -1,14 +1,20 @@
 //! Sets up logging to stderr: human-readable text on a terminal, JSON otherwise.
+//!
+//! Long-running commands also call [`start_queue`], so that a stalled reader cannot block them.
 
 mod filter;
+mod queue;
+mod stderr;
 mod throttle;
 
 use std::fmt;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 
 use clap::ValueEnum;
 pub use filter::log_filter;
 use serde::Deserialize;
+use stderr::LogWriter;
+pub use stderr::{FlushGuard, dropped_lines, flush, print_to_stderr, start_queue};
 use thiserror::Error;
 pub use throttle::{DistinctLogThrottle, LogThrottle};
 use tracing_subscriber::field::RecordFields;
@@ -56,16 +62,16 @@ pub fn init(format: LogFormat, filter: &str) -> Result<(), LoggingError> {
         None => targets("log_filter", DEPENDENCY_LOG_DIRECTIVES, filter)?,
     };
     let terminal = io::stderr().is_terminal();
-    // If stderr is a broken pipe, reporting the failed write to stderr would panic and crash the node.
+    // The layer would report its own errors directly to stderr, which can block or panic.
     let fmt_layer = tracing_subscriber::fmt::layer()
-        .with_writer(io::stderr)
+        .with_writer(LogWriter::VERBATIM)
         .with_ansi(terminal && color_enabled())
         .log_internal_errors(false);
     let filtered = registry().with(filter);
     let result = if is_human_readable(format, terminal) {
         filtered.with(fmt_layer.fmt_fields(EscapedFields)).try_init()
     } else {
-        filtered.with(fmt_layer.json().flatten_event(true).with_writer(|| EscapedStderr)).try_init()
+        filtered.with(fmt_layer.json().flatten_event(true).with_writer(LogWriter::ESCAPING)).try_init()
     };
     result.map_err(|_| LoggingError::AlreadyInitialized)
 }
@@ -98,20 +104,6 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
         writer.write_str(&escape_unprintable(&text).replace('\n', "\\n"))
-    }
-}
-
-/// A stderr writer that escapes JSON lines. Each line arrives in one write, so no character is split.
-pub(crate) struct EscapedStderr;
-
-impl Write for EscapedStderr {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(escape_unprintable(&String::from_utf8_lossy(line)).as_bytes())?;
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
     }
 }
 

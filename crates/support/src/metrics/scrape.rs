@@ -42,6 +42,10 @@ impl Scrape {
         self.register(name, help, LabeledFamily::by(label, series));
     }
 
+    pub fn counter(&mut self, name: &str, help: &str, value: u64) {
+        self.register(name, help, ConstCounter::new(value));
+    }
+
     /// Adds one counter per value of `label`.
     pub fn counters(
         &mut self,

@@ -2,7 +2,7 @@
 //! sampling decision is made when the request arrives; unsampled requests incur no further cost.
 //!
 //! Finished spans go to a [`SpanSink`]. The one in `otlp` exports them to an OpenTelemetry collector. This
-//! module has no internal dependencies.
+//! module's only internal dependency is `runtime`.
 
 mod context;
 mod otlp;

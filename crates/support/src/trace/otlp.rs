@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use hyper_util::client::legacy::connect::HttpConnector;
 use opentelemetry::trace::{
     self as otel, Link, SpanContext, SpanId, Status, TraceFlags, TraceId, TraceState,
 };
@@ -19,6 +20,7 @@ use tonic::transport::Endpoint;
 
 use super::context::TraceContext;
 use super::{AttributeValue, FinishedSpan, SpanCounts, SpanKind, SpanSink};
+use crate::runtime::BoundedResolver;
 
 /// Maximum number of queued and in-flight spans.
 const MAX_QUEUED_SPANS: usize = 2048;
@@ -109,10 +111,14 @@ impl SpanSink for OtlpSink {
 
 /// Builds an exporter with timeouts. Retries are disabled because they would block.
 fn exporter(endpoint: &str) -> anyhow::Result<OtlpExporter> {
+    let mut connector = HttpConnector::new_with_resolver(BoundedResolver::default());
+    connector.enforce_http(false);
+    connector.set_nodelay(true);
+    connector.set_connect_timeout(Some(EXPORT_TIMEOUT));
     let channel = Endpoint::from_shared(endpoint.to_owned())?
         .connect_timeout(EXPORT_TIMEOUT)
         .timeout(EXPORT_TIMEOUT)
-        .connect_lazy();
+        .connect_with_connector_lazy(connector);
     let builder = OtlpExporter::builder().with_tonic().with_channel(channel).with_timeout(EXPORT_TIMEOUT);
     Ok(builder.with_retry_policy(RetryPolicy::disabled()).build()?)
 }
