@@ -67,11 +67,11 @@ fn every_audit_record_is_written_or_counted_as_dropped() {
     let node = &mut cluster.nodes[0];
     let collector = start_stalled(node);
     node.wait_ready();
-    // A long ID fills the queue with few records.
-    let deregistration = Document::new("ORDERS", &"x".repeat(16_000)).cancel();
+    // Long names fill the queue with few records.
+    let deregistration = Document::new(&"A".repeat(1000), &"x".repeat(1000)).cancel();
     let (mut sent, mut dropped) = (0, 0.0);
     while dropped == 0.0 {
-        assert!(sent < 2000, "the queue is not bounded");
+        assert!(sent < 5000, "the queue is not bounded");
         (0..100).for_each(|_| assert_eq!(deregistration.expect(node.spec.http).status, 404));
         sent += 100;
         dropped = MetricSamples::scrape(node.spec.http).value(DROPPED_LINES);
