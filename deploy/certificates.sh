@@ -1,10 +1,16 @@
 #!/usr/bin/env bash
 # Creates a directory for each node with the contents of its /etc/rs-registry: certificate, key, CA certificate, auth file and
 # configuration. Clients need ca.pem and a password. Run it again with the same DIR to renew the certificates or add nodes.
-# Usage: certificates.sh DIR NODE...; NODE is the host name that clients and peers use, or a list of names: NAME,NAME.
+# Usage: certificates.sh [STEP] DIR NODE...; NODE is the host name that clients and peers use, or a list of names: NAME,NAME.
+# STEP is one step of a CA rotation, in this order: --add-ca, --switch-ca, --remove-old-ca. See docs/security.md.
 # Requires openssl, and either rs-registry (in the PATH or in RS_REGISTRY) or docker.
 set -euo pipefail
-[ $# -ge 2 ] || { echo "usage: certificates.sh DIR NODE..." >&2; exit 2; }
+step=
+case ${1:-} in --add-ca | --switch-ca | --remove-old-ca) step=$1 && shift ;; esac
+if [ $# -lt 2 ] || [[ $1 == -* ]]; then
+    echo "usage: certificates.sh [--add-ca | --switch-ca | --remove-old-ca] DIR NODE..." >&2
+    exit 2
+fi
 dir=$1
 shift
 source=$(dirname "${BASH_SOURCE[0]}")
@@ -57,7 +63,48 @@ share_with_image_user() {
     fi
 }
 
+# create_ca NAME SUBJECT: writes NAME.key and NAME.pem.
+create_ca() {
+    # Strict clients, such as Python 3.13, reject a CA without keyUsage.
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 3650 -subj "/CN=$2" \
+        -addext keyUsage=critical,keyCertSign,cRLSign -keyout "$dir/$1.key" -out "$dir/$1.pem" 2>/dev/null
+}
+
+# rotate_ca STEP: ca.pem lists every trusted CA, and starts with the one that signs, whose key is ca.key.
+rotate_ca() {
+    local state=single
+    [ -e "$dir/ca.pem" ] || state=missing
+    [ ! -e "$dir/ca-new.pem" ] || state=switched
+    [ ! -e "$dir/ca-new.key" ] || state=added
+    case $state$1 in
+        single--add-ca)
+            cp "$dir/ca.pem" "$dir/ca-old.pem"
+            # Some clients find an issuer by its name alone, so the names must differ.
+            create_ca ca-new "rs-registry CA $(date -u +%Y%m%dT%H%M%SZ)"
+            cat "$dir/ca-old.pem" "$dir/ca-new.pem" >"$dir/ca.pem"
+            ;;
+        added--switch-ca)
+            cat "$dir/ca-new.pem" "$dir/ca-old.pem" >"$dir/ca.pem"
+            mv "$dir/ca-new.key" "$dir/ca.key"
+            ;;
+        switched--remove-old-ca)
+            cat "$dir/ca-new.pem" >"$dir/ca.pem"
+            rm "$dir/ca-new.pem" "$dir/ca-old.pem"
+            ;;
+        added--add-ca | switched--switch-ca) ;;
+        missing*)
+            echo "cannot rotate the CA: $dir/ca.pem does not exist; pass the directory of your installation" >&2
+            exit 1
+            ;;
+        *)
+            echo "$1 is out of order: run --add-ca, --switch-ca and --remove-old-ca, and deploy the files after each" >&2
+            exit 1
+            ;;
+    esac
+}
+
 set -f # A name may begin with "*.".
+[ -z "$step" ] || rotate_ca "$step"
 mkdir -p "$dir"
 if [ ! -e "$dir/auth.toml" ]; then
     {
@@ -66,11 +113,7 @@ if [ ! -e "$dir/auth.toml" ]; then
     } >"$dir/auth.toml.new"
     mv "$dir/auth.toml.new" "$dir/auth.toml"
 fi
-if [ ! -e "$dir/ca.pem" ]; then
-    # Strict clients, such as Python 3.13, reject a CA without keyUsage.
-    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 3650 -subj "/CN=rs-registry CA" \
-        -addext keyUsage=critical,keyCertSign,cRLSign -keyout "$dir/ca.key" -out "$dir/ca.pem" 2>/dev/null
-fi
+[ -e "$dir/ca.pem" ] || create_ca ca "rs-registry CA"
 members=
 id=0
 for node in "$@"; do

@@ -11,7 +11,7 @@ use toml::Spanned;
 
 use super::authenticator::{Account, Accounts};
 use super::authorizer::AllowedApplications;
-use super::credentials::{CredentialKind, check_hash};
+use super::credentials::{CredentialKind, SecretError, check_hash};
 use super::{Principal, Role, WriteScope};
 
 const MAX_NAME_LEN: usize = 64;
@@ -113,7 +113,8 @@ fn hash<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
     }
 }
 
-/// Parses the auth file. Errors include the line number but never a hash, because they are logged.
+/// Parses the auth file. Errors are logged, so they give the line number and quote nothing: a password or token
+/// can be pasted into any field, including the name.
 pub(crate) fn accounts(file: &Path, contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
     read(contents, phase).with_context(|| format!("auth_file {}", file.display()))
 }
@@ -129,9 +130,9 @@ fn read(contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
         file.token.into_iter().map(|token| (token.span().start, AccountEntry::from(token.into_inner())));
     let mut by_name = HashMap::new();
     for (start, AccountEntry { kind, name, hash, role, applications }) in users.chain(tokens) {
-        let (line, label) = (text.line(start), format!("{} {name:?}", kind.as_str()));
+        let (line, label) = (text.line(start), format!("this {}", kind.as_str()));
         check_name(kind, &name).with_context(|| format!("line {line}: {label}"))?;
-        check_hash(&hash).with_context(|| format!("line {line}: the hash of {label}"))?;
+        check_hash_without_quoting(&hash).with_context(|| format!("line {line}: the hash of {label}"))?;
         let scope = applications.map(|applications| {
             let line = text.line(applications.span().start);
             check_role_can_be_restricted(role)
@@ -161,6 +162,16 @@ fn read(contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
         "auth file loaded"
     );
     Ok(accounts)
+}
+
+/// Omits why a hash is invalid: a password that starts with `$` would be quoted as the name of its algorithm.
+fn check_hash_without_quoting(hash: &str) -> anyhow::Result<()> {
+    match check_hash(hash) {
+        Err(SecretError::InvalidHash(_)) => {
+            bail!("not an argon2id hash in PHC format; generate one with `rs-registry hash`")
+        }
+        result => Ok(result?),
+    }
 }
 
 /// Rejects a file that locks out every client, which usually means a failed secret render or an incomplete
@@ -275,8 +286,13 @@ mod tests {
             (user("anonymous", "read"), "reserved"),
             (user("e ve", "read"), "a name must be"),
             (twice, "two users have the same name"),
-            (user("eve", "read").replace("$argon2id", "x"), "the hash of user \"eve\""),
+            (user("eve", "read").replace("$argon2id", "x"), "line 1: the hash of this user"),
             ("anonymous = \"admin\"".to_owned(), "line 1"),
+            (user("eve:19456", "read"), "a name must be"),
+            (user("eve", "19456"), "line 4: unknown variant, expected"),
+            (user("eve", "read").replace(&hash, "$pw19456"), "not an argon2id hash"),
+            ("pw19456 = 1".to_owned(), "unknown field, expected one of"),
+            ("user = \"eve:19456\"".to_owned(), "invalid type, expected"),
             ("users = 1".to_owned(), "unknown field"),
             (
                 user("eve", "read").replace("[[user]]", "[user]"),
@@ -287,8 +303,8 @@ mod tests {
                 "line 5: anonymous is a top-level key but appears under [user]",
             ),
             ("[[user]]\nname = \"eve\"\npassword_hash = 19456".to_owned(), "must be a hash in quotes"),
-            ("\n".to_owned() + &user("e ve", "read"), "line 2: user \"e ve\""),
-            ("rights = \"off\"".to_owned(), "line 1: unknown variant `off`, expected `enforce` or `log`"),
+            ("\n".to_owned() + &user("e ve", "read"), "line 2: this user: a name must be"),
+            ("rights = \"off\"".to_owned(), "line 1: unknown variant, expected `enforce` or `log`"),
             (
                 user("eve", "write") + "rights = \"log\"",
                 "line 5: rights is a top-level key but appears under [user]",
@@ -318,8 +334,8 @@ mod tests {
             ("write", "[\"ORDERS\", 7]", "expected quoted names"),
             ("write", "true", "expected quoted names"),
             ("write", &many, "101 names exceed the limit of 100"),
-            ("read", "[\"A\"]", "the applications of token \"ci\": the read role cannot write"),
-            ("admin", "[\"A\"]", "the applications of token \"ci\": the admin role cannot be restricted"),
+            ("read", "[\"A\"]", "the applications of this token: the read role cannot write"),
+            ("admin", "[\"A\"]", "the applications of this token: the admin role cannot be restricted"),
         ] {
             let error = error(&file(role, applications));
             assert!(error.starts_with("line 6: ") && error.contains(expected), "{applications}: {error}");

@@ -10,6 +10,7 @@ use anyhow::{Context, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use rs_registry_support::dir_lock::sync_dir;
+use rs_registry_tools::cli::admin_client::MAX_BACKUP_BYTES;
 use rs_registry_tools::cli::cluster::node_id;
 use tempfile::NamedTempFile;
 
@@ -74,7 +75,20 @@ pub(crate) fn run(args: BackupArgs) -> anyhow::Result<()> {
 
 /// Reads and verifies a backup.
 pub(super) fn read(file: &Path) -> anyhow::Result<Backup> {
-    let opened = File::open(file).with_context(|| format!("cannot open {}", file.display()))?;
+    let cannot_open = || format!("cannot open {}", file.display());
+    // Check first, because opening a pipe blocks until it has a writer.
+    let metadata = file.metadata().with_context(cannot_open)?;
+    if !metadata.is_file() {
+        bail!("{} is not a regular file; save the backup to a file first", file.display());
+    }
+    if metadata.len() > MAX_BACKUP_BYTES {
+        bail!(
+            "{} exceeds the limit of {} GiB; check that this is the right file",
+            file.display(),
+            MAX_BACKUP_BYTES >> 30
+        );
+    }
+    let opened = File::open(file).with_context(cannot_open)?;
     read_backup(&opened).with_context(|| format!("{}", file.display()))
 }
 

@@ -49,9 +49,10 @@ pub(crate) fn run(args: HashArgs) -> anyhow::Result<()> {
             let opened = std::fs::File::open(file);
             read(opened.with_context(|| format!("cannot read {}", file.display()))?)?
         }
-        (None, Some(name)) => std::env::var(name)
-            .with_context(|| format!("cannot read the environment variable {name}"))?
-            .into_bytes(),
+        // Not `env::var`, whose error quotes a value that is not UTF-8.
+        (None, Some(name)) => std::env::var_os(name)
+            .with_context(|| format!("the environment variable {name} is not set"))?
+            .into_encoded_bytes(),
         (None, None) => read(io::stdin().lock())?,
     };
     let text = input::decode(&secret);

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use rs_registry_support::dir_lock::sync_dir;
+use rs_registry_support::input::{MAX_FILE_BYTES, read_file};
 use rs_registry_support::runtime::lock;
 use serde::{Deserialize, Serialize};
 
@@ -64,7 +65,7 @@ impl ProvenanceFile {
     /// Reads the file in `dir`. If it is corrupt, the state counts as an unconfirmed copy.
     pub fn open(dir: &Path) -> io::Result<Self> {
         let path = dir.join(FILE_NAME);
-        let provenance = match fs::read(&path) {
+        let provenance = match read_file(&path, MAX_FILE_BYTES) {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
                 tracing::warn!(
                     %error,

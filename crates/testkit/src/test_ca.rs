@@ -97,20 +97,27 @@ impl CertFiles {
     pub fn mtls_client_config(&self, ca: &TestCa) -> Arc<ClientConfig> {
         let cert = CertificateDer::from_pem_file(&self.cert).expect("read certificate");
         let key = PrivateKeyDer::from_pem_file(&self.key).expect("read key");
-        let config = client_config_builder(ca).with_client_auth_cert(vec![cert], key);
+        let config = client_config_builder(&ca.pem()).with_client_auth_cert(vec![cert], key);
         Arc::new(config.expect("key matches certificate"))
     }
 }
 
 /// Builds a client configuration that trusts `ca` and presents no certificate.
 pub fn tls_client_config(ca: &TestCa) -> Arc<ClientConfig> {
-    Arc::new(client_config_builder(ca).with_no_client_auth())
+    Arc::new(client_config_builder(&ca.pem()).with_no_client_auth())
 }
 
-fn client_config_builder(ca: &TestCa) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+/// Builds a client configuration that trusts every certificate in `ca_file`.
+pub fn tls_client_config_from(ca_file: &Path) -> Arc<ClientConfig> {
+    let pem = fs::read_to_string(ca_file).expect("read CA file");
+    Arc::new(client_config_builder(&pem).with_no_client_auth())
+}
+
+fn client_config_builder(ca_pem: &str) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     let mut roots = RootCertStore::empty();
-    let cert = CertificateDer::from_pem_slice(ca.pem().as_bytes()).expect("parse CA certificate");
-    roots.add(cert).expect("add CA certificate");
+    for cert in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
+        roots.add(cert.expect("parse CA certificate")).expect("add CA certificate");
+    }
     ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("supported TLS versions")

@@ -5,15 +5,17 @@ use std::path::Path;
 use clap::Arg;
 use figment::Profile;
 use figment::value::Value;
+use rs_registry_support::http_client::ServerUrl;
 use serde::Deserialize;
 
 use super::layer::{ConfigFlags, settings};
 use super::value_syntax::ValueSyntax;
-use super::{ConfigError, merge_sources};
+use super::{ConfigError, merge_sources, secrets};
 use crate::config::{Config, EurekaPeers, InitialCluster, Webhooks};
 
 /// Validation rejects credentials in this URL, but they must still be redacted from the output.
 const OTLP_ENDPOINT_KEY: &str = "otlp_endpoint";
+const HIDDEN: &str = "(hidden)";
 
 /// A setting's effective value and its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,25 +60,30 @@ fn display_value(setting: &Arg, value: &Value) -> String {
         ValueSyntax::Webhooks => {
             parse_and_format::<Webhooks>(value).unwrap_or_else(|| "(unreadable)".to_owned())
         }
-        ValueSyntax::Members => parse_and_format::<InitialCluster>(value).unwrap_or_else(|| text(value)),
+        ValueSyntax::Members => parse_and_format::<InitialCluster>(value).unwrap_or_else(|| safe_text(value)),
         _ if setting.get_id() == OTLP_ENDPOINT_KEY => redact_credentials(&text(value)),
-        _ => text(value),
+        _ => safe_text(value),
     }
+}
+
+fn safe_text(value: &Value) -> String {
+    Some(text(value)).filter(|text| !secrets::looks_secret(text)).unwrap_or_else(|| HIDDEN.to_owned())
 }
 
 fn parse_and_format<'de, T: Deserialize<'de> + ToString>(value: &Value) -> Option<String> {
     value.deserialize().ok().map(|value: T| value.to_string())
 }
 
+/// Shows only the scheme, host and port, and only if the URL is well-formed enough to identify them.
 fn redact_credentials(url: &str) -> String {
-    let (scheme, rest) = url.split_once("://").map_or(("", url), |(scheme, rest)| (scheme, rest));
-    match rest.rsplit_once('@') {
-        Some((_, host_and_path)) => format!("{scheme}://…@{host_and_path}"),
-        None => url.to_owned(),
+    let Ok(parsed) = url.parse::<ServerUrl>() else { return HIDDEN.to_owned() };
+    if !parsed.path().is_empty() {
+        return HIDDEN.to_owned();
     }
+    if parsed.has_user() { parsed.to_string().replacen("://", "://…@", 1) } else { url.to_owned() }
 }
 
-fn text(value: &Value) -> String {
+pub(super) fn text(value: &Value) -> String {
     match value {
         Value::String(_, text) => text.clone(),
         Value::Char(_, character) => character.to_string(),

@@ -8,7 +8,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use figment::value::{Dict, Map, Value};
 use figment::{Metadata, Profile, Provider};
-use rs_registry_support::input::{TomlFile, TomlLayout, closest_match, unquoted};
+use rs_registry_support::input::{MAX_FILE_BYTES, TomlFile, TomlLayout, closest_match, read_file, unquoted};
 
 use super::ConfigError;
 use super::value_syntax::ValueSyntax;
@@ -60,7 +60,7 @@ impl ConfigLayer {
 
     pub(crate) fn file(path: &Path, settings: &Command) -> Result<Self, ConfigError> {
         let path = path.to_owned();
-        let contents = match std::fs::read(&path) {
+        let contents = match read_file(&path, MAX_FILE_BYTES) {
             Ok(contents) => contents,
             Err(cause) => return Err(ConfigError::Unreadable { path, cause }),
         };
@@ -70,12 +70,11 @@ impl ConfigLayer {
             settings.get_arguments().filter(|setting| ValueSyntax::of(setting) == ValueSyntax::EurekaPeers);
         let tables: Vec<&str> = tables.map(|setting| setting.get_id().as_str()).collect();
         let layout = TomlLayout { keys: &known_keys, table_arrays: &tables };
-        let values: Dict = match TomlFile::read(&contents, layout).and_then(|file| file.parse()) {
-            Ok(values) => values,
-            Err(cause) => return Err(ConfigError::InvalidFile { path, cause }),
-        };
+        let invalid = |cause| ConfigError::InvalidFile { path: path.clone(), cause };
+        let file = TomlFile::read(&contents, layout).map_err(invalid)?;
+        let values: Dict = file.parse().map_err(invalid)?;
         if let Some(key) = values.keys().find(|key| !known_keys.contains(&key.as_str())) {
-            return Err(ConfigError::unknown_key(path, key, &known_keys));
+            return Err(ConfigError::unknown_key(path, key, file.line_of_key(key).unwrap_or(1), &known_keys));
         }
         Ok(Self::new(values, settings, move |key| format!("{key} in the config file {}", path.display())))
     }

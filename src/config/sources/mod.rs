@@ -1,10 +1,12 @@
 //! Configuration loading. Precedence, highest first: flags, environment variables, config file, defaults.
 //!
 //! All names are derived from the fields of [`Config`]: the key `node_id` corresponds to `--node-id` and
-//! `RS_REGISTRY_NODE_ID`. Every error names the setting, its source and the allowed values.
+//! `RS_REGISTRY_NODE_ID`. Every error names the setting, its source and the allowed values. It quotes the value
+//! unless that may be [a secret](secrets).
 
 mod explain;
 mod layer;
+mod secrets;
 #[cfg(test)]
 mod tests;
 mod value_syntax;
@@ -19,7 +21,7 @@ use figment::{Figment, Profile};
 pub(super) use layer::settings;
 pub use layer::{ConfigFlags, env_var_warnings, process_env_vars};
 use layer::{env_var_name, flag_name, help};
-use rs_registry_support::input::{TomlError, closest_match};
+use rs_registry_support::input::{TomlError, closest_match, without_input};
 use thiserror::Error;
 
 pub use self::explain::EffectiveSetting;
@@ -44,7 +46,7 @@ impl Config {
         check_syntax(&sources, &settings)?;
         // Lossy extraction converts strings from flags and variables to numbers.
         let config: Config =
-            sources.extract_lossy().map_err(|error| ConfigError::from_figment(error, &settings))?;
+            sources.extract_lossy().map_err(|error| ConfigError::from_figment(error, &sources, &settings))?;
         config.validate().map_err(|violation| ConfigError::from_violation(violation, &sources, &settings))?;
         Ok(config)
     }
@@ -103,7 +105,7 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    fn from_figment(error: figment::Error, settings: &Command) -> Self {
+    fn from_figment(error: figment::Error, sources: &Figment, settings: &Command) -> Self {
         if let Kind::MissingField(key) = &error.kind {
             return Self::Missing { key: key.to_string(), help: help(key, settings) };
         }
@@ -115,15 +117,28 @@ impl ConfigError {
         let problem = match &error.kind {
             Kind::UnknownField(name, known) => {
                 let fallback = format!("valid keys are {}", known.join(", "));
-                format!("[[{key}]] has the unknown key {name:?}; {}", hint(name, known, &fallback))
+                let hint = hint(name, known, &fallback);
+                if secrets::is_quotable_key(name, known) {
+                    format!("[[{key}]] has the unknown key {name:?}; {hint}")
+                } else {
+                    format!("[[{key}]] has an unknown key; {hint}")
+                }
             }
-            kind => kind.to_string(),
+            kind if secrets::accepts_secrets(&key) => {
+                let field = error.path.get(2).map(|field| format!("{field}: ")).unwrap_or_default();
+                format!("{field}{}", without_input(&kind.to_string()))
+            }
+            kind => secrets::safe_problem(&key, kind.to_string(), sources),
         };
         Self::Invalid { origin, problem, help: help(&key, settings) }
     }
 
-    fn unknown_key(path: PathBuf, key: &str, known: &[&str]) -> Self {
+    fn unknown_key(path: PathBuf, key: &str, line: usize, known: &[&str]) -> Self {
         let fallback = "keys are the long options in rs-registry serve --help, with _ instead of -";
+        if !secrets::is_quotable_key(key, known) {
+            let cause = TomlError { line, problem: format!("unknown key; {fallback}") };
+            return Self::InvalidFile { path, cause };
+        }
         Self::UnknownKey { path, key: key.to_owned(), hint: hint(key, known, fallback) }
     }
 
@@ -136,6 +151,7 @@ impl ConfigError {
             Some(metadata) => metadata.interpolate(&Profile::Default, &[key]),
             None => key.to_owned(),
         };
+        let problem = secrets::safe_problem(key, problem, sources);
         Self::Invalid { origin, problem, help: help(key, settings) }
     }
 }

@@ -11,10 +11,10 @@ mod renewals;
 mod response;
 mod sender;
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
-use std::{fs, io};
 
 use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
 use rs_registry_support::input;
@@ -78,7 +78,7 @@ impl EurekaPeer {
         if let Some(file) = &configured.password_file {
             let read_error =
                 |source| EurekaPeersError::PasswordFile { peer: peer(), file: file.clone(), source };
-            let contents = fs::read(file).map_err(&read_error)?;
+            let contents = input::read_file(file, input::MAX_SECRET_FILE_BYTES).map_err(&read_error)?;
             let password = input::decode(&contents).map_err(|cause| read_error(io::Error::other(cause)))?;
             let password_error = |source| EurekaPeersError::Password { peer: peer(), source };
             let password = password.trim_end_matches(['\r', '\n']);

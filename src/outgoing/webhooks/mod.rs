@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
-use std::{fs, io, slice};
+use std::{io, slice};
 
 use format::{PayloadFormat, SecretError, SigningSecrets};
 use message::WebhookSubscription;
@@ -136,7 +136,7 @@ impl Webhook {
 fn read_text_file(file: &Path, webhook: &str) -> Result<String, WebhooksError> {
     let read_error =
         |source| WebhooksError::File { webhook: webhook.to_owned(), file: file.to_owned(), source };
-    let contents = fs::read(file).map_err(read_error)?;
+    let contents = input::read_file(file, input::MAX_SECRET_FILE_BYTES).map_err(read_error)?;
     let text = input::decode(&contents).map_err(|cause| read_error(io::Error::other(cause)))?;
     Ok(text.to_string())
 }

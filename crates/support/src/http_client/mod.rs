@@ -4,10 +4,10 @@
 mod server_url;
 
 use std::error::Error;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use std::{fs, io};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
@@ -28,7 +28,7 @@ use rustls::{
 use tokio::time::timeout;
 
 pub use self::server_url::{ServerUrl, ServerUrlError};
-use crate::input::gunzip;
+use crate::input::{FileReadError, MAX_FILE_BYTES, Reloading, gunzip};
 use crate::tls;
 
 /// How long [`HttpClient::status`] keeps draining the body after the response headers arrive.
@@ -42,7 +42,7 @@ const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 pub struct HttpClient {
     plain: HyperClient,
     /// Initialized on the first HTTPS request, because loading the system's root certificates is slow.
-    https: Arc<OnceLock<HyperClient>>,
+    https: Arc<OnceLock<Reloading<HyperClient>>>,
     connect_timeout: Duration,
 }
 
@@ -114,10 +114,11 @@ impl<'u> ClientRequest<'u> {
 
 impl HttpClient {
     /// Creates a client that trusts the CAs in `ca_file`, or the system's root certificates if it is `None`.
+    /// `ca_file` is reloaded when it changes, and later requests then use new connections.
     pub fn new(ca_file: Option<&Path>, connect_timeout: Duration) -> Result<Self, HttpClientError> {
         let plain = hyper_client(without_roots()?, connect_timeout);
         let https = match ca_file {
-            Some(ca_file) => OnceLock::from(hyper_client(from_ca_file(ca_file)?, connect_timeout)),
+            Some(ca_file) => OnceLock::from(trusting_ca_file(ca_file, connect_timeout)?),
             None => OnceLock::new(),
         };
         Ok(Self { plain, https: Arc::new(https), connect_timeout })
@@ -127,13 +128,14 @@ impl HttpClient {
     /// certificates only cover their external names.
     pub fn without_verification(connect_timeout: Duration) -> Result<Self, HttpClientError> {
         let client = hyper_client(insecure_skip_verify()?, connect_timeout);
-        Ok(Self { plain: client.clone(), https: Arc::new(OnceLock::from(client)), connect_timeout })
+        let https = OnceLock::from(Reloading::fixed(client.clone()));
+        Ok(Self { plain: client, https: Arc::new(https), connect_timeout })
     }
 
     /// Eagerly loads the system's root certificates if any of `urls` needs them, so that the cost and any
     /// error do not fall on the first request.
     pub fn preload_roots(&self, urls: &[ServerUrl]) -> Result<(), HttpClientError> {
-        urls.iter().try_for_each(|url| self.hyper_client(url).map(drop))
+        urls.iter().try_for_each(|url| self.https_client(url).map(drop))
     }
 
     /// Sends a request and reads the full response within `time_limit`. `max_bytes` limits the body both
@@ -189,18 +191,20 @@ impl HttpClient {
             .body(Full::new(body))
             .map_err(|source| HttpClientError::Request { authority: authority(), source })?;
         *outgoing.headers_mut() = headers;
-        self.hyper_client(url)?.request(outgoing).await.map_err(|source| classify_error(authority(), source))
+        let response = self.https_client(url)?.as_deref().unwrap_or(&self.plain).request(outgoing);
+        response.await.map_err(|source| classify_error(authority(), source))
     }
 
-    fn hyper_client(&self, url: &ServerUrl) -> Result<&HyperClient, HttpClientError> {
+    /// Returns `None` for a plaintext URL.
+    fn https_client(&self, url: &ServerUrl) -> Result<Option<Arc<HyperClient>>, HttpClientError> {
         if !url.is_https() {
-            return Ok(&self.plain);
+            return Ok(None);
         }
         if let Some(https) = self.https.get() {
-            return Ok(https);
+            return Ok(Some(https.current()));
         }
-        let config = from_system_roots()?;
-        Ok(self.https.get_or_init(|| hyper_client(config, self.connect_timeout)))
+        let client = hyper_client(from_system_roots()?, self.connect_timeout);
+        Ok(Some(self.https.get_or_init(|| Reloading::fixed(client)).current()))
     }
 }
 
@@ -297,12 +301,21 @@ pub enum HttpClientError {
     Tls(#[from] rustls::Error),
 }
 
-/// Trusts the CA certificates in `ca_file`.
-pub(crate) fn from_ca_file(ca_file: &Path) -> Result<ClientConfig, HttpClientError> {
-    let read_error = |source| HttpClientError::CaFile { file: ca_file.to_owned(), source };
-    let contents = fs::read(ca_file).map_err(read_error)?;
-    let roots = tls::parse_roots(ca_file, &contents).map_err(HttpClientError::InvalidCaFile)?;
-    Ok(without_client_cert(builder()?.with_root_certificates(roots)))
+/// Trusts the CA certificates in `ca_file`. A reload replaces the connection pool too, so that no connection
+/// outlives the CA that it was verified with.
+fn trusting_ca_file(
+    ca_file: &Path,
+    connect_timeout: Duration,
+) -> Result<Reloading<HyperClient>, HttpClientError> {
+    let file = ca_file.to_owned();
+    let client = Reloading::new("CA file", vec![file.clone()], MAX_FILE_BYTES, move |contents| {
+        let roots = tls::parse_roots(&file, &contents.concat())?;
+        Ok(hyper_client(without_client_cert(builder()?.with_root_certificates(roots)), connect_timeout))
+    });
+    client.map_err(|error| match error.downcast() {
+        Ok(FileReadError { file, source }) => HttpClientError::CaFile { file, source },
+        Err(error) => HttpClientError::InvalidCaFile(error),
+    })
 }
 
 /// Trusts the system's root certificates.

@@ -95,17 +95,26 @@ impl<T: FromStr<Err: Display> + Clone + Send + Sync + 'static> TypedValueParser 
     fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<T, clap::Error> {
         let text = value.to_str().ok_or_else(|| "is not UTF-8".to_owned());
         let parsed = text.and_then(|text| text.parse().map_err(|cause: T::Err| cause.to_string()));
-        parsed.map_err(|problem| {
-            let name = arg.map(Arg::to_string).unwrap_or_default();
-            clap::Error::raw(ErrorKind::ValueValidation, format!("{name}: {problem}\n")).with_cmd(command)
-        })
+        parsed.map_err(|problem| error_without_value(command, arg, &problem))
     }
+}
+
+fn error_without_value(command: &Command, arg: Option<&Arg>, problem: &dyn Display) -> clap::Error {
+    let name = arg.map(Arg::to_string).unwrap_or_default();
+    clap::Error::raw(ErrorKind::ValueValidation, format!("{name}: {problem}\n")).with_cmd(command)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
     #[error("cannot expand ~ in {0:?}: unknown home directory; use an absolute path")]
     UnknownHome(String),
+    #[error("expected a path, but got PEM text; save it to a file and use the path of that file")]
+    PemText,
+}
+
+/// Whether `text` is the contents of a certificate or key file, which must not be echoed as if it were a path.
+pub fn is_pem(text: &str) -> bool {
+    text.contains("-----BEGIN")
 }
 
 /// Expands `~` to the home directory and strips quotes and whitespace (see [`unquoted`]). A path that exists
@@ -118,6 +127,9 @@ fn expand(raw: &Path, home: Option<PathBuf>) -> Result<PathBuf, PathError> {
     let Some(text) = raw.to_str().filter(|_| !raw.exists()) else {
         return Ok(raw.to_owned());
     };
+    if is_pem(text) {
+        return Err(PathError::PemText);
+    }
     let text = unquoted(text);
     let Some(relative) = text.strip_prefix('~') else {
         return Ok(text.into());
@@ -138,6 +150,9 @@ impl TypedValueParser for PathParser {
     type Value = PathBuf;
 
     fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<PathBuf, clap::Error> {
+        if value.to_str().is_some_and(is_pem) {
+            return Err(error_without_value(command, arg, &PathError::PemText));
+        }
         PathBufValueParser::new().try_map(|raw| expand_path(&raw)).parse_ref(command, arg, value)
     }
 }

@@ -1,8 +1,10 @@
 //! Parsers for human-written input: text encodings, TOML files, lists, durations, addresses, paths and misspelled
-//! names. Also reloads files when they change. Error messages never echo a value that might be a secret.
+//! names. Also reads files within limits, and reloads them when they change. Error messages never echo a value
+//! that might be a secret.
 
 mod address;
 mod arguments;
+mod file;
 mod names;
 mod quantity;
 mod text;
@@ -13,15 +15,16 @@ use std::io::{self, Read};
 
 pub use address::{AddressError, HostPort, InitialCluster};
 pub use arguments::{
-    CommaList, ListError, PathError, PathParser, SecretParser, expand_path, integer_in_range,
+    CommaList, ListError, PathError, PathParser, SecretParser, expand_path, integer_in_range, is_pem,
 };
 use bytes::Bytes;
+pub use file::{MAX_FILE_BYTES, MAX_SECRET_FILE_BYTES, read_file};
 use flate2::read::MultiGzDecoder;
 pub use names::{NamePattern, closest_match};
 pub use quantity::{DURATION_UNITS, DurationError, parse_duration, parse_quantity};
 pub use text::{TextEncodingError, decode, escape_unprintable, printable, unquoted};
-pub use toml_file::{TomlError, TomlFile, TomlLayout, word};
-pub use watched_file::{FileWatcher, Watched};
+pub use toml_file::{TomlError, TomlFile, TomlLayout, without_input, word};
+pub use watched_file::{FileReadError, FileWatcher, Reloading, Watched};
 
 /// Decompresses single- or multi-member gzip data. Returns `None` if the output would exceed `max_bytes`.
 /// Fails if the input is not gzip, is truncated, or has a bad checksum.

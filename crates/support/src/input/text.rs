@@ -11,8 +11,8 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// The input is not valid text. Messages do not echo it, because it may contain a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TextEncodingError {
-    #[error("line {line} has invalid UTF-8 byte 0x{byte:02X}; save the file as UTF-8")]
-    Utf8 { line: usize, byte: u8 },
+    #[error("line {line} is not valid UTF-8; save the file as UTF-8")]
+    Utf8 { line: usize },
     #[error("the file looks like UTF-16 but is malformed; save the file as UTF-8")]
     Utf16,
 }
@@ -35,9 +35,9 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextEncodingError> {
 
 fn utf8(bytes: &[u8]) -> Result<&str, TextEncodingError> {
     let text = std::str::from_utf8(bytes).map_err(|error| {
-        let (valid, invalid) = bytes.split_at(error.valid_up_to());
+        let valid = &bytes[..error.valid_up_to()];
         let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
-        TextEncodingError::Utf8 { line, byte: invalid.first().copied().unwrap_or_default() }
+        TextEncodingError::Utf8 { line }
     })?;
     Ok(text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text))
 }
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn error_reports_line_without_content() {
         let error = decode(b"a = 1\nb = \"Zo\xeb\"\n").unwrap_err();
-        assert_eq!(error, TextEncodingError::Utf8 { line: 2, byte: 0xeb });
+        assert_eq!(error, TextEncodingError::Utf8 { line: 2 });
         assert!(!error.to_string().contains("Zo"), "{error}");
         let truncated = &utf16("\u{feff}ab", u16::to_le_bytes)[..5];
         assert_eq!(decode(truncated), Err(TextEncodingError::Utf16));

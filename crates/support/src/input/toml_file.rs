@@ -1,4 +1,7 @@
 //! Parses TOML files. Errors include the line number and suggest a fix for common mistakes.
+//!
+//! Errors quote no text from the file except keys of its [`TomlLayout`]. Anything else may be a secret: in a
+//! corrupt or wrong file, even a key can be part of a password.
 
 use std::borrow::Cow;
 
@@ -30,10 +33,16 @@ pub struct TomlLayout<'k> {
     pub table_arrays: &'k [&'k str],
 }
 
+impl TomlLayout<'_> {
+    fn is_known(&self, key: &str) -> bool {
+        self.keys.contains(&key) || self.table_arrays.contains(&key)
+    }
+}
+
 impl<'f> TomlFile<'f> {
     /// Decodes a file and checks its syntax and layout.
     pub fn read(contents: &'f [u8], layout: TomlLayout) -> Result<Self, TomlError> {
-        let text = decode(contents).map_err(|cause| encoding_error(contents, cause))?;
+        let text = decode(contents).map_err(|cause| encoding_error(contents, cause, layout))?;
         let file = Self(text);
         file.check(layout)?;
         Ok(file)
@@ -48,7 +57,7 @@ impl<'f> TomlFile<'f> {
         let table = DeTable::parse(&self.0).map_err(|error| {
             let TomlError { line, problem } = self.error(&error);
             let raw = self.0.lines().nth(line - 1).unwrap_or_default();
-            let problem = missing_quotes_hint(raw)
+            let problem = missing_quotes_hint(raw, layout)
                 .unwrap_or_else(|| format!("invalid TOML: {problem}{}", lookalike_hint(raw)));
             TomlError { line, problem }
         })?;
@@ -79,17 +88,24 @@ impl<'f> TomlFile<'f> {
             return Ok(());
         };
         let key_text = key.get_ref();
+        let table = if layout.is_known(name_text) { format!("[{name_text}]") } else { "a table".to_owned() };
         let problem = format!(
-            "{key_text} is a top-level key but appears under [{name_text}]; move it above the first table \
-             header"
+            "{key_text} is a top-level key but appears under {table}; move it above the first table header"
         );
         error_at(key.span(), problem)
     }
 
     fn error(&self, error: &toml::de::Error) -> TomlError {
         let offset = error.span().map_or(0, |span| span.start);
-        let problem = error.message().split_whitespace().collect::<Vec<_>>().join(" ");
+        let problem = without_input(error.message()).split_whitespace().collect::<Vec<_>>().join(" ");
         TomlError { line: self.line(offset), problem }
+    }
+
+    /// The line of a top-level key.
+    pub fn line_of_key(&self, key: &str) -> Option<usize> {
+        let table = DeTable::parse(&self.0).ok()?;
+        let key = table.get_ref().keys().find(|other| other.get_ref() == key)?;
+        Some(self.line(key.span().start))
     }
 
     /// Converts a byte offset, such as the start of a [`Spanned`] value, to a 1-based line number.
@@ -98,9 +114,21 @@ impl<'f> TomlFile<'f> {
     }
 }
 
+/// Removes the offending key or value from one of serde's standard error messages.
+pub fn without_input(message: &str) -> Cow<'_, str> {
+    const QUOTING_ERRORS: [&str; 4] = ["unknown field", "unknown variant", "invalid type", "invalid value"];
+    let Some(problem) = QUOTING_ERRORS.into_iter().find(|problem| message.starts_with(problem)) else {
+        return message.into();
+    };
+    match message.rsplit_once(", expected ") {
+        Some((_, expected)) => format!("{problem}, expected {expected}").into(),
+        None => problem.into(),
+    }
+}
+
 /// Suggests quoting the value if that alone would fix the line. The value is not echoed, because it may be a
 /// password.
-fn missing_quotes_hint(line: &str) -> Option<String> {
+fn missing_quotes_hint(line: &str, layout: TomlLayout) -> Option<String> {
     let (key, value) = line.split_once('=')?;
     let (key, value) = (key.trim(), value.split(" #").next().unwrap_or_default().trim());
     if value.is_empty() || value.contains(['"', '\'']) || !lookalike_hint(value).is_empty() {
@@ -110,8 +138,9 @@ fn missing_quotes_hint(line: &str) -> Option<String> {
     if is_toml(line) || !is_toml(&format!("{key} = '{value}'")) {
         return None;
     }
+    let (key, example) = if layout.is_known(key) { (key, key) } else { ("this key", "KEY") };
     match value.strip_prefix(['[', '{']) {
-        None => Some(format!("the value of {key} needs quotes: {key} = \"…\"")),
+        None => Some(format!("the value of {key} needs quotes: {example} = \"…\"")),
         Some(list) if list.ends_with([']', '}']) => {
             Some(format!("each string in the list of {key} needs quotes: \"…\""))
         }
@@ -135,20 +164,15 @@ fn lookalike_hint(line: &str) -> String {
 }
 
 /// Describes an encoding error. Names the line's key but not its value, which may be a password.
-fn encoding_error(contents: &[u8], cause: TextEncodingError) -> TomlError {
-    let TextEncodingError::Utf8 { line, byte } = cause else {
+fn encoding_error(contents: &[u8], cause: TextEncodingError, layout: TomlLayout) -> TomlError {
+    let TextEncodingError::Utf8 { line } = cause else {
         return TomlError { line: 1, problem: cause.to_string() };
     };
     let raw = contents.split(|byte| *byte == b'\n').nth(line - 1).unwrap_or_default();
     let key = raw.split(|byte| *byte == b'=').next().unwrap_or_default().trim_ascii();
-    let is_key =
-        !key.is_empty() && key.iter().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(byte));
-    let subject =
-        if is_key { format!("the value of {}", String::from_utf8_lossy(key)) } else { "the line".to_owned() };
-    TomlError {
-        line,
-        problem: format!("{subject} has invalid UTF-8 byte 0x{byte:02X}; save the file as UTF-8"),
-    }
+    let key = str::from_utf8(key).ok().filter(|key| layout.is_known(key));
+    let subject = key.map_or_else(|| "the line".to_owned(), |key| format!("the value of {key}"));
+    TomlError { line, problem: format!("{subject} is not valid UTF-8; save the file as UTF-8") }
 }
 
 /// Deserializes a lowercase enum variant case-insensitively. For use with `#[serde(deserialize_with)]`.
@@ -189,14 +213,14 @@ mod tests {
         let file = TomlFile::read(b"\xef\xbb\xbflevel = \"High\"\r\n", LAYOUT).unwrap();
         assert_eq!(file.parse(), Ok(Sample { level: Level::High }));
         let unknown = error(b"\nlevel = \"loud\"\n");
-        assert!(unknown.starts_with("line 2: unknown variant `loud`, expected `low` or `high`"), "{unknown}");
+        assert!(unknown.starts_with("line 2: unknown variant, expected `low` or `high`"), "{unknown}");
     }
 
     #[test]
     fn layout_errors_suggest_a_fix() {
         let misplaced = error(b"level = \"low\"\n[members]\n1 = \"a\"\nsize = 3\n");
         assert!(
-            misplaced.starts_with("line 4: size is a top-level key but appears under [members]"),
+            misplaced.starts_with("line 4: size is a top-level key but appears under a table"),
             "{misplaced}"
         );
         let misplaced = error(b"level = \"low\"\n[[user]]\nname = \"a\"\n[[user]]\nsize = 3\n");
@@ -236,8 +260,24 @@ mod tests {
     }
 
     #[test]
+    fn errors_quote_only_known_keys() {
+        let files: [&[u8]; 6] = [
+            b"hunter2==",
+            b"hunter2=[a]",
+            b"hunter2=\xff",
+            b"[hunter2]\nsize = 1",
+            b"level = \"hunter2\"",
+            b"level = \"a, expected hunter2\"",
+        ];
+        for file in files {
+            let error = error(file);
+            assert!(!error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
     fn encoding_error_names_the_key() {
         let error = error(b"size = 1\nlevel = \"Zo\xeb\"\n");
-        assert!(error.starts_with("line 2: the value of level has invalid UTF-8 byte 0xEB"), "{error}");
+        assert!(error.starts_with("line 2: the value of level is not valid UTF-8"), "{error}");
     }
 }

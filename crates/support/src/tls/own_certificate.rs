@@ -142,8 +142,9 @@ fn warning(purpose: &str, expiry: &CertificateExpiry, now: Duration) -> Option<S
     let file = &expiry.file;
     Some(match purpose {
         "peers_authority" => format!(
-            "the peer CA certificate in {file} {when}: add a new CA to this file on every node, then \
-             issue each node a certificate from it; both are reloaded automatically"
+            "the peer CA certificate in {file} {when}: add a new CA to this file on every node and to \
+             every client that trusts the old one, then issue each node a certificate from it; nodes reload \
+             both automatically"
         ),
         _ => format!(
             "the certificate for {purpose} in {file} {when}: replace it; the node reloads the file \

@@ -1,9 +1,12 @@
 //! Reads certificates and keys from PEM files.
+//!
+//! Errors never include text from a file or the parser's own messages, which quote it. Any of these files can
+//! contain a private key.
 
 use std::path::{Path, PathBuf};
 
 use rustls::crypto::ring;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
@@ -17,6 +20,19 @@ const DASHES: &[u8] = b"-----";
 const JOINED_MARKERS: &[u8] = b"----------BEGIN ";
 /// The first bytes of DER and PKCS #12 files: an ASN.1 SEQUENCE with a two-byte length.
 const DER_PREFIX: [u8; 2] = [0x30, 0x82];
+/// The section labels that errors may name. In a corrupt file, a label can extend over the key itself.
+const KNOWN_LABELS: [&str; 10] = [
+    "CERTIFICATE",
+    "CERTIFICATE REQUEST",
+    "TRUSTED CERTIFICATE",
+    "PKCS7",
+    "PUBLIC KEY",
+    "PRIVATE KEY",
+    "EC PRIVATE KEY",
+    "RSA PRIVATE KEY",
+    "ENCRYPTED PRIVATE KEY",
+    "OPENSSH PRIVATE KEY",
+];
 
 /// Paths to a certificate chain (leaf first) and its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +59,7 @@ impl CertKeyFiles {
             return Err(TlsError::EncryptedKey { file });
         }
         let key = PrivateKeyDer::from_pem_slice(&text)
-            .map_err(|error| TlsError::NoKey { file, reason: reason(key, &text, &error.to_string()) })?;
+            .map_err(|error| TlsError::NoKey { file, reason: reason(key, &text, &error, "PRIVATE KEY") })?;
         self.check_order(&certs, &key)?;
         Ok(CertKeyPair { certs, key })
     }
@@ -86,14 +102,14 @@ impl CertKeyFiles {
 /// Parses all certificates in a file. Fails if there are none or any is malformed.
 pub(crate) fn certificates(file: &Path, contents: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let text = lines(contents);
-    let no_certificate = |cause: &str| {
-        let reason = reason(contents, &text, cause);
+    let no_certificate = |error: pem::Error| {
+        let reason = reason(contents, &text, &error, "CERTIFICATE");
         TlsError::NoCertificate { file: file.display().to_string(), reason }
     };
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    let parsed = parsed.map_err(|error| no_certificate(&error.to_string()))?;
+    let parsed = parsed.map_err(no_certificate)?;
     if parsed.is_empty() {
-        return Err(no_certificate("no BEGIN CERTIFICATE line found"));
+        return Err(no_certificate(pem::Error::NoItemsFound));
     }
     Ok(parsed)
 }
@@ -131,16 +147,41 @@ fn has_line(text: &[u8], expected: &[u8]) -> bool {
 }
 
 /// Explains why the expected section is missing, mentioning what the file contains instead where possible.
-fn reason(contents: &[u8], text: &[u8], cause: &str) -> String {
+fn reason(contents: &[u8], text: &[u8], error: &pem::Error, expected: &str) -> String {
     if contents.starts_with(&DER_PREFIX) {
         return "it is binary; convert it to PEM with openssl x509, pkey or pkcs12".to_owned();
     }
-    let found: Vec<_> = labels(text).map(String::from_utf8_lossy).collect();
-    match found.first() {
-        None if contents.trim_ascii().is_empty() => "it is empty".to_owned(),
-        None => cause.to_owned(),
-        Some(first) => format!("{cause}; it has a {first} instead, so check whether the files are swapped"),
+    if contents.trim_ascii().is_empty() {
+        return "it is empty".to_owned();
     }
+    if text.split(|byte| *byte == b'\n').any(has_text_after_begin_marker) {
+        return "its line breaks are missing or escaped; restore them, and quote any shell variable that holds \
+                the contents"
+            .to_owned();
+    }
+    let problem = match error {
+        pem::Error::NoItemsFound => {
+            let missing = format!("no BEGIN {expected} line found");
+            let known = |label: &[u8]| KNOWN_LABELS.into_iter().find(|known| known.as_bytes() == label);
+            return match labels(text).find_map(known) {
+                Some(label) => {
+                    format!("{missing}; it has a {label} instead, so check whether the files are swapped")
+                }
+                None => missing,
+            };
+        }
+        pem::Error::MissingSectionEnd { .. } => "an END line is missing or malformed",
+        pem::Error::IllegalSectionStart { .. } => "a BEGIN line is malformed",
+        pem::Error::Base64Decode(_) => "a section is not valid base64",
+        _ => "it is malformed",
+    };
+    format!("{problem}; copy the file again")
+}
+
+fn has_text_after_begin_marker(line: &[u8]) -> bool {
+    let find = |text: &[u8], part: &[u8]| text.windows(part.len()).position(|window| window == part);
+    let Some(label) = find(line, BEGIN).map(|at| &line[at + BEGIN.len()..]) else { return false };
+    find(label, DASHES).is_some_and(|at| label[at..].iter().any(|byte| *byte != b'-'))
 }
 
 #[cfg(test)]
@@ -183,6 +224,7 @@ mod tests {
         let issued = TestCa::new().issue("node");
         let (cert, key) = (issued.cert.as_bytes(), issued.key.as_bytes());
         assert!(files().parse(cert, &[BOM.as_bytes(), key].concat()).is_ok());
+        let (spaces, escaped) = (issued.key.replace('\n', " "), issued.key.replace('\n', "\\n"));
         let error = |cert, key| files().parse(cert, key).err().expect("parsing should fail").to_string();
         for (text, part) in [
             (error(key, cert), "cert.pem has no certificate in PEM format: no BEGIN"),
@@ -190,6 +232,9 @@ mod tests {
             (error(cert, cert), "node.key has no private key in PEM format"),
             (error(cert, cert), "it has a CERTIFICATE"),
             (error(cert, b""), "it is empty"),
+            (error(cert, spaces.as_bytes()), "its line breaks are missing or escaped"),
+            (error(cert, escaped.as_bytes()), "its line breaks are missing or escaped"),
+            (error(cert, &key[..80]), "an END line is missing"),
             (error(cert, &[0x30, 0x82, 1, 0]), "it is binary"),
         ] {
             assert!(text.contains(part), "{part}: {text}");

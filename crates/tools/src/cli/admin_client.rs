@@ -15,6 +15,7 @@ use rs_registry_api::cluster::ClusterStatus;
 use rs_registry_support::http_client::{
     ClientRequest, HttpClient, HttpClientError, ServerUrl, read_response,
 };
+use rs_registry_support::input::Reloading;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -80,8 +81,8 @@ pub fn parse<T: DeserializeOwned>(body: &Value) -> anyhow::Result<T> {
 
 pub struct AdminClient {
     pub(super) client: HttpClient,
-    urls: Vec<ServerUrl>,
-    credentials: Credentials,
+    /// The node URLs, with credentials.
+    urls: Reloading<Vec<ServerUrl>>,
 }
 
 impl AdminClient {
@@ -90,7 +91,7 @@ impl AdminClient {
     pub fn new(
         urls: Vec<ServerUrl>,
         ca_file: Option<&Path>,
-        credentials: Credentials,
+        credentials: &Credentials,
     ) -> anyhow::Result<Self> {
         let client = HttpClient::new(ca_file, CONNECT_TIMEOUT)?;
         client.preload_roots(&urls).map_err(|error| match error {
@@ -98,42 +99,35 @@ impl AdminClient {
                 .context("the system trust store has no CA certificates; pass --ca-file"),
             error => error.into(),
         })?;
-        let client = Self { client, urls: urls.into_iter().map(nodes::root).collect(), credentials };
-        client.nodes().map(|_| client)
+        Ok(Self { client, urls: credentials.apply_to(urls.into_iter().map(nodes::root).collect())? })
     }
 
-    /// The node URLs with credentials added. Credential files are reread on every call.
-    pub fn nodes(&self) -> anyhow::Result<Vec<ServerUrl>> {
-        self.urls.iter().map(|url| self.credentials.apply_to(url)).collect()
+    /// The node URLs with the current credentials.
+    pub fn nodes(&self) -> Vec<ServerUrl> {
+        self.urls.current().to_vec()
     }
 
     pub fn node_count(&self) -> usize {
-        self.urls.len()
+        self.urls.current().len()
     }
 
-    /// The URL at `index`, with credentials added as in [`Self::nodes`].
+    /// The URL at `index`, with the current credentials.
     pub fn node(&self, index: usize) -> anyhow::Result<ServerUrl> {
-        self.credentials.apply_to(self.urls.get(index).context("no URL specified")?)
+        self.urls.current().get(index).cloned().context("no URL specified")
     }
 
-    /// Returns a client that connects directly to another node with the same credentials. Any proxy path
+    /// Returns a client that connects directly to another node with the current credentials. Any proxy path
     /// prefix is dropped.
     pub fn for_node(&self, authority: &str) -> Self {
-        let urls = self.urls.first().map(|url| url.clone().with_authority(authority).with_path(""));
-        Self {
-            client: self.client.clone(),
-            urls: urls.into_iter().collect(),
-            credentials: self.credentials.clone(),
-        }
+        let url = self.node(0).map(|url| url.with_authority(authority).with_path(""));
+        Self { client: self.client.clone(), urls: Reloading::fixed(url.into_iter().collect()) }
     }
 
     /// Sends a GET to all nodes concurrently. Responses are labeled HOST:PORT, plus the URL's path if any.
     pub async fn get_from_all(&self, path: &str) -> Vec<(String, anyhow::Result<AdminResponse>)> {
-        let requests = self.urls.iter().map(async |url| {
-            let response = match self.credentials.apply_to(url) {
-                Ok(node) => self.request_node(&node, &Method::GET, path, None, STATUS_TIMEOUT).await,
-                Err(error) => Err(error),
-            };
+        let urls = self.nodes();
+        let requests = urls.iter().map(async |url| {
+            let response = self.request_node(url, &Method::GET, path, None, STATUS_TIMEOUT).await;
             (format!("{}{}", url.authority(), url.path()), response)
         });
         join_all(requests).await
@@ -148,7 +142,7 @@ impl AdminClient {
         body: Option<&Value>,
     ) -> anyhow::Result<AdminResponse> {
         let (mut unavailable, mut last_error) = (None, None);
-        for url in &self.nodes()? {
+        for url in &self.nodes() {
             match self.request_node(url, &method, path, body, REQUEST_TIMEOUT).await {
                 Ok(response) if response.status == StatusCode::SERVICE_UNAVAILABLE => {
                     unavailable = Some(response)
@@ -189,7 +183,7 @@ impl AdminClient {
 /// The download fails if no data arrives for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Upper bound on the size of any backup.
-const MAX_DOWNLOAD_BYTES: u64 = 64 << 30;
+pub const MAX_BACKUP_BYTES: u64 = 64 << 30;
 
 /// The message of a 503 response.
 #[derive(Debug, thiserror::Error)]
@@ -206,7 +200,7 @@ impl AdminClient {
         mut progress: impl FnMut(u64),
     ) -> anyhow::Result<String> {
         let (mut unavailable, mut last_error) = (None, None);
-        for url in &self.nodes()? {
+        for url in &self.nodes() {
             file.rewind().and_then(|()| file.set_len(0)).context("cannot write the file")?;
             match self.download_from(url, path, file, &mut progress).await {
                 Ok(()) => return Ok(url.authority().to_owned()),
@@ -252,7 +246,7 @@ impl AdminClient {
                 continue;
             };
             received += data.len() as u64;
-            if received > MAX_DOWNLOAD_BYTES {
+            if received > MAX_BACKUP_BYTES {
                 bail!("the response from {authority} exceeds the maximum backup size");
             }
             file.write_all(&data).context("cannot write the file")?;
@@ -322,7 +316,7 @@ mod tests {
             ("/eureka", "/api/cluster"),
         ] {
             let url = format!("http://{proxy}{url}").parse().expect("a URL");
-            let client = AdminClient::new(vec![url], None, Credentials::default()).expect("a client");
+            let client = AdminClient::new(vec![url], None, &Credentials::default()).expect("a client");
             let response = client.request(Method::GET, "/api/cluster", None).await.expect("a response");
             assert_eq!(response.body, expected);
             let elsewhere = client.for_node(&proxy.to_string()).request(Method::GET, "/readyz", None).await;

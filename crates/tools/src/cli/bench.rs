@@ -227,7 +227,11 @@ impl Common {
         let urls = CommaList::concat(&self.urls);
         Ok(BenchPlan {
             workload,
-            urls: urls.iter().map(|url| self.credentials.apply_to(&url.0)).collect::<anyhow::Result<_>>()?,
+            urls: self
+                .credentials
+                .apply_to(urls.iter().map(|url| url.0.clone()).collect())?
+                .current()
+                .to_vec(),
             connections: self.connections as usize,
             warm_up: seconds(self.warm_up_secs),
             duration: seconds(self.duration_secs),

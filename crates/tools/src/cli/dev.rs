@@ -12,7 +12,7 @@ use anyhow::{Context, bail};
 use child::Console;
 use monitor::StatusClient;
 use rs_registry_support::dir_lock::DirLock;
-use rs_registry_support::input::integer_in_range;
+use rs_registry_support::input::{MAX_FILE_BYTES, integer_in_range, read_file};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use thiserror::Error;
@@ -309,15 +309,15 @@ impl ClusterDir {
 /// Records the layout in a new directory, or checks that it matches an existing one.
 fn check_layout(dir: &Path, requested: &ClusterLayout) -> anyhow::Result<()> {
     let path = dir.join(LAYOUT_FILE);
-    let text = match fs::read_to_string(&path) {
-        Ok(text) => text,
+    let contents = match read_file(&path, MAX_FILE_BYTES) {
+        Ok(contents) => contents,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let text = toml::to_string(requested)?;
             return fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()));
         }
         Err(error) => return Err(error).context(format!("cannot read {}", path.display())),
     };
-    let stored: ClusterLayout = toml::from_str(&text).with_context(|| {
+    let stored: ClusterLayout = toml::from_slice(&contents).with_context(|| {
         format!("{} is corrupt; use a different --data-dir, or remove {}", path.display(), dir.display())
     })?;
     if stored != *requested {

@@ -182,7 +182,7 @@ async fn drain_with_failover(
     let deadline = Instant::now() + args.timeout;
     loop {
         let (mut last_error, mut unavailable) = (None, false);
-        for url in &client.nodes()? {
+        for url in &client.nodes() {
             let left = deadline.saturating_duration_since(Instant::now());
             let payload = json!(DrainRequest {
                 instances: instances.to_vec(),

@@ -43,7 +43,7 @@ pub struct ImportArgs {
     #[arg(long, value_name = "FILE", requires = "dry_run", conflicts_with = "follow")]
     from_file: Vec<PathBuf>,
 
-    /// CA certificate (PEM) for the Eureka servers [default: the system trust store]
+    /// CA certificates (PEM) for the Eureka servers [default: the system trust store]
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_FROM_CA_FILE")]
     from_ca_file: Option<PathBuf>,
 
@@ -61,7 +61,7 @@ pub struct ImportArgs {
     )]
     to: Vec<CommaList<ServerUrl>>,
 
-    /// CA certificate (PEM) for the nodes [default: the system trust store]
+    /// CA certificates (PEM) for the nodes [default: the system trust store]
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_CA_FILE")]
     ca_file: Option<PathBuf>,
 
@@ -149,7 +149,7 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
             Ok(imported) => imported,
             Err(error) if is_unavailable(&error) => {
                 let (to, ca_file) = (args.targets()?, args.ca_file.as_deref());
-                let nodes = AdminClient::new(to, ca_file, args.credentials.clone())?;
+                let nodes = AdminClient::new(to, ca_file, &args.credentials)?;
                 return Err(error.context(diagnose_unavailability(&nodes).await));
             }
             Err(error) => return Err(error),
@@ -190,8 +190,8 @@ fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<ImportSource>, BatchWrite
     let target_client = client(&args.ca_file, &to, "--ca-file")?;
     let service = |url: ServerUrl| url.or_path(SERVICE_PATH);
     let sources = from.into_iter().map(|url| ImportSource::new(source_client.clone(), service(url)));
-    let to = to.iter().map(|url| args.credentials.apply_to(url)).collect::<anyhow::Result<Vec<_>>>()?;
-    let nodes = to.into_iter().map(nodes::without_options).map(service).collect();
+    let nodes =
+        args.credentials.apply_to(to.into_iter().map(nodes::without_options).map(service).collect())?;
     Ok((sources.collect(), BatchWriter::new(target_client, nodes, WRITE_TIMEOUT)))
 }
 

@@ -3,15 +3,14 @@
 //! Users copy node URLs from client configuration, so they may end with the Eureka API path
 //! and URL options: `http://node1:8761/eureka/hold-900ms/`.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Args;
 use rs_registry_core::eureka::negotiate::{LANE, is_option};
 use rs_registry_core::registry::{LaneName, LaneNameError};
 use rs_registry_support::http_client::ServerUrl;
-use rs_registry_support::input::{CommaList, SecretParser, decode};
+use rs_registry_support::input::{CommaList, MAX_SECRET_FILE_BYTES, Reloading, SecretParser, decode};
 
 use super::admin_client::AdminClient;
 
@@ -32,7 +31,7 @@ pub struct NodesArgs {
     )]
     urls: Vec<CommaList<ServerUrl>>,
 
-    /// CA certificate (PEM) for the nodes [default: the system trust store]
+    /// CA certificates (PEM) for the nodes [default: the system trust store]
     #[arg(long, global = true, value_name = "FILE", env = "RS_REGISTRY_CA_FILE")]
     ca_file: Option<PathBuf>,
 
@@ -47,7 +46,7 @@ impl NodesArgs {
         if self.credentials.has_token() {
             urls = urls.into_iter().map(ServerUrl::without_user).collect();
         }
-        AdminClient::new(urls, self.ca_file.as_deref(), self.credentials.clone())
+        AdminClient::new(urls, self.ca_file.as_deref(), &self.credentials)
     }
 
     /// The lane specified in the URLs, for `run`. All URLs must agree.
@@ -64,12 +63,12 @@ impl NodesArgs {
 
     /// A client that does not read the credential files.
     pub fn anonymous_client(&self) -> anyhow::Result<AdminClient> {
-        AdminClient::new(CommaList::concat(&self.urls), self.ca_file.as_deref(), Credentials::default())
+        AdminClient::new(CommaList::concat(&self.urls), self.ca_file.as_deref(), &Credentials::default())
     }
 
     /// A client with the configured credentials.
     pub fn client(&self) -> anyhow::Result<AdminClient> {
-        AdminClient::new(CommaList::concat(&self.urls), self.ca_file.as_deref(), self.credentials.clone())
+        AdminClient::new(CommaList::concat(&self.urls), self.ca_file.as_deref(), &self.credentials)
     }
 }
 
@@ -93,30 +92,47 @@ impl Credentials {
         self.token_file.is_some()
     }
 
-    /// Returns `url` with any missing credentials read from the files.
-    pub fn apply_to(&self, url: &ServerUrl) -> anyhow::Result<ServerUrl> {
-        let url = url.clone();
-        match (&self.token_file, &self.password_file) {
-            (_, Some(file)) if url.lacks_password() => {
-                url.with_password(&read_secret(file)?).with_context(|| invalid_file_message(file))
-            }
-            (Some(file), _) if !url.has_user() => {
-                url.with_token(&read_secret(file)?).with_context(|| invalid_file_message(file))
-            }
-            _ => Ok(url),
+    /// Returns `urls` with any missing credentials read from the files, which are reloaded when they change.
+    /// A file that no URL needs is not read.
+    pub fn apply_to(&self, urls: Vec<ServerUrl>) -> anyhow::Result<Reloading<Vec<ServerUrl>>> {
+        let mut files: Vec<PathBuf> = urls.iter().filter_map(|url| self.file_for(url)).cloned().collect();
+        files.sort();
+        files.dedup();
+        let credentials = self.clone();
+        Reloading::new("credentials", files.clone(), MAX_SECRET_FILE_BYTES, move |contents| {
+            let apply = |url: &ServerUrl| {
+                let needed = credentials.file_for(url);
+                match files.iter().zip(contents).find(|(file, _)| Some(*file) == needed) {
+                    Some((file, secret)) => with_secret(url.clone(), secret)
+                        .with_context(|| format!("invalid credentials file {}", file.display())),
+                    None => Ok(url.clone()),
+                }
+            };
+            urls.iter().map(apply).collect()
+        })
+    }
+
+    fn file_for(&self, url: &ServerUrl) -> Option<&PathBuf> {
+        if url.has_user() {
+            self.password_file.as_ref().filter(|_| url.lacks_password())
+        } else {
+            self.token_file.as_ref()
         }
     }
 }
 
-fn invalid_file_message(file: &Path) -> String {
-    format!("invalid credentials file {}", file.display())
-}
-
-/// Reads a secret from a file, trimming surrounding whitespace.
-fn read_secret(file: &Path) -> anyhow::Result<String> {
-    let bytes = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let text = decode(&bytes).with_context(|| invalid_file_message(file))?;
-    Ok(text.trim().to_owned())
+/// Adds the contents of a file, without surrounding whitespace, as the user's password or else as a token.
+fn with_secret(url: ServerUrl, contents: &[u8]) -> anyhow::Result<ServerUrl> {
+    let text = decode(contents)?;
+    let secret = text.trim();
+    if !url.has_user() {
+        return Ok(url.with_token(secret)?);
+    }
+    // A file is briefly empty while it is rewritten, and that must not replace a working password.
+    if secret.is_empty() {
+        bail!("it is empty");
+    }
+    Ok(url.with_password(secret)?)
 }
 
 /// The paths under which nodes serve the Eureka API, longest first.
@@ -159,7 +175,13 @@ fn eureka(path: &str) -> Option<(&str, &'static str)> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+
+    fn apply(credentials: &Credentials, url: &ServerUrl) -> anyhow::Result<ServerUrl> {
+        Ok(credentials.apply_to(vec![url.clone()])?.current()[0].clone())
+    }
 
     #[test]
     fn files_supply_credentials_missing_from_the_url() {
@@ -173,17 +195,17 @@ mod tests {
         let token =
             Credentials { token_file: file("token", b"\xef\xbb\xbfci.secret\r\n"), password_file: None };
         let with_token = url("http://a").with_token("ci.secret").expect("a token");
-        assert_eq!(token.apply_to(&url("http://a")).expect("a URL"), with_token);
+        assert_eq!(apply(&token, &url("http://a")).expect("a URL"), with_token);
         let named = url("http://ann:pw@a");
-        assert_eq!(token.apply_to(&named).expect("a URL"), named);
+        assert_eq!(apply(&token, &named).expect("a URL"), named);
 
         let password = Credentials { password_file: file("password", b"p w\n"), ..token };
-        assert_eq!(password.apply_to(&url("http://ann@a")).expect("a URL"), url("http://ann:p%20w@a"));
-        assert_eq!(password.apply_to(&named).expect("a URL"), named);
-        assert_eq!(password.apply_to(&url("http://a")).expect("a URL"), with_token);
+        assert_eq!(apply(&password, &url("http://ann@a")).expect("a URL"), url("http://ann:p%20w@a"));
+        assert_eq!(apply(&password, &named).expect("a URL"), named);
+        assert_eq!(apply(&password, &url("http://a")).expect("a URL"), with_token);
 
         let empty = Credentials { token_file: file("empty", b"\n"), password_file: None };
-        let error = format!("{:#}", empty.apply_to(&url("http://a")).expect_err("no token"));
+        let error = format!("{:#}", apply(&empty, &url("http://a")).expect_err("no token"));
         assert!(error.contains("invalid credentials file") && error.contains("empty token"), "{error}");
     }
 

@@ -14,6 +14,7 @@ use rs_registry_core::registry::{InstanceKey, Status};
 use rs_registry_support::http_client::{
     ClientRequest, ClientResponse, HttpClient, HttpClientError, ServerUrl,
 };
+use rs_registry_support::input::Reloading;
 use tokio::time::{Instant, sleep};
 
 use super::source::{ImportSource, SourceError, SourceInstance, SourceListing};
@@ -30,7 +31,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(2);
 pub(crate) struct BatchWriter {
     client: HttpClient,
     /// URLs including the Eureka API path, such as `/eureka`.
-    nodes: Vec<ServerUrl>,
+    nodes: Reloading<Vec<ServerUrl>>,
     /// The index of the node that accepted the last batch.
     current: usize,
     /// Maximum tasks per batch. Reduced when a node rejects a batch as too large.
@@ -110,7 +111,7 @@ impl NodeError {
 
 impl BatchWriter {
     /// `timeout` bounds each batch, including retries across all nodes.
-    pub(crate) fn new(client: HttpClient, nodes: Vec<ServerUrl>, timeout: Duration) -> Self {
+    pub(crate) fn new(client: HttpClient, nodes: Reloading<Vec<ServerUrl>>, timeout: Duration) -> Self {
         Self { client, nodes, current: 0, max_batch_size: MAX_OUTGOING_ITEMS, timeout }
     }
 
@@ -122,7 +123,7 @@ impl BatchWriter {
     /// Reads the registry from the first node that responds.
     pub(crate) async fn read(&self) -> Result<SourceListing, WriteError> {
         let mut last_error = WriteError::NoNode;
-        for node in &self.nodes {
+        for node in self.nodes.current().iter() {
             match ImportSource::new(self.client.clone(), node.clone()).read().await {
                 Ok(reading) => return Ok(reading),
                 Err(error) => last_error = WriteError::Unreadable(error),
@@ -160,9 +161,10 @@ impl BatchWriter {
         let mut backoff = INITIAL_BACKOFF;
         loop {
             let mut last_error = None;
-            for attempt in 0..self.nodes.len() {
-                let index = (self.current + attempt) % self.nodes.len();
-                match self.post(&self.nodes[index], body.clone(), items).await {
+            let nodes = self.nodes.current();
+            for attempt in 0..nodes.len() {
+                let index = (self.current + attempt) % nodes.len();
+                match self.post(&nodes[index], body.clone(), items).await {
                     Ok(responses) => {
                         self.current = index;
                         return Ok(responses);
@@ -368,7 +370,11 @@ mod tests {
     }
 
     fn writer(nodes: Vec<ServerUrl>, timeout: Duration) -> BatchWriter {
-        BatchWriter::new(HttpClient::new(None, TEST_TIMEOUT).expect("a client"), nodes, timeout)
+        BatchWriter::new(
+            HttpClient::new(None, TEST_TIMEOUT).expect("a client"),
+            Reloading::fixed(nodes),
+            timeout,
+        )
     }
 
     fn task_result(status: u16) -> TaskResult {
