@@ -1,11 +1,12 @@
 //! A node freezes, like a paused VM, with unread requests in its sockets. The clients time out and send newer
 //! writes to another node. When the frozen node resumes, it must not apply the abandoned requests.
 
-use std::net::SocketAddr;
+use std::io::{ErrorKind, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, Connection, Document, MetricSamples, Request, until};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, until};
 use serde_json::json;
 
 const APP: &str = "FROZEN";
@@ -40,11 +41,25 @@ fn instances() -> Vec<AbandonedWriteCase> {
     ]
 }
 
-/// Sends a request and closes the connection after the read times out.
-fn send_and_abandon(request: &Request, addr: SocketAddr) {
-    let mut connection = Connection::open(addr, CLIENT_TIMEOUT).expect("kernel accepts the connection");
-    connection.send(&request.bytes(addr)).expect("kernel buffers the request");
-    connection.receive(request.method()).expect_err("frozen node must not respond");
+/// Sends a request and closes the sending side after the read times out. The node sees the same FIN as for a
+/// full close, and the test can still observe when the node is done with the connection.
+fn send_and_abandon(request: &Request, addr: SocketAddr) -> TcpStream {
+    let mut stream = TcpStream::connect(addr).expect("kernel accepts the connection");
+    stream.set_read_timeout(Some(CLIENT_TIMEOUT)).expect("set read timeout");
+    stream.write_all(&request.bytes(addr)).expect("kernel buffers the request");
+    stream.read(&mut [0]).expect_err("frozen node must not respond");
+    stream.shutdown(Shutdown::Write).expect("close the sending side");
+    stream
+}
+
+/// Waits until the node closes the connection, and asserts that it did not acknowledge the request.
+fn assert_dropped(mut stream: TcpStream) {
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("set read timeout");
+    let mut response = String::new();
+    if let Err(error) = stream.read_to_string(&mut response) {
+        assert_eq!(error.kind(), ErrorKind::ConnectionReset, "the node did not close the connection");
+    }
+    assert!(!response.starts_with("HTTP/1.1 2"), "{response}");
 }
 
 /// Waits until the node has no pending proposals and no connections other than the metrics scrape.
@@ -67,27 +82,25 @@ fn assert_latest_write_wins(cluster: &mut Cluster, index: usize, freeze_duration
     }
     let start = Instant::now();
     cluster.nodes[index].pause();
-    thread::scope(|scope| {
-        for AbandonedWriteCase { id, abandoned, status, port } in &instances {
+    let connections: Vec<TcpStream> = thread::scope(|scope| {
+        let clients = instances.iter().map(|AbandonedWriteCase { id, abandoned, status, port }| {
             scope.spawn(move || {
-                send_and_abandon(abandoned, frozen_addr);
+                let connection = send_and_abandon(abandoned, frozen_addr);
                 // If the frozen node was the leader, this has to wait for an election.
                 document(id, status, *port).register().retry_until(next, &[204]);
-            });
-        }
+                connection
+            })
+        });
+        let clients: Vec<_> = clients.collect();
+        clients.into_iter().map(|client| client.join().expect("client succeeds")).collect()
     });
     sleep(freeze_duration.saturating_sub(start.elapsed()));
     cluster.nodes[index].resume();
     // The node can look idle before it has accepted the waiting connections.
-    for AbandonedWriteCase { id, .. } in &instances {
-        let is_audit_line =
-            |line: &&str| line.contains("\"client_gone\"") && line.contains(&format!("\"{id}\""));
-        until("the abandoned write is audited", || {
-            let is_logged = cluster.nodes[index].log().lines().any(|line| is_audit_line(&line));
-            is_logged.then_some(()).ok_or(format!("no client_gone audit line for {id}"))
-        });
-    }
+    connections.into_iter().for_each(assert_dropped);
     wait_until_idle(frozen_addr);
+    // Anything that the node proposed earlier is applied before this write.
+    document("barrier", "UP", 8080).register().retry_until(frozen_addr, &[204]);
     cluster.wait_converged();
     for addr in addrs {
         for AbandonedWriteCase { id, status, port, .. } in &instances {
