@@ -12,8 +12,8 @@ use rs_registry_support::logging::AUDIT_TARGET;
 
 use crate::auth::{ANONYMOUS, Principal};
 use crate::config::AuditLevel;
-use crate::raft::propose::{ClientConnection, ProposeError, Proposer, Submission, WriteMode};
-use crate::raft::{CommittedBatch, MembershipChange, MembershipError};
+use crate::raft::propose::{ClientConnection, ProposeError};
+use crate::raft::{MembershipChange, MembershipError};
 
 /// The principal, address and connection behind a request, where known, and the reason the client supplied.
 #[derive(Debug, Clone, Default)]
@@ -56,59 +56,19 @@ impl Requester {
     }
 }
 
-/// Guard for in-flight writes. Dropping it before they complete means that the client disconnected, and logs
-/// them with the outcome `client_gone`.
-#[derive(Debug)]
-struct PendingWriteGuard<'w> {
-    audit: AuditLevel,
-    requester: &'w Requester,
-    commands: &'w [Command],
+/// Writes the audit records that the configured level selects.
+#[derive(Debug, Clone, Copy)]
+pub struct AuditLog {
+    level: AuditLevel,
 }
 
-impl PendingWriteGuard<'_> {
-    /// Disarms the guard once the outcome is known; the caller then logs the writes.
-    fn disarm(mut self) {
-        self.commands = &[];
-    }
-}
-
-impl Drop for PendingWriteGuard<'_> {
-    fn drop(&mut self) {
-        for command in self.commands {
-            self.audit.log_write(self.requester, command, Err(&ProposeError::ClientDisconnected));
-        }
-    }
-}
-
-impl AuditLevel {
-    /// Proposes a client's commands and audits them. After an error, they may still have been committed.
-    pub(crate) async fn commit(
-        self,
-        proposer: &Proposer,
-        requester: &Requester,
-        commands: &[Command],
-        mode: WriteMode,
-    ) -> Result<CommittedBatch, ProposeError> {
-        // Only renewals are deferred, and they are not attributed.
-        let author = if mode == WriteMode::Deferrable { Author::default() } else { requester.author() };
-        let submission =
-            Submission::Client { commands, author: &author, connection: &requester.connection, mode };
-        let pending_audit = PendingWriteGuard { audit: self, requester, commands };
-        let result = proposer.propose(submission).await;
-        pending_audit.disarm();
-        match &result {
-            Ok(committed) => {
-                for (command, outcome) in commands.iter().zip(&committed.outcomes) {
-                    self.log_write(requester, command, Ok((committed.log_index, outcome)));
-                }
-            }
-            Err(error) => commands.iter().for_each(|command| self.log_write(requester, command, Err(error))),
-        }
-        result
+impl AuditLog {
+    pub fn new(level: AuditLevel) -> Self {
+        Self { level }
     }
 
     /// Logs a write that was committed or whose outcome is unknown.
-    pub fn log_write(
+    pub(super) fn log_write(
         self,
         requester: &Requester,
         command: &Command,
@@ -120,7 +80,7 @@ impl AuditLevel {
         // Skip writes that definitely failed; they would flood the audit log on a node that cannot commit.
         let may_be_written =
             matches!(result, Ok(_) | Err(ProposeError::Unknown | ProposeError::ClientDisconnected));
-        let is_enabled = match self {
+        let is_enabled = match self.level {
             AuditLevel::None => false,
             AuditLevel::Changes => !is_renewal,
             AuditLevel::All => true,
@@ -158,7 +118,7 @@ impl AuditLevel {
         change: &MembershipChange,
         result: &Result<String, MembershipError>,
     ) {
-        if self == AuditLevel::None {
+        if self.level == AuditLevel::None {
             return;
         }
         let (what, node) = match change {
@@ -188,7 +148,7 @@ impl AuditLevel {
 
     /// Logs a backup, because taking one exposes the entire registry.
     pub fn log_backup(self, requester: &Requester, index: u64) {
-        if self == AuditLevel::None {
+        if self.level == AuditLevel::None {
             return;
         }
         tracing::info!(

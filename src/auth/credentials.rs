@@ -42,7 +42,7 @@ struct JwtHeader {
 }
 
 /// Deliberately not `Debug`: it holds a secret.
-pub struct Credentials {
+pub(super) struct Credentials {
     pub kind: CredentialKind,
     pub name: String,
     pub secret: Vec<u8>,
@@ -50,7 +50,7 @@ pub struct Credentials {
 
 impl Credentials {
     /// Returns `None` if the header is malformed or uses an unsupported scheme.
-    pub fn parse(header: &[u8]) -> Option<Self> {
+    pub(super) fn parse(header: &[u8]) -> Option<Self> {
         let space = header.iter().position(|byte| *byte == b' ')?;
         let (scheme, value) = (&header[..space], header[space..].trim_ascii());
         let credentials = if scheme.eq_ignore_ascii_case(b"basic") {

@@ -1,16 +1,21 @@
 //! Authentication and authorization, based on users and tokens from a hot-reloaded auth file.
 
 pub mod audit;
+mod audited_proposer;
 mod auth_file;
 mod authenticator;
 mod authorizer;
 mod credentials;
 mod denied_writes;
 mod rate_limiter;
+mod reserve;
+mod stored_secret;
+mod verifier;
 
 use std::fmt::{self, Display};
 use std::sync::Arc;
 
+pub use audited_proposer::AuditedProposer;
 pub use auth_file::{ANONYMOUS, check_token_name};
 pub use authenticator::{Accounts, AuthError, AuthVersion, Authenticator};
 use authorizer::AllowedApplications;

@@ -14,9 +14,10 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::auth::AuditedProposer;
 use crate::auth::audit::Requester;
 use crate::config::Config;
-use crate::raft::propose::{ProposeError, Proposer, WriteMode};
+use crate::raft::propose::{ProposeError, WriteMode};
 use crate::raft::{CommittedBatch, Peers};
 use crate::readers::{ReaderQuery, ReaderTracker};
 use crate::serving::ServingMonitor;
@@ -43,7 +44,7 @@ const FINISH_ATTEMPTS: usize = 3;
 /// The parts of a node that all drains share.
 pub(crate) struct DrainContext {
     pub config: Arc<Config>,
-    pub proposer: Proposer,
+    pub writes: AuditedProposer,
     pub state_machine: StateMachine,
     pub peers: Arc<Peers>,
     pub readers: Arc<ReaderTracker>,
@@ -57,7 +58,7 @@ impl DrainContext {
         requester: &Requester,
         commands: &[Command],
     ) -> Result<CommittedBatch, ProposeError> {
-        self.config.audit.commit(&self.proposer, requester, commands, WriteMode::Batch).await
+        self.writes.commit(requester, commands, WriteMode::Batch).await
     }
 }
 

@@ -12,6 +12,7 @@ use rs_registry_core::registry::{
 
 use crate::auth::Forbidden;
 use crate::http::eureka::register::DeniedAddressError;
+use crate::http::rejection::with_reason;
 use crate::http::response::{HttpResponse, empty, text, with_header};
 use crate::raft::NoQuorum;
 use crate::raft::propose::ProposeError;
@@ -73,9 +74,19 @@ pub enum HttpError {
 
 impl From<HttpError> for HttpResponse {
     fn from(error: HttpError) -> Self {
-        tracing::debug!(%error, "request rejected");
-        let with_message = |status| text(status, "text/plain", error.to_string());
+        let response = error.response();
         match error {
+            // Parser errors can quote the body.
+            HttpError::MalformedBody { .. } => with_reason(response, "cannot parse request body"),
+            error => with_reason(response, error),
+        }
+    }
+}
+
+impl HttpError {
+    fn response(&self) -> HttpResponse {
+        let with_message = |status| text(status, "text/plain", self.to_string());
+        match self {
             HttpError::NotAcceptable => empty(StatusCode::NOT_ACCEPTABLE),
             HttpError::NoContentType | HttpError::UnsupportedMediaType | HttpError::UnsupportedEncoding => {
                 with_message(StatusCode::UNSUPPORTED_MEDIA_TYPE)
@@ -85,10 +96,10 @@ impl From<HttpError> for HttpResponse {
             | HttpError::BadMetadata(_)
             | HttpError::AddressRejected(_) => with_message(StatusCode::BAD_REQUEST),
             HttpError::MalformedBody { format, content_type, reason } => {
-                let body = cannot_parse_body(format, &reason);
+                let body = cannot_parse_body(*format, reason);
                 let response = text(StatusCode::BAD_REQUEST, "application/json", body);
                 match content_type {
-                    Some(value) => with_header(response, header::CONTENT_TYPE, value),
+                    Some(value) => with_header(response, header::CONTENT_TYPE, value.clone()),
                     None => response,
                 }
             }

@@ -10,6 +10,7 @@ use rs_registry_support::input::gunzip;
 use serde::de::DeserializeOwned;
 
 use crate::http::error::HttpError;
+use crate::http::rejection::with_reason;
 use crate::http::request;
 use crate::http::response::{HttpResponse, json_error};
 use crate::http::state::AppState;
@@ -77,7 +78,10 @@ pub(crate) async fn json<T: DeserializeOwned>(
         return Err(HttpError::UnsupportedMediaType.into());
     }
     let payload = read(state, &head.headers, body).await?;
-    serde_json::from_slice(&payload.bytes).map_err(|error| json_error(StatusCode::BAD_REQUEST, error))
+    serde_json::from_slice(&payload.bytes).map_err(|error| {
+        // Replace the logged reason: parser errors can quote the body.
+        with_reason(json_error(StatusCode::BAD_REQUEST, error), "cannot parse request body")
+    })
 }
 
 /// Builds the error for an unparsable body. The response echoes the request's media type, without parameters.

@@ -14,6 +14,7 @@ use rs_registry_api::ErrorResponse;
 use rs_registry_core::view::{Page, PageChunks};
 use serde::Serialize;
 
+use crate::http::rejection::with_reason;
 use crate::http::request::joined_header;
 
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"rs-registry\", charset=\"UTF-8\"");
@@ -46,7 +47,11 @@ pub(crate) fn text(status: StatusCode, media_type: &'static str, text: impl Into
 
 /// A 400 for a path segment that is not valid UTF-8 after percent-decoding.
 pub(crate) fn not_utf8() -> HttpResponse {
-    text(StatusCode::BAD_REQUEST, "text/plain", "path segment is not valid UTF-8")
+    bad_request("path segment is not valid UTF-8".to_owned())
+}
+
+pub(crate) fn bad_request(message: String) -> HttpResponse {
+    with_reason(text(StatusCode::BAD_REQUEST, "text/plain", message.clone()), message.trim_end())
 }
 
 pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> HttpResponse {
@@ -57,7 +62,8 @@ pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> HttpResponse {
 }
 
 pub(crate) fn json_error(status: StatusCode, error: impl ToString) -> HttpResponse {
-    json(status, &ErrorResponse { error: error.to_string() })
+    let body = ErrorResponse { error: error.to_string() };
+    with_reason(json(status, &body), &body.error)
 }
 
 /// `location` must be relative to the request path, because a proxy may have added a prefix.

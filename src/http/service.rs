@@ -10,7 +10,8 @@ use axum::http::{HeaderValue, Method, Request, StatusCode, header};
 
 use crate::auth::WriteAuthorizer;
 use crate::auth::audit::Requester;
-use crate::http::response::{HttpResponse, empty, not_utf8, redirect, text, with_header};
+use crate::http::rejection::with_reason;
+use crate::http::response::{HttpResponse, bad_request, empty, not_utf8, redirect, with_header};
 use crate::http::routing::{Destination, RouteMatch, is_eureka, is_prefix};
 use crate::http::state::AppState;
 use crate::http::watch::long_poll::{LastSentIndex, LongPoll};
@@ -48,10 +49,16 @@ impl HttpService {
         &self.state.subscriptions.xds
     }
 
-    /// Whether this node accepts a new xDS stream.
-    pub fn accepts_xds_streams(&self) -> bool {
-        self.state.serving.current().serves(ClientKind::Streaming)
-            && self.state.subscriptions.xds.has_capacity()
+    pub fn is_stopping(&self) -> bool {
+        self.state.serving.is_stopping()
+    }
+
+    /// Why this node does not accept a new xDS stream, or `None` if it does.
+    pub fn xds_rejection_reason(&self) -> Option<&'static str> {
+        if !self.state.serving.current().serves(ClientKind::Streaming) {
+            return Some("this node is not caught up, or is shutting down");
+        }
+        (!self.state.subscriptions.xds.has_capacity()).then_some("max_xds_streams is reached")
     }
 
     pub async fn handle<B>(&self, request: Request<B>) -> HttpResponse
@@ -135,16 +142,22 @@ impl HttpService {
             }
             // CONNECT has no path.
             Destination::MethodNotAllowed(methods) if !request.uri().path().is_empty() => {
-                let is_options = request.method() == Method::OPTIONS;
-                let status = if is_options { StatusCode::OK } else { StatusCode::METHOD_NOT_ALLOWED };
-                return with_header(empty(status), header::ALLOW, methods.allow());
+                let response = if request.method() == Method::OPTIONS {
+                    empty(StatusCode::OK)
+                } else {
+                    with_reason(
+                        empty(StatusCode::METHOD_NOT_ALLOWED),
+                        "the route does not support this method",
+                    )
+                };
+                return with_header(response, header::ALLOW, methods.allow());
             }
             Destination::MethodNotAllowed(_) | Destination::NotFound => match dashboard_location(&request) {
                 Some(location) => return redirect(&location),
-                None => empty(StatusCode::NOT_FOUND),
+                None => with_reason(empty(StatusCode::NOT_FOUND), "no such route"),
             },
             Destination::NotUtf8 => not_utf8(),
-            Destination::BadOption(error) => text(StatusCode::BAD_REQUEST, "text/plain", error.to_string()),
+            Destination::BadOption(error) => bad_request(error.to_string()),
         };
         if is_non_eureka_head { without_body(response) } else { response }
     }

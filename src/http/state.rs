@@ -7,7 +7,8 @@ use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::WallClock;
 use tokio::sync::{Semaphore, watch};
 
-use crate::auth::WriteAuthorizer;
+use crate::auth::audit::AuditLog;
+use crate::auth::{AuditedProposer, WriteAuthorizer};
 use crate::config::Config;
 use crate::drain::{DrainContext, MAX_CONCURRENT_DRAINS};
 use crate::health::HealthMonitor;
@@ -32,7 +33,10 @@ pub struct AppState {
     pub consensus: Consensus,
     pub state_machine: StateMachine,
     pub metrics: Arc<Metrics>,
+    /// For the node's own writes. Those of clients go through [`AppState::commit`].
     pub proposer: Proposer,
+    pub(super) client_writes: AuditedProposer,
+    pub audit: AuditLog,
     pub linearizer: Linearizer,
     pub write_permissions: WriteAuthorizer,
     /// Decides which kinds of clients this node serves.
@@ -86,6 +90,8 @@ impl AppState {
         let view_source = state_machine.clone();
         let readers = Arc::new(ReaderTracker::new(move || view_source.view(), has_run_before));
         let serving = Arc::new(ServingMonitor::from_consensus(consensus.clone()));
+        let audit = AuditLog::new(config.audit);
+        let client_writes = AuditedProposer::new(proposer.clone(), audit);
         let subscriptions = SubscriptionState {
             long_polls: LongPolls::new(config.max_held_requests),
             snapshots: WatchSnapshots::default(),
@@ -97,7 +103,7 @@ impl AppState {
             ),
             drains: Arc::new(DrainContext {
                 config: shared_config.clone(),
-                proposer: proposer.clone(),
+                writes: client_writes.clone(),
                 state_machine: state_machine.clone(),
                 peers: cluster.peers.clone(),
                 readers: readers.clone(),
@@ -127,6 +133,8 @@ impl AppState {
             consensus,
             state_machine,
             proposer,
+            client_writes,
+            audit,
             serving,
             readers,
             misconfigurations: MisconfigurationLog::default(),

@@ -1,9 +1,12 @@
 //! Authorizes, proposes and audits writes. Every write handler passes through here: single commands via
 //! [`AppState::write`], batches per item, and drains as a whole.
 
+mod outcome_log;
+
 use std::collections::BTreeSet;
 use std::slice;
 
+use outcome_log::OutcomeLog;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{AppName, CommandOutcome, vip_names};
 
@@ -35,7 +38,12 @@ impl AppState {
         commands: &[Command],
         mode: WriteMode,
     ) -> Result<CommittedBatch, ProposeError> {
-        self.config.audit.commit(&self.proposer, requester, commands, mode).await
+        let outcome_log = OutcomeLog::begin(&self.state_machine, commands);
+        let committed = self.client_writes.commit(requester, commands, mode).await?;
+        if let Some(outcome_log) = outcome_log {
+            outcome_log.finish(&self.state_machine, requester, commands, &committed);
+        }
+        Ok(committed)
     }
 
     /// Returns the command if the requester may write it.

@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, Document, Request, applications, until};
+use rs_registry_testkit::{Cluster, Connection, Document, MetricSamples, Request, applications, until};
 use serde_json::{Value, json};
 
 /// Instance statuses, keyed by application and instance ID.
@@ -268,6 +268,47 @@ fn shutdown_closes_streams_with_retry_hint() {
     while watcher.read() {}
     assert!(watcher.retry.is_some_and(|ms| ms < 1000), "{:?}", watcher.retry);
     assert!(!cluster.nodes[0].log().contains("timed out draining"), "the node waited for the watcher");
+}
+
+#[test]
+fn requests_released_by_a_shutdown_close_their_connection() {
+    let mut cluster = Cluster::start(3);
+    // The leader hands over before it closes connections, so it releases these requests well before that.
+    let leader = cluster.leader();
+    let addr = cluster.addrs()[leader];
+    register(addr, "ORDERS", "a", "UP");
+    let send = |request: Request| {
+        let mut connection = Connection::open(addr, Duration::from_secs(60)).expect("connect");
+        connection.send(&request.bytes(addr)).expect("send request");
+        connection
+    };
+    let document = Document::new("ORDERS", "a");
+    let drain = send(Request::put(&format!(
+        "{}/status?value=OUT_OF_SERVICE&wait=readers&settle=10m",
+        document.path()
+    )));
+    until("the drain has started", || match document.read().expect(addr).text() {
+        text if text.contains("OUT_OF_SERVICE") => Ok(()),
+        text => Err(text),
+    });
+    let delta = send(Request::get("/eureka/apps/delta")).receive("GET").expect("response");
+    assert_eq!(delta.header("connection"), None);
+    let position = poll(addr, "app=BILLING")["position"].as_str().expect("position").to_owned();
+    let watch = send(Request::get(&format!("/api/watch?app=BILLING&wait=5m&position={position}")));
+    let tag = delta.header("etag").expect("ETag");
+    let long_poll = send(Request::get("/eureka/hold-30s/apps/delta").header("If-None-Match", tag));
+    until("both polls wait", || {
+        let samples = MetricSamples::scrape(addr);
+        match ["rs_registry_held_requests", "rs_registry_watchers"].map(|name| samples.value(name) as u64) {
+            [1, 1] => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
+    assert!(cluster.nodes[leader].terminate().success());
+    for (name, mut connection) in [("long poll", long_poll), ("watch", watch), ("drain", drain)] {
+        let response = connection.receive("GET").expect(name);
+        assert_eq!(response.header("connection"), Some("close"), "{name}: {}", response.status);
+    }
 }
 
 pub fn poll(addr: SocketAddr, query: &str) -> Value {

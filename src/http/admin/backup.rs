@@ -54,7 +54,7 @@ pub(crate) async fn backup(state: &AppState, request: Request<Body>) -> HttpResp
     let Ok(Some(captured)) = capture.await else {
         return unavailable("this node has no registry data yet");
     };
-    state.config.audit.log_backup(&Requester::from_extensions(request.extensions()), captured.index());
+    state.audit.log_backup(&Requester::from_extensions(request.extensions()), captured.index());
     stream_backup(captured, permit)
 }
 

@@ -254,7 +254,7 @@ async fn change_membership(
     change: MembershipChange,
 ) -> HttpResponse {
     let (consensus, peers) = (state.consensus.clone(), state.cluster.peers.clone());
-    let (audit, requester) = (state.config.audit, requester.clone());
+    let (audit, requester) = (state.audit, requester.clone());
     // Spawned so that the audit line is written even if the client disconnects. Timeouts bound the task.
     let task = tokio::spawn(async move {
         let result = if requester.connection.is_disconnected() {

@@ -29,6 +29,7 @@ use crate::auth::{Principal, Role};
 use crate::dashboard::{Asset, CounterTotals, RateHistory, cluster_summary, inline_script_hash};
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary};
 use crate::http::admin::{cluster, probes};
+use crate::http::rejection::with_reason;
 use crate::http::request::{QueryParameters, joined_header};
 use crate::http::response::{
     HttpResponse, empty, matches_if_none_match, not_modified, redirect, text, unauthorized, with_header,
@@ -122,7 +123,7 @@ pub async fn send_dashboard_events(state: Arc<AppState>) {
 pub(crate) async fn stream_events(state: &Arc<AppState>, extensions: &Extensions) -> HttpResponse {
     let Ok(permit) = state.operators.dashboard_feed.permits.clone().try_acquire_owned() else {
         return with_header(
-            empty(StatusCode::SERVICE_UNAVAILABLE),
+            with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), "too many open dashboards"),
             header::RETRY_AFTER,
             HeaderValue::from_static("5"),
         );

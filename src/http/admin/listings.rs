@@ -24,6 +24,7 @@ use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary, with_monitor};
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::error::HttpError;
 use crate::http::eureka::read;
+use crate::http::rejection::with_reason;
 use crate::http::request::{self, QueryParameters};
 use crate::http::response::{HttpResponse, empty, json as json_response, json_error, with_header};
 use crate::http::state::AppState;
@@ -41,7 +42,7 @@ pub(crate) async fn scan<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, HttpResponse> {
     let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
-        let busy = empty(StatusCode::SERVICE_UNAVAILABLE);
+        let busy = with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), "too many concurrent listings");
         return Err(with_header(busy, header::RETRY_AFTER, HeaderValue::from_static("1")));
     };
     blocking(work).await.map_err(|_| empty(StatusCode::INTERNAL_SERVER_ERROR))

@@ -16,7 +16,7 @@ use crate::changes::InstanceFilter;
 use crate::http::admin::listings::listing;
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
-use crate::http::response::{HttpResponse, json as json_response, text};
+use crate::http::response::{HttpResponse, bad_request, json as json_response};
 use crate::http::state::AppState;
 use crate::http::watch::watchers::candidates;
 use crate::serving::ClientKind;
@@ -27,7 +27,7 @@ pub(crate) async fn handle(state: &Arc<AppState>, query: Option<&str>) -> HttpRe
     let mut filter = InstanceFilter::default();
     for (name, values) in QueryParameters::new(query).pairs() {
         if let Err(error) = filter.add(&name, &values) {
-            return text(StatusCode::BAD_REQUEST, "text/plain", format!("{error}\n"));
+            return bad_request(format!("{error}\n"));
         }
     }
     if !state.serving.current().serves(ClientKind::NoFailover) {

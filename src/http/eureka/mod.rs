@@ -17,6 +17,7 @@ use rs_registry_core::view::{FetchKind, PageQuery, Resource};
 
 use crate::auth::audit::Requester;
 use crate::http::error::HttpError;
+use crate::http::rejection::with_reason;
 use crate::http::request::{self, InstancePath, QueryParameters};
 use crate::http::request_body;
 use crate::http::response::{HttpResponse, empty, not_utf8};
@@ -96,6 +97,8 @@ pub(crate) async fn handle(
             Box::pin(replication::replicate(state, requester, lane.as_ref(), headers, body)).await
         }
         // Sets the status of an AWS Auto Scaling group. Eureka servers outside AWS also return 400.
-        EurekaAction::SetAsg => Ok(empty(StatusCode::BAD_REQUEST)),
+        EurekaAction::SetAsg => {
+            Ok(with_reason(empty(StatusCode::BAD_REQUEST), "Auto Scaling groups are not supported"))
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! Admission checks that run before a handler: per-address rate limit, in-flight limit, authentication and
-//! role.
+//! Admission checks that run before a handler: per-address rate limit, authentication, role and in-flight
+//! limit.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -13,6 +13,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::auth::audit::Requester;
 use crate::auth::{AuthError, AuthVersion, Authenticator, Principal, RateLimiter, Role, WriteAuthorizer};
 use crate::config::Config;
+use crate::http::rejection::{log_stream_rejection, with_reason};
 use crate::http::request::ConnectedClient;
 use crate::http::response::{HttpResponse, empty, text, unauthorized, with_header};
 use crate::http::route_table::EurekaAction;
@@ -26,6 +27,8 @@ const UNAUTHORIZED_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-regi
 
 /// Fetch metadata header with which browsers mark a request as same-origin or cross-site.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+const RATE_LIMIT_REASON: &str = "client_requests_per_second is exceeded for this address";
 
 /// Shared by all connections.
 pub struct AccessControl {
@@ -57,14 +60,11 @@ impl AccessControl {
             return Ok((None, Requester::default()));
         };
         if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
-            return Err(retry_after(StatusCode::TOO_MANY_REQUESTS, wait));
+            return Err(with_reason(retry_after(StatusCode::TOO_MANY_REQUESTS, wait), RATE_LIMIT_REASON));
         }
         if required_role > Role::Read && is_cross_site(request.headers()) {
-            return Err(empty(StatusCode::FORBIDDEN));
+            return Err(with_reason(empty(StatusCode::FORBIDDEN), "cross-site write from a browser"));
         }
-        let Ok(permit) = self.in_flight.try_acquire() else {
-            return Err(retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO));
-        };
         if target.is_watch()
             && let Some(authenticator) = &self.authenticator
         {
@@ -81,12 +81,18 @@ impl AccessControl {
             let forbidden = write_permissions.deny_for_role(principal, from.ip(), required_role, application);
             // Clients parse the body of any renewal response as an instance.
             let is_renewal = target.destination == Destination::Eureka(EurekaAction::Renew);
-            return Err(if is_renewal {
+            let response = if is_renewal {
                 empty(StatusCode::FORBIDDEN)
             } else {
                 text(StatusCode::FORBIDDEN, "text/plain", forbidden.to_string())
-            });
+            };
+            return Err(with_reason(response, forbidden));
         }
+        // Acquired last, so that requests that wait for a password verification cannot use up the permits.
+        let Ok(permit) = self.in_flight.try_acquire() else {
+            let response = retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO);
+            return Err(with_reason(response, "max_requests_in_flight is reached"));
+        };
         let requester = target.needs_requester().then(|| Requester {
             principal,
             from: Some(from),
@@ -104,12 +110,13 @@ impl AccessControl {
         from: SocketAddr,
     ) -> Result<Option<AuthVersion>, AuthError> {
         if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
+            log_stream_rejection(from, RATE_LIMIT_REASON);
             return Err(AuthError::RateLimited(wait));
         }
         // Subscribe before verifying credentials so that no later change is missed.
         let permissions = self.authenticator.as_ref().map(Authenticator::auth_version);
         // Every role has read access.
-        self.authenticate(headers, from).await?;
+        self.authenticate(headers, from).await.inspect_err(|error| log_stream_rejection(from, error))?;
         Ok(permissions)
     }
 
@@ -147,11 +154,14 @@ fn is_cross_site(headers: &HeaderMap) -> bool {
 }
 
 fn rejection_response(rejection: &AuthError, headers: &HeaderMap) -> HttpResponse {
-    match rejection {
-        AuthError::InvalidCredentials => unauthorized(headers, UNAUTHORIZED_PAGE),
+    let response = match rejection {
+        AuthError::MissingCredentials | AuthError::MalformedCredentials | AuthError::InvalidCredentials => {
+            unauthorized(headers, UNAUTHORIZED_PAGE)
+        }
         AuthError::Busy => retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO),
         AuthError::RateLimited(wait) => retry_after(StatusCode::TOO_MANY_REQUESTS, *wait),
-    }
+    };
+    with_reason(response, rejection)
 }
 
 /// Rounds `wait` up to whole seconds, with a minimum of one.

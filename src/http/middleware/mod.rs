@@ -16,10 +16,12 @@ use access_control::AccessControl;
 use cors::Cors;
 use delivery::{PendingDelivery, TrackedBody};
 use hyper::body::Incoming;
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::{Request, Response};
 use tokio::sync::SemaphorePermit;
 
 use crate::config::Config;
+use crate::http::rejection::RequestSummary;
 use crate::http::request::{ConnectedClient, SingleRequestSlot};
 use crate::http::response::LongPollDuration;
 use crate::http::routing::RouteMatch;
@@ -64,8 +66,17 @@ impl Pipeline {
             return response.map(TrackedBody::from);
         }
         let allowed_origin = cors.allowed_origin(request.headers());
+        let summary = RequestSummary::capture(&request, client.from);
         let finish = |response, reading| {
-            let response = cors.add_headers(response, allowed_origin);
+            let mut response = cors.add_headers(response, allowed_origin);
+            if let Some(summary) = summary {
+                summary.log_if_rejected(&response);
+            }
+            // A shutdown releases long polls and drains before it closes connections. Without this header, the
+            // client or its proxy would send the next request on a connection that is about to close.
+            if service.is_stopping() {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
             pending_delivery.track(response, reading, target.reads_all(), service.cluster_mark())
         };
 

@@ -24,6 +24,7 @@ use tower::Service;
 
 use crate::auth::AuthError;
 use crate::http::middleware::access_control::AccessControl;
+use crate::http::rejection::log_stream_rejection;
 use crate::http::server::client_stream::ClientIo;
 use crate::http::server::read_ahead::RewindStream;
 use crate::xds::{XdsCaller, XdsServer, XdsService, ads_method_for};
@@ -118,6 +119,7 @@ impl Http2Port {
     async fn handle(&self, mut request: Request<Incoming>, shared: &Http2ConnectionState) -> Response<Body> {
         let content_type = request.headers().get(header::CONTENT_TYPE).map(|value| value.as_bytes());
         if !content_type.is_some_and(|value| value.starts_with(b"application/grpc")) {
+            log_stream_rejection(shared.from, "HTTP/2 is served only for gRPC");
             let include_body = shared.rejection_bodies.try_acquire().map(SemaphorePermit::forget).is_ok();
             let reason =
                 if include_body { Body::new(PlainBody::from(NON_XDS_MESSAGE)) } else { Body::empty() };
@@ -140,6 +142,7 @@ impl Http2Port {
             Ok(response) => {
                 let status = Status::from_header_map(response.headers());
                 if status.is_some_and(|status| status.code() == Code::ResourceExhausted) {
+                    log_stream_rejection(shared.from, "max_xds_streams is reached");
                     shared.stream_limit_reached.notify_one();
                 }
                 response
@@ -151,9 +154,11 @@ impl Http2Port {
 
 fn status(rejection: &AuthError) -> Status {
     match rejection {
-        AuthError::InvalidCredentials => Status::unauthenticated(
-            "send the credentials of a user or token with the read role in the authorization metadata",
-        ),
+        AuthError::MissingCredentials | AuthError::MalformedCredentials | AuthError::InvalidCredentials => {
+            Status::unauthenticated(
+                "send the credentials of a user or token with the read role in the authorization metadata",
+            )
+        }
         AuthError::Busy => Status::unavailable("too many concurrent authentication attempts; retry later"),
         AuthError::RateLimited(wait) => {
             Status::resource_exhausted(format!("too many requests from this address; retry in {wait:?}"))

@@ -30,6 +30,7 @@ use crate::http::middleware::idle_marker::IdleMarker;
 use crate::http::middleware::instrumented::InstrumentedService;
 use crate::http::middleware::normalize_path::NormalizePath;
 use crate::http::middleware::{ConnectionState, Pipeline};
+use crate::http::rejection::log_stream_rejection;
 use crate::http::request::ConnectedClient;
 use crate::http::routing::RouteMatch;
 use crate::http::server::client_stream::{ClientIo, ClientStream, lingering, with_write_timeout};
@@ -129,7 +130,11 @@ impl ClientPort {
             // HTTP/2 connections end with the xDS service.
             drop(stop);
             // If the connection closes before the HTTP/2 handshake, the client tries its next address.
-            if !is_single_request && self.service.accepts_xds_streams() {
+            if is_single_request {
+                log_stream_rejection(from, "max_connections is almost reached");
+            } else if let Some(reason) = self.service.xds_rejection_reason() {
+                log_stream_rejection(from, reason);
+            } else {
                 Box::pin(self.http2.serve(HookedStream { stream, hook: input }, from)).await;
             }
             return;

@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout};
 use crate::auth::audit::Requester;
 use crate::drain::{Drain, DrainOutcome, DrainProgress, DrainTimeouts, MAX_LISTED, advice};
 use crate::http::error::HttpError;
+use crate::http::rejection::with_reason;
 use crate::http::request::{QueryParameters, key, reason};
 use crate::http::request_body;
 use crate::http::response::{
@@ -85,7 +86,9 @@ async fn run_to_completion(mut drain: Drain) -> HttpResponse {
             DrainOutcome::BackInService(_) => StatusCode::CONFLICT,
             DrainOutcome::ShuttingDown => {
                 let retry = HeaderValue::from_static("1");
-                return with_header(empty(StatusCode::SERVICE_UNAVAILABLE), header::RETRY_AFTER, retry);
+                let response =
+                    with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), "this node is shutting down");
+                return with_header(response, header::RETRY_AFTER, retry);
             }
         };
         let mut response = json_response(status, &drain_status(&drain, &progress));

@@ -1,4 +1,4 @@
-//! Role-based access control and the audit log.
+//! Role-based access control, the audit log, and the debug log of rejections.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -236,7 +236,7 @@ fn every_write_is_audited_and_names_cannot_forge_lines() {
     assert_eq!(status(document.cancel(), &bearer(&format!("ci.{PASSWORD}")), addr), 200);
     assert_eq!(status(document.cancel(), &writer, addr), 404);
 
-    let audited: Vec<Value> = audit_lines(&cluster.nodes[0]);
+    let audited: Vec<Value> = audit_lines(&cluster.nodes[0], 3);
     let seen: Vec<_> = audited
         .iter()
         .map(|line| (line["who"].as_str(), line["what"].as_str(), line["outcome"].as_str()))
@@ -261,13 +261,78 @@ fn renewals_are_audited_with_audit_all() {
     let document = Document::new("AUDIT", "i-1");
     assert_eq!(document.register().expect(cluster.addrs()[0]).status, 204);
     assert_eq!(document.renew().expect(cluster.addrs()[0]).status, 200);
-    let audited = audit_lines(&cluster.nodes[0]);
+    let audited = audit_lines(&cluster.nodes[0], 2);
     let seen: Vec<_> = audited.iter().map(|line| (line["who"].as_str(), line["what"].as_str())).collect();
     assert_eq!(seen, [(Some("anonymous"), Some("register")), (Some("anonymous"), Some("renew"))]);
 }
 
-fn audit_lines(node: &Node) -> Vec<Value> {
+#[test]
+fn debug_log_explains_decisions_without_secrets() {
+    const SECRET: &str = "s3cr3t-value";
+    let dir = tempfile::tempdir().expect("create temp dir");
+    let flags = ["--log-filter", "warn,rs_registry::http=debug", "--self-preservation", "false"];
+    let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &flags);
+    let (node, addr, writer) = (&cluster.nodes[0], cluster.addrs()[0], basic("writer", PASSWORD));
+    let explains = |request: Request, credentials: &Credentials, expected: u16, field: &str, text: &str| {
+        let skipped = log_lines(node).len();
+        assert_eq!(status(request, credentials, addr), expected, "{text}");
+        let line = until(&format!("{text:?} is logged"), || {
+            let mut lines = log_lines(node).into_iter().skip(skipped);
+            let is_match = |line: &Value| line[field].as_str().is_some_and(|value| value.contains(text));
+            lines.find(|line| line["level"] == "DEBUG" && is_match(line)).ok_or_else(|| node.log())
+        });
+        assert!(line["from"].as_str().is_some_and(|from| from.starts_with("127.0.0.1:")), "{line}");
+        line
+    };
+    let document = |id| {
+        let metadata = json!({"password": SECRET});
+        Document::new("WHY", id).set("metadata", metadata).set("lastDirtyTimestamp", json!("1000"))
+    };
+    let one = document("i-1");
+
+    explains(one.renew(), &writer, 404, "reason", "not registered");
+    let line = explains(one.register(), &writer, 204, "effect", "created");
+    assert_eq!(
+        (&line["app"], &line["instance"], &line["status"]),
+        (&json!("WHY"), &json!("i-1"), &json!("UP"))
+    );
+    explains(one.register(), &writer, 204, "effect", "same document");
+    let newer = Request::put(&format!("{}?lastDirtyTimestamp=2000", one.path()));
+    let line = explains(newer, &writer, 404, "reason", "lastDirtyTimestamp is newer");
+    assert_eq!((&line["last_dirty_ms"], &line["stored_dirty_ms"]), (&json!(2000), &json!(1000)));
+    explains(document("i-1").set("status", json!("UNKNOWN")).register(), &writer, 204, "effect", "replaced");
+    explains(one.renew(), &writer, 404, "reason", "status is UNKNOWN");
+    let short = document("i-2").lease_secs(1);
+    assert_eq!(status(short.register(), &writer, addr), 204);
+    short.read().with(&writer).retry_until(addr, &[404]);
+    explains(short.renew(), &writer, 404, "reason", "the lease expired");
+
+    let put_metadata = || Request::put(&format!("{}/metadata?token={SECRET}", one.path()));
+    let line = explains(put_metadata(), &Credentials::default(), 401, "error", "no credentials");
+    let path = json!(format!("{}/metadata", one.path()));
+    assert_eq!((&line["method"], &line["path"], &line["status"]), (&json!("PUT"), &path, &json!(401)));
+    explains(put_metadata(), &bearer(SECRET), 401, "error", "malformed Authorization header");
+    explains(put_metadata(), &basic("writer", SECRET), 401, "error", "wrong secret");
+    explains(put_metadata(), &basic("reader", PASSWORD), 403, "error", "has the read role");
+    explains(put_metadata().header("Sec-Fetch-Site", "cross-site"), &writer, 403, "error", "cross-site");
+    explains(Request::get("/eureka/apps?consistency=x"), &writer, 400, "error", "parameter consistency");
+    explains(Request::get("/api/watch?wait=1h"), &writer, 400, "error", "too long");
+    explains(Request::get("/eureka/nothing"), &writer, 404, "error", "no such route");
+    let quoted_by_parser = Request::post("/api/drains").json(format!("\"{SECRET}\""));
+    explains(quoted_by_parser, &writer, 400, "error", "cannot parse request body");
     let log = node.log();
-    let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    lines.filter(|line| line["target"] == "rs_registry::audit").collect()
+    assert!(!log.contains(SECRET) && !log.contains(PASSWORD), "{log}");
+}
+
+fn log_lines(node: &Node) -> Vec<Value> {
+    node.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
+}
+
+/// Waits for at least `count` audit lines, and returns all of them.
+fn audit_lines(node: &Node, count: usize) -> Vec<Value> {
+    until("the writes are audited", || {
+        let mut lines = log_lines(node);
+        lines.retain(|line| line["target"] == "rs_registry::audit");
+        if lines.len() >= count { Ok(lines) } else { Err(format!("{lines:?}")) }
+    })
 }

@@ -1,15 +1,26 @@
 //! Per-client rate limits and the concurrency limit.
 
+use std::fs;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::users::{PASSWORD, basic, start_node_with_auth};
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, hash_secret, start_node_with_auth};
 use rs_registry_testkit::{Cluster, Connection, Document, Request, StopOnDrop, until};
 
 #[test]
 fn rate_limit_returns_429_and_exempts_probes() {
-    let cluster = Cluster::start_with(1, &["--client-requests-per-second", "1", "--client-burst", "5"]);
+    let cluster = Cluster::start_with(
+        1,
+        &[
+            "--client-requests-per-second",
+            "1",
+            "--client-burst",
+            "5",
+            "--log-filter",
+            "rs_registry::http=debug",
+        ],
+    );
     let addr = cluster.addrs()[0];
     let responses: Vec<_> = (0..12).map(|_| Request::get("/eureka/apps").expect(addr)).collect();
     let rejected: Vec<_> = responses.iter().filter(|response| response.status == 429).collect();
@@ -19,6 +30,7 @@ fn rate_limit_returns_429_and_exempts_probes() {
     for _ in 0..12 {
         assert_eq!(Request::get("/readyz").expect(addr).status, 200);
     }
+    cluster.nodes[0].wait_for_log("client_requests_per_second is exceeded");
 }
 
 #[test]
@@ -87,4 +99,68 @@ fn renewals_stay_fast_during_password_flood() {
     let (guesses, shed) = (guesses.into_inner(), shed.into_inner());
     println!("{shed} of {guesses} guesses were turned away unverified");
     assert!(shed > 0, "all {guesses} guesses were verified");
+}
+
+/// Together they send more distinct credentials than one address may have verified in a burst.
+const STALE_CLIENTS: usize = 80;
+
+/// All clients share one address, as behind a proxy.
+#[test]
+fn stale_passwords_do_not_lock_out_valid_clients_after_a_reload_or_restart() {
+    let dir = tempfile::tempdir().expect("create temp dir");
+    let file = dir.path().join("auth.toml");
+    let mut cluster = start_node_with_auth(&file, &[]);
+    let addr = cluster.addrs()[0];
+    let original = fs::read_to_string(&file).expect("read auth file");
+    let set_shop_password = |password: &str| {
+        let hash = hash_secret(password);
+        let shop = format!("[[user]]\nname = \"shop\"\npassword_hash = \"{hash}\"\nrole = \"write\"\n");
+        let staged = dir.path().join("staged");
+        fs::write(&staged, format!("{original}{shop}")).expect("write auth file");
+        fs::rename(staged, &file).expect("replace auth file");
+    };
+    let read = |credentials| Request::get("/eureka/apps/delta").with(credentials);
+    let (old, new) = (basic("shop", "old password"), basic("shop", "new password"));
+    let unchanged = [basic("reader", PASSWORD), basic("writer", PASSWORD), bearer(&format!("ci.{PASSWORD}"))];
+    set_shop_password("old password");
+    for credentials in unchanged.iter().chain([&old]) {
+        read(credentials).retry_until(addr, &[200]);
+    }
+
+    let stop = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let _stop_clients = StopOnDrop(&stop);
+        for client in 0..STALE_CLIENTS {
+            let request = Request::get("/eureka/apps/delta").with(&match client % 8 {
+                0 => old.clone(),
+                1 => basic("writer", "stale password"),
+                2 => bearer("ci.stale-token"),
+                _ => basic(&format!("removed-{client}"), PASSWORD),
+            });
+            let stop = &stop;
+            scope.spawn(move || {
+                while !stop.load(Ordering::Relaxed) {
+                    // This fails while the node restarts.
+                    drop(request.send(addr));
+                    thread::sleep(Duration::from_millis(250));
+                }
+            });
+        }
+        set_shop_password("new password");
+        until("the old password is rejected", || match read(&old).expect(addr).status {
+            401 => Ok(()),
+            other => Err(other.to_string()),
+        });
+        for credentials in &unchanged {
+            assert_eq!(read(credentials).expect(addr).status, 200, "after the reload: {credentials:?}");
+        }
+
+        cluster.nodes[0].restart();
+        // On a slow machine, a verification can outlast the request that started it.
+        let passes = |credentials| (0..3).any(|_| read(credentials).expect(addr).status == 200);
+        for credentials in unchanged.iter().chain([&new]) {
+            assert!(passes(credentials), "after the restart: {credentials:?}");
+        }
+        assert_ne!(read(&old).expect(addr).status, 200);
+    });
 }

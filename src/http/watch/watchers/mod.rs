@@ -20,8 +20,9 @@ use tokio::time::timeout;
 
 use crate::auth::AuthVersion;
 use crate::changes::{ChangeListener, FeedPosition, InstanceFilter, QualifiedPosition};
+use crate::http::rejection::with_reason;
 use crate::http::request::{QueryParameters, SingleRequestSlot, joined_header};
-use crate::http::response::{HttpResponse, empty, text, with_header};
+use crate::http::response::{HttpResponse, bad_request, empty, text, with_header};
 use crate::http::state::AppState;
 use crate::http::watch::reading::ReaderIdentity;
 use crate::readers::{Interest, SubscriberGuard};
@@ -33,23 +34,28 @@ const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering
 pub(crate) async fn handle(state: &Arc<AppState>, head: &Parts) -> HttpResponse {
     let request = match WatchRequest::parse(head, state.state_machine.cluster_tag()) {
         Ok(request) => request,
-        Err(message) => return text(StatusCode::BAD_REQUEST, "text/plain", message + "\n"),
+        Err(message) => return bad_request(message + "\n"),
     };
     let accept = joined_header(&head.headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
     let is_stream = accept.contains("text/event-stream");
     let is_single_request = head.extensions.get::<SingleRequestSlot>().is_some();
-    let can_start = !state.serving.is_stopping()
-        && state.serving.current().serves(ClientKind::Polling)
-        && !is_single_request;
-    match (is_stream, can_start) {
-        (true, true) => events(stream::events(state, request)),
+    let rejection = if state.serving.is_stopping() {
+        Some("this node is shutting down")
+    } else if !state.serving.current().serves(ClientKind::Polling) {
+        Some("this node has no registry data yet")
+    } else {
+        is_single_request.then_some("max_connections is almost reached")
+    };
+    match (is_stream, rejection) {
+        (true, None) => events(stream::events(state, request)),
         // EventSource gives up after an error status, but reconnects when a stream ends.
-        (true, false) => {
-            events(frames::retry(if is_single_request { 5000 } else { reconnect_jitter_ms() }).into())
+        (true, Some(reason)) => {
+            let retry = frames::retry(if is_single_request { 5000 } else { reconnect_jitter_ms() });
+            with_reason(events(retry.into()), reason)
         }
-        (false, true) => poll::handle(state, request).await,
-        (false, false) => with_header(
-            empty(StatusCode::SERVICE_UNAVAILABLE),
+        (false, None) => poll::handle(state, request).await,
+        (false, Some(reason)) => with_header(
+            with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), reason),
             header::RETRY_AFTER,
             HeaderValue::from_static("1"),
         ),

@@ -1,0 +1,68 @@
+//! Logs at debug level why a request was rejected.
+//!
+//! The code that rejects a request attaches the reason with [`with_reason`], and the middleware logs it with
+//! the client's address and the path. Neither allocates while the level is disabled. A reason must not quote
+//! headers or the body, and the query string is omitted, because all of them can contain secrets.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+
+use axum::http::{Method, Request, Response};
+use tracing::Level;
+
+const TARGET: &str = "rs_registry::http::error";
+/// Longer paths are truncated.
+const MAX_PATH_CHARS: usize = 512;
+
+/// Response extension.
+#[derive(Clone)]
+struct RejectionReason(String);
+
+fn is_enabled() -> bool {
+    tracing::enabled!(target: TARGET, Level::DEBUG)
+}
+
+pub(crate) fn with_reason<B>(mut response: Response<B>, reason: impl Display) -> Response<B> {
+    if is_enabled() {
+        response.extensions_mut().insert(RejectionReason(reason.to_string()));
+    }
+    response
+}
+
+/// Logs why an xDS stream, or a connection for one, was rejected.
+pub(crate) fn log_stream_rejection(from: SocketAddr, reason: impl Display) {
+    tracing::debug!(target: TARGET, %from, error = reason.to_string(), "xDS stream rejected");
+}
+
+/// Identifies a request in the log, after the handler has consumed it.
+pub(crate) struct RequestSummary {
+    from: SocketAddr,
+    method: Method,
+    path: String,
+}
+
+impl RequestSummary {
+    /// Returns `None` if rejections are not logged. Boxed to keep the per-connection future small.
+    pub(crate) fn capture<B>(request: &Request<B>, from: SocketAddr) -> Option<Box<Self>> {
+        is_enabled().then(|| {
+            let path = request.uri().path().chars().take(MAX_PATH_CHARS).collect();
+            Box::new(Self { from, method: request.method().clone(), path })
+        })
+    }
+
+    /// Logs a response that has a reason. Others, such as a failed health check or a 404 for an unknown
+    /// instance, are the result of the request rather than a rejection.
+    pub(crate) fn log_if_rejected<B>(&self, response: &Response<B>) {
+        if let Some(RejectionReason(reason)) = response.extensions().get() {
+            tracing::debug!(
+                target: TARGET,
+                from = %self.from,
+                method = self.method.as_str(),
+                path = self.path.as_str(),
+                status = response.status().as_u16(),
+                error = reason.as_str(),
+                "request rejected"
+            );
+        }
+    }
+}
