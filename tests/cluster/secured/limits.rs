@@ -101,10 +101,9 @@ fn renewals_stay_fast_during_password_flood() {
     assert!(shed > 0, "all {guesses} guesses were verified");
 }
 
-/// Together they send more distinct credentials than one address may have verified in a burst.
-const STALE_CLIENTS: usize = 80;
+const WRONG_CLIENTS: u64 = 160;
 
-/// All clients share one address, as behind a proxy.
+/// All clients share one address, as behind a proxy. Some repeat stale credentials, and others keep guessing.
 #[test]
 fn stale_passwords_do_not_lock_out_valid_clients_after_a_reload_or_restart() {
     let dir = tempfile::tempdir().expect("create temp dir");
@@ -127,28 +126,42 @@ fn stale_passwords_do_not_lock_out_valid_clients_after_a_reload_or_restart() {
         read(credentials).retry_until(addr, &[200]);
     }
 
-    let stop = AtomicBool::new(false);
+    let (stop, guesses, rate_limited) = (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
+    let wrong_credentials = |client| match client % 8 {
+        0 => old.clone(),
+        1 => basic("writer", "stale password"),
+        2 => bearer("ci.stale-token"),
+        3 => basic(&format!("removed-{client}"), PASSWORD),
+        _ => basic("scanner", &format!("guess {}", guesses.fetch_add(1, Ordering::Relaxed))),
+    };
+    // A very slow machine verifies fewer passwords than the rate limit allows, and rejects the rest as busy.
+    let wait_for_rate_limit = || {
+        let (before, start) = (rate_limited.load(Ordering::Relaxed), Instant::now());
+        while rate_limited.load(Ordering::Relaxed) == before && start.elapsed() < Duration::from_secs(20) {
+            thread::sleep(Duration::from_millis(20));
+        }
+    };
     thread::scope(|scope| {
         let _stop_clients = StopOnDrop(&stop);
-        for client in 0..STALE_CLIENTS {
-            let request = Request::get("/eureka/apps/delta").with(&match client % 8 {
-                0 => old.clone(),
-                1 => basic("writer", "stale password"),
-                2 => bearer("ci.stale-token"),
-                _ => basic(&format!("removed-{client}"), PASSWORD),
-            });
-            let stop = &stop;
+        for client in 0..WRONG_CLIENTS {
+            let (stop, rate_limited, wrong_credentials) = (&stop, &rate_limited, &wrong_credentials);
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
+                    // The intervals differ, so that the requests do not arrive in waves.
+                    thread::sleep(Duration::from_millis(50 + 5 * client));
                     // This fails while the node restarts.
-                    drop(request.send(addr));
-                    thread::sleep(Duration::from_millis(250));
+                    let response =
+                        Request::get("/eureka/apps/delta").with(&wrong_credentials(client)).send(addr);
+                    if response.is_ok_and(|response| response.status == 429) {
+                        rate_limited.fetch_add(1, Ordering::Relaxed);
+                    }
                 }
             });
         }
+        wait_for_rate_limit();
         set_shop_password("new password");
         until("the old password is rejected", || match read(&old).expect(addr).status {
-            401 => Ok(()),
+            401 | 429 | 503 => Ok(()),
             other => Err(other.to_string()),
         });
         for credentials in &unchanged {
@@ -156,8 +169,9 @@ fn stale_passwords_do_not_lock_out_valid_clients_after_a_reload_or_restart() {
         }
 
         cluster.nodes[0].restart();
+        wait_for_rate_limit();
         // On a slow machine, a verification can outlast the request that started it.
-        let passes = |credentials| (0..3).any(|_| read(credentials).expect(addr).status == 200);
+        let passes = |credentials| (0..2).any(|_| read(credentials).expect(addr).status == 200);
         for credentials in unchanged.iter().chain([&new]) {
             assert!(passes(credentials), "after the restart: {credentials:?}");
         }
