@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::dir_lock::{DirLock, sync_dir};
+use rs_registry_support::input;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::blocking;
 use serde::{Deserialize, Serialize};
@@ -209,11 +210,11 @@ pub(crate) fn write_address_changes(
 /// Reads address changes that may not be in the log yet. A missing file means no changes.
 pub(crate) fn read_address_changes(dir: &Path) -> anyhow::Result<BTreeMap<NodeId, AddressChange>> {
     let path = dir.join(ADDRESSES_FILE);
-    let text = match fs::read_to_string(&path) {
+    let text = match input::read_file(&path, input::MAX_FILE_BYTES) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
         text => text.with_context(|| format!("cannot read {}", path.display()))?,
     };
-    let contents: AddressesFile = toml::from_str(&text)
+    let contents: AddressesFile = toml::from_slice(&text)
         .with_context(|| format!("cannot parse {}; run recover again", path.display()))?;
     Ok(contents.moved.into_iter().map(|moved| (moved.node_id, moved.addresses)).collect())
 }

@@ -29,6 +29,7 @@ use tokio::time::timeout;
 
 pub use self::server_url::{ServerUrl, ServerUrlError};
 use crate::input::{FileReadError, MAX_FILE_BYTES, Reloading, gunzip};
+use crate::runtime::BoundedResolver;
 use crate::tls;
 
 /// How long [`HttpClient::status`] keeps draining the body after the response headers arrive.
@@ -46,7 +47,7 @@ pub struct HttpClient {
     connect_timeout: Duration,
 }
 
-type HyperClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+type HyperClient = Client<HttpsConnector<HttpConnector<BoundedResolver>>, Full<Bytes>>;
 
 #[derive(Debug, Clone)]
 pub struct ClientRequest<'u> {
@@ -254,7 +255,7 @@ pub async fn read_response(
 }
 
 fn hyper_client(trust: ClientConfig, connect_timeout: Duration) -> HyperClient {
-    let mut connector = HttpConnector::new();
+    let mut connector = HttpConnector::new_with_resolver(BoundedResolver::default());
     connector.set_connect_timeout(Some(connect_timeout));
     connector.enforce_http(false);
     let builder = HttpsConnectorBuilder::new().with_tls_config(trust).https_or_http().enable_http1();

@@ -18,6 +18,7 @@ use std::io::{self, Write};
 use anyhow::Context;
 use rs_registry_support::input::escape_unprintable;
 pub(crate) use rs_registry_support::input::printable as plain;
+pub use rs_registry_support::logging::print_to_stderr;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Writes to stdout. A broken pipe, as with `head`, is not an error: the command continues and exits with its
@@ -34,11 +35,6 @@ fn write_to(out: &mut impl Write, text: &str) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,
     }
-}
-
-/// Writes one line to stderr, ignoring errors. Escapes the same characters as [`print`].
-pub fn print_to_stderr(line: &str) {
-    let _ = writeln!(std::io::stderr(), "rs-registry: {}", escape_unprintable(line));
 }
 
 /// Formats an error chain as one line, skipping causes that the previous message already ends with.
