@@ -185,7 +185,6 @@ impl Deadlines {
         self.leases.reserve(leases);
     }
 
-    #[cfg(test)]
     pub(crate) fn contains(&self, key: &InstanceKey) -> bool {
         self.leases.contains_key(key)
     }

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use clock::{ExpiryPause, LeaseClock, PauseReason};
 use deadlines::{Deadlines, LeaseDiscovery, LeaseProfile};
+use foldhash::HashSet;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
@@ -52,6 +53,9 @@ struct LessorState {
     self_preservation: SelfPreservation,
     expiry_pause: ExpiryPause,
     take_over: TakeoverProgress,
+    /// Leases that were renewed before the takeover reached them. A renewal lacks the document, which determines
+    /// the scope that a lease counts toward.
+    renewed_early: HashSet<InstanceKey>,
     /// Log time of the last entry that was on disk at startup.
     startup_log_ms: Option<i64>,
     /// The outage that this node detected. Formats before 8 cannot replicate it.
@@ -82,6 +86,7 @@ impl Lessor {
             self_preservation: SelfPreservation::new(settings),
             expiry_pause: ExpiryPause::default(),
             take_over: TakeoverProgress::Done,
+            renewed_early: HashSet::default(),
             startup_log_ms: None,
             detected_outage: None,
             outages: Vec::new(),
@@ -177,7 +182,11 @@ impl StateObserver for Lessor {
                 }
                 Change::Renewed { key, lease, .. } => {
                     let discovery = state.discovery_of_write(lease);
-                    state.deadlines.renew(key, lease, discovery, now_ms);
+                    if matches!(state.take_over, TakeoverProgress::Done) || state.deadlines.contains(key) {
+                        state.deadlines.renew(key, lease, discovery, now_ms);
+                    } else if discovery == LeaseDiscovery::Renewed {
+                        state.renewed_early.insert(key.clone());
+                    }
                 }
                 Change::Removed { key, .. } => state.deadlines.remove(key),
                 Change::SelfPreservation { scope, active } => {
@@ -223,6 +232,7 @@ impl LessorState {
         self.deadlines.clear();
         self.deadlines.reserve(registry.instance_count());
         self.take_over = TakeoverProgress::NotStarted;
+        self.renewed_early.clear();
         self.last_write_ms = None;
         let active = registry.self_preservation();
         self.self_preservation.reset(active.map(|(scope, entry)| (scope.clone(), entry.stats)));
@@ -241,6 +251,7 @@ impl LessorState {
             self.take_over = TakeoverProgress::After(last);
             return true;
         }
+        self.renewed_early = HashSet::default();
         false
     }
 
@@ -252,8 +263,7 @@ impl LessorState {
         let now_ms = self.clock.now_ms(Instant::now());
         let mut count = 0;
         for (key, registration) in registrations {
-            // A lease that was renewed during the takeover has a deadline, but no profile yet.
-            let discovery = if self.deadlines.is_renewed(&key) {
+            let discovery = if self.deadlines.is_renewed(&key) || self.renewed_early.contains(&key) {
                 LeaseDiscovery::Renewed
             } else {
                 LeaseDiscovery::Inherited

@@ -6,7 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use rs_registry_core::registry::arbitrary::{APPS, key_of, plain_instance, plain_registration};
-use rs_registry_core::registry::{ChangeCause, InstanceKey, Lease, Origin};
+use rs_registry_core::registry::{ChangeCause, Instance, InstanceKey, LaneName, Lease, Metadata, Origin};
 
 use super::deadlines::ExpiredLease;
 use super::*;
@@ -328,6 +328,24 @@ async fn idle_log_is_advanced_three_times_per_lease() {
             "{entries} entries, renewing: {is_renewing}"
         );
     }
+}
+
+#[test]
+fn site_lease_renewed_before_the_takeover_counts_toward_its_site() {
+    let (lessor, mut registry) = (lessor(), Registry::default());
+    let (key, origin) = (key_of("ORDERS-LANE-EU", "a"), Origin::Replication);
+    let metadata = Metadata::from_pairs([("lane", "eu"), ("lane-of", "ORDERS")]);
+    let instance = Instance { metadata, ..plain_instance(&key) };
+    registry.register(key.clone(), instance.into(), None, origin, &mut Vec::new());
+    lessor.promote(&registry);
+    let mut changes = Vec::new();
+    registry.renew(&key, None, None, None, origin, &mut changes);
+    lessor.applied(&changes);
+    assert!(!lessor.take_over(&registry));
+    let site = PreservationScope::Site(LaneName::parse("eu").unwrap());
+    let counts =
+        [site, PreservationScope::Cluster].map(|scope| lessor.state().deadlines.counts().get(&scope));
+    assert_eq!(counts.map(|it| (it.leases, it.inherited)), [(1, 0), (0, 0)]);
 }
 
 /// Batches of commands to apply between takeover steps.
