@@ -60,6 +60,11 @@ pub struct Config {
     #[arg(long, help_heading = CLUSTER, value_name = "ID=HOST:PORT,...")]
     pub initial_cluster: InitialCluster,
 
+    /// Saved /eureka/apps response or Eureka URL to import once, when the cluster bootstraps
+    #[arg(long, help_heading = CLUSTER, value_name = "FILE|URL")]
+    #[serde(default)]
+    pub initial_registry: Option<String>,
+
     /// ID of a permanently lost node that this new node replaces; list the others in initial_cluster
     ///
     /// Only needed on first start. Requires an empty data_dir and a node_id higher than any used before.
