@@ -16,7 +16,11 @@ USER 65532:65532
 VOLUME /data
 # Where `dev` keeps its state.
 WORKDIR /data
-EXPOSE 8761 9761
+# For a node without cluster settings. Flags, ordinary variables and the config file all take precedence.
+ENV RS_REGISTRY_DEFAULT_HTTP_ADDR=0.0.0.0:8761
+ENV RS_REGISTRY_DEFAULT_DATA_DIR=/data/node
+# Not the peer port, which `docker run -P` would publish. Containers on one network reach it regardless.
+EXPOSE 8761
 # With TLS, set RS_REGISTRY_URLS to the node's https URL, and RS_REGISTRY_CA_FILE to its CA certificate.
 HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=3 CMD ["/rs-registry", "health"]
 ENTRYPOINT ["/rs-registry"]

@@ -34,6 +34,10 @@ def image_settings(dockerfile: str) -> dict:
                 settings["User"] = value
             case "WORKDIR":
                 settings["WorkingDir"] = value
+            case "ENV":
+                if not re.fullmatch(r"\w+=[\w./:-]+", value):
+                    raise SystemExit(f"unsupported ENV {value} in the Dockerfile: use one unquoted NAME=VALUE per line")
+                settings.setdefault("Env", []).append(value)
             case "VOLUME":
                 settings["Volumes"] = {path: {} for path in value.split()}
             case "EXPOSE":

@@ -1,6 +1,7 @@
 //! `config check`: prints the effective `serve` configuration and anything that would prevent a node from
 //! starting. Also dispatches `config from-eureka`.
 
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
 use anyhow::bail;
@@ -54,9 +55,11 @@ pub(crate) fn run(args: ConfigArgs) -> anyhow::Result<()> {
 fn check(args: &CheckArgs) -> anyhow::Result<()> {
     let variables = process_env_vars()?;
     let file = args.config.as_deref();
-    print(&table(&Config::explain(&args.settings, file, variables.clone())?))?;
+    let explained = Config::explain(&args.settings, file, variables.clone())?;
+    print(&table(&explained))?;
     env_var_warnings(&variables, &cli_env_vars()).iter().for_each(|remark| print_to_stderr(remark));
     let config = Config::load(&args.settings, file, variables)?;
+    check_placeholders(&explained)?;
     if let Some(warning) = node::peer_reachability_warning(&config) {
         print_to_stderr(&format!("warning: {warning}"));
     }
@@ -67,10 +70,29 @@ fn check(args: &CheckArgs) -> anyhow::Result<()> {
         print_to_stderr(&format!("warning: initial_cluster has two nodes, and {warning}"));
     }
     if args.settings_only {
+        config.check_listeners(local_peer_listener(&config))?;
         return print("\nthe settings are valid; files, directories and ports were not checked\n");
     }
     check_machine(&config)?;
     print("\na node can start with these settings\n")
+}
+
+/// `serve` accepts these hosts, because a running cluster may still have one in its `initial_cluster`.
+fn check_placeholders(explained: &[EffectiveSetting]) -> anyhow::Result<()> {
+    let placeholders = explained.iter().flat_map(|setting| {
+        let origin = setting.origin.as_deref().unwrap_or(&setting.key);
+        setting.placeholder_hosts().into_iter().map(move |host| format!("{host} ({origin})"))
+    });
+    let placeholders: Vec<String> = placeholders.collect();
+    if !placeholders.is_empty() {
+        bail!("hosts that end in .invalid never resolve; replace {}", placeholders.join(", "));
+    }
+    Ok(())
+}
+
+/// The address that the peer port would bind, unless that depends on a name that does not resolve here.
+fn local_peer_listener(config: &Config) -> Option<SocketAddr> {
+    config.peer_listen_addr.or_else(|| config.peer_addr.as_str().to_socket_addrs().ok()?.next())
 }
 
 /// Checks the files, directories and ports that the configuration requires on this machine.

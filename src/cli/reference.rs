@@ -50,8 +50,12 @@ fn setting_row(setting: &Arg) -> String {
         // This default depends on the machine.
         _ if key == "threads" => String::new(),
         [value] => format_value(key, &value.to_string_lossy()),
-        _ => if required_flags().iter().any(|(required, _)| *required == key) { "required" } else { "" }
-            .to_owned(),
+        _ => if required_flags().iter().any(|(required, _)| *required == key) {
+            "required in a cluster"
+        } else {
+            ""
+        }
+        .to_owned(),
     };
     format!("| `{key}` | {default} | {description} |\n")
 }

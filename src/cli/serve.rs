@@ -18,6 +18,10 @@ use crate::node;
 
 /// Run a cluster node
 ///
+/// Without cluster settings, runs a single persistent node on 127.0.0.1:8761, with its data in
+/// ./rs-registry-data. A cluster member needs --node-id, --data-dir, --http-addr, --peer-addr and
+/// --initial-cluster.
+///
 /// Every setting can also be set as an environment variable (RS_REGISTRY_NODE_ID for --node-id) or as a key
 /// in the config file (node_id). Flags override environment variables, which override the file. Durations and
 /// sizes accept units: 5s, 1MiB.

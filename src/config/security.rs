@@ -1,5 +1,6 @@
 //! TLS and audit settings.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::ValueEnum;
@@ -18,7 +19,52 @@ pub enum AuditLevel {
     All,
 }
 
+/// A listener that other hosts can reach, and that lacks TLS or authentication.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnprotectedListener {
+    pub setting: &'static str,
+    pub addr: String,
+    /// The settings that would protect it.
+    pub missing: String,
+}
+
 impl Config {
+    /// Returns the unprotected listeners if `insecure` allows them, and otherwise fails, naming all missing
+    /// settings. `peer_listener` is `None` if `peer_addr` names another machine.
+    pub fn check_listeners(
+        &self,
+        peer_listener: Option<SocketAddr>,
+    ) -> anyhow::Result<Vec<UnprotectedListener>> {
+        let clients = missing(&[
+            ("tls_cert_file and tls_key_file", self.client_tls().is_some()),
+            ("auth_file", self.auth_file.is_some()),
+        ]);
+        let peers = missing(&[(
+            "peer_tls_cert_file, peer_tls_key_file and peer_tls_ca_file",
+            self.peer_tls().is_some(),
+        )]);
+        let mut unprotected = Vec::new();
+        for (setting, addr, missing) in
+            [("http_addr", Some(self.http_addr), clients), ("peer_addr", peer_listener, peers)]
+        {
+            if !missing.is_empty() && !addr.is_some_and(|addr| addr.ip().is_loopback()) {
+                let addr = addr.map_or_else(|| self.peer_addr.to_string(), |addr| addr.to_string());
+                unprotected.push(UnprotectedListener { setting, addr, missing });
+            }
+        }
+        if self.insecure || unprotected.is_empty() {
+            return Ok(unprotected);
+        }
+        let problems = unprotected.iter().map(|UnprotectedListener { setting, addr, missing }| {
+            format!("{setting}: {addr} is reachable from other hosts; set {missing}")
+        });
+        anyhow::bail!(
+            "{} (see docs/security.md), or set insecure (RS_REGISTRY_INSECURE=true) to allow unprotected reads \
+             and writes",
+            problems.collect::<Vec<_>>().join("; ")
+        )
+    }
+
     /// The certificate and key for the client port, or `None` if TLS is disabled.
     pub fn client_tls(&self) -> Option<CertKeyFiles> {
         pair_files(&self.tls_cert_file, &self.tls_key_file)
@@ -38,6 +84,12 @@ impl Config {
             ("peer_tls_ca_file", &self.peer_tls_ca_file),
         ])
     }
+}
+
+fn missing(settings: &[(&str, bool)]) -> String {
+    let missing: Vec<&str> =
+        settings.iter().filter(|(_, is_set)| !is_set).map(|(setting, _)| *setting).collect();
+    missing.join(", and ")
 }
 
 fn check_all_or_none(settings: &[(&'static str, &Option<PathBuf>)]) -> Result<(), ConfigViolation> {

@@ -340,6 +340,11 @@ pub struct Config {
     #[arg(long, help_heading = PROCESS, value_name = "FILTER", default_value = "warn,rs_registry=info")]
     pub log_filter: String,
 
+    /// Whether no cluster setting was given, so that the single-node defaults apply.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub uses_single_node_defaults: bool,
+
     /// The storage formats that this binary supports. Not user-configurable; tests override it.
     #[arg(skip)]
     #[serde(skip)]

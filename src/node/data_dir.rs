@@ -18,7 +18,9 @@ use rs_registry_support::runtime::blocking;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
-use crate::raft::{AddressChange, Consensus, LOG_FILE_BYTES, LogStore, NodeId, StateDeviation};
+use crate::raft::{
+    AddressChange, Consensus, LOG_FILE_BYTES, LogStore, NodeId, OfflineStorage, StateDeviation,
+};
 use crate::state_machine::{StateMachine, StateObserver};
 use crate::storage::marker::{self, Marker};
 use crate::storage::{self, FdExhaustion, SnapshotDir, StateStore, StateStoreError, StoredState, fix_hint};
@@ -72,7 +74,42 @@ pub(crate) fn open(
             dir.display()
         );
     }
+    if config.uses_single_node_defaults {
+        check_single_member(config, OfflineStorage::new(log.clone(), machine.clone()))?;
+        announce_single_node(config);
+    }
     Ok(DataDir { lock, log, state_machine: machine })
+}
+
+/// Rejects the data of a larger cluster, whose other members could not reach the default peer address. This
+/// reads the log too, because the stored state may predate the last membership change.
+fn check_single_member(config: &Config, mut storage: OfflineStorage) -> anyhow::Result<()> {
+    // The caller blocks a runtime thread, which cannot start another runtime.
+    let read = move || tokio::runtime::Builder::new_current_thread().build()?.block_on(storage.status());
+    let reader = thread::Builder::new().spawn(read).context(THREAD_SPAWN_FAILED)?;
+    let status = reader.join().unwrap_or_else(|panic| resume_unwind(panic));
+    let members = status.context("cannot read the membership from the Raft log")?.members;
+    if members.keys().all(|id| *id == config.node_id) {
+        return Ok(());
+    }
+    let members: Vec<String> = members.iter().map(|(id, addr)| format!("{id}={addr}")).collect();
+    bail!(
+        "{} belongs to a cluster with the members {}, but this node has no cluster settings; set node_id, \
+         data_dir, http_addr, peer_addr and initial_cluster to start it as a member, or use another data_dir",
+        config.data_dir.display(),
+        members.join(",")
+    )
+}
+
+/// Logs where the data and the dashboard are, since the user may have chosen neither.
+fn announce_single_node(config: &Config) {
+    let data_dir = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
+    let scheme = if config.client_tls().is_some() { "https" } else { "http" };
+    tracing::info!(
+        data_dir = %data_dir.display(),
+        dashboard = %format_args!("{scheme}://{}/", config.advertised_http_addr()),
+        "no cluster settings; running as a single node"
+    );
 }
 
 /// Opens the log and the snapshot that precedes it, and verifies the snapshot's checksum.

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::tls::{self, PeerTls};
 use tokio::task::JoinSet;
 
 use crate::auth::Authenticator;
-use crate::config::Config;
+use crate::config::{Config, UnprotectedListener};
 use crate::http::{AccessControl, PortSecurity};
 
 /// Sets up TLS and authentication for the HTTP port, if configured.
@@ -55,26 +55,7 @@ pub(crate) fn peer_tls(
 /// Fails, naming the missing settings, if a port would be exposed without protection. `dns_addr` only
 /// causes a warning because DNS has no authentication.
 pub(crate) fn check_listen_addresses(config: &Config, peer_addr: SocketAddr) -> anyhow::Result<()> {
-    let clients = missing(&[
-        ("tls_cert_file and tls_key_file", config.client_tls().is_some()),
-        ("auth_file", config.auth_file.is_some()),
-    ]);
-    let peers = missing(&[(
-        "peer_tls_cert_file, peer_tls_key_file and peer_tls_ca_file",
-        config.peer_tls().is_some(),
-    )]);
-    for (setting, addr, missing) in
-        [("http_addr", config.http_addr, clients), ("peer_addr", peer_addr, peers)]
-    {
-        if addr.ip().is_loopback() || missing.is_empty() {
-            continue;
-        }
-        if !config.insecure {
-            bail!(
-                "{setting}: {addr} is reachable from other hosts; set {missing}, or set insecure to allow \
-                 unprotected reads and writes"
-            );
-        }
+    for UnprotectedListener { setting, addr, missing } in config.check_listeners(Some(peer_addr))? {
         tracing::warn!(
             target: "rs_registry::node::port_security", setting,
             %addr,
@@ -89,12 +70,6 @@ pub(crate) fn check_listen_addresses(config: &Config, peer_addr: SocketAddr) -> 
         tracing::warn!(target: "rs_registry::node::port_security", %addr, "dns_addr exposes all instance addresses without authentication");
     }
     Ok(())
-}
-
-fn missing(settings: &[(&str, bool)]) -> String {
-    let missing: Vec<&str> =
-        settings.iter().filter(|(_, is_set)| !is_set).map(|(setting, _)| *setting).collect();
-    missing.join(", and ")
 }
 
 #[cfg(test)]

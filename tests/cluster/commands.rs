@@ -127,7 +127,7 @@ fn config_check_shows_settings_with_sources() {
     let bad: Vec<&str> = check.iter().copied().chain(["--lease-tick-ms=251"]).collect();
     let output = run_err(&bad);
     assert!(output.contains("flag --lease-tick-ms"), "{output}");
-    assert!(run_err(&["config", "check"]).contains("is not set"));
+    assert!(run_err(&["config", "check", "--node-id=1"]).contains("is not set"));
 }
 
 #[test]

@@ -44,6 +44,7 @@ mod restart;
 mod run;
 mod secured;
 mod self_preservation;
+mod single_node;
 mod sites;
 mod slow_link;
 mod snapshot;

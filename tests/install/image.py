@@ -20,6 +20,8 @@ from pathlib import Path
 PATIENCE_SECONDS = 60
 # A port that listens at 127.0.0.1 alone does not answer here, as it would not answer at a container's address.
 PUBLISHED = "127.0.0.2"
+DEFAULT_HTTP_ADDR = "RS_REGISTRY_DEFAULT_HTTP_ADDR"
+DEFAULT_DATA_DIR = "RS_REGISTRY_DEFAULT_DATA_DIR"
 
 
 def unpack(image: Path, root: Path) -> dict:
@@ -88,6 +90,7 @@ def main():
     parser.add_argument("image", type=Path)
     parser.add_argument("--newest-format", type=int, help="the newest_format that /api/cluster must report")
     parser.add_argument("--emulator", help="static emulator for the image's architecture")
+    parser.add_argument("--dev", action="store_true", help="run `dev` instead of the default command; not under an emulator")
     given = parser.parse_args()
     port = int(os.environ.get("HTTP_PORT", "28761"))
     peer_port = int(os.environ.get("PEER_PORT", "29761"))
@@ -101,22 +104,19 @@ def main():
         copy_libraries(root / program[0].lstrip("/"), root)
         environment = dict(variable.split("=", 1) for variable in settings.get("Env") or [])
         if given.emulator:
-            # It cannot start a second process of the program, as `dev` does.
             shutil.copy(shutil.which(given.emulator), root / "emulator")
             program = ["/emulator", *program]
-            arguments = settings["Cmd"]
-            peer = f"127.0.0.1:{peer_port}"
-            environment |= {
-                "RS_REGISTRY_NODE_ID": "1",
-                "RS_REGISTRY_DATA_DIR": "node",
-                "RS_REGISTRY_HTTP_ADDR": f"0.0.0.0:{port}",
-                "RS_REGISTRY_PEER_ADDR": peer,
-                "RS_REGISTRY_INITIAL_CLUSTER": f"1={peer}",
-                "RS_REGISTRY_INSECURE": "true",
-            }
-        else:
+        if given.dev:
             arguments = ["dev", "--listen", "0.0.0.0", "--nodes", "1"]
             arguments += ["--http-port", str(port), "--peer-port", str(peer_port)]
+        else:
+            arguments = settings["Cmd"]
+            if list(settings["ExposedPorts"]) != ["8761/tcp"]:
+                raise SystemExit(f"install: the image must expose only the client port, not {list(settings['ExposedPorts'])}")
+            # The only variable that a user sets. The ports move because this shares the network of the host.
+            environment["RS_REGISTRY_INSECURE"] = "true"
+            environment[DEFAULT_HTTP_ADDR] = environment[DEFAULT_HTTP_ADDR].replace(":8761", f":{port}")
+            environment["RS_REGISTRY_PEER_LISTEN_ADDR"] = f"127.0.0.1:{peer_port}"
 
         options = {"env": environment, "start_new_session": True, "stdout": output, "stderr": output}
         if separate := container(root, settings, program):
@@ -124,6 +124,7 @@ def main():
         else:
             command = [*(str(root / word.lstrip("/")) for word in program), *arguments]
             options["cwd"] = root / settings["WorkingDir"].lstrip("/")
+            environment[DEFAULT_DATA_DIR] = str(root / environment[DEFAULT_DATA_DIR].lstrip("/"))
             if os.geteuid() == 0:
                 options["user"], options["group"] = map(int, settings["User"].split(":"))
         process = subprocess.Popen(command, **options)
@@ -134,6 +135,8 @@ def main():
                 raise SystemExit(f"{output.read()}\n{given.image} did not become ready at {PUBLISHED}:{port}; see its output above")
             _, cluster = answer(port, "/api/cluster")
             newest = json.loads(cluster)["newest_format"]
+            if not given.dev and not (root / "data/node/MARKER").exists():
+                raise SystemExit("install: the node does not keep its data in /data/node")
         finally:
             if process.poll() is None:
                 # To all of them, because unshare does not pass it on.
@@ -141,7 +144,7 @@ def main():
             process.wait()
     if given.newest_format not in (None, newest):
         raise SystemExit(f"install: the newest format is {given.newest_format} in --version, but {newest} in /api/cluster")
-    how = f"under {given.emulator}" if given.emulator else "in dev mode"
+    how = f"under {given.emulator}" if given.emulator else "in dev mode" if given.dev else "as a single node"
     print(f"install: {given.image.name} is ready after {seconds * 1000:.0f} ms {how}")
 
 

@@ -45,6 +45,10 @@ for architecture in "${architectures[@]}"; do
 
     python3 tests/install/image.py "$release/rs-registry-$version-image-$architecture.tar" --newest-format "${formats##* }" \
         "${emulator[@]/#/--emulator=}"
+    # An emulator cannot start a second process of the binary, as `dev` does.
+    if [ ${#emulator[@]} -eq 0 ]; then
+        python3 tests/install/image.py "$release/rs-registry-$version-image-$architecture.tar" --dev
+    fi
 done
 
 # tests/install/smoke.sh runs these binaries on macOS. Here, check the magic number and CPU type of the Mach-O header.

@@ -36,7 +36,7 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Vec<EffectiveSetting>, ConfigError> {
         let settings = settings();
-        let sources = merge_sources(flags, file, environment, &settings)?;
+        let (sources, _) = merge_sources(flags, file, environment, &settings)?;
         let explained = settings.get_arguments().map(|setting| {
             let key = setting.get_id().as_str();
             let origin = sources.find_metadata(key);
@@ -62,6 +62,8 @@ fn display_value(setting: &Arg, value: &Value) -> String {
         }
         ValueSyntax::Members => parse_and_format::<InitialCluster>(value).unwrap_or_else(|| safe_text(value)),
         _ if setting.get_id() == OTLP_ENDPOINT_KEY => redact_credentials(&text(value)),
+        // A URL that lacks its scheme can contain a password too.
+        _ if setting.get_id() == "initial_registry" && text(value).contains('@') => HIDDEN.to_owned(),
         _ => safe_text(value),
     }
 }

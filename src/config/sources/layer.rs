@@ -11,6 +11,7 @@ use figment::{Metadata, Profile, Provider};
 use rs_registry_support::input::{MAX_FILE_BYTES, TomlFile, TomlLayout, closest_match, read_file, unquoted};
 
 use super::ConfigError;
+use super::single_node::REPLACEABLE_DEFAULTS;
 use super::value_syntax::ValueSyntax;
 use crate::config::Config;
 use crate::config::traces::{ignored_endpoint_warning, otel_settings};
@@ -22,7 +23,7 @@ pub(crate) struct ConfigLayer {
 }
 
 impl ConfigLayer {
-    fn new(
+    pub(super) fn new(
         values: impl IntoIterator<Item = (String, Value)>,
         settings: &Command,
         describe_origin: impl Fn(&str) -> String + Clone + Send + Sync + 'static,
@@ -199,7 +200,8 @@ pub fn process_env_vars() -> Result<Vec<(String, String)>, ConfigError> {
 pub fn env_var_warnings(variables: &[(String, String)], extra_known: &[String]) -> Vec<String> {
     let settings = settings();
     let settings = settings.get_arguments().map(|setting| env_var_name(setting.get_id().as_str()));
-    let known: Vec<String> = settings.chain(extra_known.iter().cloned()).collect();
+    let defaults = REPLACEABLE_DEFAULTS.map(|(_, _, variable)| variable.to_owned());
+    let known: Vec<String> = settings.chain(defaults).chain(extra_known.iter().cloned()).collect();
     let unknown = variables.iter().filter(|(name, value)| {
         let suffix = name.to_ascii_uppercase();
         let suffix = suffix.strip_prefix(ENV_PREFIX);

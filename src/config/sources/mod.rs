@@ -7,6 +7,7 @@
 mod explain;
 mod layer;
 mod secrets;
+mod single_node;
 #[cfg(test)]
 mod tests;
 mod value_syntax;
@@ -42,32 +43,46 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
         let settings = settings();
-        let sources = merge_sources(flags, file, environment, &settings)?;
+        let (sources, cluster_key) = merge_sources(flags, file, environment, &settings)?;
         check_syntax(&sources, &settings)?;
+        if let Some(key) = cluster_key {
+            single_node::check_member_is_complete(&sources, key)?;
+        }
         // Lossy extraction converts strings from flags and variables to numbers.
         let config: Config =
             sources.extract_lossy().map_err(|error| ConfigError::from_figment(error, &sources, &settings))?;
         config.validate().map_err(|violation| ConfigError::from_violation(violation, &sources, &settings))?;
-        Ok(config)
+        Ok(Self { uses_single_node_defaults: cluster_key.is_none(), ..config })
     }
 }
 
-/// Merges all sources in order of increasing precedence.
+/// Merges all sources in order of increasing precedence. Also returns the setting that makes the node a cluster
+/// member; without one, the sources include the [single-node defaults](single_node).
 fn merge_sources(
     flags: &ConfigFlags,
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
     settings: &Command,
-) -> Result<Figment, ConfigError> {
+) -> Result<(Figment, Option<&'static str>), ConfigError> {
     let variables: BTreeMap<String, String> = environment.into_iter().collect();
-    let mut sources = Figment::from(ConfigLayer::defaults(settings))
-        .merge(ConfigLayer::open_telemetry(&variables, settings));
+    let mut given = Figment::from(ConfigLayer::open_telemetry(&variables, settings));
     if let Some(path) = file {
-        sources = sources.merge(ConfigLayer::file(path, settings)?);
+        given = given.merge(ConfigLayer::file(path, settings)?);
     }
-    Ok(sources
+    given = given
         .merge(ConfigLayer::environment(&variables, settings))
-        .merge(ConfigLayer::flags(flags, settings)))
+        .merge(ConfigLayer::flags(flags, settings));
+    let cluster_key = single_node::cluster_key(&given);
+    if cluster_key.is_none() {
+        given = single_node::with_defaults(given, &variables, settings);
+    }
+    Ok((given.join(ConfigLayer::defaults(settings)), cluster_key))
+}
+
+/// Describes where the setting's value came from, such as "flag --node-id".
+fn origin(key: &str, sources: &Figment) -> String {
+    let metadata = sources.find_metadata(key);
+    metadata.map_or_else(|| key.to_owned(), |metadata| metadata.interpolate(&Profile::Default, &[key]))
 }
 
 /// Rejects strings that do not match their setting's syntax. Deserialization alone would accept some of them
@@ -98,6 +113,12 @@ pub enum ConfigError {
         env_var_name(key)
     )]
     Missing { key: String, help: String },
+    #[error(
+        "{origin} makes this node a cluster member, but {}; add these as flags, variables or keys in the --config \
+         file, or remove all cluster settings to run a single node",
+        list_missing(missing)
+    )]
+    IncompleteMember { origin: String, missing: Vec<&'static str> },
     #[error("environment variable {name}: value is not valid UTF-8")]
     NotUtf8 { name: String },
     #[error("{origin}: {problem} ({help})")]
@@ -147,13 +168,14 @@ impl ConfigError {
     }
 
     fn invalid(key: &str, problem: String, sources: &Figment, settings: &Command) -> Self {
-        let origin = match sources.find_metadata(key) {
-            Some(metadata) => metadata.interpolate(&Profile::Default, &[key]),
-            None => key.to_owned(),
-        };
         let problem = secrets::safe_problem(key, problem, sources);
-        Self::Invalid { origin, problem, help: help(key, settings) }
+        Self::Invalid { origin: origin(key, sources), problem, help: help(key, settings) }
     }
+}
+
+fn list_missing(keys: &[&str]) -> String {
+    let describe = |key: &&str| format!("{key} is not set (--{}, {})", flag_name(key), env_var_name(key));
+    keys.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 /// Suggests the known key closest to a misspelled `key`, or returns `fallback` if none is close.

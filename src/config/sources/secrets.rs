@@ -10,7 +10,7 @@ use super::explain::text;
 
 /// Whether the setting's value may contain a secret by design. Its own errors never quote one.
 pub(super) fn accepts_secrets(key: &str) -> bool {
-    matches!(key, "eureka_peer" | "webhook" | "otlp_endpoint")
+    matches!(key, "eureka_peer" | "webhook" | "otlp_endpoint" | "initial_registry")
 }
 
 /// Whether `value` is PEM text, or a URL with credentials or a query.

@@ -154,11 +154,68 @@ fn rejects_invalid_path_and_log_filter() {
 }
 
 #[test]
-fn missing_setting_error_names_key_flag_and_env_var() {
-    let text = load_error(&ConfigFlags::default(), None, &[]);
-    for part in ["node_id is not set", "--node-id", "RS_REGISTRY_NODE_ID"] {
-        assert!(text.contains(part), "{text}");
+fn no_cluster_settings_make_a_single_node() {
+    let config = Config::load(&ConfigFlags::default(), None, []).expect("valid config");
+    assert!(config.uses_single_node_defaults && !config.insecure);
+    assert_eq!((config.node_id, config.data_dir.as_path()), (1, Path::new("rs-registry-data")));
+    assert_eq!(config.http_addr.to_string(), "127.0.0.1:8761");
+    assert_eq!(config.initial_cluster.to_string(), "1=127.0.0.1:9761");
+    assert!(!Config::load(&flags(&[]), None, []).expect("valid config").uses_single_node_defaults);
+
+    for (key, value, peer_addr) in [
+        ("http_addr", "0.0.0.0:8080", "127.0.0.1:9080"),
+        ("http_addr", "localhost:65000", "127.0.0.1:64000"),
+        ("data_dir", "/data", "127.0.0.1:9761"),
+        ("insecure", "true", "127.0.0.1:9761"),
+        ("initial_registry", "apps.json", "127.0.0.1:9761"),
+    ] {
+        let config = Config::load(&ConfigFlags::from_pairs([(key, value)]), None, []).expect("valid config");
+        assert!(config.uses_single_node_defaults, "{key}");
+        assert_eq!((config.peer_addr.as_str(), config.peer_listen_addr), (peer_addr, None));
     }
+}
+
+#[test]
+fn partly_configured_member_lists_every_missing_setting() {
+    for (key, value) in [
+        ("node_id", "1"),
+        ("peer_addr", "node1:9761"),
+        ("initial_cluster", "1=node1:9761"),
+        ("join", "true"),
+        ("auto_join", "true"),
+        ("replaces", "3"),
+    ] {
+        let (none, file) = (ConfigFlags::default(), file(&format!("{key} = \"{value}\"")));
+        for text in [
+            load_error(&ConfigFlags::from_pairs([(key, value)]), None, &[]),
+            load_error(&none, None, &[(&env_var_name(key), value)]),
+            load_error(&none, Some(file.path()), &[]),
+        ] {
+            for (required, _) in BASE {
+                let part =
+                    format!("{required} is not set (--{}, {})", flag_name(required), env_var_name(required));
+                assert_eq!(text.contains(&part), required != key, "{text}");
+            }
+        }
+    }
+}
+
+#[test]
+fn image_defaults_override_nothing() {
+    let dockerfile = include_str!("../../../deploy/Dockerfile");
+    let variables = dockerfile.lines().filter_map(|line| line.strip_prefix("ENV ")?.split_once('='));
+    let image = environment(&variables.collect::<Vec<_>>());
+    assert_eq!(env_var_warnings(&image, &[]), Vec::<String>::new());
+    let load = |file: Option<&Path>, variables: &[(&str, &str)]| {
+        let variables = image.iter().cloned().chain(environment(variables));
+        let config = Config::load(&ConfigFlags::default(), file, variables).expect("valid config");
+        format!("{} {} {}", config.http_addr, config.peer_addr, config.data_dir.display())
+    };
+    assert_eq!(load(None, &[]), "0.0.0.0:8761 127.0.0.1:9761 /data/node");
+    let file = file("http_addr = \"10.0.0.1:80\"\ndata_dir = \"/mine\"\n");
+    assert_eq!(load(Some(file.path()), &[]), "10.0.0.1:80 127.0.0.1:1080 /mine");
+    let variables = [("RS_REGISTRY_HTTP_ADDR", "10.0.0.1:80"), ("RS_REGISTRY_DATA_DIR", "/mine")];
+    assert_eq!(load(None, &variables), "10.0.0.1:80 127.0.0.1:1080 /mine");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! After a restart with a new address, its peers cannot reach it, but it can reach them.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,7 +88,9 @@ impl Consensus {
                 verified = None;
                 continue;
             };
-            if peers.describe_at(self.node_id(), &known).await.is_ok() {
+            if !self.is_sole_voter_on_loopback(&known)
+                && peers.describe_at(self.node_id(), &known).await.is_ok()
+            {
                 tracing::info!(
                     target: "rs_registry::raft::membership::own_address", known,
                     own,
@@ -115,6 +118,13 @@ impl Consensus {
                 }
             }
         }
+    }
+
+    /// Whether this is a single node that is moving off loopback in order to grow. It may still reach itself at
+    /// the `known` address, but members on other hosts could not.
+    fn is_sole_voter_on_loopback(&self, known: &str) -> bool {
+        known.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback())
+            && self.status().voters.iter().eq([&self.node_id()])
     }
 
     /// Sends the change to the leader. Tries every peer if the leader is unknown, as when it cannot reach us.

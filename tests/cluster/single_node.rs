@@ -1,0 +1,215 @@
+//! A node without cluster settings: its defaults, the errors of `config check`, and growing it into a cluster.
+
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+use std::{fs, thread};
+
+use rs_registry_testkit::{
+    ChildProcess, Document, Request, SERVER, StopOnDrop, applications, free_addr, run, run_err, run_ok, until,
+};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+
+/// A client address, and the default peer address that follows from it.
+fn free_addr_pair() -> (SocketAddr, SocketAddr) {
+    until("both ports are free", || {
+        let http = free_addr();
+        let peer = SocketAddr::new(http.ip(), http.port() + 1000);
+        TcpListener::bind(peer).map(|_| (http, peer)).map_err(|error| error.to_string())
+    })
+}
+
+/// Runs `serve` in `dir`, with only these `RS_REGISTRY_*` variables.
+fn serve(dir: &Path, variables: &[(&str, String)]) -> ChildProcess {
+    fs::create_dir_all(dir).expect("create directory");
+    let mut command = Command::new(&*SERVER);
+    command.arg("serve").current_dir(dir).env_clear();
+    command.envs(variables.iter().map(|(name, value)| (format!("RS_REGISTRY_{name}"), value)));
+    ChildProcess::spawn(&mut command, dir.join("log")).expect("start the server")
+}
+
+fn serve_with_defaults(dir: &Path, http: SocketAddr) -> ChildProcess {
+    serve(dir, &[("HTTP_ADDR", http.to_string())])
+}
+
+fn wait_ready(node: &mut ChildProcess, http: SocketAddr) {
+    node.wait_ready(http, "/readyz", Duration::from_secs(60)).expect("node is ready");
+}
+
+/// Waits for the process to exit with `code`, and returns its log.
+fn wait_exit(mut node: ChildProcess, code: i32) -> String {
+    let status = until("the node exits", || node.child.try_wait().expect("poll").ok_or("running".to_owned()));
+    assert_eq!(status.code(), Some(code));
+    fs::read_to_string(&node.log_file).expect("read log")
+}
+
+#[test]
+fn default_node_persists_its_registry_and_logs_where() {
+    let (dir, (http, _)) = (tempfile::tempdir().unwrap(), free_addr_pair());
+    let mut node = serve_with_defaults(dir.path(), http);
+    wait_ready(&mut node, http);
+    let instance = Document::new("ORDERS", "orders-1");
+    assert_eq!(instance.register().expect(http).status, 204);
+    let data_dir = dir.path().canonicalize().unwrap().join("rs-registry-data");
+    until("the locations are logged", || {
+        let log = fs::read_to_string(&node.log_file).unwrap();
+        let parts = [data_dir.display().to_string(), format!("http://{http}/")];
+        log.lines().any(|line| parts.iter().all(|part| line.contains(part))).then_some(()).ok_or(log)
+    });
+
+    // Another client port also changes the peer port.
+    drop(node);
+    let (http, _) = free_addr_pair();
+    let mut node = serve_with_defaults(dir.path(), http);
+    wait_ready(&mut node, http);
+    assert_eq!(instance.renew().expect(http).status, 200);
+}
+
+#[test]
+fn partly_configured_member_does_not_bootstrap() {
+    let dir = tempfile::tempdir().unwrap();
+    let log =
+        wait_exit(serve(dir.path(), &[("NODE_ID", "2".into()), ("HTTP_ADDR", free_addr().to_string())]), 1);
+    for key in ["data_dir", "peer_addr", "initial_cluster"] {
+        assert!(log.contains(&format!("{key} is not set")), "{log}");
+    }
+    assert!(!dir.path().join("rs-registry-data").exists());
+}
+
+#[test]
+fn public_default_node_names_the_variable_and_tls() {
+    let dir = tempfile::tempdir().unwrap();
+    let http = format!("0.0.0.0:{}", free_addr().port());
+    let log = wait_exit(serve(dir.path(), &[("DEFAULT_HTTP_ADDR", http)]), 1);
+    assert!(log.contains("RS_REGISTRY_INSECURE=true") && log.contains("tls_cert_file"), "{log}");
+}
+
+#[test]
+fn config_check_rejects_placeholders_and_unprotected_listeners() {
+    let dir = tempfile::tempdir().unwrap();
+    let (http, peer) = (free_addr(), free_addr());
+    let (port, peer_port) = (http.port(), peer.port());
+    let member = format!("--node-id=1 --peer-addr={peer} --initial-cluster=1={peer}");
+    for (settings, expected) in [
+        (format!("--http-addr={http} {member},3=third-node.invalid:9761"), &["third-node.invalid"][..]),
+        (format!("--http-addr={http} --eureka-peer=http://u:p@eureka.invalid/eureka"), &["eureka.invalid"]),
+        (format!("--http-addr=0.0.0.0:{port}"), &["tls_cert_file", "RS_REGISTRY_INSECURE=true"]),
+        (
+            format!("--http-addr=0.0.0.0:{port} {member} --peer-listen-addr=0.0.0.0:{peer_port}"),
+            &["auth_file", "peer_tls_ca_file"],
+        ),
+    ] {
+        for mode in ["", "--settings-only"] {
+            let line = format!("config check --data-dir={} {settings} {mode}", dir.path().display());
+            let error = run_err(&line.split_whitespace().collect::<Vec<_>>());
+            assert!(expected.iter().all(|part| error.contains(part)), "{line}: {error}");
+        }
+    }
+    run_ok(&["config", "check", "--settings-only", "--http-addr=0.0.0.0:8761", "--insecure"]);
+}
+
+#[test]
+fn config_check_hides_the_password_in_initial_registry() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("node.toml");
+    for value in [
+        "'http://u:hunter2@eureka:8761/eureka'",
+        "'u:hunter2@eureka:8761/eureka'",
+        "'http://eureka/eureka?token=hunter2'",
+        "['u:hunter2@eureka']",
+        "{ url = 'http://u:hunter2@eureka' }",
+    ] {
+        fs::write(&file, format!("initial_registry = {value}")).unwrap();
+        let output = run(&["config", "check", "--settings-only", "--config", file.to_str().unwrap()]);
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(text.contains("(hidden)") && !text.contains("hunter2"), "{text}");
+    }
+}
+
+/// Follows "Grow a single node into three" in docs/operations.md.
+#[test]
+fn default_node_grows_into_three_under_heartbeats() {
+    const INSTANCES: usize = 10;
+    let dir = tempfile::tempdir().unwrap();
+    let (http, default_peer) = free_addr_pair();
+    let https = [http, free_addr(), free_addr()];
+    // Node 1 still reaches itself at its old address, as it does when it listens on 0.0.0.0.
+    let listeners = [default_peer, free_addr(), free_addr()];
+    let peers = listeners.map(|addr| format!("localhost:{}", addr.port()));
+    let node_dir = |id: usize| dir.path().join(id.to_string());
+    let start_member = |id: usize| {
+        let variables = [
+            ("NODE_ID", id.to_string()),
+            ("PEER_ADDR", peers[id - 1].clone()),
+            ("PEER_LISTEN_ADDR", listeners[id - 1].to_string()),
+            ("HTTP_ADDR", https[id - 1].to_string()),
+            ("DATA_DIR", "rs-registry-data".to_owned()),
+            ("INITIAL_CLUSTER", format!("1={},2={},3={}", peers[0], peers[1], peers[2])),
+            ("AUTO_JOIN", "true".to_owned()),
+            // Leaves the new membership only in the log when node 1 is killed.
+            ("STATE_FLUSH_INTERVAL_MS", "60s".to_owned()),
+        ];
+        serve(&node_dir(id), &variables)
+    };
+    let urls = format!("--urls=http://{http}");
+    let cluster = |arguments: &[&str]| run_ok(&[&["cluster", &urls], arguments].concat());
+
+    let mut single = serve_with_defaults(&node_dir(1), http);
+    wait_ready(&mut single, http);
+    let instances: Vec<_> = (0..INSTANCES).map(|n| Document::new("ORDERS", &format!("i-{n}"))).collect();
+    instances.iter().for_each(|instance| assert_eq!(instance.register().expect(http).status, 204));
+
+    let (stop, renewals, restarting) = (AtomicBool::new(false), AtomicU64::new(0), Mutex::new(()));
+    let await_renewals = || {
+        let target = renewals.load(Ordering::Relaxed) + INSTANCES as u64;
+        until("every instance renews", || {
+            (renewals.load(Ordering::Relaxed) >= target).then_some(()).ok_or("too few renewals".to_owned())
+        });
+    };
+    let [first, _second, _third] = thread::scope(|scope| {
+        let _stop = StopOnDrop(&stop);
+        // Like the clients of a single node, this one knows one URL and never retries.
+        scope.spawn(|| {
+            for instance in instances.iter().cycle().take_while(|_| !stop.load(Ordering::Relaxed)) {
+                let guard = restarting.lock().unwrap();
+                let response = instance.renew().expect(http);
+                drop(guard);
+                assert_eq!(response.status, 200, "{}", response.text());
+                renewals.fetch_add(1, Ordering::Relaxed);
+                thread::sleep(Duration::from_millis(10));
+            }
+        });
+        await_renewals();
+        // No process can respond while the only node restarts, so heartbeats pause for this step alone.
+        let guard = restarting.lock().unwrap();
+        kill_process(Pid::from_child(&single.child), Signal::TERM).unwrap();
+        wait_exit(single, 0);
+        let mut nodes = [1, 2, 3].map(start_member);
+        wait_ready(&mut nodes[0], http);
+        drop(guard);
+        cluster(&["wait-healthy", "--member=2", "--member=3"]);
+        cluster(&["promote", "2"]);
+        cluster(&["promote", "3"]);
+        await_renewals();
+        nodes
+    });
+    until("node 3 knows the new members and the new address of node 1", || {
+        let status = Request::get("/api/cluster").expect(https[2]).value();
+        let is_grown = status["voters"] == json!([1, 2, 3]) && status["nodes"]["1"]["peer_addr"] == peers[0];
+        is_grown.then_some(()).ok_or(status.to_string())
+    });
+
+    drop(first);
+    for addr in &https[1..] {
+        assert_eq!(instances[0].renew().retry_until(*addr, &[200, 404]).status, 200);
+        assert_eq!(applications(*addr)["ORDERS"].len(), INSTANCES);
+    }
+
+    let log = wait_exit(serve_with_defaults(&node_dir(1), http), 1);
+    assert!(log.contains(&format!("belongs to a cluster with the members 1={},2=", peers[0])), "{log}");
+    wait_ready(&mut start_member(1), http);
+}
