@@ -60,6 +60,11 @@ pub struct Config {
     #[arg(long, help_heading = CLUSTER, value_name = "ID=HOST:PORT,...")]
     pub initial_cluster: InitialCluster,
 
+    /// Saved /eureka/apps response or Eureka URL to import once, when the cluster bootstraps
+    #[arg(long, help_heading = CLUSTER, value_name = "FILE|URL")]
+    #[serde(default)]
+    pub initial_registry: Option<String>,
+
     /// ID of a permanently lost node that this new node replaces; list the others in initial_cluster
     ///
     /// Only needed on first start. Requires an empty data_dir and a node_id higher than any used before.
@@ -334,6 +339,11 @@ pub struct Config {
     /// Log level and per-module overrides, such as rs_registry::raft=debug; RUST_LOG takes precedence
     #[arg(long, help_heading = PROCESS, value_name = "FILTER", default_value = "warn,rs_registry=info")]
     pub log_filter: String,
+
+    /// Whether no cluster setting was given, so that the single-node defaults apply.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub uses_single_node_defaults: bool,
 
     /// The storage formats that this binary supports. Not user-configurable; tests override it.
     #[arg(skip)]
