@@ -457,6 +457,9 @@ pub struct DescribeLogResponse {
     /// empty: the node does not know it
     #[prost(bytes = "bytes", tag = "8")]
     pub cluster_id: ::prost::bytes::Bytes,
+    /// this node or a peer has initial_registry, and it is not imported yet
+    #[prost(bool, tag = "9")]
+    pub awaits_initial_registry: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadersRequest {

@@ -6,10 +6,12 @@ use std::time::Duration;
 use rs_registry_core::registry::ClusterOutage;
 use rs_registry_support::metrics::WarningKind;
 use rs_registry_support::runtime::blocking;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::format_upgrade::upgrade_format;
+use super::initial_import::InitialImporter;
 use super::node_core::bootstrap_or_join;
 use super::outage::is_cluster_outage;
 use super::supervisor::TaskSupervisor;
@@ -39,14 +41,27 @@ pub(crate) struct BackgroundTasks {
 }
 
 impl BackgroundTasks {
-    /// Spawns all tasks. Dropping the returned set aborts them.
-    pub(crate) fn start(self, comparer: Comparer) -> JoinSet<()> {
+    /// Spawns all tasks. Dropping the returned set aborts them. If `initial_registry` cannot be imported, the
+    /// error is sent to `import_failure`.
+    pub(crate) fn start(
+        self,
+        comparer: Comparer,
+        import_failure: mpsc::Sender<anyhow::Error>,
+    ) -> JoinSet<()> {
+        let importer =
+            InitialImporter::new(&self.config, &self.consensus, &self.state_machine, &self.proposer);
         let mut tasks = JoinSet::new();
         self.start_raft_tasks(&mut tasks);
         let interval = Duration::from_millis(self.config.state_flush_interval_ms);
         tasks.spawn(flush_state_periodically(self.state_machine.clone(), interval));
         self.start_leader_tasks(&mut tasks);
-        tasks.spawn(bootstrap_or_join(self.consensus.clone(), self.peers.clone(), self.config.clone()));
+        let entry =
+            bootstrap_or_join(self.consensus.clone(), self.peers.clone(), self.config.clone(), importer);
+        tasks.spawn(async move {
+            if let Err(error) = entry.await {
+                drop(import_failure.send(error).await);
+            }
+        });
         self.start_peer_tasks(&mut tasks);
         tasks.spawn(self.clone().upgrade_format());
         tasks.spawn(async move { comparer.run(&self.peers).await });
@@ -134,6 +149,11 @@ impl BackgroundTasks {
             let clock_task = lessor::run(&lessor, &proposer, &has_quorum_contact);
             let take_over = || state_machine.with_registry(|registry| lessor.take_over(registry));
             let expiry_task = async {
+                if state_machine.import_gate().awaits_import() {
+                    // Clients cannot renew during the import, so their leases start when it ends.
+                    state_machine.import_gate().wait_until_open().await;
+                    state_machine.with_registry(|registry| lessor.promote(registry));
+                }
                 if is_cluster_outage(&consensus, &peers, downtime).await {
                     lessor::record_outage(&lessor, &proposer, downtime).await;
                 }

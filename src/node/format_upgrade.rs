@@ -1,10 +1,12 @@
 //! Upgrades the cluster's storage format, on the leader, once every member supports a newer one. The cluster
-//! ID is assigned along with the first format that can store it.
+//! ID is assigned along with the first format that can store it, and the import of an initial registry begins in
+//! the same entry.
 
 use std::time::Duration;
 
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
+use rs_registry_core::registry::InitialImport;
 
 use crate::raft::propose::{Proposer, Submission};
 use crate::raft::{Consensus, Peers, new_cluster_id};
@@ -48,14 +50,18 @@ async fn upgrade_while_leading(
         let others = members.into_keys().filter(|id| *id != consensus.node_id());
         let supported = peers.newest_formats_of(others).await;
         let target = newest_common_format(supported.into_values(), highest, is_new_cluster);
+        let begins_import = machine.import_gate().must_begin();
+        // An upgrade without the import would let the cluster serve an empty registry.
+        let target = target.filter(|target| !begins_import || *target >= StorageFormat::INITIAL_REGISTRY);
         if let Some(target) = target.filter(|target| *target > machine.format()) {
             tracing::info!(
                 target: "rs_registry::node::raise_format",
                 format = target.number(),
                 "all members support a newer storage format; upgrading"
             );
-            if let Err(error) =
-                proposer.propose(Submission::Leader(&upgrade_commands(consensus, target))).await
+            if let Err(error) = proposer
+                .propose(Submission::Leader(&upgrade_commands(consensus, target, begins_import)))
+                .await
             {
                 tracing::info!(
                     target: "rs_registry::node::raise_format",
@@ -68,11 +74,12 @@ async fn upgrade_while_leading(
     }
 }
 
-fn upgrade_commands(consensus: &Consensus, target: StorageFormat) -> Vec<Command> {
+fn upgrade_commands(consensus: &Consensus, target: StorageFormat, begins_import: bool) -> Vec<Command> {
     let has_id = consensus.identity().id().is_some();
     let id = (target >= StorageFormat::CLUSTER_IDS && !has_id)
         .then(|| Command::SetClusterId { id: new_cluster_id(), replaces: None });
-    [Command::RaiseFormat { to: target }].into_iter().chain(id).collect()
+    let import = begins_import.then_some(Command::AdvanceInitialImport { to: InitialImport::Pending });
+    [Command::RaiseFormat { to: target }].into_iter().chain(id).chain(import).collect()
 }
 
 /// The newest format, up to `highest`, that all members support. `None` if a member is unreachable, since it

@@ -8,6 +8,7 @@ mod background;
 mod data_dir;
 mod file_limit;
 mod format_upgrade;
+mod initial_import;
 mod node_core;
 mod outage;
 mod peer_connections;
@@ -85,6 +86,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
         () = &mut stop => {}
         // The state has diverged, so exit without transferring leadership or persisting it.
         divergence = node.core.divergence() => return Err(data_dir::quarantine(&config, divergence).await),
+        error = node.core.import_failure() => return Err(error),
         // Do not persist the state: a panic may have left it partially updated, and the log has every change.
         reason = node.fatal_error() => bail!("{reason}; exiting, restart the node to recover"),
     }

@@ -5,15 +5,16 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{Stream, TryStreamExt};
+use futures_util::{FutureExt, Stream, TryStreamExt};
 use rs_registry_core::registry::ClusterOutage;
 use rs_registry_support::runtime::{WallClock, blocking};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tonic::transport::server::{Connected, Server};
 
 use super::background::{BackgroundTasks, publish_warnings};
+use super::initial_import::InitialImporter;
 use super::supervisor::{TaskSupervisor, first_panic, unexpected_exit};
 use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
@@ -54,6 +55,7 @@ pub struct NodeCore {
     supervisor: TaskSupervisor,
     batcher: JoinHandle<()>,
     comparison: watch::Receiver<StateComparison>,
+    import_failure: Arc<Mutex<mpsc::Receiver<anyhow::Error>>>,
 }
 
 impl NodeCore {
@@ -70,7 +72,9 @@ impl NodeCore {
         let identity = ClusterIdentity::new(&config.cluster_name, &state_machine);
         let peers = Arc::new(Peers::new(&identity, other_members, &connector));
         peers.set_local_node(config.node_id, &config.peer_addr.to_string());
-        let has_run_before = log.last_index() > 0 || state_machine.last_applied() > 0;
+        // The clients of a replaced Eureka server have cached the registry, like those of an earlier process.
+        let has_run_before =
+            log.last_index() > 0 || state_machine.last_applied() > 0 || config.initial_registry.is_some();
         restore(&mut log, &state_machine, &peers).await?;
         let last_entry_ms = last_entry_ms(&mut log, &state_machine).await?;
         let downtime_ms = u64::try_from(wall_clock.epoch_ms().saturating_sub(last_entry_ms)).unwrap_or(0);
@@ -115,9 +119,11 @@ impl NodeCore {
         };
         let mut supervisor = TaskSupervisor::new(state_machine.metrics().clone());
         background.start_delivery_tasks(&outgoing, &mut supervisor);
+        let (report_import_failure, import_failure) = mpsc::channel(1);
         Ok(Self {
             supervisor,
-            background: background.start(comparer),
+            background: background.start(comparer, report_import_failure),
+            import_failure: Arc::new(Mutex::new(import_failure)),
             recipient_check: RecipientCheck::new(identity, config.node_id),
             batcher: tokio::spawn(Batcher::run(batcher)),
             app_state: Arc::new(app_state),
@@ -228,6 +234,17 @@ impl NodeCore {
         }
     }
 
+    /// Resolves if this node must import `initial_registry` and cannot.
+    pub fn import_failure(&self) -> impl Future<Output = anyhow::Error> + use<> {
+        let failure = self.import_failure.clone();
+        async move {
+            match failure.lock().await.recv().await {
+                Some(error) => error,
+                None => std::future::pending().await,
+            }
+        }
+    }
+
     /// Resolves with the reason when a component fails in a way that requires a process restart.
     pub async fn fatal_error(&mut self) -> String {
         tokio::select! {
@@ -265,16 +282,33 @@ impl NodeCore {
 const BOOTSTRAP_HEAD_START: Duration = Duration::from_millis(1500);
 
 /// Bootstraps or joins the cluster, and concurrently records when the node first catches up. From then on
-/// it serves its local state, even if its disk fails or it loses contact with the cluster.
-pub(crate) async fn bootstrap_or_join(consensus: Consensus, peers: Arc<Peers>, config: Config) {
-    tokio::join!(consensus.wait_until_caught_up(), enter_cluster(&consensus, &peers, &config));
+/// it serves its local state, even if its disk fails or it loses contact with the cluster. Fails if it must
+/// import `initial_registry` and cannot.
+pub(super) async fn bootstrap_or_join(
+    consensus: Consensus,
+    peers: Arc<Peers>,
+    config: Config,
+    importer: Option<InitialImporter>,
+) -> anyhow::Result<()> {
+    let caught_up = consensus.wait_until_caught_up().map(Ok);
+    tokio::try_join!(caught_up, enter_cluster(&consensus, &peers, &config, importer)).map(drop)
 }
 
 /// Requests admission from the peers, then bootstraps a cluster with them or joins theirs.
-async fn enter_cluster(consensus: &Consensus, peers: &Arc<Peers>, config: &Config) {
+async fn enter_cluster(
+    consensus: &Consensus,
+    peers: &Arc<Peers>,
+    config: &Config,
+    mut importer: Option<InitialImporter>,
+) -> anyhow::Result<()> {
     let may_bootstrap = !config.joins_existing_cluster();
     match await_admission(consensus, peers, may_bootstrap).await {
-        AdmissionOutcome::MayBootstrap => bootstrap_cluster(consensus, config).await,
+        AdmissionOutcome::MayBootstrap => {
+            if let Some(importer) = &mut importer {
+                importer.prepare().await?;
+            }
+            bootstrap_cluster(consensus, config).await;
+        }
         AdmissionOutcome::Proceed => warn_about_missing_members(consensus, config),
     }
     if let Some(replaced_id) = config.replaces {
@@ -283,6 +317,10 @@ async fn enter_cluster(consensus: &Consensus, peers: &Arc<Peers>, config: &Confi
     if config.auto_join {
         let initial = config.initial_cluster.keys().copied();
         auto_join(consensus, peers, config.peer_addr.as_str(), initial).await;
+    }
+    match importer {
+        Some(importer) => importer.run().await,
+        None => Ok(()),
     }
 }
 

@@ -258,7 +258,9 @@ async fn propose(proposer: &Proposer, request: ForwardedBatch) -> ForwardResult 
         Err(ProposeError::NotLeader | ProposeError::NoQuorum | ProposeError::ClientDisconnected) => {
             ForwardResult::NotLeader(true)
         }
-        Err(ProposeError::Overloaded | ProposeError::UnsupportedFormat) => ForwardResult::Overloaded(true),
+        Err(ProposeError::Overloaded | ProposeError::UnsupportedFormat | ProposeError::Bootstrapping) => {
+            ForwardResult::Overloaded(true)
+        }
         Err(ProposeError::Unknown | ProposeError::Stopped) => ForwardResult::Unknown(true),
     }
 }

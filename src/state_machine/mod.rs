@@ -5,6 +5,7 @@
 pub mod checkpoints;
 mod duplicate_ids;
 mod flush;
+mod import_gate;
 mod log_clock;
 pub(crate) mod state;
 
@@ -15,6 +16,7 @@ use arc_swap::ArcSwap;
 pub use checkpoints::{Checkpoint, STATE_HASH_VERSION, StateHashes};
 pub use duplicate_ids::{DuplicateId, DuplicateIds};
 use flush::DirtySet;
+pub use import_gate::ImportGate;
 use rs_registry_core::cluster::{ClusterId, ClusterIds, StorageFormat};
 use rs_registry_core::command::CommandCounter;
 use rs_registry_core::encoding::message::{StateHeader, StoredMembership};
@@ -52,6 +54,7 @@ struct StateMachineInner {
     applied_index: watch::Sender<u64>,
     format: watch::Sender<StorageFormat>,
     cluster_ids: watch::Sender<ClusterIds>,
+    import_gate: ImportGate,
     observer: Arc<dyn StateObserver>,
     changes: Arc<ChangeFeed>,
     duplicate_ids: DuplicateIds,
@@ -103,6 +106,7 @@ impl StateMachine {
         Ok(Self(Arc::new(StateMachineInner {
             view: ArcSwap::from_pointee(view),
             log_clock: LogClock::new(state.registry.now_ms()),
+            import_gate: ImportGate::new(&state.registry),
             state: Mutex::new(state),
             applied_index,
             format,
@@ -142,6 +146,10 @@ impl StateMachine {
     /// Subscribes to the cluster's storage format.
     pub fn watch_format(&self) -> watch::Receiver<StorageFormat> {
         self.0.format.subscribe()
+    }
+
+    pub fn import_gate(&self) -> &ImportGate {
+        &self.0.import_gate
     }
 
     /// The current cluster ID, if known.
@@ -307,6 +315,7 @@ impl StateMachine {
         }
         state.checkpoint_if_due();
         self.publish_format(&state);
+        self.0.import_gate.update(&state.registry);
         drop(state);
         counts.add_to(&self.0.metrics.applied);
         self.0.applied_index.send_replace(position.index);
@@ -371,6 +380,7 @@ impl StateMachine {
         self.0.changes.reset(index, &current.registry);
         self.0.view.store(Arc::new(view));
         self.publish_format(&current);
+        self.0.import_gate.update(&current.registry);
         self.publish_cluster_ids(&current);
         drop(current);
         self.0.applied_index.send_replace(index);

@@ -197,6 +197,8 @@ fn client_write(command: &Command) -> Option<(&InstanceKey, ClientWrite)> {
         | Command::AcknowledgeLegacyAlert { .. }
         | Command::SetSelfPreservation { .. }
         | Command::RecordOutage { .. }
+        | Command::AdvanceInitialImport { .. }
+        | Command::ImportInstance { .. }
         | Command::SetPeerProgress { .. }
         | Command::RaiseFormat { .. }
         | Command::SetClusterId { .. } => {

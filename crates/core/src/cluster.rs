@@ -144,6 +144,8 @@ impl StorageFormat {
     pub const ALERTS: Self = Self(7);
     /// Stops of the whole cluster are recorded.
     pub const CLUSTER_OUTAGES: Self = Self(8);
+    /// A new cluster can import an initial registry before it serves clients.
+    pub const INITIAL_REGISTRY: Self = Self(8);
 
     /// Decodes a stored or received format number. The first format is encoded as 0.
     pub fn from_stored(number: u32) -> Self {

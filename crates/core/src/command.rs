@@ -5,7 +5,7 @@
 
 use crate::cluster::{ClusterId, StorageFormat};
 use crate::registry::{
-    AlertUpdate, AppName, Change, ClusterOutage, CommandOutcome, EncodedInstance, InstanceKey,
+    AlertUpdate, AppName, Change, ClusterOutage, CommandOutcome, EncodedInstance, InitialImport, InstanceKey,
     LegacyAlertDetails, Metadata, Origin, OverdueStats, PeerProgress, PreservationScope, Registry, Status,
 };
 
@@ -105,6 +105,16 @@ pub enum Command {
     /// Records a stop of the whole cluster.
     RecordOutage {
         outage: ClusterOutage,
+    },
+    /// Begins or finishes the import of the initial registry. It never moves backward.
+    AdvanceInitialImport {
+        to: InitialImport,
+    },
+    /// Registers an instance of the initial registry, unless it exists or the import is not pending.
+    ImportInstance {
+        key: InstanceKey,
+        instance: EncodedInstance,
+        last_dirty_ms: i64,
     },
     /// Replaces the replication checkpoints of all Eureka peers.
     SetPeerProgress {
@@ -309,6 +319,20 @@ impl Command {
                 format: RequiredFormat::AtLeast(StorageFormat::CLUSTER_OUTAGES),
                 counter: None,
             },
+            Command::AdvanceInitialImport { .. } => CommandProperties {
+                origin: Some(Origin::Import),
+                audit: None,
+                retry: RetryPolicy::Idempotent,
+                format: RequiredFormat::AtLeast(StorageFormat::INITIAL_REGISTRY),
+                counter: None,
+            },
+            Command::ImportInstance { key, .. } => CommandProperties {
+                origin: Some(Origin::Import),
+                audit: Some(AuditEntry::change("register", key)),
+                retry: RetryPolicy::Idempotent,
+                format: RequiredFormat::AtLeast(StorageFormat::INITIAL_REGISTRY),
+                counter: Some(CommandCounter::Registrations),
+            },
             Command::SetPeerProgress { .. } => CommandProperties {
                 origin: None,
                 audit: None,
@@ -372,6 +396,10 @@ impl Command {
                 registry.set_self_preservation(scope, stats, changes)
             }
             Command::RecordOutage { outage } => registry.record_outage(outage),
+            Command::AdvanceInitialImport { to } => registry.advance_initial_import(to),
+            Command::ImportInstance { key, instance, last_dirty_ms } => {
+                registry.import_instance(key, instance, last_dirty_ms, changes)
+            }
             Command::SetPeerProgress { progress } => registry.set_peer_progress(progress),
             Command::RaiseFormat { to } => registry.raise_format(to),
             Command::SetClusterId { id, replaces } => registry.set_cluster_id(id, replaces),

@@ -12,6 +12,6 @@
 
 pub mod bench;
 pub mod cli;
-mod import;
+pub mod import;
 mod spring;
 mod translate;

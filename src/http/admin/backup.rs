@@ -48,6 +48,9 @@ pub(crate) async fn backup(state: &AppState, request: Request<Body>) -> HttpResp
         Some("local") => {}
         Some(_) => return HttpError::BadParameter("consistency").into(),
     }
+    if state.state_machine.import_gate().awaits_import() {
+        return unavailable("the initial registry is not imported yet");
+    }
     let (consensus, cluster) = (state.consensus.clone(), state.config.cluster_name.clone());
     let taken_ms = state.wall_clock.epoch_ms();
     let capture = blocking(move || consensus.capture_backup(&cluster, taken_ms));

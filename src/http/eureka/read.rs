@@ -34,7 +34,10 @@ pub(crate) async fn ensure_consistency(
             Err(HttpError::NoData)
         }
         None | Some("local") => Ok(()),
-        Some("linearizable") => Ok(Box::pin(state.linearizer.wait()).await?),
+        Some("linearizable") => {
+            Box::pin(state.linearizer.wait()).await?;
+            if state.state_machine.import_gate().is_open() { Ok(()) } else { Err(HttpError::NoData) }
+        }
         Some(_) => Err(HttpError::BadParameter(NAME)),
     }
 }

@@ -16,6 +16,8 @@ pub(crate) struct PeerLogState {
     pub membership: RaftStoredMembership,
     /// `None` if the peer does not know its cluster ID.
     pub cluster: Option<ClusterId>,
+    /// The peer expects an initial registry that is not imported yet.
+    pub awaits_import: bool,
     /// Set only by a leader.
     pub leader_progress: Option<LeaderProgress>,
 }

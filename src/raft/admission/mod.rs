@@ -77,6 +77,10 @@ pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap
             has_timed_out: started_at.elapsed() >= probe_timeout,
         };
         let (decision, responses) = peers.probe_and_decide(consensus.node_id(), local_state).await;
+        // Before admission, so that this node knows about the import if it becomes the first leader.
+        if responses.values().any(|it| matches!(it, ProbeResult::Responded(peer) if peer.awaits_import)) {
+            consensus.machine().import_gate().expect_import();
+        }
         match decision {
             AdmissionDecision::Admit { min_log_id, lost_vote_term } => {
                 if !in_use || has_lost_state {
@@ -190,6 +194,7 @@ fn peer_log_state_from_message(message: peer::DescribeLogResponse) -> Result<Pee
         has_lost_state: message.has_forgotten,
         membership: stored_membership_from_message(message.membership)?,
         cluster: ClusterId::from_bytes(&message.cluster_id),
+        awaits_import: message.awaits_initial_registry,
         leader_progress: message.leads.then(|| LeaderProgress {
             committed: log_id(&message.committed),
             acknowledged: log_id(&message.confirmed),
@@ -202,9 +207,11 @@ impl Consensus {
     pub fn close_admission(&self) {
         self.raft.runtime_config().elect(false);
         self.admission.set(AdmissionState::Probing);
+        self.machine().import_gate().set_probing(true);
     }
 
     fn open_admission(&self, min_log_id: Option<RaftLogId>, lost_vote_term: u64) {
+        self.machine().import_gate().set_probing(false);
         self.admission.admit(min_log_id, lost_vote_term);
         self.blockers().clear(BlockerKind::LostState);
     }
@@ -294,6 +301,7 @@ impl Consensus {
             committed: metrics.cluster_committed.as_ref().filter(|_| is_leader).map(log_id_to_message),
             confirmed: acknowledged.map(log_id_to_message),
             cluster_id: self.identity().id().map(|id| id.to_bytes().to_vec().into()).unwrap_or_default(),
+            awaits_initial_registry: self.machine().import_gate().awaits_import(),
         })
     }
 }

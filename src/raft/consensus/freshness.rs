@@ -84,9 +84,10 @@ impl Consensus {
         self.knows_leader() && self.machine.last_applied() < self.contact.leader_commit()
     }
 
-    /// Whether this node has registry state to serve: it had some at startup or has caught up since.
+    /// Whether this node has registry state to serve: it had some at startup or has caught up since, and
+    /// the initial registry is complete.
     pub fn has_state(&self) -> bool {
-        self.had_state || self.was_caught_up()
+        (self.had_state || self.was_caught_up()) && self.machine.import_gate().is_open()
     }
 
     /// Whether this node has [caught up](Self::caught_up) since startup. Stays true if it falls behind again.

@@ -64,12 +64,27 @@ impl Consensus {
     }
 
     pub fn not_ready_reason(&self) -> Option<String> {
-        self.local_fault().or_else(|| self.missing_leader()).or_else(|| self.catch_up_pending())
+        self.local_fault()
+            .or_else(|| self.missing_leader())
+            .or_else(|| self.catch_up_pending())
+            .or_else(|| self.import_pending())
     }
 
     /// Like [`Self::not_ready_reason`], except that a node without a leader counts as ready.
     pub fn not_ready_reason_ignoring_quorum(&self) -> Option<String> {
-        self.local_fault().or_else(|| self.catch_up_pending().filter(|_| self.knows_leader()))
+        self.local_fault()
+            .or_else(|| self.catch_up_pending().filter(|_| self.knows_leader()))
+            .or_else(|| self.import_pending())
+    }
+
+    fn import_pending(&self) -> Option<String> {
+        let gate = self.machine().import_gate();
+        let requirement = if gate.must_begin() {
+            "every member must support storage format 8; check max_format"
+        } else {
+            "a node with initial_registry must be running"
+        };
+        gate.awaits_import().then(|| format!("the initial registry is not imported yet; {requirement}"))
     }
 
     fn local_fault(&self) -> Option<String> {

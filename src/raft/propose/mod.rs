@@ -51,6 +51,8 @@ pub enum ProposeError {
     Stopped,
     #[error("a node runs an older version that does not support this write; upgrade every node first")]
     UnsupportedFormat,
+    #[error("the cluster is still bootstrapping; nothing was written, try again")]
+    Bootstrapping,
     #[error("the client disconnected; nothing was written")]
     ClientDisconnected,
 }
@@ -61,6 +63,8 @@ pub enum Submission<'a> {
     Client { commands: &'a [Command], author: &'a Author, connection: &'a ClientConnection, mode: WriteMode },
     /// Commands from a leader-only task. They fail if this node is no longer the leader.
     Leader(&'a [Command]),
+    /// Commands that import the initial registry. Forwarded to the leader, and never retried.
+    InitialImport(&'a [Command]),
     /// From a follower. They fail if this node is not the leader.
     Forwarded(ForwardedBatch),
 }
@@ -81,7 +85,7 @@ impl ProposeError {
         match self {
             ProposeError::Overloaded => "overloaded",
             ProposeError::NotLeader => "not_leader",
-            ProposeError::NoQuorum => "no_quorum",
+            ProposeError::NoQuorum | ProposeError::Bootstrapping => "no_quorum",
             ProposeError::Unknown => "unknown",
             ProposeError::Stopped => "stopped",
             ProposeError::UnsupportedFormat => "too_new",
@@ -95,7 +99,7 @@ impl ProposeError {
             ProposeError::ClientDisconnected => return,
             ProposeError::Overloaded => &failed.overloaded,
             ProposeError::NotLeader => &failed.not_leader,
-            ProposeError::NoQuorum => &failed.no_quorum,
+            ProposeError::NoQuorum | ProposeError::Bootstrapping => &failed.no_quorum,
             ProposeError::Unknown => &failed.unknown,
             ProposeError::Stopped => &failed.stopped,
             ProposeError::UnsupportedFormat => &failed.too_new,
@@ -116,11 +120,13 @@ enum ProposalSource {
     Peer,
     /// The leader itself. Its commands are only valid while this node remains the leader.
     Leader,
+    /// This node's import of the initial registry.
+    Importer,
 }
 
 impl ProposalSource {
     fn may_be_forwarded(self) -> bool {
-        matches!(self, Self::Client | Self::EurekaServer)
+        matches!(self, Self::Client | Self::EurekaServer | Self::Importer)
     }
 
     fn of(command: &Command) -> Self {
@@ -220,7 +226,9 @@ impl Proposer {
     /// After [`ProposeError::Unknown`] or [`ProposeError::Stopped`], the commands may still be committed.
     pub async fn propose(&self, submission: Submission<'_>) -> ProposeResult {
         let request = match submission {
-            Submission::Client { commands: [], .. } | Submission::Leader([]) => {
+            Submission::Client { commands: [], .. }
+            | Submission::Leader([])
+            | Submission::InitialImport([]) => {
                 return Ok(CommittedBatch { log_index: 0, term: 0, outcomes: Vec::new() });
             }
             Submission::Client { commands: commands @ [first, ..], author, connection, mode } => {
@@ -232,6 +240,10 @@ impl Proposer {
                 let (commands, retry) = self.encode(commands, &Author::default(), WriteMode::Immediate);
                 let request = self.request(commands, ProposalSource::Leader, &ClientConnection::default());
                 ProposalRequest { retry, ..request }
+            }
+            Submission::InitialImport(commands) => {
+                let commands = encode_all(commands, &Author::default(), self.machine.format());
+                self.request(commands, ProposalSource::Importer, &ClientConnection::default())
             }
             Submission::Forwarded(ForwardedBatch { commands, deferrable, span, .. }) => {
                 let request = self.request(commands, ProposalSource::Peer, &ClientConnection::default());
@@ -298,6 +310,14 @@ impl Proposer {
             _ => self.timeouts.write,
         };
         let deadline = Instant::now() + timeout;
+        // Order client writes after the initial registry: a heartbeat then finds its lease, and the import
+        // cannot undo a deregistration.
+        let gate = self.machine.import_gate();
+        if matches!(request.source, ProposalSource::Client | ProposalSource::EurekaServer) && !gate.is_open()
+        {
+            let opened = Box::pin(tokio::time::timeout_at(deadline, gate.wait_until_open()));
+            opened.await.map_err(|_| ProposeError::Bootstrapping)?;
+        }
         self.queue.try_send(Proposal { request, deadline, reply }).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => ProposeError::Overloaded,
             mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,

@@ -4,6 +4,7 @@ mod dry_run;
 pub mod fake;
 mod follow;
 mod hostile;
+mod initial_registry;
 mod once;
 
 use rs_registry_testkit::{Applications, Document};

@@ -629,6 +629,19 @@ pub struct ClusterOutage {
     #[prost(uint64, tag = "2")]
     pub duration_ms: u64,
 }
+/// Registers an instance of initial_registry while its import is pending.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportInstance {
+    #[prost(string, tag = "1")]
+    pub app: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// an Instance
+    #[prost(bytes = "bytes", tag = "3")]
+    pub instance: ::prost::bytes::Bytes,
+    #[prost(sint64, tag = "4")]
+    pub last_dirty_ms: i64,
+}
 /// Active self-preservation for an application, a site or the whole cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SelfPreservation {
@@ -652,7 +665,7 @@ pub struct Command {
     pub reason: ::prost::alloc::string::String,
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -713,6 +726,12 @@ pub mod command {
         /// from format 8 on
         #[prost(message, tag = "23")]
         RecordOutage(super::ClusterOutage),
+        /// from format 8 on
+        #[prost(enumeration = "super::InitialImport", tag = "24")]
+        AdvanceInitialImport(i32),
+        /// from format 8 on
+        #[prost(message, tag = "25")]
+        ImportInstance(super::ImportInstance),
     }
 }
 /// Batches are merged by concatenating their bytes; the leader appends the timestamp last.
@@ -898,6 +917,9 @@ pub struct StateHeader {
     /// from format 8 on
     #[prost(message, repeated, tag = "17")]
     pub outages: ::prost::alloc::vec::Vec<ClusterOutage>,
+    /// from format 8 on
+    #[prost(enumeration = "InitialImport", tag = "18")]
+    pub initial_import: i32,
 }
 /// One block of the persisted state. If a record appears in several blocks, the last one wins.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1176,6 +1198,36 @@ impl Severity {
             "SEVERITY_INFO" => Some(Self::Info),
             "SEVERITY_WARNING" => Some(Self::Warning),
             "SEVERITY_CRITICAL" => Some(Self::Critical),
+            _ => None,
+        }
+    }
+}
+/// Progress of the import of initial_registry; from format 8 on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum InitialImport {
+    None = 0,
+    Pending = 1,
+    Done = 2,
+}
+impl InitialImport {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "INITIAL_IMPORT_NONE",
+            Self::Pending => "INITIAL_IMPORT_PENDING",
+            Self::Done => "INITIAL_IMPORT_DONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "INITIAL_IMPORT_NONE" => Some(Self::None),
+            "INITIAL_IMPORT_PENDING" => Some(Self::Pending),
+            "INITIAL_IMPORT_DONE" => Some(Self::Done),
             _ => None,
         }
     }

@@ -7,8 +7,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 
 use super::state::{
-    decode_outage, decode_peer_progress, encode_outage, encode_peer_progress, overdue_stats,
-    overdue_stats_to_message, scope,
+    decode_initial_import, decode_outage, decode_peer_progress, encode_initial_import, encode_outage,
+    encode_peer_progress, overdue_stats, overdue_stats_to_message, scope,
 };
 use super::{DecodeError, message, parse_key};
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat, StorageFormatRange};
@@ -324,6 +324,16 @@ impl From<&Command> for message::Command {
                 })
             }
             Command::RecordOutage { outage } => Message::RecordOutage(encode_outage(outage)),
+            Command::AdvanceInitialImport { to } => Message::AdvanceInitialImport(encode_initial_import(*to)),
+            Command::ImportInstance { key, instance, last_dirty_ms } => {
+                let (app, id) = key_strings(key);
+                Message::ImportInstance(message::ImportInstance {
+                    app,
+                    id,
+                    instance: Bytes::copy_from_slice(instance.bytes()),
+                    last_dirty_ms: *last_dirty_ms,
+                })
+            }
             Command::SetPeerProgress { progress } => Message::SetPeerProgress(message::SetPeerProgress {
                 progress: encode_peer_progress(progress),
             }),
@@ -461,6 +471,14 @@ impl TryFrom<message::Command> for Command {
                 stats: set.silence.map(overdue_stats),
             },
             Message::RecordOutage(outage) => Command::RecordOutage { outage: decode_outage(&outage) },
+            Message::AdvanceInitialImport(to) => {
+                Command::AdvanceInitialImport { to: decode_initial_import(to)? }
+            }
+            Message::ImportInstance(import) => Command::ImportInstance {
+                key: parse_key(&import.app, &import.id)?,
+                instance: EncodedInstance::from_untrusted(&import.instance)?,
+                last_dirty_ms: import.last_dirty_ms,
+            },
             Message::SetPeerProgress(set) => {
                 Command::SetPeerProgress { progress: decode_peer_progress(&set.progress) }
             }

@@ -9,8 +9,8 @@ use super::{DecodeError, decode_cluster_ids, encode_cluster_ids, message, parse_
 use crate::cluster::StorageFormat;
 use crate::registry::instance_message::{optional_status, status, status_to_message};
 use crate::registry::{
-    Action, AppName, Author, ClusterOutage, DeltaEntry, EncodedInstance, InstanceChurn, InstanceId,
-    InstanceKey, LaneName, Lease, LeaseOwner, LegacyAcknowledgment, LegacyAlert, LostInstance,
+    Action, AppName, Author, ClusterOutage, DeltaEntry, EncodedInstance, InitialImport, InstanceChurn,
+    InstanceId, InstanceKey, LaneName, Lease, LeaseOwner, LegacyAcknowledgment, LegacyAlert, LostInstance,
     OperatorOverride, OverdueStats, OverrideLifetime, OverrideOrigin, PeerProgress, PreservationScope,
     Registration, Registry, RegistrySnapshot, SelfPreservation,
 };
@@ -242,6 +242,7 @@ pub fn decode_header(header: &message::StateHeader) -> Result<RegistrySnapshot, 
         self_preservation: decode_self_preservation(&header.self_preservation)?,
         peer_progress: decode_peer_progress(&header.peer_progress),
         outages: header.outages.iter().map(decode_outage).collect(),
+        initial_import: decode_initial_import(header.initial_import)?,
         format: StorageFormat::from_stored(header.format),
         cluster_ids: decode_cluster_ids(&header.cluster_ids)?,
         legacy_alerts: header.legacy_alerts.iter().map(decode_legacy_alert).collect(),
@@ -260,6 +261,7 @@ pub fn encode_header(registry: &Registry) -> message::StateHeader {
         self_preservation: registry.self_preservation().map(encode_self_preservation).collect(),
         peer_progress: encode_peer_progress(registry.peer_progress()),
         outages: registry.outages().iter().map(encode_outage).collect(),
+        initial_import: encode_initial_import(registry.initial_import()),
         format: registry.format().to_stored(),
         cluster_ids: encode_cluster_ids(registry.cluster_ids()),
         operator_overrides: registry.operator_overrides().len() as u64,
@@ -267,6 +269,23 @@ pub fn encode_header(registry: &Registry) -> message::StateHeader {
         churn_records: registry.churn_by_app().len() as u64,
         legacy_alerts: registry.legacy_alerts().map(encode_legacy_alert).collect(),
         ..Default::default()
+    }
+}
+
+pub(super) fn encode_initial_import(import: InitialImport) -> i32 {
+    i32::from(match import {
+        InitialImport::None => message::InitialImport::None,
+        InitialImport::Pending => message::InitialImport::Pending,
+        InitialImport::Done => message::InitialImport::Done,
+    })
+}
+
+pub(super) fn decode_initial_import(value: i32) -> Result<InitialImport, DecodeError> {
+    match message::InitialImport::try_from(value) {
+        Ok(message::InitialImport::None) => Ok(InitialImport::None),
+        Ok(message::InitialImport::Pending) => Ok(InitialImport::Pending),
+        Ok(message::InitialImport::Done) => Ok(InitialImport::Done),
+        Err(_) => Err(DecodeError::UnknownEnumValue { what: "initial import", value }),
     }
 }
 

@@ -8,7 +8,7 @@ use super::lease::Registration;
 use super::name::{AppName, InstanceKey};
 use super::state_hash::{delta_entry_hash, document_hash, registration_hash};
 use super::{
-    ClusterOutage, HealthState, InstanceChurn, LegacyAlert, OperatorOverride, PeerProgress,
+    ClusterOutage, HealthState, InitialImport, InstanceChurn, LegacyAlert, OperatorOverride, PeerProgress,
     PreservationScope, Registry, SelfPreservation,
 };
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
@@ -27,6 +27,7 @@ pub struct RegistrySnapshot {
     pub legacy_alerts: Vec<(Box<str>, LegacyAlert)>,
     pub self_preservation: Vec<(PreservationScope, SelfPreservation)>,
     pub outages: Vec<ClusterOutage>,
+    pub initial_import: InitialImport,
     pub peer_progress: PeerProgress,
     pub format: StorageFormat,
     pub cluster_ids: ClusterIds,
@@ -91,6 +92,7 @@ impl Registry {
             legacy_alerts: self.legacy_alerts.clone().into_iter().collect(),
             self_preservation: self.self_preservation.clone().into_iter().collect(),
             outages: self.outages.clone(),
+            initial_import: self.initial_import,
             peer_progress: self.peer_progress.clone(),
             format: self.format,
             cluster_ids: self.cluster_ids.clone(),
@@ -121,6 +123,7 @@ impl Registry {
             format: snapshot.format,
             cluster_ids: snapshot.cluster_ids.clone(),
             outages: snapshot.outages.clone(),
+            initial_import: snapshot.initial_import,
             peer_progress: snapshot.peer_progress.clone(),
             ..Registry::default()
         };

@@ -15,6 +15,7 @@ mod endpoint;
 mod format_6;
 mod health_message;
 mod health_state;
+mod initial_import;
 mod instance;
 pub mod instance_message;
 mod instances;
@@ -50,6 +51,7 @@ pub use endpoint::{Endpoint, Host, scoped_ipv6};
 use format_6::LegacyAlerts;
 pub use format_6::{LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES};
 pub use health_state::{HealthKey, HealthRecord, HealthState, MAX_ALERT_RECORDS};
+pub use initial_import::InitialImport;
 pub use instance::{Origin, Status, effective_status, *};
 pub use instance_message::DecodeError;
 use instances::InstanceMap;
@@ -85,6 +87,7 @@ pub struct Registry {
     legacy_alerts: LegacyAlerts,
     self_preservation: BTreeMap<PreservationScope, SelfPreservation>,
     outages: Vec<ClusterOutage>,
+    initial_import: InitialImport,
     /// The replication checkpoint of each Eureka peer.
     peer_progress: PeerProgress,
     /// The cluster's active storage format.
@@ -163,6 +166,7 @@ impl Registry {
         hash.add(state_hash::format_hash(self.format));
         hash.add(state_hash::peer_progress_hash(&self.peer_progress));
         hash.add(state_hash::outages_hash(&self.outages));
+        hash.add(state_hash::initial_import_hash(self.initial_import));
         hash.add(state_hash::cluster_ids_hash(&self.cluster_ids));
         hash
     }

@@ -13,6 +13,7 @@ use super::delta::DeltaEntry;
 use super::encoded_instance::EncodedInstance;
 use super::format_6::LegacyAlert;
 use super::health_state::HealthRecord;
+use super::initial_import::InitialImport;
 use super::lease::{Action, LeaseOwner, Registration};
 use super::name::{AppName, InstanceId, InstanceKey};
 use super::outage::ClusterOutage;
@@ -170,6 +171,15 @@ pub(super) fn outages_hash(outages: &[ClusterOutage]) -> u64 {
     outages
         .iter()
         .fold(0, |hash, outage| words_hash(hash, [outage.since_ms.cast_unsigned(), outage.duration_ms]))
+}
+
+/// 0 without an import, to match the state hashes of older formats.
+pub(super) fn initial_import_hash(import: InitialImport) -> u64 {
+    match import {
+        InitialImport::None => 0,
+        InitialImport::Pending => words_hash(3, [1]),
+        InitialImport::Done => words_hash(3, [2]),
+    }
 }
 
 /// 0 without an ID, to match state hashes that predate cluster IDs.

@@ -14,7 +14,8 @@ use super::admin_client::{AdminClient, diagnose_unavailability};
 use super::nodes::Credentials;
 use super::{StopSignals, nodes, print, print_to_stderr};
 use crate::import::{
-    BatchWriter, ContinuousImport, Dump, Import, ImportError, ImportSource, NodeError, WriteError, check,
+    BatchWriter, CONNECT_TIMEOUT, ContinuousImport, Dump, Import, ImportError, ImportSource, NodeError,
+    SERVICE_PATH, WriteError, check,
 };
 
 /// Copy the registry of running Eureka servers into a cluster, once or continuously
@@ -108,13 +109,8 @@ impl ImportArgs {
 
 const DEFAULT_TARGET: &str = "http://127.0.0.1:8761";
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Timeout for one batch, including retries on all nodes.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The Eureka API path to use if a URL has none.
-const SERVICE_PATH: &str = "/eureka/";
 
 /// Maximum number of skipped instances to list.
 const MAX_LISTED_INSTANCES: usize = 10;

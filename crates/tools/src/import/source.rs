@@ -26,6 +26,10 @@ use rs_registry_support::runtime::blocking;
 /// Long enough to download a full registry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The Eureka API path to use if a URL has none.
+pub(crate) const SERVICE_PATH: &str = "/eureka/";
+
 /// A Eureka server to import from.
 #[derive(Debug, Clone)]
 pub(crate) struct ImportSource {

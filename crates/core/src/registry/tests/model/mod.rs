@@ -185,6 +185,8 @@ impl RegistryModel {
             | Command::UpdateAlert { .. }
             | Command::ClearApplication { .. }
             | Command::RecordOutage { .. }
+            | Command::AdvanceInitialImport { .. }
+            | Command::ImportInstance { .. }
             | Command::ForgetLostInstance { .. }
             | Command::UpdateLegacyAlert { .. }
             | Command::AcknowledgeLegacyAlert { .. } => {

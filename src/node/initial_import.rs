@@ -1,0 +1,167 @@
+//! Imports `initial_registry` into a new cluster.
+//!
+//! The first leader begins the import (see `format_upgrade`). Any node that has the setting can then write the
+//! instances and finish it: the leader immediately, and a follower once the import has stalled. The commands
+//! are idempotent, so resuming after a crash or leader change only means writing the missing instances. The
+//! source is read only to bootstrap or to resume, so a restarted, rebuilt or joining node does not need it.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{EncodedInstance, InitialImport, InstanceKey, Registry};
+use rs_registry_tools::import::InitialRegistry;
+use tokio::time::{Instant, sleep};
+
+use crate::config::Config;
+use crate::raft::propose::{Proposer, Submission};
+use crate::raft::{Consensus, Leader};
+use crate::state_machine::StateMachine;
+
+/// Limits of one log entry, which must commit well within the write timeout.
+const MAX_BATCH_INSTANCES: usize = 500;
+const MAX_BATCH_BYTES: usize = 512 << 10;
+/// A follower takes over an import that has made no progress for this long.
+const STALL_TIMEOUT: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+pub(super) struct InitialImporter {
+    source: String,
+    highest_format: StorageFormat,
+    consensus: Consensus,
+    machine: StateMachine,
+    proposer: Proposer,
+    loaded: Option<InitialRegistry>,
+}
+
+impl InitialImporter {
+    /// Returns `None` without the setting. Call before the node serves clients or peers.
+    pub(super) fn new(
+        config: &Config,
+        consensus: &Consensus,
+        machine: &StateMachine,
+        proposer: &Proposer,
+    ) -> Option<Self> {
+        let source = config.initial_registry.clone()?;
+        let highest_format = config.highest_format();
+        if !config.joins_existing_cluster() && highest_format >= StorageFormat::INITIAL_REGISTRY {
+            machine.import_gate().expect_import();
+        }
+        let (consensus, machine, proposer) = (consensus.clone(), machine.clone(), proposer.clone());
+        Some(Self { source, highest_format, consensus, machine, proposer, loaded: None })
+    }
+
+    /// Reads the source. Call before bootstrapping, so that a failure leaves no cluster behind.
+    pub(super) async fn prepare(&mut self) -> anyhow::Result<()> {
+        ensure!(
+            self.highest_format >= StorageFormat::INITIAL_REGISTRY,
+            "initial_registry requires storage format {}, but max_format is {}; remove one of the two settings",
+            StorageFormat::INITIAL_REGISTRY,
+            self.highest_format
+        );
+        self.loaded = Some(self.read().await.context("cannot read initial_registry")?);
+        Ok(())
+    }
+
+    /// Returns once the cluster needs no import. Fails if this node must resume one and cannot read the source.
+    pub(super) async fn run(mut self) -> anyhow::Result<()> {
+        let loaded = self.loaded.take();
+        let gate = self.machine.import_gate();
+        gate.wait_until_decided().await;
+        if self.machine.with_registry(Registry::initial_import) == InitialImport::None {
+            tracing::warn!("ignoring initial_registry; the cluster bootstrapped without it");
+            return Ok(());
+        }
+        let import = async {
+            self.wait_for_turn().await;
+            let registry = match loaded {
+                Some(registry) => registry,
+                None => self.read().await.context("cannot read initial_registry to finish its import")?,
+            };
+            self.write(&registry).await;
+            anyhow::Ok(())
+        };
+        let was_pending = gate.awaits_import();
+        tokio::select! {
+            biased;
+            () = gate.wait_until_open() => {}
+            result = import => result?,
+        }
+        if was_pending {
+            let instances = self.machine.with_registry(Registry::instance_count);
+            tracing::info!(instances, "initial registry imported");
+        }
+        Ok(())
+    }
+
+    async fn read(&self) -> anyhow::Result<InitialRegistry> {
+        let registry = InitialRegistry::read(&self.source).await?;
+        if let Some(first) = &registry.first_skipped {
+            tracing::warn!(count = registry.skipped, first, "skipping invalid instances in initial_registry");
+        }
+        if registry.instances.is_empty() {
+            tracing::warn!("initial_registry lists no instances");
+        }
+        Ok(registry)
+    }
+
+    /// Waits until this node is the leader or the import has stalled. It must have caught up first: the rest of
+    /// the log may finish the import.
+    async fn wait_for_turn(&self) {
+        let (mut count, mut changed_at) = (0, Instant::now());
+        loop {
+            let current = self.machine.with_registry(Registry::instance_count);
+            let consensus = &self.consensus;
+            if !consensus.knows_leader() || !consensus.caught_up() || consensus.is_lagging() {
+                changed_at = Instant::now();
+            } else if consensus.leader() == Leader::ThisNode {
+                return;
+            } else if current != count {
+                (count, changed_at) = (current, Instant::now());
+            } else if changed_at.elapsed() >= STALL_TIMEOUT {
+                return;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn write(&self, registry: &InitialRegistry) {
+        tracing::info!(instances = registry.instances.len(), "importing the initial registry");
+        let mut remaining = registry.instances.as_slice();
+        while !remaining.is_empty() {
+            let (batch, rest) = remaining.split_at(batch_len(remaining));
+            remaining = rest;
+            let commands: Vec<Command> = self.machine.with_registry(|current| {
+                let missing = batch.iter().filter(|(key, ..)| current.get(key).is_none()).cloned();
+                missing
+                    .map(|(key, instance, last_dirty_ms)| Command::ImportInstance {
+                        key,
+                        instance,
+                        last_dirty_ms,
+                    })
+                    .collect()
+            });
+            self.commit(&commands).await;
+        }
+        self.commit(&[Command::AdvanceInitialImport { to: InitialImport::Done }]).await;
+    }
+
+    async fn commit(&self, commands: &[Command]) {
+        while let Err(error) = self.proposer.propose(Submission::InitialImport(commands)).await {
+            tracing::debug!(%error, commands = commands.len(), "initial registry write failed; will retry");
+            sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+/// The number of leading instances that fit in one log entry; at least one.
+fn batch_len(instances: &[(InstanceKey, EncodedInstance, i64)]) -> usize {
+    let mut bytes = 0;
+    let fitting = instances.iter().take(MAX_BATCH_INSTANCES).take_while(|(_, instance, _)| {
+        bytes += instance.bytes().len();
+        bytes <= MAX_BATCH_BYTES
+    });
+    fitting.count().max(1)
+}
