@@ -255,7 +255,7 @@ fn no_node_serves_a_partial_registry_when_the_leader_dies_halfway() {
     cluster.nodes[leader].kill();
     cluster.nodes[leader].start();
     let mut waiting = cluster.addrs();
-    until_within("every node serves", Duration::from_secs(120), || {
+    until_within(Duration::from_secs(120), "every node serves", || {
         waiting.retain(|addr| match Request::get("/eureka/apps/ORDERS").accept_json().send(*addr) {
             Ok(response) if response.status != 503 => {
                 assert_eq!(response.status, 200);
