@@ -109,12 +109,11 @@ impl GrpcToken {
 const MAX_MEMORY_KIB: u32 = 256 * 1024;
 const MAX_ROUNDS: u32 = 16;
 const SALT_BYTES: usize = 16;
-const MIN_SECRET_BYTES: usize = 8;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    #[error("a secret must have at least {MIN_SECRET_BYTES} bytes")]
-    TooShort,
+    #[error("the secret is empty; pass it on standard input, or with --file or --env")]
+    Empty,
     #[error("the system random number generator is unavailable")]
     RngUnavailable,
     #[error("not an argon2id hash in PHC format; generate one with `rs-registry hash`: {0}")]
@@ -130,8 +129,8 @@ pub enum SecretError {
 
 /// Hashes a secret for the auth file.
 pub fn hash(secret: &[u8]) -> Result<String, SecretError> {
-    if secret.len() < MIN_SECRET_BYTES {
-        return Err(SecretError::TooShort);
+    if secret.is_empty() {
+        return Err(SecretError::Empty);
     }
     let salt = SaltString::encode_b64(&random::<SALT_BYTES>()?);
     let salt = salt.map_err(|error| SecretError::Hashing(error.to_string()))?;
@@ -217,8 +216,8 @@ mod tests {
     }
 
     #[test]
-    fn rejects_short_secrets_and_unsupported_hashes() {
-        assert!(matches!(hash(b"short"), Err(SecretError::TooShort)));
+    fn rejects_empty_secrets_and_unsupported_hashes() {
+        assert!(matches!(hash(b""), Err(SecretError::Empty)));
         let argon2i = "$argon2i$v=19$m=4096,t=3,p=1$c29tZXNhbHQ$iWh06vD8Fy27wf9npn6FXWiCX4K6pW6Ue1Bnzz07Z8A";
         for phc in ["plain", "$2y$10$abcdefghijklmnopqrstuv", argon2i, "$argon2id$v=19$m=19456,t=2,p=1"] {
             assert!(matches!(check_hash(phc), Err(SecretError::InvalidHash(_))), "{phc}");

@@ -39,6 +39,8 @@ pub(crate) struct HashArgs {
 
 /// Longer input most likely comes from the wrong file.
 const MAX_SECRET_BYTES: u64 = 1024;
+/// Shorter secrets only cause a warning, because existing clients may already send them.
+const MIN_RECOMMENDED_SECRET_BYTES: usize = 8;
 
 pub(crate) fn run(args: HashArgs) -> anyhow::Result<()> {
     if let (Some(name), Some(file)) = (&args.grpc_token, &args.write) {
@@ -63,7 +65,14 @@ pub(crate) fn run(args: HashArgs) -> anyhow::Result<()> {
         ));
     }
     let secret = text.as_ref().map_or(&secret[..], |text| text.as_bytes());
-    let hash = auth::hash(strip_trailing_newline(secret))?;
+    let secret = strip_trailing_newline(secret);
+    let hash = auth::hash(secret)?;
+    if secret.len() < MIN_RECOMMENDED_SECRET_BYTES {
+        print_to_stderr(&format!(
+            "warning: the secret is shorter than {MIN_RECOMMENDED_SECRET_BYTES} bytes and easy to guess; \
+             replace it when you can update the clients"
+        ));
+    }
     print(&format!("{hash}\n"))
 }
 

@@ -1,7 +1,9 @@
 //! CLI subcommands, with and without a running cluster.
 
+use std::fs;
 use std::process::Output;
 
+use rs_registry_testkit::users::{basic, write_auth_file};
 use rs_registry_testkit::{Cluster, Document, Node, Request, free_addr, run, run_err, run_ok, until};
 
 #[test]
@@ -224,4 +226,33 @@ fn commands_report_quorum_loss_and_remedy() {
 fn urls(cluster: &Cluster) -> String {
     let urls: Vec<String> = cluster.addrs().iter().map(|addr| format!("http://{addr}")).collect();
     urls.join(",")
+}
+
+#[test]
+fn a_short_password_causes_a_warning_and_works() {
+    let dir = tempfile::tempdir().expect("create temp dir");
+    let secret_file = dir.path().join("secret").display().to_string();
+    for (secret, succeeds, message) in [
+        ("\n", false, "the secret is empty"),
+        ("12345678", true, ""),
+        ("admin\n", true, "shorter than 8 bytes"),
+    ] {
+        fs::write(&secret_file, secret).expect("write secret");
+        let output = run(&["hash", "--file", &secret_file]);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!((output.status.success(), stderr.is_empty()), (succeeds, message.is_empty()), "{stderr}");
+        assert!(stderr.contains(message), "{stderr}");
+    }
+    let auth_file = dir.path().join("auth.toml");
+    write_auth_file(&auth_file, "admin");
+    let cluster = Cluster::start_prepared(1, |specs| {
+        specs[0].extra_flags.extend(["--auth-file".to_owned(), auth_file.display().to_string()]);
+        specs[0].credentials = basic("admin", "admin");
+    });
+    let addr = cluster.nodes[0].spec.http;
+    let register =
+        |password| Document::new("ORDERS", "o-1").register().with(&basic("admin", password)).expect(addr);
+    assert_eq!((register("admin").status, register("admi").status), (204, 401));
+    run_ok(&["get", "ORDERS", "--urls", &format!("http://admin:admin@{addr}")]);
+    run_ok(&["get", "ORDERS", "--urls", &format!("http://admin@{addr}"), "--password-file", &secret_file]);
 }
