@@ -1,10 +1,12 @@
 //! `rs-registry config from-eureka`. Every password in the inputs contains `hunter2`.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Command, Output};
+use std::time::Duration;
 
-use rs_registry_testkit::run_ok;
+use rs_registry_testkit::{ChildProcess, free_addr_at, run_ok};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/spring");
 const PASSWORD: &str = "hunter2";
@@ -25,7 +27,7 @@ fn run(dir: &Path, arguments: &str, variables: &[(&str, &str)]) -> Output {
     output
 }
 
-/// Output that `config check` has accepted.
+/// Output that `config check` accepts once its placeholders are filled in, as its TODOs request.
 struct Translation {
     text: String,
     settings: toml::Table,
@@ -38,9 +40,22 @@ impl Translation {
         assert!(output.status.success(), "{stderr}");
         let text = String::from_utf8(output.stdout).expect("UTF-8");
         let file = tempfile::NamedTempFile::new().expect("a file");
-        fs::write(&file, &text).expect("a written file");
+        let settings: toml::Table = text.parse().expect("TOML");
+        let mut completed = text.replace(".invalid", ".example");
+        assert!(
+            completed == text
+                || stderr.contains("third-node.invalid")
+                || stderr.contains("host name is unknown")
+        );
+        if !settings.contains_key("node_id") {
+            assert!(stderr.contains("node_id and peer_addr are not set"), "{stderr}");
+            let members = settings["initial_cluster"].as_str().expect("members");
+            let first = members.split([',', '=']).nth(1).expect("a member");
+            completed.insert_str(0, &format!("node_id = 1\npeer_addr = '{first}'\n"));
+        }
+        fs::write(&file, completed).expect("a written file");
         run_ok(&["config", "check", "--settings-only", "--config", &file.path().display().to_string()]);
-        Self { settings: text.parse().expect("TOML"), text, stderr }
+        Self { settings, text, stderr }
     }
 
     fn of_fixture(arguments: &str) -> Self {
@@ -49,6 +64,17 @@ impl Translation {
 
     fn of_yaml(yaml: &str) -> Self {
         Self::new(run_on("application.yml", yaml.as_bytes()))
+    }
+
+    fn with_options(yaml: &str, options: &str) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join("application.yml"), yaml).expect("a written file");
+        Self::new(run(dir.path(), &format!("application.yml {options}"), &[]))
+    }
+
+    #[track_caller]
+    fn assert_reports(&self, expected: &str) {
+        assert!(self.stderr.contains(expected) && self.text.contains(expected), "{}", self.text);
     }
 
     #[track_caller]
@@ -97,14 +123,13 @@ fn a_standalone_jhipster_registry_becomes_one_node_and_every_other_key_has_a_rea
         "eureka.instance.lease-expiration-duration-in-seconds",
         "eureka.instance.lease-renewal-interval-in-seconds",
         "jhipster.security.authentication.jwt.secret",
-        "management.endpoints.web.base-path",
-        "management.endpoints.web.exposure.include",
         "spring.application.name",
         "spring.cloud.config.server.git.uri",
         "spring.profiles.active",
         "spring.profiles.group.site-a",
         "spring.security.user.password",
         "spring.security.user.roles",
+        "management.*",
     ];
     assert_eq!(node.unused_keys(), expected);
 }
@@ -132,6 +157,7 @@ fn new_nodes_replicate_to_every_eureka_server() {
          [[eureka_peer]]\nurl = 'http://operator@registry-2:8762/eureka/'\npassword_file = '/etc/rs-registry/eureka.secret'",
     );
     node.assert_lacks("insecure");
+    node.assert_reports("RS_REGISTRY_FROM_URLS=https://operator:PASSWORD@registry-1:8761/eureka,");
     assert!(node.stderr.contains("client certificates are not verified"), "{}", node.stderr);
 }
 
@@ -271,7 +297,7 @@ hunter2:
         assert!(node.stderr.contains(warning), "{}", node.stderr);
     }
     node.assert_has("auth_file = '/etc/rs-registry/auth.toml'\ntls_key_file = '/etc/rs-registry/server.key'");
-    assert_eq!(node.unused_keys().len(), 13, "{}", node.text);
+    assert_eq!(node.unused_keys().len(), 10, "{}", node.text);
     Translation::new(run_on("a\ninsecure=\u{1b}\u{202e}.yml", b"server.address: localhost"))
         .assert_lacks("insecure");
 }
@@ -296,4 +322,170 @@ fn bad_input_fails_with_the_cause() {
         let error = failure(run(Path::new(FIXTURES), &format!("peer-aware/application.yml {options}"), &[]));
         assert!(error.contains(expected), "{error}");
     }
+}
+
+/// A server on port 8761 that lists `hosts` on the same port.
+fn peer_yaml(hostname: &str, hosts: &[&str], extra: &str) -> String {
+    let urls: Vec<String> = hosts.iter().map(|host| format!("http://{host}:8761/eureka/")).collect();
+    format!(
+        "server.port: 8761\neureka.instance.hostname: {hostname}\neureka.client.service-url.defaultZone: {}\n{extra}",
+        urls.join(",")
+    )
+}
+
+const IPS: [&str; 3] = ["192.0.2.10", "192.0.2.11", "192.0.2.12"];
+
+#[test]
+fn a_server_listed_by_ip_address_is_counted_once() {
+    for identity in [
+        "eureka.instance.ip-address: 192.0.2.11",
+        "eureka.server.my-url: http://u:hunter2@192.0.2.11:8761/eureka/",
+        "server.address: 192.0.2.11",
+    ] {
+        for listed in [&IPS[..], &[IPS[0], IPS[2]]] {
+            let node = Translation::of_yaml(&peer_yaml("registry-b", listed, identity));
+            node.assert_has(
+                "node_id = 2\ninitial_cluster = '1=192.0.2.10:9761,2=192.0.2.11:9761,3=192.0.2.12:9761'",
+            );
+            assert!(!node.stderr.contains("hostname"), "{}", node.stderr);
+        }
+    }
+    let respelled = peer_yaml("'fd00::2'", &["[fd00::1]", "[FD00:0::2]", "[fd00::3]"], "");
+    Translation::of_yaml(&respelled)
+        .assert_has("node_id = 2\ninitial_cluster = '1=[fd00::1]:9761,2=[fd00::2]:9761,3=[fd00::3]:9761'");
+}
+
+#[test]
+fn a_server_that_cannot_be_identified_gets_no_node_id() {
+    for (hostname, listed) in
+        [("registry-a", &IPS[..2]), ("registry-a", &IPS[..1]), (IPS[0], &["a", "b", "c"]), ("0.0.0.0", &IPS)]
+    {
+        let yaml = peer_yaml(hostname, listed, "");
+        let node = Translation::of_yaml(&yaml);
+        node.assert_lacks("node_id");
+        node.assert_reports("set EUREKA_SERVER_MY_URL");
+        assert!(!node.settings["initial_cluster"].to_string().contains(hostname), "{}", node.text);
+        Translation::with_options(&yaml, "--node-id 1").assert_has("node_id = 1");
+
+        let side_by_side = Translation::with_options(&yaml, "--nodes x,y,z");
+        side_by_side.assert_reports("if it is missing below");
+        assert_eq!(side_by_side.settings["eureka_peer"].as_array().map(Vec::len), Some(listed.len()));
+    }
+    let other_port = "server.port: 8761\neureka: {instance.hostname: a, client.service-url.defaultZone: 'http://192.0.2.11:8762'}";
+    Translation::of_yaml(other_port).assert_reports("mix names and IP addresses");
+}
+
+#[test]
+fn authentication_that_cannot_be_translated_does_not_become_an_open_node() {
+    for key in [
+        "spring.security.oauth2.resourceserver.jwt.issuer-uri",
+        "spring.security.user.roles",
+        "keycloak.realm",
+        "registry.login.password",
+        "eureka.password",
+        "app.security.users",
+    ] {
+        let node = Translation::of_yaml(&peer_yaml("a", &["b", "c"], &format!("{key}: hunter2")));
+        node.assert_has(
+            "auth_file = '/etc/rs-registry/auth.toml'\npeer_tls_ca_file = '/etc/rs-registry/ca.pem'",
+        );
+        node.assert_reports(&format!("authentication that cannot be translated ({key})"));
+    }
+    for line in
+        ["spring.datasource.password: hunter2", "app.db.password: hunter2", "app.security.enabled: false"]
+    {
+        let node = Translation::of_yaml(&format!("server.port: 8761\n{line}"));
+        node.assert_lacks("auth_file");
+        node.assert_reports("the files do not show whether Java code or a proxy");
+    }
+}
+
+#[test]
+fn listeners_match_the_addresses_of_the_node() {
+    let standalone = |host| peer_yaml("localhost", &[host], "");
+    Translation::of_yaml(&standalone("[::1]")).assert_has("http_addr = '[::]:8761'");
+    Translation::of_yaml(&standalone("127.0.0.1")).assert_has("http_addr = '0.0.0.0:8761'");
+    Translation::of_yaml(&peer_yaml("'fd00::1'", &["[fd00::2]", "[fd00::3]"], ""))
+        .assert_has("http_addr = '[::]:8761'");
+    Translation::with_options(&standalone("a"), "--nodes [fd00::1],[fd00::2],[fd00::3]")
+        .assert_has("http_addr = '[::]:8761'\npeer_listen_addr = '[::]:9761'");
+    let loopback = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
+    for (host, id) in loopback.into_iter().zip(1..) {
+        Translation::of_yaml(&peer_yaml(host, &loopback, "")).assert_has(&format!(
+            "node_id = {id}\nhttp_addr = '{host}:8761'\npeer_listen_addr = '{host}:9761'\n\
+             data_dir = '/var/lib/rs-registry/node{id}'"
+        ));
+    }
+    Translation::of_yaml(
+        "server.port: 8761\neureka.client.service-url.defaultZone: http://localhost:8762/eureka",
+    )
+    .assert_has("initial_cluster = '1=localhost:9761,2=localhost:9762,3=localhost:9763'");
+    Translation::with_options(&standalone("a"), "--nodes localhost,b,c")
+        .assert_reports("replace localhost with an address that every node can reach");
+    Translation::with_options(&standalone("localhost"), "--nodes 127.0.0.2")
+        .assert_reports("Eureka holds port 8761");
+}
+
+#[test]
+fn nodes_on_loopback_addresses_form_a_cluster() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let addrs = [2, 3, 4].map(|host| free_addr_at(Ipv4Addr::new(127, 0, 65, host)));
+    let nodes = addrs.map(|addr| addr.to_string()).join(",");
+    let raft_ports = addrs.map(|_| free_addr_at(Ipv4Addr::LOCALHOST).port());
+    let processes = [1, 2, 3].map(|id| {
+        let node = Translation::with_options("server.port: 8761", &format!("--nodes {nodes} --node-id {id}"));
+        node.assert_lacks("insecure");
+        // There is no Eureka server, and concurrent runs must not share ports or directories.
+        let text = node.text.split("[[eureka_peer]]").next().expect("settings");
+        let mut text = text.replace("/var/lib/rs-registry", &dir.path().display().to_string());
+        for (default, port) in (9761..).zip(raft_ports) {
+            text = text.replace(&format!(":{default}"), &format!(":{port}"));
+        }
+        let file = dir.path().join(format!("{id}.toml"));
+        fs::write(&file, text).expect("a written file");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+        command.args(["serve", "--config"]).arg(&file);
+        ChildProcess::spawn(&mut command, file.with_extension("log")).expect("a process")
+    });
+    for (process, addr) in { processes }.iter_mut().zip(addrs) {
+        process.wait_ready(addr, "/readyz", Duration::from_secs(60)).expect("a ready node");
+    }
+}
+
+#[test]
+fn unrelated_keys_are_summarized_in_one_line() {
+    let node = Translation::of_yaml(
+        "server.port: 8761\nspring.jpa: {show-sql: true, open-in-view: false}\nlogging.level.root: INFO\n\
+         management.server.port: 1\neureka.dashboard.path: /ui",
+    );
+    let expected = "# Not carried over:\n# eureka.dashboard.path: the dashboard is always served at /\n\
+                    # logging.*, management.*, spring.jpa.*: 4 keys unrelated to Eureka\n";
+    assert!(node.text.ends_with(expected), "{}", node.text);
+}
+
+#[test]
+fn the_migration_steps_have_the_addresses_of_the_servers() {
+    let yaml = "server: {port: 8761, servlet.context-path: /r}\neureka.instance.hostname: old\n";
+    let in_place = Translation::of_yaml(yaml);
+    in_place
+        .assert_reports("curl -f -H 'Accept: application/json' -o apps.json http://old:8761/r/eureka/apps\n");
+    in_place.assert_reports("rs-registry serve --config node.toml --initial-registry apps.json\n");
+    Translation::of_yaml(&format!("{yaml}spring.security.user: {{name: ops, password: hunter2}}"))
+        .assert_reports("-o apps.json --user ops http://old:8761/r/eureka/apps\n");
+
+    let side_by_side = Translation::with_options(yaml, "--nodes a");
+    side_by_side
+        .assert_reports("rs-registry import --follow --from http://old:8761/r/eureka --to http://a:8761/r\n");
+    assert!(!side_by_side.text.contains("initial-registry"), "{}", side_by_side.text);
+}
+
+#[test]
+fn the_suggested_tls_settings_are_those_of_the_installation_guide() {
+    let node = Translation::of_yaml(&peer_yaml("a", &["b", "c"], ""));
+    assert!(node.text.contains("`deploy/certificates.sh deploy/secrets a b c`"), "{}", node.text);
+    let template = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/systemd/node.toml"))
+        .expect("a template");
+    let expected: Vec<&str> = template.lines().filter(|line| line.contains("_file = ")).collect();
+    let suggested = node.text.lines().filter_map(|line| line.strip_prefix("#   "));
+    assert_eq!(Vec::from_iter(suggested.filter(|line| line.contains("_file = "))), expected);
 }

@@ -12,8 +12,8 @@ use crate::translate::{NodeAddress, Options, translate};
 
 /// Translate a Eureka server's application.yml or .properties into a config file
 ///
-/// Carries over the port, context path, peers, basic auth, TLS and self-preservation, and lists every other key with
-/// a reason. Placeholders are resolved from the files and from environment variables. Passwords are never printed.
+/// Carries over the port, context path, peers, basic auth, TLS and self-preservation, and lists every other Eureka key
+/// with a reason. Placeholders are resolved from the files and from environment variables. Passwords are never printed.
 /// The config file goes to stdout, and the remaining manual steps to stderr.
 #[derive(Debug, Args)]
 pub struct FromEurekaArgs {
@@ -48,5 +48,6 @@ pub fn run(args: &FromEurekaArgs, is_valid_base_path: fn(&str) -> bool) -> anyho
     for todo in &output.todos {
         print_to_stderr(&format!("TODO: {todo}"));
     }
+    output.steps.iter().for_each(|step| print_to_stderr(step));
     Ok(())
 }

@@ -1,11 +1,15 @@
 //! Writes the cluster membership, and the Eureka peers of a side-by-side migration.
 
+use std::net::SocketAddr;
+
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::Output;
 use super::key_reader::KeyReader;
 use super::security::Security;
-use super::topology::{EurekaServers, Node, THIRD_NODE_HOST, Topology, UNKNOWN_HOST, is_loopback};
+use super::topology::{
+    EurekaServer, EurekaServers, Node, SET_MY_URL, THIRD_NODE_HOST, Topology, UNKNOWN_HOST, is_loopback,
+};
 
 const DATA_DIR: &str = "/var/lib/rs-registry/node";
 const PASSWORD_FILE: &str = "/etc/rs-registry/eureka.secret";
@@ -13,13 +17,16 @@ const USER_INFO: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(
 
 pub(crate) fn write_members(topology: &Topology, servers: &EurekaServers, output: &mut Output) {
     let (nodes, this_node, id) = (&topology.nodes, topology.this_node(), topology.node_id);
-    if topology.is_node_id_a_guess {
-        output.todo(
-            "eureka.instance.hostname does not identify this server; rerun with --node-id N for each node",
-        );
+    if topology.is_node_id_unknown {
+        output.todo(&format!(
+            "eureka.instance.hostname does not identify this server in its service URLs, so node_id and peer_addr \
+             are not set; {SET_MY_URL}, or rerun with --node-id N if initial_cluster lists every server"
+        ));
+    } else {
+        output.setting("node_id", i64::try_from(id).unwrap_or(i64::MAX));
     }
-    output.setting("node_id", i64::try_from(id).unwrap_or(i64::MAX));
-    let may_share_machine = nodes.iter().any(|node| node.http_port != this_node.http_port);
+    let may_share_machine = nodes.iter().any(|node| node.http_port != this_node.http_port)
+        || (nodes.len() > 1 && topology.is_all_loopback());
     output
         .setting("data_dir", if may_share_machine { format!("{DATA_DIR}{id}") } else { DATA_DIR.to_owned() });
     output.blank_line();
@@ -41,6 +48,23 @@ pub(crate) fn write_members(topology: &Topology, servers: &EurekaServers, output
             "two voters tolerate no failure, so a third was added; replace {THIRD_NODE_HOST} with its host, \
              and rerun with --node-id 3 for its file"
         ));
+    } else if topology.has_added_voter {
+        output.todo(
+            "two voters tolerate no failure, so a third was added on this machine; rerun with --node-id 3 for its \
+             file",
+        );
+    }
+    if let Some(node) = nodes.iter().find(|node| is_loopback(&node.host)).filter(|_| !topology.is_local()) {
+        output.todo(&format!("replace {} with an address that every node can reach", node.host));
+    }
+    let is_local_port =
+        |server: &EurekaServer| is_loopback(&server.host) && server.port == this_node.http_port;
+    if !topology.is_in_place && is_loopback(&this_node.host) && servers.all.iter().any(is_local_port) {
+        output.todo(&format!(
+            "unless server.address is set, Eureka holds port {} on every local address; rerun with \
+             --nodes HOST:PORT,… to use another port",
+            this_node.http_port
+        ));
     }
     if nodes.iter().any(|node| node.host == UNKNOWN_HOST) {
         output.todo("this server's host name is unknown; set EUREKA_INSTANCE_HOSTNAME and rerun");
@@ -51,20 +75,20 @@ pub(crate) fn write_members(topology: &Topology, servers: &EurekaServers, output
     let members: Vec<String> =
         nodes.iter().zip(1..).map(|(node, id)| format!("{id}={}", address(node))).collect();
     output.setting("initial_cluster", members.join(","));
-    output.setting("peer_addr", address(this_node));
+    if !topology.is_node_id_unknown {
+        output.setting("peer_addr", address(this_node));
+    }
     if !is_standalone {
-        let ip = match (topology.is_local(), this_node.host.starts_with('[')) {
-            (true, true) => "[::1]",
-            (true, false) => "127.0.0.1",
-            (false, true) => "[::]",
-            (false, false) => "0.0.0.0",
-        };
-        output.setting("peer_listen_addr", format!("{ip}:{}", this_node.raft_port));
+        output.setting(
+            "peer_listen_addr",
+            SocketAddr::new(topology.raft_ip(), this_node.raft_port).to_string(),
+        );
     }
 }
 
 /// Must be written last: TOML allows no top-level keys after a table.
 pub(crate) fn write_eureka_peers(
+    topology: &Topology,
     servers: &EurekaServers,
     security: &Security,
     base_path: &str,
@@ -79,37 +103,50 @@ pub(crate) fn write_eureka_peers(
     }
     output.origin(&servers.source_keys);
     output.comment("Remove the eureka_peer tables once the Eureka servers are stopped.");
-    output.todo("add all nodes to the service URLs of every Eureka server; see docs/migrate.md");
+    if servers.is_unidentified {
+        output.todo(&format!(
+            "eureka.instance.hostname does not identify this server in its service URLs; if it is missing below, \
+             {SET_MY_URL}"
+        ));
+    }
     if security.requires_auth() {
         output.todo(&format!("save the password of the Eureka servers in {PASSWORD_FILE}"));
+    } else if security.may_require_auth() {
+        output.todo(
+            "if the Eureka servers require basic auth, add USER@ to each url below and set its password_file; \
+             nodes cannot obtain OAuth2 tokens",
+        );
     }
     for server in &servers.all {
-        let (is_https, authority, path) = match &server.url {
-            Some(listed) if listed.host() == server.host => {
-                (listed.url.is_https(), listed.url.authority().to_owned(), listed.url.path().to_owned())
-            }
-            _ => (
-                security.uses_tls(),
-                format!("{}:{}", server.host, server.port),
-                format!("{base_path}/eureka"),
-            ),
-        };
-        if is_loopback(&server.host) || server.host == UNKNOWN_HOST {
-            output.todo(&format!("replace {authority} with an address that every node can reach"));
+        if (is_loopback(&server.host) && !topology.is_all_loopback()) || server.host == UNKNOWN_HOST {
+            output.todo(&format!(
+                "replace {}:{} with an address that every node can reach",
+                server.host, server.port
+            ));
         }
-        let user = server.url.as_ref().and_then(|url| url.user.as_deref()).unwrap_or(security.default_user());
-        let user_info = if security.requires_auth() {
-            format!("{}@", utf8_percent_encode(user, USER_INFO))
-        } else {
-            String::new()
-        };
-        let scheme = if is_https { "https" } else { "http" };
         output.array_table("eureka_peer");
-        output.setting("url", format!("{scheme}://{user_info}{authority}{path}/"));
+        output.setting("url", format!("{}/", eureka_url(server, security, base_path)));
         if security.requires_auth() {
             output.setting("password_file", PASSWORD_FILE);
         }
     }
+}
+
+/// The service URL of a server, with a user name but no password or trailing slash.
+pub(crate) fn eureka_url(server: &EurekaServer, security: &Security, base_path: &str) -> String {
+    let (is_https, authority, path) = match &server.url {
+        Some(listed) if listed.host() == server.host => {
+            (listed.url.is_https(), listed.url.authority().to_owned(), listed.url.path().to_owned())
+        }
+        _ => (security.uses_tls(), format!("{}:{}", server.host, server.port), format!("{base_path}/eureka")),
+    };
+    let user = server.url.as_ref().and_then(|url| url.user.as_deref()).unwrap_or(security.default_user());
+    let user_info = if security.requires_auth() {
+        format!("{}@", utf8_percent_encode(user, USER_INFO))
+    } else {
+        String::new()
+    };
+    format!("{}://{user_info}{authority}{path}", if is_https { "https" } else { "http" })
 }
 
 /// Leaves 10% of the Eureka server's read timeout, and at least 50 ms, for the network.

@@ -76,25 +76,67 @@ impl<'a> KeyReader<'a> {
         parsed.ok().map(|value| Sourced { key, value })
     }
 
-    /// `KEY: REASON` for each key in the files that was not carried over.
-    pub(crate) fn unused(&self) -> impl Iterator<Item = String> {
-        self.environment.properties().filter_map(|(key, property)| {
+    /// Parses a key without recording it as carried over or rejected.
+    pub(crate) fn peek<T>(
+        &self,
+        key: &str,
+        parse: impl FnOnce(&str) -> Result<T, &'static str>,
+    ) -> Option<T> {
+        parse(&self.environment.get(key)?.text).ok()
+    }
+
+    /// The printable names of the enabled keys in the files whose canonical form satisfies `is_match`.
+    pub(crate) fn enabled_keys(&self, is_match: impl Fn(&str) -> bool) -> Vec<String> {
+        let matching = self.environment.properties().filter(|(key, _)| is_match(key) && self.is_enabled(key));
+        matching.map(|(_, property)| property.display_name()).collect()
+    }
+
+    fn is_enabled(&self, key: &str) -> bool {
+        let value = self.environment.get(key).unwrap_or_default().text.to_ascii_lowercase();
+        !matches!(value.as_str(), "" | "none") && parse_bool(&value) != Ok(false)
+    }
+
+    /// `KEY: REASON` for each key in the files that was not carried over, then one line for all unrelated keys.
+    pub(crate) fn unused(&self) -> Vec<String> {
+        let (mut lines, mut unrelated) = (Vec::new(), Vec::new());
+        for (key, property) in self.environment.properties() {
             let reason = match self.outcomes.get(key) {
-                Some(outcome) => outcome.as_deref()?,
+                Some(None) => continue,
+                Some(Some(rejection)) => Some(rejection.as_str()),
                 None => for_key(key),
             };
-            Some(format!("{}: {reason}", property.display_name()))
-        })
+            match reason {
+                Some(reason) => lines.push(format!("{}: {reason}", property.display_name())),
+                None => unrelated.push(property.display_name()),
+            }
+        }
+        if !unrelated.is_empty() {
+            let namespaces: BTreeSet<String> = unrelated.iter().map(|key| namespace(key)).collect();
+            let count =
+                if unrelated.len() == 1 { "1 key".to_owned() } else { format!("{} keys", unrelated.len()) };
+            lines.push(format!("{}: {count} unrelated to Eureka", abbreviate(&Vec::from_iter(namespaces))));
+        }
+        lines
     }
 
     /// Warnings for enabled features that are unsupported and require an operator decision.
     pub(crate) fn unsupported(&self) -> impl Iterator<Item = String> {
-        let enabled = NEEDS_ATTENTION.into_iter().filter(|key| {
-            let value = self.environment.get(key).unwrap_or_default().text.to_ascii_lowercase();
-            !matches!(value.as_str(), "" | "none") && parse_bool(&value) != Ok(false)
-        });
-        enabled.map(|key| format!("{key}: {}", for_key(&canonical_key(key))))
+        let enabled = NEEDS_ATTENTION.into_iter().filter(|key| self.is_enabled(key));
+        enabled.filter_map(|key| Some(format!("{key}: {}", for_key(&canonical_key(key))?)))
     }
+}
+
+/// `logging.*` for `logging.level.root`, and `spring.jpa.*` for `spring.jpa.show-sql`.
+fn namespace(key: &str) -> String {
+    let mut dots = key.match_indices('.').map(|(at, _)| at);
+    dots.nth(usize::from(key.starts_with("spring."))).map_or(key.to_owned(), |at| format!("{}.*", &key[..at]))
+}
+
+/// Joins the first few names.
+pub(crate) fn abbreviate(names: &[String]) -> String {
+    const MAX_LISTED_NAMES: usize = 6;
+    let listed = names[..names.len().min(MAX_LISTED_NAMES)].join(", ");
+    if names.len() > MAX_LISTED_NAMES { format!("{listed}, …") } else { listed }
 }
 
 /// Accepts the same words as Spring.
@@ -241,10 +283,10 @@ const REASONS: &[(&[&str], &str)] = &[
             "eureka.server.enable-replicated",
             "eureka.server.number-of-replication",
             "eureka.server.sync-when",
-            "eureka.server.my-url",
         ],
         "tunes Eureka's peer replication; nodes replicate through Raft",
     ),
+    (&["eureka.server.my-url"], "only identifies the server in its own service URLs"),
     (&["eureka.dashboard"], "the dashboard is always served at /"),
     (&["eureka.datacenter", "eureka.environment"], "only a label on Eureka's dashboard; see cluster_name"),
     (&["eureka."], "rs-registry has no equivalent setting"),
@@ -253,26 +295,16 @@ const REASONS: &[(&[&str], &str)] = &[
         "traces are exported over OTLP/gRPC; set otlp_endpoint",
     ),
     (
-        &["management.", "endpoints.", "info."],
-        "configures Actuator; nodes serve /actuator/health, /readyz and /metrics on http_addr",
-    ),
-    (&["logging.", "debug", "trace"], "configures Java logging; see log_filter and log_format"),
-    (
         &["zuul.", "ribbon.", "hystrix.", "spring.cloud.gateway"],
         "rs-registry is not a gateway and does not proxy requests",
     ),
     (&["jhipster."], "configures JHipster's administration UI, which rs-registry does not include"),
-    (&["spring."], "configures the Spring application rather than the registry"),
 ];
 
-/// `key` must be canonical.
-pub(crate) fn for_key(key: &str) -> &'static str {
+/// Returns `None` if the key is unrelated to Eureka. `key` must be canonical.
+fn for_key(key: &str) -> Option<&'static str> {
     let matches = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.starts_with(&canonical_key(prefix)));
-    let reason = REASONS.iter().find(|(prefixes, _)| matches(prefixes));
-    reason.map_or(
-        "not a Eureka server setting; it matters only where a placeholder refers to it",
-        |(_, reason)| reason,
-    )
+    REASONS.iter().find(|(prefixes, _)| matches(prefixes)).map(|(_, reason)| *reason)
 }
 
 #[cfg(test)]
@@ -283,7 +315,7 @@ mod tests {
     fn no_prefix_is_shadowed_by_an_earlier_one() {
         for (prefixes, reason) in REASONS {
             for prefix in *prefixes {
-                assert_eq!(for_key(&canonical_key(prefix)), *reason, "{prefix}");
+                assert_eq!(for_key(&canonical_key(prefix)), Some(*reason), "{prefix}");
             }
         }
     }

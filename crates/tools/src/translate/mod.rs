@@ -6,6 +6,7 @@
 mod cluster;
 mod key_reader;
 mod security;
+mod steps;
 mod topology;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -76,22 +77,29 @@ pub(crate) fn translate(config: &LoadedConfig, options: &Options<'_>) -> Result<
             body.todo("server.port is not set or not usable; check that clients use the port in http_addr")
         }
     }
-    let ip = address.map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.value);
+    let ip = address.map_or(topology.http_ip(), |address| address.value);
     body.setting("http_addr", SocketAddr::new(ip, topology.this_node().http_port).to_string());
     if let Some(path) = &base_path {
         body.origin([&path.key]);
         body.setting("http_base_path", path.value.as_str());
     }
     write(&mut keys, &mut body);
-    security.write(ip.is_loopback(), topology.is_local(), &mut body);
-    if !options.nodes.is_empty() {
-        let base_path = base_path.as_ref().map_or("", |path| &path.value);
-        cluster::write_eureka_peers(&servers, &security, base_path, &mut keys, &mut body);
-    }
+    security.write(ip.is_loopback(), &topology, &mut body);
+    let base_path = base_path.as_ref().map_or("", |path| &path.value);
+    let steps = if topology.is_in_place {
+        steps::in_place(&topology, &servers, &security, base_path)
+    } else {
+        cluster::write_eureka_peers(&topology, &servers, &security, base_path, &mut keys, &mut body);
+        steps::side_by_side(&topology, &servers, &security, base_path)
+    };
 
     let mut output = header(config, &keys);
+    steps.iter().for_each(|step| output.comment(step));
+    output.steps = steps;
+    output.blank_line();
     output.append(body);
-    let unused: Vec<String> = keys.unused().chain(config.skipped_documents.iter().cloned()).collect();
+    let mut unused = keys.unused();
+    unused.extend(config.skipped_documents.iter().cloned());
     if !unused.is_empty() {
         output.blank_line();
         output.comment("Not carried over:");
@@ -153,6 +161,8 @@ pub(crate) struct Output {
     pub toml: String,
     /// Remaining manual steps. Each item is also a `TODO` comment in the text.
     pub todos: Vec<String>,
+    /// The lines of the migration procedure, which is also a comment in the text.
+    pub steps: Vec<String>,
 }
 
 impl Output {

@@ -1,19 +1,33 @@
 //! Translates basic auth and TLS.
+//!
+//! Java code or a proxy can protect a server without any key, so the output never claims that a server was open. If
+//! keys suggest authentication that cannot be translated, the node requires credentials until an operator decides.
 
 use std::collections::BTreeSet;
 
 use super::Output;
-use super::key_reader::{KeyReader, Sourced, parse_bool, parse_name};
-use super::topology::EurekaServers;
+use super::key_reader::{KeyReader, Sourced, abbreviate, parse_bool, parse_name};
+use super::topology::{EurekaServers, Topology};
+use crate::spring::is_secret;
 
 const AUTH_FILE: &str = "/etc/rs-registry/auth.toml";
 const CERT_FILE: &str = "/etc/rs-registry/server.pem";
 const KEY_FILE: &str = "/etc/rs-registry/server.key";
 const SPRING_DEFAULT_USER: &str = "user";
 const UNKNOWN_USER: &str = "USER";
+const NODE_CERT_FILE: &str = "/etc/rs-registry/node.pem";
+const NODE_KEY_FILE: &str = "/etc/rs-registry/node.key";
+/// The paths at which docs/install.md installs the output of deploy/certificates.sh.
+const PEER_TLS_SETTINGS: [(&str, &str); 3] = [
+    ("peer_tls_cert_file", NODE_CERT_FILE),
+    ("peer_tls_key_file", NODE_KEY_FILE),
+    ("peer_tls_ca_file", "/etc/rs-registry/ca.pem"),
+];
 
 pub(crate) struct Security {
     auth: Option<Auth>,
+    /// Keys that suggest authentication other than `auth`.
+    untranslated_auth_keys: Vec<String>,
     tls: Option<Tls>,
 }
 
@@ -31,7 +45,21 @@ struct Tls {
 
 impl Security {
     pub(crate) fn read(keys: &mut KeyReader<'_>, servers: &EurekaServers) -> Self {
-        Self { auth: read_auth(keys, servers), tls: read_tls(keys) }
+        let auth = read_auth(keys, servers);
+        // With basic auth, custom keys most likely just supply its user and password.
+        let mut untranslated_auth_keys = keys
+            .enabled_keys(|key| is_single_sign_on_key(key) || (auth.is_none() && is_custom_auth_key(key)));
+        if untranslated_auth_keys.is_empty() {
+            let from_environment = ["jwt.issuer-uri", "jwt.jwk-set-uri", "opaquetoken.introspection-uri"]
+                .map(|key| format!("spring.security.oauth2.resourceserver.{key}"));
+            untranslated_auth_keys.extend(from_environment.into_iter().filter(|key| keys.is_set(key)));
+        }
+        Self { auth, untranslated_auth_keys, tls: read_tls(keys) }
+    }
+
+    /// Whether the node gets an `auth_file`.
+    pub(crate) fn may_require_auth(&self) -> bool {
+        self.requires_auth() || !self.untranslated_auth_keys.is_empty()
     }
 
     pub(crate) fn requires_auth(&self) -> bool {
@@ -46,37 +74,121 @@ impl Security {
         self.auth.as_ref().and_then(|auth| auth.users.first()).map_or(UNKNOWN_USER, String::as_str)
     }
 
-    pub(crate) fn write(&self, is_http_local: bool, is_raft_local: bool, output: &mut Output) {
+    pub(crate) fn write(&self, is_http_local: bool, topology: &Topology, output: &mut Output) {
+        if !self.untranslated_auth_keys.is_empty() {
+            output.blank_line();
+            output.todo(&format!(
+                "the server may use authentication that cannot be translated ({}); nodes accept only the users \
+                 and tokens in auth_file, not OAuth2, so list every client there, or remove auth_file if \
+                 /eureka/** needs no credentials",
+                abbreviate(&self.untranslated_auth_keys)
+            ));
+        }
         if let Some(auth) = &self.auth {
             auth.write(output);
+        } else if self.may_require_auth() {
+            Auth { source_keys: Vec::new(), users: vec![UNKNOWN_USER.to_owned()] }.write(output);
         }
         if let Some(tls) = &self.tls {
             tls.write(output);
         }
         // An unauthenticated Raft port would bypass the authentication or TLS that the Eureka server had.
-        let needs_raft_tls = !is_raft_local && (self.requires_auth() || self.uses_tls());
+        let needs_raft_tls = !topology.is_local() && (self.may_require_auth() || self.uses_tls());
         if needs_raft_tls {
             output.blank_line();
-            output.todo("create the certificates that protect the Raft port with deploy/certificates.sh");
-            output.setting("peer_tls_cert_file", "/etc/rs-registry/node.pem");
-            output.setting("peer_tls_key_file", "/etc/rs-registry/node.key");
-            output.setting("peer_tls_ca_file", "/etc/rs-registry/ca.pem");
+            output.todo(&format!(
+                "create the certificates that protect the Raft port: {}",
+                certificate_steps(topology)
+            ));
+            PEER_TLS_SETTINGS.iter().for_each(|(key, path)| output.setting(key, *path));
         }
-        let missing = match (self.uses_tls(), self.requires_auth()) {
+        let is_raft_open = !topology.is_local() && !needs_raft_tls;
+        let missing = match (self.uses_tls(), self.may_require_auth()) {
             (true, true) => return,
             (true, false) => "authentication",
             (false, true) => "TLS",
             (false, false) => "TLS or authentication",
         };
-        if !is_http_local || !(is_raft_local || needs_raft_tls) {
-            output.blank_line();
-            output.todo(&format!(
-                "like the Eureka server, this node listens without {missing}; unless the network is \
-                 trusted, follow docs/security.md and remove `insecure`"
-            ));
-            output.setting("insecure", true);
+        if is_http_local && !is_raft_open {
+            return;
         }
+        output.blank_line();
+        output.todo(&format!(
+            "this node listens without {missing}; the files do not show whether Java code or a proxy provided \
+             that for Eureka, so keep `insecure` only on a trusted network"
+        ));
+        output.setting("insecure", true);
+        output.comment(&format!("To secure the node, {}.", certificate_steps(topology)));
+        output.comment(
+            "Then replace `insecure` with these settings, and give clients https URLs and credentials:",
+        );
+        let mut settings = Vec::new();
+        if !self.uses_tls() {
+            settings.extend([("tls_cert_file", NODE_CERT_FILE), ("tls_key_file", NODE_KEY_FILE)]);
+        }
+        if is_raft_open {
+            settings.extend(PEER_TLS_SETTINGS);
+        }
+        if !self.may_require_auth() {
+            settings.push(("auth_file", AUTH_FILE));
+        }
+        settings.iter().for_each(|(key, path)| output.comment(&format!("  {key} = \"{path}\"")));
     }
+}
+
+fn certificate_steps(topology: &Topology) -> String {
+    let mut seen = BTreeSet::new();
+    let hosts = topology.nodes.iter().map(|node| node.host.as_str()).filter(|host| seen.insert(*host));
+    let hosts = hosts.collect::<Vec<_>>().join(" ");
+    // The script accepts only names and IPv4 addresses.
+    let hosts = if hosts.contains('[') { "HOST_NAME..." } else { &hosts };
+    format!(
+        "run `deploy/certificates.sh deploy/secrets {hosts}` and follow docs/install.md, with this file in place of \
+         the generated node.toml"
+    )
+}
+
+/// `key` must be canonical.
+fn is_single_sign_on_key(key: &str) -> bool {
+    const PREFIXES: [&str; 10] = [
+        "spring.security.oauth2.",
+        "spring.security.saml2.",
+        "spring.ldap.",
+        "spring.cloud.azure.activedirectory.",
+        "security.oauth2.",
+        "jhipster.security.",
+        "keycloak.",
+        "okta.",
+        "auth0.",
+        "cas.",
+    ];
+    PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// Whether Java code may read this key to authenticate clients. `key` must be canonical.
+fn is_custom_auth_key(key: &str) -> bool {
+    /// Frameworks define these, and their secrets are for other systems or are handled by [`read_auth`].
+    const OTHER_PREFIXES: [&str; 11] = [
+        "spring.",
+        "server.",
+        "management.",
+        "endpoints.",
+        "logging.",
+        "info.",
+        "eureka.instance.",
+        "eureka.client.tls.",
+        "security.user.",
+        "encrypt.",
+        "jasypt.",
+    ];
+    const OTHER_SYSTEMS: [&str; 9] =
+        ["datasource", "database", "db", "jdbc", "redis", "mail", "rabbitmq", "kafka", "git"];
+    const AUTH_WORDS: [&str; 9] =
+        ["security", "auth", "authentication", "basicauth", "oauth", "oauth2", "jwt", "login", "apikey"];
+    let is_other = OTHER_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+        || key.split('.').any(|segment| OTHER_SYSTEMS.contains(&segment));
+    key.starts_with("spring.security.")
+        || (!is_other && key.split('.').any(|segment| is_secret(segment) || AUTH_WORDS.contains(&segment)))
 }
 
 fn read_auth(keys: &mut KeyReader<'_>, servers: &EurekaServers) -> Option<Auth> {

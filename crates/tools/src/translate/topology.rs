@@ -4,7 +4,7 @@
 //! ports depend only on the sorted set of addresses.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use percent_encoding::percent_decode_str;
@@ -20,6 +20,8 @@ const FIRST_RAFT_PORT: u16 = 9761;
 /// Placeholders use a reserved TLD, so an unedited file cannot reach an unrelated host.
 pub(crate) const UNKNOWN_HOST: &str = "this-server.invalid";
 pub(crate) const THIRD_NODE_HOST: &str = "third-node.invalid";
+pub(crate) const SET_MY_URL: &str =
+    "set EUREKA_SERVER_MY_URL to the URL by which the other servers reach this one, and rerun";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TopologyError {
@@ -64,55 +66,135 @@ pub(crate) struct EurekaServers {
     pub all: Vec<EurekaServer>,
     /// Index of the server whose configuration is being translated.
     pub translated: usize,
-    /// Whether `translated` is a guess because the host name is unknown.
-    pub is_guess: bool,
+    /// Whether the files do not show which of `all` is the translated server, or whether it is among them.
+    /// `translated` is then only a server with the right port.
+    pub is_unidentified: bool,
+    /// Whether any service URL has an IPv6 address.
+    pub uses_ipv6: bool,
     pub source_keys: Vec<String>,
+}
+
+/// The addresses by which the translated server may appear in service URLs.
+struct OwnAddresses {
+    my_url: Option<ServiceUrl>,
+    has_hostname: bool,
+    /// In order of preference. Excludes `localhost` and its addresses, which identify no server.
+    hosts: Vec<String>,
+}
+
+impl OwnAddresses {
+    fn read(keys: &mut KeyReader<'_>, urls: &[ServiceUrl], source_keys: &mut Vec<String>) -> Self {
+        let hostname = keys.take(&["eureka.instance.hostname"], parse_host);
+        // Other keys are read only if they can matter, because an unresolved placeholder in them raises a TODO.
+        let mut peers = urls.iter().map(ServiceUrl::host).filter(|host| !is_localhost(host)).peekable();
+        let parse_url = |text: &str| parse(text).ok_or("expected a URL such as http://HOST:8761/eureka/");
+        let my_url = peers.peek().and_then(|_| keys.take(&["eureka.server.my-url"], parse_url));
+        let lists_ips = peers.any(|host| ip(&host).is_some());
+        let ip_address = lists_ips.then(|| keys.take(&["eureka.instance.ip-address"], parse_host)).flatten();
+        let bind_address = keys.peek("server.address", parse_host).filter(|_| lists_ips);
+        source_keys.extend(hostname.iter().chain(&ip_address).map(|host| host.key.clone()));
+        source_keys.extend(my_url.iter().map(|url| url.key.clone()));
+
+        let (my_url, hostname) = (my_url.map(|url| url.value), hostname.map(|host| host.value));
+        let has_hostname = hostname.as_deref().is_some_and(|host| !is_localhost(host));
+        let hosts = [
+            my_url.as_ref().map(ServiceUrl::host),
+            ip_address.map(|host| host.value),
+            bind_address,
+            hostname,
+        ];
+        Self {
+            my_url,
+            has_hostname,
+            hosts: hosts.into_iter().flatten().filter(|host| !is_localhost(host)).collect(),
+        }
+    }
+
+    /// Whether the server has a loopback address of its own, such as 127.0.0.2.
+    fn has_loopback_alias(&self) -> bool {
+        self.hosts.iter().any(|host| is_loopback(host))
+    }
+
+    fn has_host(&self, host: &str) -> bool {
+        (is_localhost(host) && !self.has_loopback_alias())
+            || self.hosts.iter().any(|own| is_same_host(own, host))
+    }
+
+    fn is_my_url(&self, url: &ServiceUrl) -> bool {
+        self.my_url
+            .as_ref()
+            .is_some_and(|own| (own.host(), own.explicit_port()) == (url.host(), url.explicit_port()))
+    }
+
+    /// Without DNS, a name cannot be compared with an IP address. `my-url` is authoritative.
+    fn can_rule_out(&self, host: &str) -> bool {
+        self.my_url.is_some() || self.hosts.iter().any(|own| ip(own).is_some() == ip(host).is_some())
+    }
 }
 
 impl EurekaServers {
     pub(crate) fn read(keys: &mut KeyReader<'_>, port: Option<u16>) -> Self {
         let (urls, mut source_keys) = service_urls(keys);
-        let hostname = keys.take(&["eureka.instance.hostname"], parse_host);
-        source_keys.extend(hostname.iter().map(|hostname| hostname.key.clone()));
-        let hostname = hostname.map(|hostname| hostname.value).filter(|host| !is_loopback(host));
-        let is_own_host =
-            |host: &str| is_loopback(host) || hostname.as_deref().is_some_and(|own| is_same_host(own, host));
-        let listed_port =
-            || urls.iter().filter(|url| is_own_host(&url.host())).find_map(ServiceUrl::explicit_port);
+        let uses_ipv6 = urls.iter().any(|url| url.url.authority().starts_with('['));
+        let addresses = OwnAddresses::read(keys, &urls, &mut source_keys);
+        let listed_port = || {
+            let own = addresses.my_url.iter().chain(&urls).filter(|url| addresses.has_host(&url.host()));
+            own.filter_map(ServiceUrl::explicit_port).next()
+        };
         let port = port.or_else(listed_port).unwrap_or(SPRING_DEFAULT_PORT);
+        if addresses.my_url.as_ref().and_then(ServiceUrl::explicit_port).is_some_and(|own| own != port) {
+            keys.warnings.push(
+                "eureka.server.my-url and server.port have different ports; check that initial_cluster is \
+                 identical in all files"
+                    .to_owned(),
+            );
+        }
 
         // A URL without a port goes through a proxy; assume the server behind it listens on the same port as this one.
         let server = |url: ServiceUrl| EurekaServer {
             host: url.host(),
-            port: url.explicit_port().unwrap_or(port),
+            port: url.explicit_port().filter(|_| !addresses.is_my_url(&url)).unwrap_or(port),
             url: Some(url),
         };
-        let (mut own, mut all): (Vec<_>, Vec<_>) =
-            urls.into_iter().map(server).partition(|server| server.port == port && is_own_host(&server.host));
-        let sort = |servers: &mut Vec<EurekaServer>| {
-            servers.sort_by(|a, b| (&a.host, a.port).cmp(&(&b.host, b.port)));
-            servers.dedup_by(|a, b| a.host == b.host && a.port == b.port);
-        };
-        sort(&mut all);
-        own.sort_by_key(|server| is_loopback(&server.host));
+        let (mut own, mut all): (Vec<_>, Vec<_>) = urls
+            .into_iter()
+            .map(server)
+            .partition(|server| server.port == port && addresses.has_host(&server.host));
+        all.sort_by(|a, b| (&a.host, a.port).cmp(&(&b.host, b.port)));
+        all.dedup_by(|a, b| a.host == b.host && a.port == b.port);
+        own.sort_by_key(|server| is_localhost(&server.host));
         let own = own.into_iter().next();
 
-        let local_peer = all.first().filter(|_| all.iter().all(|server| is_loopback(&server.host)));
-        let listed_host = own.as_ref().map(|server| server.host.clone()).filter(|host| !is_loopback(host));
-        let known_host = local_peer.map(|peer| peer.host.clone()).or(listed_host).or(hostname);
-        // If the host name is unknown, assume that every server is configured with the same full list.
-        if known_host.is_none()
-            && own.is_none()
-            && let Some(translated) = all.iter().position(|server| server.port == port)
+        // If it may be listed, assume that every server is configured with the same full list.
+        let may_be_own = |server: &EurekaServer| server.port == port && !addresses.can_rule_out(&server.host);
+        if own.is_none()
+            && let Some(translated) = all.iter().position(may_be_own)
         {
-            let is_guess = all.iter().filter(|server| server.port == port).count() > 1;
-            return Self { all, translated, is_guess, source_keys };
+            let is_unidentified =
+                addresses.has_hostname || all.iter().filter(|it| may_be_own(it)).count() > 1;
+            return Self { all, translated, is_unidentified, uses_ipv6, source_keys };
         }
-        let host =
-            known_host.unwrap_or_else(|| if all.is_empty() { "localhost" } else { UNKNOWN_HOST }.to_owned());
+        let is_local = all.iter().all(|server| is_loopback(&server.host));
+        let local_peer = all
+            .first()
+            .filter(|peer| is_local && is_localhost(&peer.host) && !addresses.has_loopback_alias());
+        let listed_host = own.as_ref().map(|server| &server.host);
+        let listed_host = listed_host.filter(|host| !is_localhost(host) || (is_local && !all.is_empty()));
+        let known_host = local_peer.map(|peer| &peer.host).or(listed_host);
+        if known_host.is_none()
+            && !addresses.hosts.is_empty()
+            && !all.is_empty()
+            && !all.iter().any(|peer| addresses.can_rule_out(&peer.host))
+        {
+            keys.warnings.push(format!(
+                "eureka.instance.hostname and the service URLs mix names and IP addresses; {SET_MY_URL}"
+            ));
+        }
+        let fallback = if all.is_empty() { "localhost" } else { UNKNOWN_HOST };
+        let host = known_host.or(addresses.hosts.first()).map_or(fallback, String::as_str).to_owned();
         let translated = all.partition_point(|server| (&server.host, server.port) < (&host, port));
         all.insert(translated, EurekaServer { host, port, url: own.and_then(|server| server.url) });
-        Self { all, translated, is_guess: false, source_keys }
+        Self { all, translated, is_unidentified: false, uses_ipv6, source_keys }
     }
 }
 
@@ -157,7 +239,10 @@ pub(crate) struct Topology {
     pub node_id: usize,
     /// Whether the nodes take over the addresses of the Eureka servers.
     pub is_in_place: bool,
-    pub is_node_id_a_guess: bool,
+    /// If so, `node_id` is only a node with the right ports, and must not be written.
+    pub is_node_id_unknown: bool,
+    pub has_added_voter: bool,
+    uses_ipv6: bool,
     pub replaces_translated_server: bool,
 }
 
@@ -185,8 +270,13 @@ impl Topology {
             }
         }
         // Two voters tolerate no failure, so they would be less available than the two servers they replace.
-        if let [(_, first_port), _] = addresses[..] {
-            addresses.push((THIRD_NODE_HOST, first_port));
+        let has_added_voter = addresses.len() == 2;
+        if let [(first_host, first_port), (second_host, second_port)] = addresses[..] {
+            // Another machine could not reach loopback addresses, so a local pair gets a local third voter.
+            let is_free = |port: &u16| servers.all.iter().all(|server| server.port != *port);
+            let local_port = (first_port.max(second_port)..=u16::MAX).skip(1).find(is_free);
+            let local_port = local_port.filter(|_| is_loopback(first_host) && is_loopback(second_host));
+            addresses.push(local_port.map_or((THIRD_NODE_HOST, first_port), |port| (first_host, port)));
         }
         // Distinct HTTP ports suggest a shared machine, even under different host names, so Raft ports differ too.
         let http_ports: BTreeSet<u16> = addresses.iter().map(|(_, port)| *port).collect();
@@ -205,10 +295,13 @@ impl Topology {
             return Err(TopologyError::NodeId { id, count: nodes.len() });
         }
         Ok(Self {
+            has_added_voter,
+            uses_ipv6: (is_in_place && servers.uses_ipv6)
+                || nodes.iter().any(|node| node.host.starts_with('[')),
             nodes,
             node_id: id,
             is_in_place,
-            is_node_id_a_guess: is_in_place && servers.is_guess && node_id.is_none(),
+            is_node_id_unknown: is_in_place && servers.is_unidentified && node_id.is_none(),
             replaces_translated_server: is_in_place && id == servers.translated + 1,
         })
     }
@@ -219,7 +312,32 @@ impl Topology {
 
     /// Whether Raft traffic stays on one machine.
     pub(crate) fn is_local(&self) -> bool {
-        self.nodes.len() == 1 || self.nodes.iter().all(|node| is_loopback(&node.host))
+        self.nodes.len() == 1 || self.is_all_loopback()
+    }
+
+    pub(crate) fn is_all_loopback(&self) -> bool {
+        self.nodes.iter().all(|node| is_loopback(&node.host))
+    }
+
+    /// The address to listen on for clients, unless `server.address` sets one.
+    pub(crate) fn http_ip(&self) -> IpAddr {
+        // Eureka listens on all addresses even if its URLs say `localhost`, and its clients may rely on that.
+        let replaces_localhost = self.is_in_place && self.nodes.iter().all(|node| is_localhost(&node.host));
+        if self.is_all_loopback() && !replaces_localhost { self.loopback_ip() } else { self.wildcard_ip() }
+    }
+
+    pub(crate) fn raft_ip(&self) -> IpAddr {
+        if self.is_local() { self.loopback_ip() } else { self.wildcard_ip() }
+    }
+
+    fn loopback_ip(&self) -> IpAddr {
+        ip(&self.this_node().host).filter(IpAddr::is_loopback).unwrap_or(Ipv4Addr::LOCALHOST.into())
+    }
+
+    /// The IPv6 wildcard also accepts IPv4 connections, but cannot be bound on a host without IPv6.
+    fn wildcard_ip(&self) -> IpAddr {
+        let is_ipv6 = ip(&self.this_node().host).map_or(self.uses_ipv6, |ip| ip.is_ipv6());
+        if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
     }
 }
 
@@ -236,10 +354,9 @@ pub(crate) struct ServiceUrl {
 }
 
 impl ServiceUrl {
-    /// In lowercase, and in brackets if it is an IPv6 address.
+    /// Normalized by [`parse_host`].
     pub(crate) fn host(&self) -> String {
-        let host = self.url.host_and_port().0.to_ascii_lowercase();
-        if host.contains(':') { format!("[{host}]") } else { host }
+        parse_host(self.url.host_and_port().0).unwrap_or_default()
     }
 
     pub(crate) fn explicit_port(&self) -> Option<u16> {
@@ -278,21 +395,32 @@ pub(crate) fn parse(text: &str) -> Option<ServiceUrl> {
         has_credentials: credentials.is_some(),
         user: user.filter(|user| !user.is_empty()),
     };
-    parse_host(&url.host()).is_ok().then_some(url)
+    (!url.host().is_empty()).then_some(url)
 }
 
-/// Normalizes a host name or IP address like [`ServiceUrl::host`].
-pub(crate) fn parse_host(text: &str) -> Result<String, &'static str> {
-    if let Ok(ip) = text.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
-        return Ok(format!("[{ip}]"));
+/// Returns a host in lowercase, and in brackets if it is an IPv6 address. A wildcard address becomes `localhost`.
+fn parse_host(text: &str) -> Result<String, &'static str> {
+    match ip(text) {
+        Some(ip) if ip.is_unspecified() => return Ok("localhost".to_owned()),
+        Some(IpAddr::V6(ip)) => return Ok(format!("[{ip}]")),
+        _ => {}
     }
     let is_host = (1..=MAX_HOST_BYTES).contains(&text.len())
         && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
     is_host.then(|| text.to_ascii_lowercase()).ok_or("expected a host name or an IP address")
 }
 
+fn ip(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse().ok()
+}
+
 pub(crate) fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback())
+}
+
+/// Unlike [`is_loopback`], excludes addresses such as 127.0.0.2, which distinguish the servers on one machine.
+fn is_localhost(host: &str) -> bool {
+    matches!(host, "localhost" | "127.0.0.1" | "[::1]")
 }
 
 #[cfg(test)]
