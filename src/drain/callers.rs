@@ -1,17 +1,18 @@
 //! Determines which clients may still call a drained instance, based on the log index delivered to each.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_api::readers::PeerWaitStatus;
 use rs_registry_core::eureka::negotiate::LANE;
-use rs_registry_core::registry::InstanceKey;
+use rs_registry_core::registry::{AppName, InstanceKey, Registry};
 use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
 
 use crate::config::EurekaPeer;
-use crate::raft::{ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, NodeId};
-use crate::readers::{ReaderId, ReaderInfo};
+use crate::raft::{ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, NodeId, Peers};
+use crate::readers::{ReaderId, ReaderInfo, ReaderQuery, ReaderTracker};
 
 /// The callers that a drain waits for.
 #[derive(Debug)]
@@ -53,7 +54,43 @@ impl DrainCallers {
         Self { drained, drained_readers: None, failover_deadlines: BTreeMap::new() }
     }
 
-    /// Computes the pending callers from the readers that the nodes currently report.
+    /// The callers that a drain of any instance of `app` waits for. The instances wait for each other, so an
+    /// instance is left out only if it is the only one.
+    pub(crate) fn of_application(app: &AppName, registry: &Registry) -> Self {
+        let keys = registry.instances_of(app).map(|(id, _)| InstanceKey::new(app.clone(), id.clone()));
+        let keys: Vec<InstanceKey> = keys.take(2).collect();
+        Self::new(if keys.len() == 1 { keys } else { Vec::new() })
+    }
+
+    /// Queries all nodes for the callers that match `query`, and lists each one once.
+    pub(crate) async fn query(
+        &mut self,
+        peers: &Peers,
+        readers: &Arc<ReaderTracker>,
+        query: ReaderQuery,
+    ) -> ClusterReaders {
+        let all = ReaderQuery { applications: query.applications.clone(), ..ReaderQuery::default() };
+        let matching = peers.readers_behind(readers, query);
+        let reported = if self.drained_readers.is_some() || self.drained.is_empty() {
+            matching.await
+        } else {
+            let (all, matching) = tokio::join!(peers.readers(readers, all), matching);
+            self.identify_drained_readers(&all.behind);
+            matching
+        };
+        self.retain_callers(reported)
+    }
+
+    fn retain_callers(&self, mut reported: ClusterReaders) -> ClusterReaders {
+        let unlisted = reported.total.saturating_sub(reported.behind.len());
+        // A client may have read from several nodes.
+        let mut seen = BTreeSet::new();
+        reported.behind.retain(|(_, reader)| self.may_call(reader) && seen.insert(reader.reader));
+        reported.total = reported.behind.len() + unlisted;
+        reported
+    }
+
+    /// Computes the pending callers from the result of [`Self::query`].
     pub(crate) fn check(&mut self, reported: ClusterReaders, now: Instant) -> PendingCallers {
         let ClusterReaders { behind, total, unresponsive, older_versions: older, restarted } = reported;
         let unlisted = total.saturating_sub(behind.len());
@@ -71,20 +108,12 @@ impl DrainCallers {
         }
         let waiting = deadlines.into_iter().filter(|(_, at)| *at > now);
         let nodes = waiting.map(|(node, at)| (node, at - now)).collect();
-        let mut seen = BTreeSet::new();
-        let readers = behind.into_iter().filter(|(_, reader)| self.may_call(reader));
-        // A client may have read from several nodes.
-        let readers = readers.filter(|(_, reader)| seen.insert(reader.reader)).collect();
-        PendingCallers { readers, unlisted, nodes }
-    }
-
-    pub(crate) fn has_drained_readers(&self) -> bool {
-        self.drained_readers.is_some()
+        PendingCallers { readers: behind, unlisted, nodes }
     }
 
     /// Identifies the drained instances among all potential callers, including up-to-date ones. A reader
     /// qualifies if it is the only reader at its address and every instance at that address is being drained.
-    pub(crate) fn identify_drained_readers(&mut self, readers: &[(NodeId, ReaderInfo)]) {
+    fn identify_drained_readers(&mut self, readers: &[(NodeId, ReaderInfo)]) {
         let is_only_reader_at_address = |reader: &ReaderInfo| {
             readers.iter().all(|(_, other)| other.reader == reader.reader || other.address != reader.address)
         };
@@ -189,8 +218,10 @@ mod tests {
         callers
     }
 
-    fn ids(behind: &PendingCallers) -> Vec<u64> {
-        behind.readers.iter().map(|(_, reader)| reader.reader.to_u64()).collect()
+    fn ids(callers: &DrainCallers, behind: &[(NodeId, ReaderInfo)]) -> Vec<u64> {
+        let retained = callers.retain_callers(reported(behind));
+        assert_eq!(retained.total, retained.behind.len());
+        retained.behind.iter().map(|(_, reader)| reader.reader.to_u64()).collect()
     }
 
     #[test]
@@ -200,10 +231,10 @@ mod tests {
         let other = reader(2, "10.0.0.2", std::slice::from_ref(&caller));
         let unknown = reader(3, "10.0.0.3", &[]);
         let all = [drained_reader.clone(), other.clone(), unknown];
-        let mut callers = callers(&drained, &all);
-        assert_eq!(ids(&callers.check(reported(&all), Instant::now())), [2, 3]);
-        assert_eq!(ids(&callers.check(reported(&[drained_reader.clone(), other]), Instant::now())), [2]);
-        assert!(callers.check(reported(std::slice::from_ref(&drained_reader)), Instant::now()).is_empty());
+        let callers = callers(&drained, &all);
+        assert_eq!(ids(&callers, &all), [2, 3]);
+        assert_eq!(ids(&callers, &[drained_reader.clone(), other.clone(), (2, other.1)]), [2]);
+        assert!(ids(&callers, std::slice::from_ref(&drained_reader)).is_empty());
 
         // The address is ambiguous: shared with another reader, loopback, or shared with another instance.
         let neighbor = reader(4, "10.0.0.1", std::slice::from_ref(&drained));
@@ -211,11 +242,11 @@ mod tests {
         let both = reader(6, "10.0.0.1", &[drained.clone(), caller]);
         for all in [vec![drained_reader.clone(), neighbor.clone()], vec![local], vec![both]] {
             let expected: Vec<u64> = all.iter().map(|(_, reader)| reader.reader.to_u64()).collect();
-            assert_eq!(ids(&self::callers(&drained, &all).check(reported(&all), Instant::now())), expected);
+            assert_eq!(ids(&self::callers(&drained, &all), &all), expected);
         }
         // The other reader at that address is already up to date.
-        let mut callers = self::callers(&drained, &[drained_reader.clone(), neighbor]);
-        assert_eq!(ids(&callers.check(reported(&[drained_reader]), Instant::now())), [1]);
+        let callers = self::callers(&drained, &[drained_reader.clone(), neighbor]);
+        assert_eq!(ids(&callers, &[drained_reader]), [1]);
     }
 
     #[test]

@@ -7,7 +7,8 @@ mod callers;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callers::{DrainCallers, PeerWait, PendingCallers};
+pub(crate) use callers::DrainCallers;
+use callers::{PeerWait, PendingCallers};
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{CommandOutcome, InstanceKey, LaneApp, Origin, Registry, Status};
 use tokio::runtime::Handle;
@@ -227,16 +228,7 @@ impl Drain {
         let mut applications: Vec<String> = self.keys.iter().map(|key| key.app.to_string()).collect();
         applications.dedup();
         let query = ReaderQuery { behind: Some(self.index), applications, ..ReaderQuery::default() };
-        let (peers, readers) = (&self.context.peers, &self.context.readers);
-        let all_readers = ReaderQuery { behind: None, ..query.clone() };
-        let behind = peers.readers_behind(readers, query);
-        let found = if self.callers.has_drained_readers() {
-            behind.await
-        } else {
-            let (all_readers, found) = tokio::join!(peers.readers(readers, all_readers), behind);
-            self.callers.identify_drained_readers(&all_readers.behind);
-            found
-        };
+        let found = self.callers.query(&self.context.peers, &self.context.readers, query).await;
         let now = Instant::now();
         let behind = self.callers.check(found, now);
         self.due = behind.due(now);

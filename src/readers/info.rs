@@ -11,6 +11,8 @@ use super::ReaderId;
 
 /// Maximum stored length of the names in one interest.
 const MAX_NAMES_BYTES: usize = 512;
+/// Maximum number of applications in a display name. A single host can run hundreds.
+const MAX_NAMED_APPLICATIONS: usize = 2;
 
 /// The part of the registry that a client reads.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -117,6 +119,9 @@ impl ReaderInfo {
         let mut apps: Vec<&str> = self.instances.iter().map(|key| key.app.as_str()).collect();
         apps.dedup();
         match (apps.is_empty(), self.agent.is_empty()) {
+            (false, _) if apps.len() > MAX_NAMED_APPLICATIONS => {
+                format!("{} and {} more ({})", apps[0], apps.len() - 1, self.address)
+            }
             (false, _) => format!("{} ({})", apps.join(", "), self.address),
             (true, false) => format!("{} ({})", self.address, self.agent),
             (true, true) => self.address.to_string(),

@@ -3,8 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Document, Request, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, Request, run_err, run_ok, until};
 use serde_json::{Value, json};
+
+use crate::drain::{drain, register};
 
 /// Fetches the full registry with this cookie (empty on the first call) and returns the updated cookie.
 fn fetch(addr: SocketAddr, cookie: &str) -> String {
@@ -102,4 +104,50 @@ fn readers_can_be_filtered_by_application() {
     );
     assert!(readers(addr, "?name=OTHER").is_empty());
     assert_eq!(Request::get("/api/readers?app=ORDERS").expect(addr).status, 400);
+}
+
+#[test]
+fn get_readers_lists_the_callers_that_a_drain_waits_for() {
+    let mut cluster = Cluster::start(3);
+    cluster.wait_converged();
+    let addrs = cluster.addrs();
+    let orders = register(addrs[0]);
+    for app in ["CART", "GATEWAY"] {
+        let neighbor = Document::new(app, "1").set("ipAddr", json!("127.0.0.1"));
+        assert_eq!(neighbor.register().expect(addrs[0]).status, 204);
+    }
+    cluster.wait_converged();
+    for (agent, path) in [
+        ("full", "apps"),
+        ("delta", "apps/delta"),
+        ("named", "apps/ORDERS"),
+        ("vip", "vips/x"),
+        ("other", "apps/CART"),
+    ] {
+        let read = Request::get(&format!("/eureka/{path}")).header("User-Agent", agent);
+        let response = read.expect(addrs[0]);
+        let cookie =
+            response.header("Set-Cookie").and_then(|cookie| cookie.split(';').next()).expect("a cookie");
+        // Each client is known to two nodes.
+        for addr in &addrs[..2] {
+            read.clone().header("Cookie", cookie).expect(*addr);
+        }
+    }
+    let agents = |readers: &Value| {
+        let agents = readers.as_array().expect("readers").iter().map(|reader| reader["agent"].to_string());
+        let mut agents: Vec<String> = agents.map(|agent| agent.replace('"', "")).collect();
+        agents.sort();
+        agents
+    };
+    let url = format!("http://{}", addrs[2]);
+    let listed: Value =
+        run_ok(&["get", "readers", "orders", "--json", "--urls", &url]).parse().expect("JSON");
+    assert_eq!(agents(&listed["readers"]), ["delta", "full", "named", "vip"]);
+    assert_eq!(listed["total"], 4);
+    assert_eq!(listed["readers"][0]["name"], "BILLING and 2 more (127.0.0.1)");
+
+    let response = drain(&orders, "&timeout=100ms&settle=0s").expect(addrs[2]).value();
+    assert_eq!(agents(&response["behind"]), agents(&listed["readers"]), "{response}");
+    let progress = run_err(&["drain", "ORDERS", "o-1", "--timeout", "1s", "--urls", &url]);
+    assert!(progress.contains("waiting for 4 callers at 127.0.0.1. "), "{progress}");
 }

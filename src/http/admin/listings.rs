@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout};
 use crate::dashboard::{
     ChangesQuery, InstanceQuery, application_detail, changes, detail, events, list_instances, override_list,
 };
+use crate::drain::DrainCallers;
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary, with_monitor};
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::error::HttpError;
@@ -197,28 +198,41 @@ pub(crate) async fn overrides_by_instance(
 }
 
 /// `?behind=INDEX` selects readers that have not received that log index. `?name=NAME` selects readers that
-/// request that application or VIP by name.
+/// request that application or VIP by name. `?callers_of=APP` selects readers that a drain of APP waits for.
 pub(crate) async fn list_readers(state: &AppState, query: Option<&str>) -> HttpResponse {
-    let query = match parse(&QueryParameters::new(query)) {
-        Ok(query) => query,
+    let (mut query, callers_of) = match parse(&QueryParameters::new(query)) {
+        Ok(parsed) => parsed,
         Err(error) => return json_error(StatusCode::BAD_REQUEST, error),
     };
-    let cluster_readers = state.cluster.peers.readers(&state.readers, query).await;
+    let peers = &state.cluster.peers;
+    let cluster_readers = match callers_of {
+        Some(app) => {
+            let mut callers =
+                state.state_machine.with_registry(|registry| DrainCallers::of_application(&app, registry));
+            query.applications = vec![app.to_string()];
+            callers.query(peers, &state.readers, query).await
+        }
+        None => peers.readers(&state.readers, query).await,
+    };
     with_nosniff(json_response(StatusCode::OK, &reader_list(&cluster_readers, Instant::now())))
 }
 
-fn parse(parameters: &QueryParameters<'_>) -> Result<ReaderQuery, String> {
-    let mut query = ReaderQuery::default();
+fn parse(parameters: &QueryParameters<'_>) -> Result<(ReaderQuery, Option<AppName>), String> {
+    let (mut query, mut callers_of) = (ReaderQuery::default(), None);
     for (name, value) in parameters.pairs() {
         match name.as_str() {
             "behind" => {
                 query.behind = Some(value.parse().map_err(|_| "behind must be a log index".to_owned())?)
             }
             "name" => query.name = value,
-            _ => return Err(format!("unknown parameter {name:?}; expected behind or name")),
+            "callers_of" => {
+                callers_of =
+                    Some(AppName::parse(&value).map_err(|error| format!("invalid callers_of: {error}"))?)
+            }
+            _ => return Err(format!("unknown parameter {name:?}; expected behind, callers_of or name")),
         }
     }
-    Ok(query)
+    Ok((query, callers_of))
 }
 
 fn reader_list(readers: &ClusterReaders, now: Instant) -> ReaderList {
@@ -311,9 +325,12 @@ mod tests {
     fn invalid_parameters_produce_helpful_errors() {
         let parse = |query| parse(&QueryParameters::new(Some(query)));
         let expected = ReaderQuery { behind: Some(7), name: "ORDERS".to_owned(), ..ReaderQuery::default() };
-        assert_eq!(parse("behind=7&name=ORDERS"), Ok(expected));
-        assert_eq!(parse(""), Ok(ReaderQuery::default()));
+        assert_eq!(parse("behind=7&name=ORDERS"), Ok((expected, None)));
+        assert_eq!(parse(""), Ok((ReaderQuery::default(), None)));
         assert_eq!(parse("behind=x"), Err("behind must be a log index".to_owned()));
-        assert_eq!(parse("app=A"), Err("unknown parameter \"app\"; expected behind or name".to_owned()));
+        assert_eq!(
+            parse("app=A"),
+            Err("unknown parameter \"app\"; expected behind, callers_of or name".to_owned())
+        );
     }
 }

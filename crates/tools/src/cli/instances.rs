@@ -18,7 +18,7 @@ use self::listing::{application_table, instance_table, instances};
 use super::admin_client::{AdminClient, parse};
 use super::alerts::checked_duration;
 use super::nodes::NodesArgs;
-use super::{alerts, print};
+use super::{alerts, print, print_to_stderr};
 
 /// List applications, instances, alerts, readers, changes, overrides or lanes
 #[derive(Debug, Args)]
@@ -30,8 +30,8 @@ pub struct GetArgs {
     /// (alerts in the older format). Write a name in uppercase if it matches one of these
     app: Option<String>,
 
-    /// Instance ID to show; for readers, the application or VIP that they fetch; for the other lists, the
-    /// application to filter by
+    /// Instance ID to show; for readers, the application whose drain would wait for them; for the other
+    /// lists, the application to filter by
     instance: Option<String>,
 
     /// Print the JSON response
@@ -117,6 +117,7 @@ pub fn get(args: GetArgs) -> anyhow::Result<u8> {
     match args.app.as_deref() {
         Some("alerts") => get_alerts(&args),
         _ if args.exit_code => bail!("--exit-code applies only to `get alerts`"),
+        Some("readers") => get_readers(&args).map(|()| 0),
         _ => get_other(&args).map(|()| 0),
     }
 }
@@ -138,6 +139,26 @@ fn get_alerts(args: &GetArgs) -> anyhow::Result<u8> {
     })
 }
 
+fn get_readers(args: &GetArgs) -> anyhow::Result<()> {
+    let client = args.nodes.client()?;
+    let request = |parameter: &str| {
+        let filter = args.instance.as_ref().map(|app| format!("?{parameter}={}", encode_segment(app)));
+        let path = format!("/api/readers{}", filter.unwrap_or_default());
+        send_request(&client, Method::GET, &path, RequestSubject::Nodes)
+    };
+    let body = match request("callers_of") {
+        Err(error) if format!("{error:#}").contains("unknown parameter \"callers_of\"") => {
+            print_to_stderr(
+                "warning: the node runs an older version, which omits readers of the whole registry; run \
+                 `rs-registry get readers` to list them",
+            );
+            request("name")?
+        }
+        result => result?,
+    };
+    print(&if args.json { format!("{body:#}\n") } else { tables::reader_table(&parse(&body)?) })
+}
+
 fn get_other(args: &GetArgs) -> anyhow::Result<()> {
     let filter_param = |parameter: &str| {
         args.instance.as_ref().map(|name| format!("{parameter}={}", encode_segment(name))).unwrap_or_default()
@@ -156,9 +177,6 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
         (Some("troubles"), _) => {
             ("/api/troubles".to_owned(), |body| Ok(tables::legacy_alert_list(&parse(body)?)))
         }
-        (Some("readers"), _) => {
-            (format!("/api/readers?{}", filter_param("name")), |body| Ok(tables::reader_table(&parse(body)?)))
-        }
         (Some("changes"), _) => (format!("/api/changes?limit=200&{}", filter_param("app")), |body| {
             Ok(tables::change_table(&parse(body)?))
         }),
@@ -171,7 +189,7 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
         (Some(app), Some(instance)) => (instance_path(app, instance), as_table),
     };
     let subject = match (app, instance) {
-        (Some("troubles" | "readers" | "changes" | "overrides") | None, _) | (Some("lanes"), None) => {
+        (Some("troubles" | "changes" | "overrides") | None, _) | (Some("lanes"), None) => {
             RequestSubject::Nodes
         }
         (Some(app), None) => RequestSubject::Application(app),

@@ -8,8 +8,8 @@ use rs_registry_api::readers::{Caller, DrainState, DrainStatus};
 
 use crate::cli::{plain, print_to_stderr};
 
-/// Maximum number of callers listed in a message.
-const MAX_LISTED_CALLERS: usize = 5;
+/// Maximum number of caller addresses listed in a message.
+const MAX_LISTED_ADDRESSES: usize = 5;
 
 pub(crate) struct ProgressLine {
     bar: Option<ProgressBar>,
@@ -68,18 +68,10 @@ pub(crate) fn describe_progress(line: &DrainStatus) -> String {
 
 /// Lists the callers that have not seen the change, followed by the node's advice.
 pub(crate) fn describe_pending_callers(line: &DrainStatus) -> String {
-    let mut names: Vec<String> = line.behind.iter().flatten().take(MAX_LISTED_CALLERS).map(caller).collect();
-    let count = line.behind_count.unwrap_or_default();
-    if count > names.len() {
-        names.push("…".to_owned());
-    }
     let nodes: Vec<String> =
         line.unreported_nodes.iter().flatten().map(|node| node.node_id.to_string()).collect();
-    let callers = match count {
-        0 => None,
-        1 => Some(format!("1 caller: {}", names.join("; "))),
-        count => Some(format!("{count} callers: {}", names.join("; "))),
-    };
+    let callers =
+        describe_callers(line.behind.as_deref().unwrap_or_default(), line.behind_count.unwrap_or_default());
     let unresponsive =
         (!nodes.is_empty()).then(|| format!("unreported callers of node {}", nodes.join(", ")));
     let pending = callers.into_iter().chain(unresponsive).collect::<Vec<_>>().join("; and ");
@@ -87,6 +79,33 @@ pub(crate) fn describe_pending_callers(line: &DrainStatus) -> String {
         Some(advice) => format!("{pending}. {}", plain(advice)),
         // Older nodes send no advice.
         None => pending,
+    }
+}
+
+/// `listed` holds the first of `count` callers. Those that share an address are only counted.
+fn describe_callers(listed: &[Caller], count: usize) -> Option<String> {
+    let mut groups: Vec<(&Caller, usize)> = Vec::new();
+    for reader in listed {
+        match groups.iter_mut().find(|(first, _)| first.address == reader.address) {
+            Some((_, size)) => *size += 1,
+            None => groups.push((reader, 1)),
+        }
+    }
+    let is_truncated = count > listed.len();
+    let describe = |(first, size): &(&Caller, usize)| match size {
+        1 => caller(first),
+        _ if is_truncated => format!("{size} or more at {}", plain(&first.address)),
+        _ => format!("{size} at {}", plain(&first.address)),
+    };
+    let mut names: Vec<String> = groups.iter().take(MAX_LISTED_ADDRESSES).map(describe).collect();
+    if is_truncated || groups.len() > names.len() {
+        names.push("…".to_owned());
+    }
+    match (count, &groups[..]) {
+        (0, _) => None,
+        (1, _) => Some(format!("1 caller: {}", names.join("; "))),
+        (_, [(first, _)]) if !is_truncated => Some(format!("{count} callers at {}", plain(&first.address))),
+        _ => Some(format!("{count} callers: {}", names.join("; "))),
     }
 }
 
@@ -145,11 +164,21 @@ mod tests {
             describe_progress(&serde_json::from_value(line).unwrap()),
             "waiting for 1 caller: BILLING (10.0.0.7), Java/17.0.15, last fetch 12 s ago. Wait."
         );
-        let line = json!({"behind": [{"name": "A"}, {"name": "B\n"}], "behind_count": 30,
+        let line = json!({"behind": [{"name": "A", "address": "::1"}, {"name": "B\n"}], "behind_count": 30,
                           "silent_nodes": [{"node_id": 2, "left_ms": 100}]});
         assert_eq!(
             describe_pending_callers(&serde_json::from_value(line).unwrap()),
             "30 callers: A; B\u{fffd}; …; and unreported callers of node 2"
         );
+    }
+
+    #[test]
+    fn callers_that_share_an_address_are_counted() {
+        let at =
+            |address: &str| Caller { name: "A".to_owned(), address: address.to_owned(), ..Caller::default() };
+        let listed = ["10.0.0.1", "10.0.0.1", "10.0.0.2", "10.0.0.1"].map(at);
+        assert_eq!(describe_callers(&listed[..2], 2).unwrap(), "2 callers at 10.0.0.1");
+        assert_eq!(describe_callers(&listed, 4).unwrap(), "4 callers: 3 at 10.0.0.1; A");
+        assert_eq!(describe_callers(&listed[..2], 30).unwrap(), "30 callers: 2 or more at 10.0.0.1; …");
     }
 }
