@@ -9,7 +9,7 @@ use std::time::Duration;
 use rs_registry_testkit::{Cluster, TestDir, free_addr_at, until_within};
 use tokio::runtime::Runtime;
 
-use super::eureka_server::EurekaServer;
+use super::eureka_server::{EurekaServer, service_url};
 use super::event_log::EventLog;
 use super::fleet::{Fleet, LivenessLedger, RegistrySide};
 use super::listing::{self, difference, listing, statuses};
@@ -232,7 +232,7 @@ pub fn poll_slowly_until<T>(description: &str, mut probe: impl FnMut() -> Result
 }
 
 fn urls(addrs: &[SocketAddr]) -> Vec<String> {
-    addrs.iter().map(|addr| format!("http://{addr}/eureka/")).collect()
+    addrs.iter().copied().map(service_url).collect()
 }
 
 fn side(name: &'static str, proxies: &[RecordingProxy], single: &RecordingProxy) -> RegistrySide {

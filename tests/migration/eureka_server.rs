@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use rs_registry_testkit::{ChildProcess, until_within};
+use rs_registry_testkit::{ChildProcess, Request, until_within};
 use rustix::process::{Pid, Signal, kill_process};
+
+use super::environment::poll_slowly_until;
 
 /// The application name under which Eureka servers register themselves.
 pub const APP: &str = "EUREKA";
@@ -32,12 +34,30 @@ impl EurekaServer {
         Self { addr, peers, extra_args: Vec::new(), log_file, process: None }
     }
 
+    /// Creates the only server of an installation. As by default, it registers with itself, and its response
+    /// cache outlasts a client's fetch interval.
+    pub fn standalone(addr: SocketAddr, log_file: PathBuf) -> Self {
+        let mut server = Self::new(addr, vec![service_url(addr)], log_file);
+        server.extra_args.push("--eureka.server.response-cache-update-interval-ms=2000".to_owned());
+        server
+    }
+
     /// Starts the process and waits until it is ready.
     pub fn start(&mut self) {
         let mut process =
             ChildProcess::spawn(&mut self.command(), self.log_file.clone()).expect("start java");
         process.wait_ready(self.addr, "/eureka/apps", STARTUP_TIMEOUT).expect("start the Eureka server");
         self.process = Some(process);
+    }
+
+    /// Waits until the server's registry lists the server itself as `UP`.
+    pub fn wait_for_own_registration(&self) {
+        poll_slowly_until("the Eureka server lists itself", || {
+            let response = Request::get("/eureka/apps").accept_json().expect(self.addr).value();
+            let mut apps = response["applications"]["application"].as_array().into_iter().flatten();
+            let is_listed = apps.any(|app| app["name"] == APP && app["instance"][0]["status"] == "UP");
+            is_listed.then_some(()).ok_or_else(|| response.to_string())
+        });
     }
 
     /// Sends SIGKILL.
@@ -75,4 +95,8 @@ impl EurekaServer {
         command.args(&self.extra_args);
         command
     }
+}
+
+pub fn service_url(addr: SocketAddr) -> String {
+    format!("http://{addr}/eureka/")
 }

@@ -2,7 +2,8 @@
 
 use std::fmt;
 use std::io::{self, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::{Duration, Instant};
 
 /// Caps the log, because a failing run may produce many violations.
@@ -97,6 +98,17 @@ impl EventLog {
 
     fn lines(&self) -> MutexGuard<'_, Vec<LoggedEvent>> {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Prints the event log on drop if the test failed.
+pub struct PrintOnFailure(pub Arc<EventLog>);
+
+impl Drop for PrintOnFailure {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            eprintln!("--- event log\n{}", self.0.text());
+        }
     }
 }
 

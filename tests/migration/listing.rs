@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use rs_registry_testkit::Request;
 use serde_json::Value;
 
+use super::environment::poll_slowly_until;
 use super::eureka_server;
 
 /// Fields that each server sets independently.
@@ -33,6 +34,16 @@ pub fn listing(addr: SocketAddr) -> Result<Listing, String> {
         listing.insert((text("app"), text("instanceId")), strip_server_local_fields(instance.clone()));
     }
     Ok(listing)
+}
+
+/// Waits until the server's full registry, which Eureka caches, has `count` instances that are `UP`.
+pub fn wait_for_up_instances(addr: SocketAddr, count: usize) {
+    poll_slowly_until(&format!("{addr} lists {count} UP instances"), || {
+        let listing = listing(addr)?;
+        let is_complete =
+            listing.len() == count && listing.values().all(|instance| instance["status"] == "UP");
+        is_complete.then_some(()).ok_or_else(|| summary_line(addr))
+    });
 }
 
 /// Returns an instance's status and overridden status.

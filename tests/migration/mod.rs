@@ -1,14 +1,17 @@
-//! Migrates real clients from Spring Cloud's Eureka servers to a cluster and back with no downtime, while both
-//! sides replicate to each other.
+//! Migrates real clients from Spring Cloud's Eureka servers to a cluster and back with no downtime.
 //!
-//! A prober looks up every service on every server several times a second, and must always find a live `UP`
-//! instance. Clients connect through recording proxies ([`traffic_monitor`]), which check that no renewal from a
-//! live client gets a 404.
+//! [`in_place`] and [`side_by_side`] follow the two procedures of `docs/migrate.md` with a single Eureka server.
+//! Spring applications ([`caller`]) call [`phased_services`] and each other throughout, and no call may fail.
+//!
+//! [`cutover`] and [`rollback`] use native replication. A prober looks up every service on every server several
+//! times a second, and must always find a live `UP` instance. Clients connect through recording proxies
+//! ([`traffic_monitor`]), which check that no renewal from a live client gets a 404.
 //!
 //! `tests/migration/run.sh` builds the server and the clients and runs these tests, which are otherwise ignored. A
 //! failed run prints its event log, each server's registry and the tail of each log. The logs are retained in
 //! `target/migration/NAME`.
 
+mod caller;
 mod cutover;
 mod duplicator;
 mod environment;
@@ -17,11 +20,14 @@ mod event_log;
 mod fault_detection;
 mod fleet;
 mod idempotency;
+mod in_place;
 mod listing;
 mod operator;
+mod phased_services;
 mod prober;
 mod proxy;
 mod rollback;
+mod side_by_side;
 mod traffic_monitor;
 
 use std::time::Duration;

@@ -6,9 +6,10 @@
 
 use std::net::SocketAddr;
 
-use rs_registry_testkit::{Document, Request};
+use rs_registry_testkit::{Document, Request, run, run_ok};
 
-use super::environment::MigrationEnv;
+use super::environment::{MigrationEnv, poll_slowly_until};
+use super::eureka_server;
 use super::fleet::{Instance, RegistrySide};
 
 /// Moves a service's two instances, one with each method, and returns the replacements.
@@ -54,4 +55,24 @@ fn send(method: &str, instance: &Instance, status: &str, addr: SocketAddr) {
     let path = Document::new(instance.app, &instance.id).path();
     let response = Request::new(method, &format!("{path}/status?value={status}")).expect(addr);
     assert_eq!(response.status, 200, "{method} {status} of {instance:?} at {addr}");
+}
+
+/// Clears the outage that the stopped Eureka server's own registration causes once its lease has expired.
+pub fn clear_retired_server(node: SocketAddr) {
+    let url = format!("http://{node}");
+    let wait_for_alert = |expected: bool| {
+        poll_slowly_until(&format!("the retired server has an alert: {expected}"), || {
+            let alerts =
+                String::from_utf8_lossy(&run(&["get", "alerts", "--urls", &url]).stdout).into_owned();
+            (alerts.contains(eureka_server::APP) == expected).then_some(()).ok_or(alerts)
+        });
+    };
+    poll_slowly_until("the retired server's lease expires", || {
+        let response = Request::get(&format!("/eureka/apps/{}", eureka_server::APP)).expect(node);
+        (response.status == 404).then_some(()).ok_or_else(|| response.text())
+    });
+    wait_for_alert(true);
+    run_ok(&["alert", "clear", eureka_server::APP, "--urls", &url]);
+    wait_for_alert(false);
+    run_ok(&["get", "alerts", "--exit-code", "--urls", &url]);
 }

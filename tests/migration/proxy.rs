@@ -52,6 +52,12 @@ impl ProxiedRequest {
     }
 }
 
+impl ProxiedResponse {
+    pub fn ok(body: &'static str) -> Self {
+        Self { status: StatusCode::OK, headers: HeaderMap::new(), body: body.into() }
+    }
+}
+
 /// Forwards requests over keep-alive connections.
 #[derive(Clone)]
 pub struct Forwarder(Client<HttpConnector, Full<Bytes>>);
