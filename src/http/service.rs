@@ -53,12 +53,16 @@ impl HttpService {
         self.state.serving.is_stopping()
     }
 
+    /// Why this node does not serve xDS at all, or `None` if it does.
+    pub fn xds_unavailable_reason(&self) -> Option<&'static str> {
+        let is_serving = self.state.serving.current().serves(ClientKind::Streaming);
+        (!is_serving).then_some("this node is not caught up, or is shutting down")
+    }
+
     /// Why this node does not accept a new xDS stream, or `None` if it does.
     pub fn xds_rejection_reason(&self) -> Option<&'static str> {
-        if !self.state.serving.current().serves(ClientKind::Streaming) {
-            return Some("this node is not caught up, or is shutting down");
-        }
-        (!self.state.subscriptions.xds.has_capacity()).then_some("max_xds_streams is reached")
+        self.xds_unavailable_reason()
+            .or_else(|| (!self.xds().has_capacity()).then_some("max_xds_streams is reached"))
     }
 
     pub async fn handle<B>(&self, request: Request<B>) -> HttpResponse

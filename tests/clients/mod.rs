@@ -11,6 +11,7 @@ mod deployment;
 pub mod drivers;
 mod edge_cases;
 mod fargo;
+mod frameworks;
 mod go_kit;
 mod hanging_node;
 mod javascript;

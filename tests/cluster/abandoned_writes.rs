@@ -6,7 +6,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, until};
+use rs_registry_testkit::{Cluster, Document, FrameConnection, MetricSamples, Request, until};
 use serde_json::json;
 
 const APP: &str = "FROZEN";
@@ -101,9 +101,13 @@ fn assert_latest_write_wins(cluster: &mut Cluster, index: usize, freeze_duration
     wait_until_idle(frozen_addr);
     // Anything that the node proposed earlier is applied before this write.
     document("barrier", "UP", 8080).register().retry_until(frozen_addr, &[204]);
+    assert_latest_writes_are_applied(cluster, freeze_duration);
+}
+
+fn assert_latest_writes_are_applied(cluster: &mut Cluster, freeze_duration: Duration) {
     cluster.wait_converged();
-    for addr in addrs {
-        for AbandonedWriteCase { id, status, port, .. } in &instances {
+    for addr in cluster.addrs() {
+        for AbandonedWriteCase { id, status, port, .. } in &instances() {
             let actual = document(id, status, *port).read().accept_json().expect(addr).value();
             let actual = &actual["instance"];
             let expected = (&json!(status), &json!(port));
@@ -128,6 +132,65 @@ fn frozen_leader_drops_abandoned_requests() {
     let mut cluster = Cluster::start(3);
     let index = cluster.leader();
     assert_latest_write_wins(&mut cluster, index, Duration::from_secs(1));
+}
+
+/// HTTP/2 clients give up by resetting the stream, and keep the connection.
+#[test]
+fn frozen_node_drops_reset_http2_requests() {
+    let mut cluster = Cluster::start(3);
+    for pick_node in [Cluster::follower, Cluster::leader] {
+        let (index, addrs) = (pick_node(&mut cluster), cluster.addrs());
+        let (frozen_addr, next) = (addrs[index], addrs[(index + 1) % addrs.len()]);
+        for AbandonedWriteCase { id, .. } in instances() {
+            document(id, "UP", 8080).register().retry_until(next, &[204]);
+        }
+        let mut established = FrameConnection::open(frozen_addr, 65_535);
+        established.ping();
+        cluster.nodes[index].pause();
+        sleep(CLIENT_TIMEOUT);
+        let mut connections = [established, FrameConnection::open(frozen_addr, 65_535)];
+        for AbandonedWriteCase { id, abandoned, status, port } in instances() {
+            for connection in &mut connections {
+                let stream = connection.send(&abandoned);
+                connection.reset(stream);
+            }
+            document(id, status, port).register().retry_until(next, &[204]);
+        }
+        cluster.nodes[index].resume();
+        // A node that is still catching up may close the new connection instead.
+        connections[0].ping();
+        document("barrier", "UP", 8080).register().retry_until(frozen_addr, &[204]);
+        assert_latest_writes_are_applied(&mut cluster, CLIENT_TIMEOUT);
+    }
+}
+
+/// The write is already queued when the node freezes, so only the reset is in the socket.
+#[test]
+fn queued_http2_write_is_dropped_if_it_was_reset_during_a_freeze() {
+    let mut cluster = Cluster::start_with(3, &["--write-timeout-ms=30000"]);
+    let index = cluster.follower();
+    let (addr, others) = (cluster.addrs()[index], [(index + 1) % 3, (index + 2) % 3]);
+    let mut connection = FrameConnection::open(addr, 65_535);
+    connection.ping();
+    others.iter().for_each(|other| cluster.nodes[*other].kill());
+    cluster.nodes[index].wait_unready("");
+    let (canceled, kept) = (document("canceled", "UP", 8080), document("kept", "UP", 8080));
+    let stream = connection.send(&canceled.register());
+    connection.send(&kept.register());
+    until("both writes are queued", || {
+        match MetricSamples::scrape(addr).value("rs_registry_proposals_pending") {
+            2.0.. => Ok(()),
+            pending => Err(pending.to_string()),
+        }
+    });
+    cluster.nodes[index].pause();
+    sleep(CLIENT_TIMEOUT);
+    connection.reset(stream);
+    others.iter().for_each(|other| cluster.nodes[*other].start());
+    others.iter().for_each(|other| cluster.nodes[*other].wait_ready());
+    cluster.nodes[index].resume();
+    kept.read().expect_eventually(addr, 200);
+    assert_eq!(canceled.read().expect(addr).status, 404);
 }
 
 #[test]

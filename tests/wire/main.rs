@@ -9,6 +9,7 @@ mod connections;
 mod documents;
 mod expected;
 mod harness;
+mod http2;
 mod lenient_input;
 mod names;
 mod normalization;

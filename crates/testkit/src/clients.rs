@@ -56,6 +56,11 @@ impl FailoverClient {
         Self { pool: pool.pool_max_idle_per_host(MAX_IDLE_CONNECTIONS).build_http(), timeout }
     }
 
+    /// Like [`Self::new`], for HTTP/2 with prior knowledge.
+    pub fn http2(timeout: Duration) -> Self {
+        Self { pool: Pool::builder(TokioExecutor::new()).http2_only(true).build_http(), timeout }
+    }
+
     pub async fn send(&self, addr: SocketAddr, request: &Request) -> Result<ClientResponse, String> {
         let mut builder = hyper::Request::builder()
             .method(request.method())

@@ -7,6 +7,7 @@ mod clients;
 mod cluster;
 pub mod golden;
 mod http;
+mod http2;
 mod node;
 pub mod normalize;
 mod process;
@@ -17,6 +18,7 @@ pub mod users;
 pub use clients::{ClientResponse, FailoverClient, Operation, OperationLoad, ReaderPool, client_runtime};
 pub use cluster::{Cluster, TestDir, copy_dir};
 pub use http::{Connection, Credentials, Request, Response, exchange, gzip, retry_on_eintr};
+pub use http2::{Frame, FrameConnection};
 pub use node::{ClusterView, Node, NodeBinary, NodeSpec, RELEASED, SERVER};
 pub use process::{
     ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, resident_kib, run, run_err,

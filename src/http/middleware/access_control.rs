@@ -165,7 +165,7 @@ fn rejection_response(rejection: &AuthError, headers: &HeaderMap) -> HttpRespons
 }
 
 /// Rounds `wait` up to whole seconds, with a minimum of one.
-fn retry_after(status: StatusCode, wait: Duration) -> HttpResponse {
+pub(crate) fn retry_after(status: StatusCode, wait: Duration) -> HttpResponse {
     let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
     with_header(empty(status), header::RETRY_AFTER, HeaderValue::from(seconds.max(1)))
 }

@@ -1,6 +1,7 @@
 //! Detects when a response has been fully delivered, meaning that the socket accepted its last byte.
 //!
-//! The body signals when hyper takes its last frame. hyper's buffers are then empty at the next flush.
+//! The body signals when hyper takes its last frame. hyper's buffers are then empty at the next flush. HTTP/2
+//! adds flow control, so its server takes each [`Delivery`] and completes it later.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,14 +22,14 @@ use crate::http::watch::watchers::WatchProgress;
 use crate::readers::InFlightRead;
 
 /// What the client will have received after the next flush.
-enum Delivery {
+pub(crate) enum Delivery {
     /// A read response, complete up to its log index.
     Read(PendingRead),
     /// A watcher's events up to this log index.
     Events { progress: WatchProgress, index: u64 },
 }
 
-struct PendingRead {
+pub(crate) struct PendingRead {
     reading: InFlightRead,
     index: u64,
 }
@@ -87,11 +88,22 @@ impl PendingDelivery {
     }
 
     fn on_flush(&self) {
-        let delivery = self.lock().take();
-        match delivery {
-            None => {}
-            Some(Delivery::Read(PendingRead { reading, index })) => reading.delivered(index, Instant::now()),
-            Some(Delivery::Events { progress, index }) => progress.mark_sent(index),
+        if let Some(delivery) = self.take() {
+            delivery.complete();
+        }
+    }
+
+    /// Takes the delivery that is complete once all frames polled so far are flushed.
+    pub(crate) fn take(&self) -> Option<Delivery> {
+        self.lock().take()
+    }
+}
+
+impl Delivery {
+    pub(crate) fn complete(self) {
+        match self {
+            Self::Read(PendingRead { reading, index }) => reading.delivered(index, Instant::now()),
+            Self::Events { progress, index } => progress.mark_sent(index),
         }
     }
 }

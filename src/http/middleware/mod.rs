@@ -1,4 +1,4 @@
-//! The middleware for HTTP/1 requests. [`Pipeline`] defines the order.
+//! The middleware for all requests except gRPC. [`Pipeline`] defines the order.
 
 pub(crate) mod access_control;
 mod cors;
@@ -6,7 +6,7 @@ pub(crate) mod delivery;
 pub(crate) mod idle_marker;
 pub(crate) mod instrumented;
 pub(crate) mod normalize_path;
-mod vectored_body;
+pub(crate) mod vectored_body;
 mod wrong_url;
 
 use std::net::IpAddr;
@@ -29,7 +29,7 @@ use crate::http::service::HttpService;
 use crate::http::watch::long_poll::LastSentIndex;
 use crate::http::watch::reading::{self, ReaderIdentity};
 
-/// State that the requests of one connection share.
+/// State that the requests of one HTTP/1 connection share. Each HTTP/2 stream has its own.
 pub(crate) struct ConnectionState {
     pub client: ConnectedClient,
     /// The last version sent. `None` on a single-request connection, which may not long-poll.

@@ -57,6 +57,14 @@ pub(crate) struct Chunks {
     remaining: usize,
 }
 
+impl From<Bytes> for Chunks {
+    fn from(chunk: Bytes) -> Self {
+        let mut chunks = Self::default();
+        chunks.push(chunk);
+        chunks
+    }
+}
+
 impl Chunks {
     fn push(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {

@@ -24,7 +24,7 @@ const PEER_CLOSED: PollFlags = PollFlags::RDHUP;
 const PEER_CLOSED: PollFlags = PollFlags::HUP;
 
 /// A client that does not read its response for this long is disconnected.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A plaintext or TLS stream. Erasing the type compiles the HTTP servers once instead of twice.
 pub(super) type ClientIo = Pin<Box<dyn Duplex>>;
@@ -59,14 +59,22 @@ impl SharedSocket {
     fn lock(&self) -> MutexGuard<'_, TcpStream> {
         lock(&self.0)
     }
+
+    /// Polls the kernel directly, because tokio's readiness state can be stale right after a process pause.
+    fn has_event(&self, event: PollFlags) -> bool {
+        let stream = self.lock();
+        let mut fds = [PollFd::new(&*stream, event)];
+        poll(&mut fds, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+    }
 }
 
 impl ClientSocket for SharedSocket {
-    /// Polls the kernel directly, because tokio's readiness state can be stale right after a process pause.
     fn is_closed(&self) -> bool {
-        let stream = self.lock();
-        let mut fds = [PollFd::new(&*stream, PEER_CLOSED)];
-        poll(&mut fds, Some(&Timespec::default())).is_ok_and(|closed| closed > 0)
+        self.has_event(PEER_CLOSED)
+    }
+
+    fn has_unread_input(&self) -> bool {
+        self.has_event(PollFlags::IN)
     }
 }
 

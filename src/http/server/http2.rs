@@ -1,222 +1,265 @@
-//! Serves HTTP/2 clients: gRPC applications and Envoy proxies that discover endpoints via [xDS](crate::xds).
+//! Serves an HTTP/2 connection, which is detected by its preface, and decides when to close it.
 //!
-//! HTTP/2 clients are detected by the connection preface.
+//! gRPC streams go to [xDS](crate::xds). All others are *plain* requests, and go through the same pipeline as
+//! HTTP/1. A connection can carry both, for example from a proxy.
 
-use std::convert::Infallible;
-use std::io;
-use std::net::SocketAddr;
+mod driver;
+mod grpc;
+mod input;
+mod preface;
+mod requests;
+mod response;
+
+use std::future::{pending, poll_fn};
+use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
-use axum::body::Body as PlainBody;
-use axum::http::{Request, Response, StatusCode, Uri, header};
-use hyper::body::Incoming;
-use hyper::server::conn::http2;
+use driver::{Driver, StreamQueue};
+use grpc::GrpcHandler;
+use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use input::InputTracker;
+pub(super) use preface::is_http2;
+use preface::{read_preface, starts_with_plain_request};
+use requests::{Http2Requests, Usage};
+use response::FlushTracker;
 use rs_registry_support::stream::HookedStream;
-use tokio::io::AsyncRead;
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
-use tokio::time::timeout;
-use tonic::body::Body;
-use tonic::{Code, Status};
-use tower::Service;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::auth::AuthError;
+use super::ClientPort;
+use super::client_stream::{ClientIo, WRITE_TIMEOUT, lingering};
+use super::read_ahead::RewindStream;
 use crate::http::middleware::access_control::AccessControl;
+use crate::http::middleware::idle_marker::IdleMarker;
 use crate::http::rejection::log_stream_rejection;
-use crate::http::server::client_stream::ClientIo;
-use crate::http::server::read_ahead::RewindStream;
-use crate::xds::{XdsCaller, XdsServer, XdsService, ads_method_for};
+use crate::http::request::ConnectedClient;
+use crate::xds::XdsService;
 
 /// Time allowed for the client to send the complete connection preface.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
+/// While xDS clients are rejected, the time allowed for a client to show that it is not one.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
 /// Both the PING interval for idle connections and the PING timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// Concurrent streams per connection. Python, C++, Ruby and PHP clients open one stream per upstream service
 /// on a single connection, and block silently beyond the limit. `max_xds_streams` is the node-wide limit.
 const MAX_STREAMS: u32 = 1000;
-/// Per connection, only this many rejections include a body. Later ones are status-only, so a client that
-/// does not read cannot make the node buffer them.
-const MAX_REJECTION_BODIES: usize = 16;
 const MAX_HEAD_BYTES: u32 = 16 * 1024;
 /// Send buffer limit for a client that does not read.
 const MAX_SEND_BYTES: usize = 64 * 1024;
-/// Time allowed for delivering GOAWAY before the connection is dropped.
+/// Time allowed for delivering GOAWAY before an idle connection is dropped.
 const GOAWAY_TIMEOUT: Duration = Duration::from_millis(100);
-const NON_XDS_MESSAGE: &str =
-    "this port serves HTTP/2 only for xDS (gRPC, Envoy): use HTTP/1.1 for other requests\n";
+/// How long plain requests may delay the failover of xDS clients on the same connection.
+const MAX_FAILOVER_DELAY: Duration = Duration::from_secs(5);
 
 /// State shared by all HTTP/2 connections.
-pub(crate) struct Http2Port {
-    http: http2::Builder<TokioExecutor>,
-    service: XdsService,
-    server: XdsServer,
-    access_control: Arc<AccessControl>,
-}
-
-/// State shared by all requests on one connection.
-struct Http2ConnectionState {
-    from: SocketAddr,
-    /// Notified when a stream is rejected because the stream limit is reached.
-    stream_limit_reached: Notify,
-    rejection_bodies: Semaphore,
+pub(super) struct Http2Port {
+    grpc: GrpcHandler,
+    /// Limits the plain requests beyond each connection's own allowance. Without it, multiplexing would multiply
+    /// the memory that `max_connections` bounds.
+    shared_slots: Arc<Semaphore>,
 }
 
 impl Http2Port {
-    pub(crate) fn new(service: XdsService, access_control: Arc<AccessControl>) -> Self {
-        let mut http = http2::Builder::new(TokioExecutor::new());
-        http.timer(TokioTimer::new())
-            .keep_alive_interval(Some(KEEP_ALIVE))
-            .keep_alive_timeout(KEEP_ALIVE)
-            .max_concurrent_streams(MAX_STREAMS)
-            .max_header_list_size(MAX_HEAD_BYTES)
-            .max_send_buf_size(MAX_SEND_BYTES);
-        Self { http, server: service.server(), service, access_control }
+    pub(super) fn new(xds: &XdsService, access_control: Arc<AccessControl>, max_connections: usize) -> Self {
+        let grpc = GrpcHandler { server: xds.server(), access_control };
+        Self { grpc, shared_slots: Arc::new(Semaphore::new(max_connections)) }
+    }
+}
+
+/// Serves a connection until it closes. A graceful shutdown waits until `stop` is dropped.
+pub(super) async fn serve(
+    port: &Arc<ClientPort>,
+    mut stream: RewindStream<ClientIo>,
+    client: ConnectedClient,
+    is_single_request: bool,
+    mut stop: watch::Receiver<()>,
+) {
+    let rejection = is_single_request.then_some(requests::SINGLE_REQUEST_REASON);
+    let rejection = rejection.or_else(|| port.service.xds_rejection_reason());
+    if let Some(reason) = rejection {
+        // A gRPC client tries its next address only if the connection closes before the handshake. Armeria also
+        // waits for the handshake, and then falls back to HTTP/1.1.
+        if timeout(FIRST_REQUEST_TIMEOUT, starts_with_plain_request(&mut stream)).await != Ok(true) {
+            return log_stream_rejection(client.from, reason);
+        }
+    }
+    tokio::select! {
+        biased;
+        result = timeout(PREFACE_TIMEOUT, read_preface(&mut stream)) => {
+            let Ok(Ok(())) = result else {
+                return tracing::debug!(
+                    target: "rs_registry::http::connection::http2",
+                    "invalid or missing HTTP/2 preface"
+                );
+            };
+        }
+        _ = stop.changed() => return,
     }
 
-    /// Serves a connection until it closes.
-    pub(super) async fn serve(self: &Arc<Self>, mut stream: RewindStream<ClientIo>, from: SocketAddr) {
-        if !matches!(timeout(PREFACE_TIMEOUT, read_preface(&mut stream)).await, Ok(Ok(()))) {
-            return tracing::debug!(
-                target: "rs_registry::http::connection::http2",
-                "invalid or missing HTTP/2 preface"
-            );
-        }
-        let shared = Arc::new(Http2ConnectionState {
-            from,
-            stream_limit_reached: Notify::new(),
-            rejection_bodies: Semaphore::new(MAX_REJECTION_BODIES),
-        });
-        let (port, connection_state) = (self.clone(), shared.clone());
-        let service = service_fn(move |request| {
-            let (port, shared) = (port.clone(), connection_state.clone());
-            async move { Ok::<_, Infallible>(port.handle(request, &shared).await) }
-        });
-        let connection = self.http.serve_connection(TokioIo::new(stream), service);
-        tokio::pin!(connection);
-        // A client does not fail over while its connection is open, even after its stream has ended.
-        let result = loop {
-            tokio::select! {
-                result = connection.as_mut() => break result,
-                // Existing streams on the connection continue.
-                () = shared.stream_limit_reached.notified() => connection.as_mut().graceful_shutdown(),
-                () = self.service.closed() => {
-                    connection.as_mut().graceful_shutdown();
-                    break timeout(GOAWAY_TIMEOUT, connection).await.unwrap_or(Ok(()));
-                }
+    let (input, flushes) = (InputTracker::new(client.connection), FlushTracker::default());
+    let client = ConnectedClient { from: client.from, connection: input.connection() };
+    let requests = Arc::new(Http2Requests::new(port.clone(), client, flushes.clone(), is_single_request));
+    let stream = HookedStream { stream: lingering(stream), hook: flushes.clone() };
+    let mut stream = HookedStream { stream, hook: input.clone() };
+    let (queue, handler) = (StreamQueue::default(), requests.clone());
+    let service = IdleMarker::new(service_fn(move |request| handler.clone().handle(request)));
+    let connection = Builder::new(queue.clone())
+        .timer(TokioTimer::new())
+        .keep_alive_interval(Some(KEEP_ALIVE))
+        .keep_alive_timeout(KEEP_ALIVE)
+        .max_concurrent_streams(MAX_STREAMS)
+        .max_header_list_size(MAX_HEAD_BYTES)
+        .max_send_buf_size(MAX_SEND_BYTES)
+        .serve_connection(TokioIo::new(&mut stream), service);
+    let mut driver = Driver::new(connection, queue, input, flushes);
+    let mut lifecycle = Lifecycle::new(port.head_timeout, Instant::now());
+    loop {
+        let now = Instant::now();
+        let wake_at = match lifecycle.next_step(now, requests.stalled_since()) {
+            Step::Serve { until } => until,
+            Step::GoAway => {
+                driver.connection().graceful_shutdown();
+                continue;
             }
+            Step::Close => break,
         };
-        if let Err(error) = result {
-            tracing::debug!(
-                target: "rs_registry::http::connection::http2",
-                %error,
-                "HTTP/2 connection failed"
-            );
-        }
-    }
-
-    async fn handle(&self, mut request: Request<Incoming>, shared: &Http2ConnectionState) -> Response<Body> {
-        let content_type = request.headers().get(header::CONTENT_TYPE).map(|value| value.as_bytes());
-        if !content_type.is_some_and(|value| value.starts_with(b"application/grpc")) {
-            log_stream_rejection(shared.from, "HTTP/2 is served only for gRPC");
-            let include_body = shared.rejection_bodies.try_acquire().map(SemaphorePermit::forget).is_ok();
-            let reason =
-                if include_body { Body::new(PlainBody::from(NON_XDS_MESSAGE)) } else { Body::empty() };
-            let mut response = Response::new(reason);
-            *response.status_mut() = StatusCode::HTTP_VERSION_NOT_SUPPORTED;
-            return response;
-        }
-        let wildcard_method = ads_method_for(request.uri().path());
-        let caller = match self.access_control.admit_stream(request.headers(), shared.from).await {
-            Ok(permissions) => {
-                XdsCaller { address: shared.from.ip(), permissions, is_non_ads: wildcard_method.is_some() }
+        let (usage, is_running) = (lifecycle.usage, lifecycle.xds_ended_at.is_none());
+        let usage_change = poll_fn(|cx| match driver.poll(cx) {
+            Poll::Ready(result) => Poll::Ready(ControlFlow::Break(result)),
+            Poll::Pending => match requests.usage() {
+                current if current == usage => Poll::Pending,
+                current => Poll::Ready(ControlFlow::Continue(current)),
+            },
+        });
+        tokio::select! {
+            biased;
+            _ = stop.changed(), if is_running => lifecycle.xds_ended_at = Some(Instant::now()),
+            // A gRPC client does not fail over while its connection is open, even after its stream has ended.
+            () = port.service.xds().closed(), if is_running && usage.has_grpc => {
+                lifecycle.xds_ended_at = Some(Instant::now());
             }
-            Err(rejection) => return status(&rejection).into_http(),
-        };
-        if let Some(method) = wildcard_method {
-            *request.uri_mut() = Uri::from_static(method);
-        }
-        request.extensions_mut().insert(caller);
-        match self.server.clone().call(request).await {
-            Ok(response) => {
-                let status = Status::from_header_map(response.headers());
-                if status.is_some_and(|status| status.code() == Code::ResourceExhausted) {
-                    log_stream_rejection(shared.from, "max_xds_streams is reached");
-                    shared.stream_limit_reached.notify_one();
+            change = usage_change => match change {
+                ControlFlow::Continue(usage) => lifecycle.update(usage, Instant::now()),
+                ControlFlow::Break(Ok(())) => return,
+                ControlFlow::Break(Err(error)) => {
+                    return tracing::debug!(
+                        target: "rs_registry::http::connection::http2",
+                        %error,
+                        "HTTP/2 connection failed"
+                    );
                 }
-                response
-            }
-            Err(never) => match never {},
+            },
+            () = sleep_until_some(wake_at) => {}
         }
+    }
+    drop(driver);
+    if lifecycle.usage.plain_requests > 0 && !lifecycle.usage.is_busy {
+        // Lingers, so that unread frames cannot cause a TCP reset that discards the last response.
+        drop(stream.shutdown().await);
     }
 }
 
-fn status(rejection: &AuthError) -> Status {
-    match rejection {
-        AuthError::MissingCredentials | AuthError::MalformedCredentials | AuthError::InvalidCredentials => {
-            Status::unauthenticated(
-                "send the credentials of a user or token with the read role in the authorization metadata",
-            )
-        }
-        AuthError::Busy => Status::unavailable("too many concurrent authentication attempts; retry later"),
-        AuthError::RateLimited(wait) => {
-            Status::resource_exhausted(format!("too many requests from this address; retry in {wait:?}"))
-        }
+async fn sleep_until_some(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => pending().await,
     }
 }
 
-/// The HTTP/2 connection preface (RFC 9113, 3.4). No HTTP/1 method starts with these bytes.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-
-/// Whether a connection's first bytes start the preface. Assumes that at least three arrive in one read.
-pub(super) fn is_http2(first: &[u8]) -> bool {
-    first.len() >= 3 && first.iter().zip(PREFACE).all(|(read, expected)| read == expected)
+/// Decides when a connection sends GOAWAY and when it is dropped.
+struct Lifecycle {
+    idle_timeout: Duration,
+    usage: Usage,
+    /// The last change of `usage`, or the GOAWAY if that came later.
+    changed_at: Instant,
+    has_sent_goaway: bool,
+    /// When the node began to shut down, or stopped serving this connection's xDS clients.
+    xds_ended_at: Option<Instant>,
 }
 
-/// Waits for the complete preface and validates it without consuming it.
-async fn read_preface<S: AsyncRead + Unpin>(rewound: &mut RewindStream<S>) -> io::Result<()> {
-    let HookedStream { stream, hook: input } = rewound;
-    while input.bytes().len() < PREFACE.len() {
-        input.fill(stream).await?;
+#[derive(Debug, PartialEq, Eq)]
+enum Step {
+    Serve { until: Option<Instant> },
+    GoAway,
+    Close,
+}
+
+impl Lifecycle {
+    fn new(idle_timeout: Duration, now: Instant) -> Self {
+        Self {
+            idle_timeout,
+            usage: Usage::default(),
+            changed_at: now,
+            has_sent_goaway: false,
+            xds_ended_at: None,
+        }
     }
-    if !input.bytes().starts_with(PREFACE) {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid HTTP/2 preface"));
+
+    fn update(&mut self, usage: Usage, now: Instant) {
+        (self.usage, self.changed_at) = (usage, now);
     }
-    Ok(())
+
+    /// `stalled_since` is the longest that any response has been waiting for the client to accept more of it.
+    fn next_step(&mut self, now: Instant, stalled_since: Option<Instant>) -> Step {
+        let Usage { is_busy, has_grpc, needs_goaway, .. } = self.usage;
+        let serves_grpc = has_grpc && self.xds_ended_at.is_none();
+        let is_idle = !is_busy && !serves_grpc;
+        let timeout = if self.has_sent_goaway { GOAWAY_TIMEOUT } else { self.idle_timeout };
+        let idle_deadline = is_idle.then(|| self.changed_at + timeout);
+        let is_expired = idle_deadline.is_some_and(|deadline| deadline <= now);
+        if !self.has_sent_goaway && (needs_goaway || is_expired || self.xds_ended_at.is_some()) {
+            (self.has_sent_goaway, self.changed_at) = (true, now);
+            return Step::GoAway;
+        }
+        let write_deadline = is_busy.then(|| stalled_since.unwrap_or(now) + WRITE_TIMEOUT);
+        let failover_deadline = self.xds_ended_at.filter(|_| has_grpc).map(|at| at + MAX_FAILOVER_DELAY);
+        match [idle_deadline, write_deadline, failover_deadline].into_iter().flatten().min() {
+            Some(deadline) if deadline <= now => Step::Close,
+            until => Step::Serve { until },
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
-
     use super::*;
-    use crate::http::server::read_ahead::ReadAhead;
 
-    #[test]
-    fn only_the_preface_is_http2() {
-        for first in [&b"PRI"[..], PREFACE, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nsettings"] {
-            assert!(is_http2(first), "{first:?}");
-        }
-        for first in [&b"P"[..], b"PR", b"PUT /", b"PRI / HTTP/1.1\r\n"] {
-            assert!(!is_http2(first), "{first:?}");
-        }
+    const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+
+    fn lifecycle(usage: Usage) -> (Lifecycle, Instant) {
+        let start = Instant::now();
+        (Lifecycle { usage, ..Lifecycle::new(IDLE_TIMEOUT, start) }, start)
     }
 
-    #[tokio::test]
-    async fn preface_may_be_fragmented_and_is_not_consumed() {
-        let valid = [&PREFACE[4..], b"settings"].concat();
-        for (rest, is_valid) in [(&valid[..], true), (b"* HTTP/2.0\r\n\r\nXX\r\n\r\n", false), (b"*", false)]
-        {
-            let (mut client, server) = duplex(1024);
-            let mut rewound = HookedStream { stream: server, hook: ReadAhead::default() };
-            rewound.hook.prepend(&PREFACE[..4]);
-            client.write_all(rest).await.unwrap();
-            drop(client);
-            assert_eq!(read_preface(&mut rewound).await.is_ok(), is_valid);
-            let mut read = Vec::new();
-            rewound.read_to_end(&mut read).await.unwrap();
-            assert_eq!(read, [&PREFACE[..4], rest].concat());
-        }
+    #[test]
+    fn stalled_response_closes_the_connection() {
+        let (mut lifecycle, start) = lifecycle(Usage { is_busy: true, ..Usage::default() });
+        let later = start + WRITE_TIMEOUT;
+        assert_eq!(lifecycle.next_step(later, None), Step::Serve { until: Some(later + WRITE_TIMEOUT) });
+        assert_eq!(lifecycle.next_step(later, Some(start)), Step::Close);
+    }
+
+    #[test]
+    fn xds_streams_outlive_the_idle_timeout_and_a_goaway() {
+        let (mut lifecycle, start) =
+            lifecycle(Usage { has_grpc: true, needs_goaway: true, ..Usage::default() });
+        assert_eq!(lifecycle.next_step(start, None), Step::GoAway);
+        assert_eq!(lifecycle.next_step(start + IDLE_TIMEOUT, None), Step::Serve { until: None });
+    }
+
+    #[test]
+    fn plain_requests_delay_an_xds_failover_only_briefly() {
+        let (mut lifecycle, start) = lifecycle(Usage { has_grpc: true, is_busy: true, ..Usage::default() });
+        lifecycle.xds_ended_at = Some(start);
+        let deadline = start + MAX_FAILOVER_DELAY;
+        assert_eq!(lifecycle.next_step(start, None), Step::GoAway);
+        assert_eq!(lifecycle.next_step(start, None), Step::Serve { until: Some(deadline) });
+        assert_eq!(lifecycle.next_step(deadline, None), Step::Close);
     }
 }

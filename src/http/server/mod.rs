@@ -30,7 +30,6 @@ use crate::http::middleware::idle_marker::IdleMarker;
 use crate::http::middleware::instrumented::InstrumentedService;
 use crate::http::middleware::normalize_path::NormalizePath;
 use crate::http::middleware::{ConnectionState, Pipeline};
-use crate::http::rejection::log_stream_rejection;
 use crate::http::request::ConnectedClient;
 use crate::http::routing::RouteMatch;
 use crate::http::server::client_stream::{ClientIo, ClientStream, lingering, with_write_timeout};
@@ -53,7 +52,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// State shared by all connections.
 struct ClientPort {
     head_timeout: Duration,
-    http2: Arc<Http2Port>,
+    http2: Http2Port,
     tls: Option<ClientTls>,
     pipeline: Pipeline,
     base_path: BasePath,
@@ -80,7 +79,7 @@ pub async fn serve(
     let access_control = Arc::new(access_control);
     let port = Arc::new(ClientPort {
         head_timeout: Duration::from_millis(config.request_header_timeout_ms),
-        http2: Arc::new(Http2Port::new(service.xds().clone(), access_control.clone())),
+        http2: Http2Port::new(service.xds(), access_control.clone(), config.max_connections),
         tls,
         pipeline: Pipeline::new(service.clone(), access_control, config),
         base_path: config.http_base_path.clone(),
@@ -127,16 +126,8 @@ impl ClientPort {
             protocol_mismatch::log_if_tls(input.bytes(), from);
         }
         if is_http2(input.bytes()) {
-            // HTTP/2 connections end with the xDS service.
-            drop(stop);
-            // If the connection closes before the HTTP/2 handshake, the client tries its next address.
-            if is_single_request {
-                log_stream_rejection(from, "max_connections is almost reached");
-            } else if let Some(reason) = self.service.xds_rejection_reason() {
-                log_stream_rejection(from, reason);
-            } else {
-                Box::pin(self.http2.serve(HookedStream { stream, hook: input }, from)).await;
-            }
+            let stream = HookedStream { stream, hook: input };
+            Box::pin(http2::serve(&self, stream, client, is_single_request, stop)).await;
             return;
         }
 

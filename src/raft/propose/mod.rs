@@ -36,6 +36,7 @@ use crate::state_machine::StateMachine;
 const QUEUE_CAPACITY: usize = 16_384;
 /// How long to wait for a format upgrade that a forwarding follower may have applied just before the leader.
 const FORMAT_UPGRADE_TIMEOUT: Duration = Duration::from_secs(1);
+const RESET_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
@@ -204,7 +205,8 @@ impl Proposer {
         let metrics = machine.metrics().clone();
         let format = machine.watch_format();
         let flush_schedule = FlushSchedule::new(wall_clock.clone(), timeouts.write);
-        let route = BatchRouter { consensus, machine: machine.clone(), peers, wall_clock };
+        let route =
+            BatchRouter { consensus, machine: machine.clone(), peers, wall_clock, queue: queue.downgrade() };
         let (stalled_since, stalled_rx) = watch::channel(None);
         let batcher = Batcher { queue: BatchQueue::new(proposals), flush_schedule, route, stalled_since };
         (Self { queue, timeouts, stalled_since: stalled_rx, machine, format, metrics }, batcher)
@@ -313,12 +315,24 @@ impl Proposer {
 pub trait ClientSocket: Debug + Send + Sync {
     /// Whether the client has closed the connection. A half-close is indistinguishable from a full close.
     fn is_closed(&self) -> bool;
+
+    /// Whether the kernel holds input that this process has not read.
+    fn has_unread_input(&self) -> bool {
+        false
+    }
+
+    /// Whether the client may have canceled a request with input that is not processed yet. Only HTTP/2 can
+    /// cancel a request without closing the connection.
+    fn may_have_pending_reset(&self) -> bool {
+        false
+    }
 }
 
 /// The connection that a write arrived on. The default value has none and is used for internal writes.
 ///
-/// A client that timed out closes its connection and may since have sent a newer write to another node. A
-/// node that was frozen in the meantime still has the stale request in a socket or queue and must drop it.
+/// A client that timed out closes its connection or resets its HTTP/2 stream, and may since have sent a newer
+/// write to another node. A node that was frozen in the meantime still has the stale request in a socket or queue
+/// and must drop it.
 #[derive(Debug, Clone, Default)]
 pub struct ClientConnection(Option<Weak<dyn ClientSocket>>);
 
@@ -331,6 +345,25 @@ impl ClientConnection {
     /// Whether the client has disconnected. If so, its write must be dropped unless it is already in flight.
     pub fn is_disconnected(&self) -> bool {
         self.0.as_ref().is_some_and(|socket| socket.upgrade().is_none_or(|socket| socket.is_closed()))
+    }
+
+    pub fn has_unread_input(&self) -> bool {
+        self.socket().is_some_and(|socket| socket.has_unread_input())
+    }
+
+    /// Waits until the server has processed the client's stream resets, which drops the canceled requests.
+    pub async fn resets_processed(&self) {
+        while self.may_have_pending_reset() {
+            tokio::time::sleep(RESET_POLL_INTERVAL).await;
+        }
+    }
+
+    fn may_have_pending_reset(&self) -> bool {
+        self.socket().is_some_and(|socket| socket.may_have_pending_reset())
+    }
+
+    fn socket(&self) -> Option<Arc<dyn ClientSocket>> {
+        self.0.as_ref()?.upgrade()
     }
 }
 

@@ -8,6 +8,7 @@ use rs_registry_core::registry::CommandOutcome;
 use rs_registry_support::logging::LogThrottle;
 use rs_registry_support::runtime::{WallClock, lock};
 use rs_registry_support::trace::{AttributeValue, Span, TraceContext};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{Proposal, ProposeError};
@@ -33,6 +34,8 @@ pub(crate) struct BatchRouter {
     pub machine: StateMachine,
     pub peers: Arc<Peers>,
     pub wall_clock: WallClock,
+    /// Weak, because the batcher runs until the queue closes.
+    pub queue: mpsc::WeakSender<Proposal>,
 }
 
 enum AttemptOutcome {
@@ -107,9 +110,31 @@ impl BatchRouter {
         }
     }
 
+    /// Takes proposals out of the batch if their client may have reset them, and queues them again once that is
+    /// known. Waiting for it here would let one connection delay every write.
+    fn postpone_unconfirmed(&self, batch: &mut Vec<Proposal>) {
+        for mut proposal in batch.extract_if(.., |proposal| proposal.request.client.may_have_pending_reset())
+        {
+            let queue = self.queue.clone();
+            tokio::spawn(async move {
+                tokio::select! {
+                    () = proposal.request.client.resets_processed() => {}
+                    () = proposal.reply.closed() => {}
+                }
+                let Some(queue) = queue.upgrade() else {
+                    return fail_all([proposal], ProposeError::Stopped);
+                };
+                if let Err(rejected) = queue.try_send(proposal) {
+                    fail_all([rejected.into_inner()], ProposeError::Overloaded);
+                }
+            });
+        }
+    }
+
     /// Drops proposals whose caller has stopped waiting. Runs right before each attempt, because this node
     /// may have been frozen while the client timed out and sent a newer write to another node.
     fn drop_abandoned(&self, batch: &mut Vec<Proposal>) {
+        self.postpone_unconfirmed(batch);
         let abandoned: Vec<Proposal> = batch.extract_if(.., |proposal| proposal.is_abandoned()).collect();
         let writes = abandoned.iter().filter(|proposal| !proposal.request.may_be_written).count();
         if writes > 0 {

@@ -18,17 +18,24 @@ const APP: &str = "/eureka/apps/ORDERS";
 const INSTANCE: &str = "/eureka/apps/ORDERS/i-1";
 
 #[derive(Debug, Default)]
-struct FakeSocket(AtomicBool);
+struct FakeSocket {
+    is_closed: AtomicBool,
+    may_have_pending_reset: AtomicBool,
+}
 
 impl FakeSocket {
     fn close(&self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.is_closed.store(true, Ordering::Relaxed);
     }
 }
 
 impl ClientSocket for FakeSocket {
     fn is_closed(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.is_closed.load(Ordering::Relaxed)
+    }
+
+    fn may_have_pending_reset(&self) -> bool {
+        self.may_have_pending_reset.load(Ordering::Relaxed)
     }
 }
 
@@ -120,4 +127,22 @@ async fn deferred_renewal_is_dropped_if_the_client_disconnects() {
         tokio::join!(send(&service, &socket, &write_requests[1], true), async { socket.close() });
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(dump_registry(machine), before);
+}
+
+#[tokio::test]
+async fn write_waits_for_a_possible_reset_without_delaying_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = single_node_leader(dir.path()).await;
+    let (service, requests) = (node.http_service(), write_requests());
+    let (register, renew, cancel) = (&requests[0], &requests[1], requests.last().unwrap());
+    let (other, unread) = (Arc::default(), Arc::new(FakeSocket::default()));
+    assert_eq!(send(&service, &other, register, false).await, StatusCode::NO_CONTENT);
+    unread.may_have_pending_reset.store(true, Ordering::Relaxed);
+    let (status, ()) = tokio::join!(send(&service, &unread, cancel, false), async {
+        for _ in 0..2 {
+            assert_eq!(send(&service, &other, renew, false).await, StatusCode::OK);
+        }
+        unread.may_have_pending_reset.store(false, Ordering::Relaxed);
+    });
+    assert_eq!(status, StatusCode::OK);
 }
