@@ -3,6 +3,7 @@ package client;
 import io.smallrye.stork.Stork;
 import io.smallrye.stork.api.ServiceDefinition;
 import io.smallrye.stork.api.ServiceInstance;
+import io.smallrye.stork.api.ServiceRegistrar;
 import io.smallrye.stork.servicediscovery.eureka.EurekaConfiguration;
 import io.smallrye.stork.serviceregistration.eureka.EurekaRegistrarConfiguration;
 import java.util.List;
@@ -20,12 +21,9 @@ public final class StorkDriver implements Lines.Commands {
         EurekaRegistrarConfiguration registrar =
                 new EurekaRegistrarConfiguration().withEurekaHost(hostAndPort[0]).withEurekaPort(hostAndPort[1]);
         Stork.initialize();
-        Stork.getInstance()
-                .defineIfAbsent(app, ServiceDefinition.of(discovery, null, registrar))
-                .getServiceRegistrar(app)
-                .registerServiceInstance(app, "127.0.0.1", port)
-                .await()
-                .indefinitely();
+        Stork stork = Stork.getInstance().defineIfAbsent(app, ServiceDefinition.of(discovery, null, registrar));
+        ServiceRegistrar<?> registration = stork.getService(app).getServiceRegistrar();
+        registration.registerServiceInstance(app, "127.0.0.1", port).await().indefinitely();
     }
 
     public static void main(String[] args) throws Exception {
