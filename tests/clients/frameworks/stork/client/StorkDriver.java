@@ -3,9 +3,10 @@ package client;
 import io.smallrye.stork.Stork;
 import io.smallrye.stork.api.ServiceDefinition;
 import io.smallrye.stork.api.ServiceInstance;
-import io.smallrye.stork.api.ServiceRegistrar;
+import io.smallrye.stork.integration.DefaultStorkInfrastructure;
 import io.smallrye.stork.servicediscovery.eureka.EurekaConfiguration;
 import io.smallrye.stork.serviceregistration.eureka.EurekaRegistrarConfiguration;
+import io.smallrye.stork.serviceregistration.eureka.EurekaServiceRegistrar;
 import java.util.List;
 
 /** Runs SmallRye Stork's Eureka client, as tests/clients/frameworks.rs describes. It supports only one node. */
@@ -21,8 +22,9 @@ public final class StorkDriver implements Lines.Commands {
         EurekaRegistrarConfiguration registrar =
                 new EurekaRegistrarConfiguration().withEurekaHost(hostAndPort[0]).withEurekaPort(hostAndPort[1]);
         Stork.initialize();
-        Stork stork = Stork.getInstance().defineIfAbsent(app, ServiceDefinition.of(discovery, null, registrar));
-        ServiceRegistrar<?> registration = stork.getService(app).getServiceRegistrar();
+        // A service that is defined programmatically gets no registrar.
+        EurekaServiceRegistrar registration =
+                new EurekaServiceRegistrar(registrar, app, new DefaultStorkInfrastructure());
         registration.registerServiceInstance(app, "127.0.0.1", port).await().indefinitely();
     }
 
