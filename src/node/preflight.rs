@@ -9,6 +9,7 @@ use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::{WallClock, blocking};
 use rs_registry_support::tls;
 use rs_registry_support::trace::Traces;
+use rs_registry_tools::import::InitialRegistry;
 use tokio::task::JoinSet;
 
 use super::security::peer_tls;
@@ -46,6 +47,13 @@ pub async fn preflight(config: &Config) -> PreflightReport {
     problems.extend(EurekaPeers::new(&config.eureka_peer).err().map(anyhow::Error::from));
     let webhooks = Webhooks::new(&config.webhook, &config.cluster_name, &metrics);
     problems.extend(webhooks.err().map(anyhow::Error::from));
+    // A node that has data does not need the source any more.
+    if let Some(source) = &config.initial_registry
+        && !config.joins_existing_cluster()
+        && !config.data_dir.join("log").exists()
+    {
+        problems.extend(InitialRegistry::read(source).await.context("cannot read initial_registry").err());
+    }
     let expected_marker = Marker::new(&config.cluster_name, config.node_id);
     let is_running = match marker::check_available(&config.data_dir, &expected_marker, config.formats) {
         Err(MarkerError::Dir(DirError::InUse { .. })) => true,

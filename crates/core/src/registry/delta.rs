@@ -53,6 +53,11 @@ impl Delta {
         self.entries.iter().map(|(seq, hashed)| (*seq, &hashed.entry))
     }
 
+    /// The final registration of an instance whose removal is still in the delta.
+    pub(super) fn deleted(&self, key: &InstanceKey) -> Option<&Registration> {
+        self.entries.get(self.sequences.get(key)?)?.entry.deleted.as_deref()
+    }
+
     /// The entries with the given sequences, skipping those no longer in the delta.
     pub fn select(&self, sequences: &BTreeSet<u64>) -> Vec<(u64, DeltaEntry)> {
         let entry = |seq: &u64| self.entries.get(seq).map(|hashed| (*seq, hashed.entry.clone()));

@@ -39,7 +39,7 @@ impl Registry {
         origin: Origin,
         changes: &mut Vec<Change>,
     ) -> CommandOutcome {
-        if self.is_protected_from(&key, origin) {
+        if self.is_protected_from(&key, origin) || self.is_stale_import(&key, last_dirty_ms, origin) {
             return CommandOutcome::Conflict(None);
         }
         let mut last_dirty_ms = last_dirty_ms.unwrap_or(self.now_ms);
@@ -77,6 +77,16 @@ impl Registry {
         };
         self.store_registration(key, new, origin, changes);
         CommandOutcome::Done
+    }
+
+    /// Whether an import lists an instance that its client has since deregistered here. A Eureka peer keeps
+    /// serving such an instance from its response cache.
+    fn is_stale_import(&self, key: &InstanceKey, last_dirty_ms: Option<i64>, origin: Origin) -> bool {
+        origin == Origin::Import
+            && self.format >= StorageFormat::INITIAL_REGISTRY
+            && self.delta.deleted(key).is_some_and(|last| {
+                last.lease.owner.is_client() && last_dirty_ms.is_some_and(|ms| ms <= last.last_dirty_ms)
+            })
     }
 
     pub fn put_metadata(

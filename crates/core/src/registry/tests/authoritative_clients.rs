@@ -127,3 +127,25 @@ fn replicated_override_is_not_treated_as_the_client_status() {
         "the client must register again"
     );
 }
+
+#[test]
+fn import_does_not_undo_a_deregistration() {
+    for (format, dirty_ms, is_imported) in [
+        (StorageFormat::INITIAL_REGISTRY, START_MS, false),
+        // The client moved back to Eureka.
+        (StorageFormat::INITIAL_REGISTRY, START_MS + 1, true),
+        (StorageFormat::ALERTS, START_MS, true),
+    ] {
+        let mut fixture = ClientFixture::new(format);
+        let key = fixture.key.clone();
+        fixture.apply(Command::Cancel { key: key.clone(), origin: Origin::Client });
+        let (instance, last_dirty_ms) = (plain_instance(&key).into(), Some(dirty_ms));
+        fixture.apply(Command::Register {
+            key: key.clone(),
+            instance,
+            last_dirty_ms,
+            origin: Origin::Import,
+        });
+        assert_eq!(fixture.registry.get(&key).is_some(), is_imported, "format {format}, {dirty_ms}");
+    }
+}
