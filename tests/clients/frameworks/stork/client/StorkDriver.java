@@ -1,8 +1,10 @@
 package client;
 
 import io.smallrye.stork.Stork;
+import io.smallrye.stork.api.Metadata;
 import io.smallrye.stork.api.ServiceDefinition;
 import io.smallrye.stork.api.ServiceInstance;
+import io.smallrye.stork.impl.EurekaMetadataKey;
 import io.smallrye.stork.integration.DefaultStorkInfrastructure;
 import io.smallrye.stork.servicediscovery.eureka.EurekaConfiguration;
 import io.smallrye.stork.serviceregistration.eureka.EurekaRegistrarConfiguration;
@@ -25,7 +27,9 @@ public final class StorkDriver implements Lines.Commands {
         // A service that is defined programmatically gets no registrar.
         EurekaServiceRegistrar registration =
                 new EurekaServiceRegistrar(registrar, app, new DefaultStorkInfrastructure());
-        registration.registerServiceInstance(app, "127.0.0.1", port).await().indefinitely();
+        Metadata<EurekaMetadataKey> id =
+                Metadata.of(EurekaMetadataKey.class).with(EurekaMetadataKey.META_EUREKA_SERVICE_ID, app);
+        registration.registerServiceInstance(app, id, "127.0.0.1", port).await().indefinitely();
     }
 
     public static void main(String[] args) throws Exception {
