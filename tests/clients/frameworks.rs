@@ -42,14 +42,15 @@ fn micronaut_survives_failover() {
     assert_survives_failover("Micronaut");
 }
 
-/// Stork takes a single address, and never renews its lease.
+/// Stork takes a single address, and never renews its lease. It cannot discover its own registration, because it
+/// registers no VIP and uses the VIP as the host name.
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
 fn stork_registers_and_discovers_across_a_restart() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();
-    let (mut client, port) = start("Stork", &cluster, &addrs[..1]);
-    wait_for_ports(&mut client, APP, &[port]);
+    let (mut client, _) = start("Stork", &cluster, &addrs[..1]);
+    assert_eq!(registry_view::ids(addrs[0], APP_PATH), Ok(vec![APP.to_owned()]));
     register_provider(addrs[1], 9000);
     wait_for_ports(&mut client, "billing", &[9000]);
     cluster.nodes[0].kill();
@@ -108,6 +109,7 @@ fn start(framework: &str, cluster: &Cluster, nodes: &[SocketAddr]) -> (ClientPro
 
 fn register_provider(addr: SocketAddr, port: u16) {
     let document = Document::new("BILLING", &format!("billing-{port}")).lease_secs(600);
+    let document = document.set("vipAddress", json!("localhost"));
     document.set("port", json!({"$": port, "@enabled": "true"})).register().retry_until(addr, &[204]);
 }
 
