@@ -307,6 +307,7 @@ fn only_an_outage_longer_than_the_lease_marks_it_as_restored() {
 async fn idle_log_is_advanced_three_times_per_lease() {
     let lessor = lessor_with(true);
     lessor.promote(&Registry::default());
+    assert!(!lessor.take_over(&Registry::default()));
     assert!(!lessor.should_advance_log_time(), "an empty registry needs no entries");
     let renewal = [Change::Renewed {
         key: key_of("APP", "a"),
