@@ -27,7 +27,7 @@ fn a_lease_as_short_as_its_interval_is_doubled_and_logged_once() {
 }
 
 #[test]
-fn dead_instances_expire_after_a_restart_of_the_whole_stack() {
+fn dead_instances_expire_after_a_long_stop_of_the_whole_stack() {
     let mut cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     for number in 0..8 {
@@ -35,6 +35,8 @@ fn dead_instances_expire_after_a_restart_of_the_whole_stack() {
         assert_eq!(document.register().expect(addr).status, 204);
     }
     cluster.nodes[0].kill();
+    // The stop must outlast the leases.
+    std::thread::sleep(std::time::Duration::from_secs(5));
     cluster.start_nodes();
     until("self-preservation holds the leases while no client gets through", || {
         let scopes =

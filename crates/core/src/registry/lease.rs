@@ -20,7 +20,7 @@ pub enum LeaseOwner {
     #[default]
     Client,
     /// A client that migrated here from another Eureka server and has not renewed yet. A cancellation
-    /// replicated from that server is stale.
+    /// replicated from that server is stale. In the delta, an imported instance that a client deregistered.
     MigratedClient,
     /// Another Eureka server, on behalf of its client.
     Peer,

@@ -168,6 +168,13 @@ impl Registry {
         last.last_updated_ms = self.now_ms;
         last.lease.evicted_ms = self.now_ms;
         last.lease.owner = match cause {
+            // An import may restore such an instance, because its client never registered here.
+            ChangeCause::Cancelled(Origin::Client)
+                if self.format >= StorageFormat::INITIAL_REGISTRY
+                    && last.lease.owner == LeaseOwner::Import =>
+            {
+                LeaseOwner::MigratedClient
+            }
             ChangeCause::Cancelled(origin) => origin.into(),
             _ => LeaseOwner::Unowned,
         };

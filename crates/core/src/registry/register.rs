@@ -85,7 +85,8 @@ impl Registry {
         origin == Origin::Import
             && self.format >= StorageFormat::INITIAL_REGISTRY
             && self.delta.deleted(key).is_some_and(|last| {
-                last.lease.owner.is_client() && last_dirty_ms.is_some_and(|ms| ms <= last.last_dirty_ms)
+                last.lease.owner == LeaseOwner::Client
+                    && last_dirty_ms.is_some_and(|ms| ms <= last.last_dirty_ms)
             })
     }
 
