@@ -131,6 +131,11 @@ pub(crate) fn key(prefix: &str, subject: impl Display) -> String {
     format!("{} {:016x}", truncated(&key, MAX_KEY_BYTES - 17), xxh3_64(key.as_bytes()))
 }
 
+/// The key of the record whose silence covers all alerts of an application.
+pub(crate) fn application_silence_key(app: &str) -> String {
+    key("all", app)
+}
+
 pub(crate) fn truncated(text: &str, max_bytes: usize) -> &str {
     let end = (0..=max_bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
     &text[..end.unwrap_or(0)]
@@ -211,6 +216,11 @@ impl Alert {
             reason: author.and_then(|it| text(&it.reason)),
             ..self
         }
+    }
+
+    /// The keys under which the alert may be recorded, the current one first.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(self.key.as_str()).chain(self.legacy_key.as_deref())
     }
 
     pub fn application(&self) -> Option<&str> {

@@ -8,21 +8,22 @@ use rs_registry_api::alerts::{self as api, AlertList, Headline, KeyedSilence};
 use rs_registry_api::applications::Overview;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
-    Acknowledgment, AlertRecord, AlertSilence, HealthState, InstanceKey, OperatorOverride, Registry, Severity,
+    Acknowledgment, AlertRecord, AlertSilence, HealthState, InstanceKey, Notification, OperatorOverride,
+    Registry, Severity,
 };
 use rs_registry_core::view::View;
 
-use super::alert::{Alert, Visibility, plural};
+use super::alert::{Alert, Visibility, application_silence_key, plural};
 use super::failure_domains::{FailureDomains, Preservation, is_outage_key, outage_keys};
 use super::scan::{LeaseClock, applications, overview, scan_all};
 use super::{availability, configuration};
 use crate::raft::NodeId;
 use crate::state_machine::DuplicateId;
 
-/// Cardinality limit for `rs_registry_alerts`. Excess series are summed under [`OTHER_APPLICATIONS`].
+/// Cardinality limit for `rs_registry_alerts`. Excess series are summed under [`OTHER_LABEL`].
 const MAX_METRIC_SERIES: usize = 500;
 /// Application names are uppercase, so this label cannot collide with one.
-const OTHER_APPLICATIONS: &str = "(other)";
+const OTHER_LABEL: &str = "(other)";
 
 /// Evaluation inputs that are not in the view. Cheap to copy, so the registry lock is held only briefly.
 pub struct RegistryFacts {
@@ -175,7 +176,7 @@ impl Evaluation {
             ActiveAlert {
                 since_ms: announced_ms.unwrap_or(alert.observed_since_ms.min(now_ms)),
                 acknowledgment: own.into_iter().chain(legacy).find_map(|it| it.acknowledgment.clone()),
-                silence: own.and_then(|it| it.active_silence(now_ms)).cloned(),
+                silence: silence(&state, &alert.key, alert.application(), alert.severity, now_ms).cloned(),
                 alert,
             }
         };
@@ -195,6 +196,21 @@ impl Evaluation {
 
     pub fn record(&self, key: &str) -> Option<&AlertRecord> {
         self.state.alerts.get(key).map(AsRef::as_ref)
+    }
+
+    pub(crate) fn records(&self) -> impl Iterator<Item = (&str, &AlertRecord)> {
+        self.state.alerts.iter().map(|(key, record)| (&**key, &**record))
+    }
+
+    /// Whether the alert with this key or legacy key is firing with at least its recorded severity, and is neither
+    /// silenced nor inhibited.
+    pub(crate) fn is_announceable(&self, key: &str) -> bool {
+        let recorded = self.record(key).and_then(|it| it.notification.as_ref()).map(|it| it.severity);
+        self.alerts().any(|it| {
+            it.alert.keys().any(|own| own == key)
+                && it.silence.is_none()
+                && Some(it.alert.severity) >= recorded
+        })
     }
 
     /// With `app`, only that application's alerts are listed and counted.
@@ -242,20 +258,45 @@ impl Evaluation {
         Headline { severity: (up < registered || without_instances > 0).then_some(api::Severity::Info), text }
     }
 
-    /// The values of `rs_registry_alerts` by kind, severity and application. Silenced alerts are excluded, so
-    /// that a silence also stops Prometheus from paging.
-    pub fn metric_series(&self) -> BTreeMap<[String; 3], usize> {
-        let mut series: BTreeMap<[String; 3], usize> = BTreeMap::new();
-        for ActiveAlert { alert, .. } in self.alerts().filter(|it| it.silence.is_none()) {
-            let app = alert
-                .application()
-                .map_or("", |app| if series.len() < MAX_METRIC_SERIES { app } else { OTHER_APPLICATIONS });
-            *series
-                .entry([alert.kind.as_str(), alert.severity.as_str(), app].map(str::to_owned))
-                .or_default() += 1;
+    /// The values of `rs_registry_alerts` by kind, severity, application, and zone, host or site. An alert keeps its
+    /// recorded severity until its downgrade or end is recorded, so that Prometheus does not resolve a flapping one.
+    /// Silenced alerts are excluded, so that a silence also stops Prometheus from paging.
+    pub fn metric_series(&self) -> BTreeMap<[String; 4], usize> {
+        let mut recorded: BTreeMap<&str, &Notification> =
+            self.records().filter_map(|(key, record)| Some((key, record.notification.as_ref()?))).collect();
+        let mut series: BTreeMap<[String; 4], usize> = BTreeMap::new();
+        let mut add = |key: &str, it: &Notification| {
+            if silence(&self.state, key, it.application(), it.severity, self.now_ms).is_some() {
+                return;
+            }
+            let subject = ["zone", "host", "site"].iter().find_map(|name| it.labels.get(*name));
+            let [app, subject] = [it.application(), subject.map(String::as_str)].map(|label| {
+                label.map_or("", |label| if series.len() < MAX_METRIC_SERIES { label } else { OTHER_LABEL })
+            });
+            *series.entry([&it.kind, it.severity.as_str(), app, subject].map(str::to_owned)).or_default() +=
+                1;
+        };
+        for ActiveAlert { alert, .. } in self.alerts() {
+            let last = alert.keys().filter_map(|key| recorded.remove(key)).max_by_key(|it| it.severity);
+            add(&alert.key, last.filter(|it| it.severity > alert.severity).unwrap_or(&alert.notification(0)));
+        }
+        for (key, last) in recorded {
+            add(key, last);
         }
         series
     }
+}
+
+/// The silence that covers an alert of this severity: its own, or else its application's.
+fn silence<'s>(
+    state: &'s HealthState,
+    key: &str,
+    app: Option<&str>,
+    _severity: Severity,
+    now_ms: i64,
+) -> Option<&'s AlertSilence> {
+    let covering = |key: &str| state.alerts.get(key)?.active_silence(now_ms);
+    covering(key).or_else(|| covering(&application_silence_key(app?)))
 }
 
 /// `None` if no alert needs attention.

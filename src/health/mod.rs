@@ -19,6 +19,6 @@ pub(crate) mod scan;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use alert::{Alert, AlertKind, MAX_KEY_BYTES};
+pub(crate) use alert::{Alert, AlertKind, MAX_KEY_BYTES, application_silence_key};
 pub(crate) use evaluation::Evaluation;
 pub(crate) use monitor::{HealthMonitor, update_command};

@@ -86,12 +86,12 @@ fn registry(to: &mut Scrape, state: &AppState) {
     to.gauge("delta_entries", "Changes in the delta", view.delta_count() as u64);
 }
 
-fn alerts(to: &mut Scrape, firing: BTreeMap<[String; 3], usize>) {
-    let actionable = firing.iter().filter(|([_, severity, _], _)| severity != "info");
+fn alerts(to: &mut Scrape, firing: BTreeMap<[String; 4], usize>) {
+    let actionable = firing.iter().filter(|([_, severity, ..], _)| severity != "info");
     let actionable: u64 = actionable.map(|(_, count)| *count as u64).sum();
     to.gauge("troubles", "Warning and critical alerts that are not silenced", actionable);
     let series = firing.into_iter().map(|(labels, count)| (labels, ConstGauge::new(count as u64)));
-    let family = LabeledFamily::from_label_sets(["kind", "severity", "application"], series);
+    let family = LabeledFamily::from_label_sets(["kind", "severity", "application", "subject"], series);
     to.register("alerts", "Alerts that are firing and not silenced", family);
 }
 
