@@ -146,7 +146,7 @@ fn api_severity(severity: Severity) -> api::Severity {
 }
 
 fn api_silence(silence: &AlertSilence) -> api::Silence {
-    let AlertSilence { who, reason, since_ms, until_ms } = silence.clone();
+    let AlertSilence { who, reason, since_ms, until_ms, .. } = silence.clone();
     api::Silence { who, reason, since_ms, until_ms }
 }
 

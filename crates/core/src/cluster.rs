@@ -146,6 +146,9 @@ impl StorageFormat {
     pub const CLUSTER_OUTAGES: Self = Self(8);
     /// A new cluster can import an initial registry before it serves clients.
     pub const INITIAL_REGISTRY: Self = Self(8);
+    /// Alert records track what each webhook received, a silence can be limited by severity, and an escalation
+    /// clears the acknowledgment.
+    pub const ALERT_DELIVERIES: Self = Self(8);
 
     /// Decodes a stored or received format number. The first format is encoded as 0.
     pub fn from_stored(number: u32) -> Self {

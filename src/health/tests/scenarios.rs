@@ -349,7 +349,7 @@ fn limits_hide_old_alerts_from_the_list_but_not_from_the_evaluation() {
 fn a_silence_defers_the_notification_until_it_expires() {
     let mut world = World::new();
     world.start("A", "a", Down);
-    let silence = AlertUpdate::Silence { duration_ms: 120_000, application: None };
+    let silence = AlertUpdate::Silence { duration_ms: 120_000, application: None, max_severity: None };
     world.registry.update_alert("application A", silence, &mut Vec::new());
     world.wait(MINUTE);
     assert_eq!((world.notifications.len(), world.evaluate().metric_series().len()), (0, 0));

@@ -117,7 +117,7 @@ fn silence(duration: Option<&str>, reason: Option<&str>) -> Result<AlertUpdate, 
     let duration = duration.ok_or_else(|| {
         invalid(format!("invalid duration {text:?}: use a time of up to 30d, such as 45m or 2h"))
     })?;
-    Ok(AlertUpdate::Silence { duration_ms: millis(duration), application: None })
+    Ok(AlertUpdate::Silence { duration_ms: millis(duration), application: None, max_severity: None })
 }
 
 /// A record to update, and the application whose permissions apply.
@@ -176,7 +176,9 @@ pub(crate) async fn apply(
     for Target { key, application } in found.await? {
         state.check_alert(requester, application.as_deref()).map_err(HttpError::from)?;
         let update = match update.clone() {
-            AlertUpdate::Silence { duration_ms, .. } => AlertUpdate::Silence { duration_ms, application },
+            AlertUpdate::Silence { duration_ms, .. } => {
+                AlertUpdate::Silence { duration_ms, application, max_severity: None }
+            }
             other => other,
         };
         commands.push(update_command(format, &key, update).ok_or(HttpError::NeedsUpgrade)?);

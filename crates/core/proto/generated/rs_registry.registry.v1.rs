@@ -331,6 +331,9 @@ pub struct AlertSilence {
     pub since_ms: i64,
     #[prost(sint64, tag = "4")]
     pub until_ms: i64,
+    /// absent: all severities
+    #[prost(enumeration = "Severity", optional, tag = "5")]
+    pub max_severity: ::core::option::Option<i32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Registration {
@@ -527,6 +530,9 @@ pub struct SilenceAlert {
     pub duration_ms: u64,
     #[prost(string, optional, tag = "2")]
     pub application: ::core::option::Option<::prost::alloc::string::String>,
+    /// absent: all severities; without effect before format 8
+    #[prost(enumeration = "Severity", optional, tag = "3")]
+    pub max_severity: ::core::option::Option<i32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnsilenceAlert {

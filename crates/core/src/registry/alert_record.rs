@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::overrides::Author;
+use crate::cluster::StorageFormat;
 
 /// The label that ties an alert to an application, for permissions and routing.
 pub const APPLICATION_LABEL: &str = "application";
@@ -60,6 +61,9 @@ pub struct AlertSilence {
     pub reason: String,
     pub since_ms: i64,
     pub until_ms: i64,
+    /// The highest severity that is silenced. `None` covers all severities.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_severity: Option<Severity>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -77,7 +81,8 @@ pub struct AlertRecord {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AlertUpdate {
-    /// Starts or escalates the alert, and notifies webhooks.
+    /// Starts or escalates the alert. From [`StorageFormat::ALERT_DELIVERIES`], an escalation clears the
+    /// acknowledgment.
     Fire(Box<Notification>),
     /// Lowers the severity of a firing alert.
     Downgrade(Box<Notification>),
@@ -94,6 +99,8 @@ pub enum AlertUpdate {
     Silence {
         duration_ms: u64,
         application: Option<String>,
+        /// `None` covers all severities. Ignored before [`StorageFormat::ALERT_DELIVERIES`].
+        max_severity: Option<Severity>,
     },
     Unsilence,
     /// Removes the silence if it has expired.
@@ -144,11 +151,18 @@ impl AlertRecord {
         update: AlertUpdate,
         author: &Author,
         now_ms: i64,
+        format: StorageFormat,
     ) -> Option<(AlertTransition, Notification)> {
+        let has_deliveries = format >= StorageFormat::ALERT_DELIVERIES;
         match update {
             AlertUpdate::Fire(notification) => {
                 let notification = *notification;
                 self.notified_ms = now_ms;
+                if has_deliveries
+                    && self.notification.as_ref().is_some_and(|it| it.severity < notification.severity)
+                {
+                    self.acknowledgment = None;
+                }
                 let is_new = self.notification.replace(notification.clone()).is_none();
                 return Some((
                     if is_new { AlertTransition::Started } else { AlertTransition::Escalated },
@@ -174,10 +188,11 @@ impl AlertRecord {
             AlertUpdate::Acknowledge { who } => {
                 self.acknowledgment = who.map(|who| Acknowledgment { who, since_ms: now_ms });
             }
-            AlertUpdate::Silence { duration_ms, application } => {
+            AlertUpdate::Silence { duration_ms, application, max_severity } => {
                 let (who, reason) = (author.user.to_string(), author.reason.to_string());
                 let until_ms = now_ms.saturating_add_unsigned(duration_ms);
-                self.silence = Some(AlertSilence { who, reason, since_ms: now_ms, until_ms });
+                let max_severity = max_severity.filter(|_| has_deliveries);
+                self.silence = Some(AlertSilence { who, reason, since_ms: now_ms, until_ms, max_severity });
                 self.application = application;
             }
             AlertUpdate::Unsilence => self.silence = None,

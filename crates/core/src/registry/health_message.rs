@@ -101,11 +101,14 @@ impl From<&AlertRecord> for message::AlertRecord {
             notified_ms,
             acknowledgment: acknowledgment
                 .map(|Acknowledgment { who, since_ms }| message::Acknowledgment { who, since_ms }),
-            silence: silence.map(|AlertSilence { who, reason, since_ms, until_ms }| message::AlertSilence {
-                who,
-                reason,
-                since_ms,
-                until_ms,
+            silence: silence.map(|AlertSilence { who, reason, since_ms, until_ms, max_severity }| {
+                message::AlertSilence {
+                    max_severity: max_severity.map(encode_severity),
+                    who,
+                    reason,
+                    since_ms,
+                    until_ms,
+                }
             }),
             application,
         }
@@ -122,14 +125,36 @@ impl TryFrom<message::AlertRecord> for AlertRecord {
             notified_ms,
             acknowledgment: acknowledgment
                 .map(|message::Acknowledgment { who, since_ms }| Acknowledgment { who, since_ms }),
-            silence: silence.map(|message::AlertSilence { who, reason, since_ms, until_ms }| AlertSilence {
-                who,
-                reason,
-                since_ms,
-                until_ms,
-            }),
+            silence: silence.map(AlertSilence::try_from).transpose()?,
             application,
         })
+    }
+}
+
+impl TryFrom<message::AlertSilence> for AlertSilence {
+    type Error = DecodeError;
+
+    fn try_from(silence: message::AlertSilence) -> Result<Self, DecodeError> {
+        let message::AlertSilence { who, reason, since_ms, until_ms, max_severity } = silence;
+        let max_severity = max_severity.map(decode_severity).transpose()?;
+        Ok(Self { who, reason, since_ms, until_ms, max_severity })
+    }
+}
+
+fn encode_severity(severity: Severity) -> i32 {
+    i32::from(match severity {
+        Severity::Info => message::Severity::Info,
+        Severity::Warning => message::Severity::Warning,
+        Severity::Critical => message::Severity::Critical,
+    })
+}
+
+fn decode_severity(value: i32) -> Result<Severity, DecodeError> {
+    match message::Severity::try_from(value) {
+        Ok(message::Severity::Info) => Ok(Severity::Info),
+        Ok(message::Severity::Warning) => Ok(Severity::Warning),
+        Ok(message::Severity::Critical) => Ok(Severity::Critical),
+        Err(_) => Err(DecodeError::UnknownEnumValue { what: "severity", value }),
     }
 }
 
@@ -137,13 +162,8 @@ impl From<Notification> for message::Notification {
     fn from(
         Notification { kind, severity, labels, since_ms, summary, description, next_step }: Notification,
     ) -> Self {
-        let severity = match severity {
-            Severity::Info => message::Severity::Info,
-            Severity::Warning => message::Severity::Warning,
-            Severity::Critical => message::Severity::Critical,
-        };
         let labels = labels.into_iter().map(|(name, value)| message::Pair { name, value }).collect();
-        Self { kind, severity: severity.into(), labels, since_ms, summary, description, next_step }
+        Self { kind, severity: encode_severity(severity), labels, since_ms, summary, description, next_step }
     }
 }
 
@@ -153,12 +173,7 @@ impl TryFrom<message::Notification> for Notification {
     fn try_from(notification: message::Notification) -> Result<Self, DecodeError> {
         let message::Notification { kind, severity, labels, since_ms, summary, description, next_step } =
             notification;
-        let severity = match message::Severity::try_from(severity) {
-            Ok(message::Severity::Info) => Severity::Info,
-            Ok(message::Severity::Warning) => Severity::Warning,
-            Ok(message::Severity::Critical) => Severity::Critical,
-            Err(_) => return Err(DecodeError::UnknownEnumValue { what: "severity", value: severity }),
-        };
+        let severity = decode_severity(severity)?;
         let labels = labels.into_iter().map(|pair| (pair.name, pair.value)).collect();
         Ok(Self { kind, severity, labels, since_ms, summary, description, next_step })
     }
@@ -171,8 +186,9 @@ impl From<AlertUpdate> for Update {
             AlertUpdate::Downgrade(notification) => Self::Downgrade((*notification).into()),
             AlertUpdate::End { resolution } => Self::End(message::EndAlert { resolution }),
             AlertUpdate::Acknowledge { who } => Self::Acknowledge(message::AcknowledgeAlert { who }),
-            AlertUpdate::Silence { duration_ms, application } => {
-                Self::Silence(message::SilenceAlert { duration_ms, application })
+            AlertUpdate::Silence { duration_ms, application, max_severity } => {
+                let max_severity = max_severity.map(encode_severity);
+                Self::Silence(message::SilenceAlert { duration_ms, application, max_severity })
             }
             AlertUpdate::Unsilence => Self::Unsilence(message::UnsilenceAlert { only_if_expired: false }),
             AlertUpdate::ExpireSilence => Self::Unsilence(message::UnsilenceAlert { only_if_expired: true }),
@@ -189,8 +205,9 @@ impl TryFrom<Update> for AlertUpdate {
             Update::Downgrade(notification) => Self::Downgrade(Box::new(notification.try_into()?)),
             Update::End(message::EndAlert { resolution }) => Self::End { resolution },
             Update::Acknowledge(message::AcknowledgeAlert { who }) => Self::Acknowledge { who },
-            Update::Silence(message::SilenceAlert { duration_ms, application }) => {
-                Self::Silence { duration_ms, application }
+            Update::Silence(message::SilenceAlert { duration_ms, application, max_severity }) => {
+                let max_severity = max_severity.map(decode_severity).transpose()?;
+                Self::Silence { duration_ms, application, max_severity }
             }
             Update::Unsilence(message::UnsilenceAlert { only_if_expired: false }) => Self::Unsilence,
             Update::Unsilence(message::UnsilenceAlert { only_if_expired: true }) => Self::ExpireSilence,

@@ -106,7 +106,7 @@ impl Registry {
         let previous = self.health.alerts.get(key);
         let is_new = previous.is_none();
         let mut record = previous.map(|it| AlertRecord::clone(it)).unwrap_or_default();
-        let transition = record.apply(update, &self.author, self.now_ms);
+        let transition = record.apply(update, &self.author, self.now_ms, self.format);
         if is_new && !record.is_empty() && !self.make_room_for(&record, changes) {
             return CommandOutcome::TooLarge;
         }

@@ -137,7 +137,7 @@ fn ending_an_alert_clears_the_acknowledgment_but_keeps_the_silence() {
         AlertUpdate::Fire(notification(Severity::Critical)),
         AlertUpdate::Downgrade(notification(Severity::Warning)),
         AlertUpdate::Acknowledge { who: Some("Ann".to_owned()) },
-        AlertUpdate::Silence { duration_ms: 1000, application: Some("A".to_owned()) },
+        AlertUpdate::Silence { duration_ms: 1000, application: Some("A".to_owned()), max_severity: None },
         AlertUpdate::ExpireSilence,
     ] {
         apply(&mut registry, &update("key", change));
