@@ -138,7 +138,7 @@ mod tests {
             registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
         }
         let view = View::from_registry(&registry, 1);
-        let clock = LeaseClock { now_ms: 0, leases_restarted_ms: None };
+        let clock = LeaseClock::new(0, None);
         let detail_for =
             |app| application_detail(&key_of(app, "a").app, &HealthState::default(), &view, clock);
         let detail = detail_for("A").expect("application should exist");

@@ -193,7 +193,7 @@ mod tests {
         );
         let view = View::from_registry(&registry, 1);
         let health_at = |now_ms| {
-            let clock = LeaseClock { now_ms, leases_restarted_ms: Some(0) };
+            let clock = LeaseClock::new(now_ms, Some(0));
             let detail =
                 detail(&view, &key, None, clock, InstanceHistory::default()).expect("instance should exist");
             json!(detail)["standing"].clone()

@@ -10,79 +10,93 @@ pub(crate) const MAX_KEY_BYTES: usize = 400;
 /// Size limit for each text and label in a notification, because notifications are replicated.
 const MAX_TEXT_BYTES: usize = 1024;
 
-/// The names are part of the API and the metrics.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AlertKind {
-    // Among alerts of equal severity, earlier kinds are listed first.
-    QuorumLost,
-    NodeNotReady,
-    DiskFailure,
-    StateDiverged,
-    NodeUnreachable,
-    LeaderFlapping,
-    CertificateExpiry,
-    WebhookFailing,
-    EurekaPeerUnreachable,
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Category {
+    /// Concerns the registry's own nodes.
+    Cluster,
+    /// Reports missing healthy instances in a [`Scope`]. Only a recovery of instances resolves it.
+    Availability,
+    /// Any other condition of registered instances.
+    Advisory,
+}
+
+macro_rules! alert_kinds {
+    ($($(#[$doc:meta])* $kind:ident = ($name:literal, $category:ident, $rank:literal),)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum AlertKind { $($(#[$doc])* $kind,)* }
+
+        impl AlertKind {
+            fn properties(self) -> (&'static str, Category, u16) {
+                match self { $(Self::$kind => ($name, Category::$category, $rank),)* }
+            }
+
+            pub(super) fn from_name(name: &str) -> Option<Self> {
+                match name { $($name => Some(Self::$kind),)* _ => None }
+            }
+        }
+    };
+}
+
+// The name in the API and the metrics, the category, and the rank in a list of alerts of equal severity.
+alert_kinds! {
+    QuorumLost = ("quorum_lost", Cluster, 10),
+    NodeNotReady = ("node_not_ready", Cluster, 20),
+    DiskFailure = ("disk_failure", Cluster, 30),
+    StateDiverged = ("state_diverged", Cluster, 40),
+    NodeUnreachable = ("node_unreachable", Cluster, 50),
+    LeaderFlapping = ("leader_flapping", Cluster, 60),
+    CertificateExpiry = ("certificate_expiry", Cluster, 70),
+    WebhookFailing = ("webhook_failing", Cluster, 80),
+    EurekaPeerUnreachable = ("eureka_peer_unreachable", Cluster, 90),
     /// An untyped warning from a node that runs an older version.
-    NodeWarning,
-    VersionSkew,
-    WriteDenied,
-    HeartbeatsLost,
-    ZoneOutage,
-    HostOutage,
-    ZoneOutOfService,
-    Outage,
-    BelowMinimum,
-    Degraded,
-    SelfPreservation,
-    OutOfService,
-    Starting,
-    Undiscoverable,
-    Override,
-    InstancesExpired,
-    Misconfigured,
-    DuplicateId,
-    DuplicateAddress,
+    NodeWarning = ("node_warning", Cluster, 100),
+    VersionSkew = ("version_skew", Cluster, 110),
+    WriteDenied = ("write_denied", Cluster, 120),
+    HeartbeatsLost = ("heartbeats_lost", Availability, 130),
+    ZoneOutage = ("zone_outage", Availability, 140),
+    HostOutage = ("host_outage", Availability, 150),
+    ZoneOutOfService = ("zone_out_of_service", Advisory, 160),
+    Outage = ("outage", Availability, 170),
+    BelowMinimum = ("below_minimum", Availability, 180),
+    Degraded = ("degraded", Availability, 190),
+    SelfPreservation = ("self_preservation", Availability, 200),
+    OutOfService = ("out_of_service", Availability, 210),
+    Starting = ("starting", Availability, 220),
+    Undiscoverable = ("undiscoverable", Advisory, 230),
+    Override = ("override", Advisory, 240),
+    InstancesExpired = ("instances_expired", Advisory, 250),
+    Misconfigured = ("misconfigured", Advisory, 260),
+    DuplicateId = ("duplicate_id", Advisory, 270),
+    DuplicateAddress = ("duplicate_address", Advisory, 280),
 }
 
 impl AlertKind {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::QuorumLost => "quorum_lost",
-            Self::NodeNotReady => "node_not_ready",
-            Self::DiskFailure => "disk_failure",
-            Self::StateDiverged => "state_diverged",
-            Self::NodeUnreachable => "node_unreachable",
-            Self::LeaderFlapping => "leader_flapping",
-            Self::CertificateExpiry => "certificate_expiry",
-            Self::WebhookFailing => "webhook_failing",
-            Self::EurekaPeerUnreachable => "eureka_peer_unreachable",
-            Self::NodeWarning => "node_warning",
-            Self::VersionSkew => "version_skew",
-            Self::WriteDenied => "write_denied",
-            Self::HeartbeatsLost => "heartbeats_lost",
-            Self::ZoneOutage => "zone_outage",
-            Self::HostOutage => "host_outage",
-            Self::ZoneOutOfService => "zone_out_of_service",
-            Self::Outage => "outage",
-            Self::BelowMinimum => "below_minimum",
-            Self::Degraded => "degraded",
-            Self::SelfPreservation => "self_preservation",
-            Self::OutOfService => "out_of_service",
-            Self::Starting => "starting",
-            Self::Undiscoverable => "undiscoverable",
-            Self::Override => "override",
-            Self::InstancesExpired => "instances_expired",
-            Self::Misconfigured => "misconfigured",
-            Self::DuplicateId => "duplicate_id",
-            Self::DuplicateAddress => "duplicate_address",
-        }
+        self.properties().0
     }
 
-    /// Whether the alert concerns the registry's own nodes rather than registered instances.
     pub fn is_cluster_alert(self) -> bool {
-        self <= Self::WriteDenied
+        self.properties().1 == Category::Cluster
     }
+
+    pub(super) fn is_availability_alert(self) -> bool {
+        self.properties().1 == Category::Availability
+    }
+
+    pub(super) fn rank(self) -> u16 {
+        self.properties().2
+    }
+}
+
+/// The instances that an availability alert is about, as a label name and value.
+pub(super) type Scope<'a> = (&'static str, &'a str);
+pub(super) const ALL_INSTANCES: Scope<'static> = ("", "");
+
+/// `None` unless this is an availability alert.
+pub(super) fn scope(it: &Notification) -> Option<Scope<'_>> {
+    let mut labels = [APPLICATION_LABEL, "zone", "host"].into_iter();
+    let labeled = labels.find_map(|name| Some((name, it.labels.get(name)?.as_str())));
+    AlertKind::from_name(&it.kind)?.is_availability_alert().then(|| labeled.unwrap_or(ALL_INSTANCES))
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,7 +113,7 @@ pub struct Alert {
     pub next_step: String,
     /// This node's estimate of when the condition began. For display, use [`super::ActiveAlert`].
     pub observed_since_ms: i64,
-    /// The latest time at which the condition will end or change.
+    /// When the alert changes or ages out if nothing else happens.
     pub until_ms: Option<i64>,
     /// The author of the override that caused the alert. `reason` is the override's reason.
     pub who: Option<String>,
@@ -110,16 +124,8 @@ pub struct Alert {
     pub affected: usize,
     /// This condition's key in version 0.3, if different. Acknowledgments stored under that key still apply.
     pub legacy_key: Option<String>,
-    pub visibility: Visibility,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Visibility {
-    Normal,
-    /// Listed, but sends no notification, because it is expected to resolve automatically.
-    Transient,
-    /// Suppressed by a broader alert. It is not listed and sends no notification, but is not resolved.
-    Inhibited,
+    /// Whether a broader alert explains this one. Unless it is already recorded, it is not listed or announced.
+    pub is_inhibited: bool,
 }
 
 /// Builds an alert key from its subject. Keys that existed in version 0.3 keep their format.
@@ -179,7 +185,7 @@ impl Alert {
             expired: 0,
             affected: 0,
             legacy_key: None,
-            visibility: Visibility::Normal,
+            is_inhibited: false,
         }
     }
 

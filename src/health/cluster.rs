@@ -239,8 +239,13 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             (AlertKind::NodeWarning, Severity::Warning, "reports a warning", "Check that node's log.")
         }
     };
-    // Version 0.3 derived these keys from the message.
-    let words = text.split([':', ';']).next().unwrap_or_default();
+    // Version 0.3 derived these keys from its own messages, so they must not follow today's wording.
+    let message = match kind {
+        WarningKind::Webhook => &format!("the webhook {subject} does not accept events"),
+        WarningKind::DeniedWrites => "2 writes were refused in the last 10 minutes",
+        _ => text,
+    };
+    let words = message.split([':', ';']).next().unwrap_or_default();
     let words: String = words.chars().filter(|it| !it.is_ascii_digit()).take(80).collect();
     let legacy_key = match kind {
         WarningKind::EurekaPeer => format!("eureka_server Eureka server {subject}"),

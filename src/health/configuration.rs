@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, InstanceId, InstanceKey, Misconfiguration, OperatorOverride, OverrideOrigin,
-    RECENT_WINDOW_MS, Severity, Status, duplicate_addresses,
+    APPLICATION_LABEL, InstanceId, InstanceKey, Misconfiguration, OperatorOverride, OverrideLifetime,
+    OverrideOrigin, RECENT_WINDOW_MS, Registration, Severity, Status, duplicate_addresses,
 };
 
 use super::alert::{Alert, AlertKind, abbreviated_list, key, plural};
@@ -19,9 +19,22 @@ struct Override<'s> {
     since_ms: i64,
     origin: Option<&'s OverrideOrigin>,
     is_registered: bool,
+    is_drain: bool,
 }
 
-/// One alert per application. An override that has neither a reason nor an expiry becomes a warning after an hour.
+pub(super) const DRAIN_NEXT_STEP: &str =
+    "None for a drain, which ends when the instance stops. Return a standby to service when you need it.";
+
+/// A drain and a standby that is disabled through Eureka's status call set the same override.
+pub(super) fn is_drain(registration: &Registration) -> bool {
+    registration.overridden == Some(Status::OutOfService)
+        && registration
+            .override_origin
+            .as_ref()
+            .is_some_and(|it| it.lifetime == OverrideLifetime::UntilProcessExit)
+}
+
+/// One alert per application. An operator override that has neither a reason nor an expiry becomes a warning after an hour.
 pub(crate) fn overrides(
     instances: &[ScannedInstance<'_>],
     unregistered: &[(InstanceKey, OperatorOverride)],
@@ -46,6 +59,7 @@ pub(crate) fn overrides(
             since_ms,
             origin,
             is_registered: true,
+            is_drain: is_drain(registration),
         });
     }
     for (InstanceKey { app, id }, OperatorOverride { status, origin }) in unregistered {
@@ -55,6 +69,7 @@ pub(crate) fn overrides(
             since_ms: origin.since_ms,
             origin: Some(origin),
             is_registered: false,
+            is_drain: false,
         };
         by_app.entry(app.as_str()).or_default().push(entry);
     }
@@ -63,16 +78,20 @@ pub(crate) fn overrides(
 
 fn override_alert(app: &str, overrides: &[Override<'_>], now_ms: i64) -> Option<Alert> {
     let is_forgotten = |it: &Override<'_>| {
-        let is_deliberate =
-            it.origin.is_some_and(|origin| !origin.author.reason.is_empty() || origin.expires_ms.is_some());
-        !is_deliberate && now_ms.saturating_sub(it.since_ms) >= RECENT_WINDOW_MS
+        it.origin.is_some_and(|origin| {
+            origin.lifetime == OverrideLifetime::UntilRemoved
+                && origin.author.reason.is_empty()
+                && origin.expires_ms.is_none()
+        }) && now_ms.saturating_sub(it.since_ms) >= RECENT_WINDOW_MS
     };
-    let first = overrides.iter().min_by_key(|it| (!is_forgotten(it), it.since_ms))?;
+    let first = overrides.iter().min_by_key(|it| (!is_forgotten(it), it.is_drain, it.since_ms))?;
     let (severity, next_step) = if is_forgotten(first) {
         (
             Severity::Warning,
             "This may have been forgotten. Remove it, or set it again with a reason or an expiry.",
         )
+    } else if first.is_drain {
+        (Severity::Info, DRAIN_NEXT_STEP)
     } else {
         (Severity::Info, "Remove it when the work is done: rs-registry put-status APP INSTANCE remove")
     };
@@ -80,12 +99,12 @@ fn override_alert(app: &str, overrides: &[Override<'_>], now_ms: i64) -> Option<
         format!("{} ({}{})", it.id, it.status, if it.is_registered { "" } else { ", not registered" })
     });
     let affected = overrides.iter().filter(|it| it.is_registered).count();
-    let alert = Alert::for_application(
-        AlertKind::Override,
-        severity,
-        app,
-        format!("has {}", plural(overrides.len(), "status override")),
-    );
+    let predicate = if first.is_drain {
+        format!("has {} draining or on standby", plural(overrides.len(), "instance"))
+    } else {
+        format!("has {}", plural(overrides.len(), "status override"))
+    };
+    let alert = Alert::for_application(AlertKind::Override, severity, app, predicate);
     Some(Alert {
         affected,
         until_ms: first.origin.and_then(|origin| origin.expires_ms),

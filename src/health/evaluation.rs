@@ -2,19 +2,19 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rs_registry_api::alerts::{self as api, AlertList, Headline, KeyedSilence};
 use rs_registry_api::applications::Overview;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
-    Acknowledgment, AlertRecord, AlertSilence, HealthState, InstanceKey, Notification, OperatorOverride,
-    Registry, Severity,
+    APPLICATION_LABEL, Acknowledgment, AlertRecord, AlertSilence, HealthState, InstanceKey, Notification,
+    OperatorOverride, Registry, Severity,
 };
 use rs_registry_core::view::View;
 
-use super::alert::{Alert, Visibility, application_silence_key, plural};
-use super::failure_domains::{FailureDomains, Preservation, is_outage_key, outage_keys};
+use super::alert::{Alert, AlertKind, Scope, application_silence_key, plural, scope};
+use super::failure_domains::{FailureDomains, Preservation};
 use super::scan::{LeaseClock, applications, overview, scan_all};
 use super::{availability, configuration};
 use crate::raft::NodeId;
@@ -52,21 +52,27 @@ impl RegistryFacts {
 pub struct InstanceReport {
     alerts: Vec<Arc<Alert>>,
     pub overview: Overview,
-    /// `(up, total)` instance counts for each application that has at least one UP instance.
-    pub(super) serving: BTreeMap<String, (usize, usize)>,
-    /// Applications with instances that look healthy only because their leases were restarted.
-    pub(super) unconfirmed: BTreeSet<String>,
-    /// Recorded zone and host outages that have a healthy instance again.
-    pub(super) recovered_domains: BTreeSet<String>,
+    /// By the label name and value of each scope that has a firing or recorded availability alert.
+    tallies: BTreeMap<(&'static str, String), Tally>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Tally {
+    pub registered: usize,
+    pub healthy: usize,
+    /// Whether an instance counts as healthy only because the cluster could not accept its renewal.
+    pub is_unconfirmed: bool,
 }
 
 impl InstanceReport {
     pub fn new(view: &View, facts: &RegistryFacts, clock: LeaseClock) -> Self {
-        let instances = scan_all(view, clock);
+        let instances = scan_all(view, &facts.health, clock);
         let applications = applications(&instances, &facts.health, clock.now_ms);
         let domains = FailureDomains::find(&applications, &facts.preservation, clock);
-        let mut alerts: Vec<Alert> =
-            applications.iter().flat_map(|app| availability::alerts(app, &domains, clock)).collect();
+        let mut alerts: Vec<Alert> = applications
+            .iter()
+            .flat_map(|app| availability::alerts(app, &domains, &facts.health, clock))
+            .collect();
         alerts.extend(configuration::overrides(
             &instances,
             &facts.unregistered_overrides,
@@ -77,24 +83,30 @@ impl InstanceReport {
         alerts.extend(configuration::duplicates(&instances, &facts.duplicate_ids));
         alerts.extend(domains.alerts);
 
-        let healthy = || instances.iter().filter(|it| it.health == InstanceHealth::Up);
-        let records = &facts.health.alerts;
-        let recovered_domains = if records.keys().any(|key| is_outage_key(key)) {
-            healthy().flat_map(outage_keys).filter(|key| records.contains_key(key.as_str())).collect()
-        } else {
-            BTreeSet::new()
-        };
-        let serving = applications.iter().filter(|app| app.counts.up > 0);
+        let firing: Vec<_> =
+            alerts.iter().filter(|it| it.kind.is_availability_alert()).map(|it| it.notification(0)).collect();
+        let recorded = facts.health.alerts.values().filter_map(|it| it.notification.as_ref());
+        let scopes = firing
+            .iter()
+            .chain(recorded)
+            .flat_map(|it| [scope(it), it.application().map(|app| (APPLICATION_LABEL, app))]);
+        let mut tallies: BTreeMap<_, _> = scopes.flatten().map(|scope| (scope, Tally::default())).collect();
+        for (instance, scope) in instances.iter().flat_map(|it| it.scopes().map(move |scope| (it, scope))) {
+            let Some(tally) = tallies.get_mut(&scope) else { continue };
+            let is_healthy = instance.health == InstanceHealth::Up;
+            tally.registered += 1;
+            tally.healthy += usize::from(is_healthy);
+            tally.is_unconfirmed |= is_healthy && instance.due_ms() < clock.now_ms;
+        }
         Self {
             alerts: alerts.into_iter().map(Arc::new).collect(),
             overview: overview(view, &applications, facts.events_since_ms, clock),
-            serving: serving.map(|app| (app.name.to_owned(), (app.counts.up, app.total()))).collect(),
-            unconfirmed: healthy()
-                .filter(|it| clock.is_unconfirmed(it.instance))
-                .map(|it| it.app.to_string())
-                .collect(),
-            recovered_domains,
+            tallies: tallies.into_iter().map(|((name, value), it)| ((name, value.to_owned()), it)).collect(),
         }
+    }
+
+    pub(super) fn tally(&self, (name, value): Scope<'_>) -> Tally {
+        self.tallies.get(&(name, value.to_owned())).copied().unwrap_or_default()
     }
 }
 
@@ -105,6 +117,7 @@ pub struct ActiveAlert {
     pub since_ms: i64,
     pub acknowledgment: Option<Acknowledgment>,
     pub silence: Option<AlertSilence>,
+    pub(super) is_inhibited: bool,
 }
 
 impl ActiveAlert {
@@ -159,6 +172,7 @@ pub struct Evaluation {
     pub(super) all: Vec<ActiveAlert>,
     pub(super) state: HealthState,
     pub(super) unreachable_nodes: BTreeSet<NodeId>,
+    announceable_keys: OnceLock<BTreeSet<String>>,
 }
 
 impl Evaluation {
@@ -172,11 +186,30 @@ impl Evaluation {
         let activate = |alert: Arc<Alert>| {
             let [own, legacy] =
                 [Some(&alert.key), alert.legacy_key.as_ref()].map(|key| state.alerts.get(key?.as_str()));
-            let announced_ms = own.and_then(|it| it.notification.as_ref()).map(|it| it.since_ms);
+            let recorded = own.and_then(|it| Some((it.notification.as_ref()?, it.notified_ms)));
+            let is_escalating = recorded.is_some_and(|(last, _)| last.severity < alert.severity);
+            let since_ms = match recorded {
+                Some((_, notified_ms)) if is_escalating => {
+                    alert.observed_since_ms.max(notified_ms).min(now_ms)
+                }
+                Some((last, _)) => last.since_ms,
+                None => alert.observed_since_ms.min(now_ms),
+            };
+            let silence = silence(&state, &alert.key, alert.application(), alert.severity, now_ms).cloned();
+            // The state machine clears an acknowledgment only when it records an escalation.
+            let is_current = |it: &Acknowledgment| {
+                !(is_escalating && silence.is_none())
+                    && (alert.kind != AlertKind::Outage || it.since_ms >= since_ms)
+            };
             ActiveAlert {
-                since_ms: announced_ms.unwrap_or(alert.observed_since_ms.min(now_ms)),
-                acknowledgment: own.into_iter().chain(legacy).find_map(|it| it.acknowledgment.clone()),
-                silence: silence(&state, &alert.key, alert.application(), alert.severity, now_ms).cloned(),
+                since_ms,
+                acknowledgment: own
+                    .into_iter()
+                    .chain(legacy)
+                    .find_map(|it| it.acknowledgment.clone())
+                    .filter(is_current),
+                is_inhibited: alert.is_inhibited && (recorded.is_none() || is_escalating),
+                silence,
                 alert,
             }
         };
@@ -184,14 +217,14 @@ impl Evaluation {
         let mut all: Vec<ActiveAlert> = alerts.map(activate).collect();
         // Break ties by newest first, so that old alerts never push a new outage off the list.
         all.sort_by_key(|it| {
-            (it.silence.is_some(), Reverse(it.alert.severity), it.alert.kind, Reverse(it.since_ms))
+            (it.silence.is_some(), Reverse(it.alert.severity), it.alert.kind.rank(), Reverse(it.since_ms))
         });
-        Self { now_ms, instances, all, state, unreachable_nodes }
+        Self { now_ms, instances, all, state, unreachable_nodes, announceable_keys: OnceLock::new() }
     }
 
     /// Most important first.
     pub fn alerts(&self) -> impl Iterator<Item = &ActiveAlert> {
-        self.all.iter().filter(|it| it.alert.visibility != Visibility::Inhibited)
+        self.all.iter().filter(|it| !it.is_inhibited)
     }
 
     pub fn record(&self, key: &str) -> Option<&AlertRecord> {
@@ -205,19 +238,29 @@ impl Evaluation {
     /// Whether the alert with this key or legacy key is firing with at least its recorded severity, and is neither
     /// silenced nor inhibited.
     pub(crate) fn is_announceable(&self, key: &str) -> bool {
-        let recorded = self.record(key).and_then(|it| it.notification.as_ref()).map(|it| it.severity);
-        self.alerts().any(|it| {
-            it.alert.keys().any(|own| own == key)
-                && it.silence.is_none()
-                && Some(it.alert.severity) >= recorded
-        })
+        let keys = || {
+            let unsilenced = self.alerts().filter(|it| it.silence.is_none()).map(|it| &it.alert);
+            let keys = unsilenced.flat_map(|alert| {
+                alert
+                    .keys()
+                    .filter(|key| self.notification(key).is_none_or(|last| last.severity <= alert.severity))
+            });
+            keys.map(str::to_owned).collect()
+        };
+        self.announceable_keys.get_or_init(keys).contains(key)
     }
 
-    /// With `app`, only that application's alerts are listed and counted.
+    pub(super) fn notification(&self, key: &str) -> Option<&Notification> {
+        self.record(key)?.notification.as_ref()
+    }
+
+    /// With `app`, only that application's alerts are listed and counted, including an inhibited outage.
     pub fn list(&self, app: Option<&str>, limit: usize) -> AlertList {
         let is_selected = |own: Option<&str>| app.is_none() || own == app;
+        let is_shown =
+            |it: &&ActiveAlert| !it.is_inhibited || (app.is_some() && it.alert.kind == AlertKind::Outage);
         let selected: Vec<&ActiveAlert> =
-            self.alerts().filter(|it| is_selected(it.alert.application())).collect();
+            self.all.iter().filter(is_shown).filter(|it| is_selected(it.alert.application())).collect();
         let count = |severity| {
             selected.iter().filter(|it| it.silence.is_none() && it.alert.severity == severity).count()
         };
@@ -292,10 +335,16 @@ fn silence<'s>(
     state: &'s HealthState,
     key: &str,
     app: Option<&str>,
-    _severity: Severity,
+    severity: Severity,
     now_ms: i64,
 ) -> Option<&'s AlertSilence> {
-    let covering = |key: &str| state.alerts.get(key)?.active_silence(now_ms);
+    let covering = |key: &str| {
+        state
+            .alerts
+            .get(key)?
+            .active_silence(now_ms)
+            .filter(|it| it.max_severity.is_none_or(|max| severity <= max))
+    };
     covering(key).or_else(|| covering(&application_silence_key(app?)))
 }
 
@@ -304,9 +353,12 @@ fn headline(alerts: &[&ActiveAlert]) -> Option<Headline> {
     let urgent = || alerts.iter().filter(|it| it.needs_attention()).map(|it| &it.alert);
     let worst = urgent().next()?;
     let applications: BTreeSet<&str> = urgent().filter_map(|alert| alert.application()).collect();
-    let text = match (worst.application(), applications.len()) {
-        (Some(_), count @ 2..) => format!("{count} applications degraded"),
-        _ => worst.summary.clone(),
+    let down = urgent().filter(|alert| alert.kind == AlertKind::Outage).count();
+    let text = match (down, applications.len() - down) {
+        _ if worst.application().is_none() || applications.len() == 1 => worst.summary.clone(),
+        (0, degraded) => format!("{degraded} applications degraded"),
+        (_, 0) => format!("{down} applications down"),
+        (_, degraded) => format!("{} down, {degraded} degraded", plural(down, "application")),
     };
     Some(Headline { severity: Some(api_severity(worst.severity)), text })
 }

@@ -7,12 +7,11 @@ use rs_registry_api::applications::Counts;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{APPLICATION_LABEL, PreservationScope, SelfPreservation, Severity};
 
-use super::alert::{Alert, AlertKind, Visibility, key, plural};
+use super::alert::{Alert, AlertKind, key, plural};
 use super::scan::{LeaseClock, ScannedApplication, ScannedInstance};
 
 /// Minimum number of failed instances for a correlated failure. Fewer could be a coincidence.
 const MIN_FAILED_INSTANCES: usize = 3;
-const ZONE_KEY_PREFIX: &str = "zone_lost";
 const HOST_KEY_PREFIX: &str = "host_lost";
 
 /// The scopes in which self-preservation is active, and the maximum time it holds a lease.
@@ -60,9 +59,11 @@ impl<'s> Domain<'s> {
         self.last_failure_ms = self.last_failure_ms.max(Some(at_ms));
     }
 
-    /// Expired instances count only if no instance is UP; otherwise they may be left over from deployments.
+    /// Expired instances count only if no instance is UP or drained; otherwise they may be left over from deployments.
     fn failed(&self) -> usize {
-        self.counts.down + self.counts.overdue + if self.counts.up == 0 { self.counts.expired } else { 0 }
+        self.counts.down
+            + self.counts.overdue
+            + if self.counts.up + self.counts.out_of_service == 0 { self.counts.expired } else { 0 }
     }
 
     /// A domain is down if at least 90% of its instances failed while most instances outside it are healthy.
@@ -72,16 +73,6 @@ impl<'s> Domain<'s> {
             && self.failed() >= 9 * (self.counts.up + self.counts.starting + self.counts.unknown)
             && all.counts.up - self.counts.up > others_failed
     }
-}
-
-/// The alert keys for outages of this instance's zone and host. A healthy instance resolves both.
-pub(crate) fn outage_keys(instance: &ScannedInstance<'_>) -> impl Iterator<Item = String> {
-    let zone = instance.summary.zone.as_ref().map(|zone| key(ZONE_KEY_PREFIX, format_args!("Zone {zone}")));
-    zone.into_iter().chain([key(HOST_KEY_PREFIX, format_args!("Host {}", instance.summary.ip_addr))])
-}
-
-pub(crate) fn is_outage_key(key: &str) -> bool {
-    key.starts_with(ZONE_KEY_PREFIX) || key.starts_with(HOST_KEY_PREFIX)
 }
 
 impl<'s> FailureDomains<'s> {
@@ -121,7 +112,7 @@ impl<'s> FailureDomains<'s> {
             found.report_lost_heartbeats(&all);
         } else {
             zones.iter().for_each(|(zone, domain)| found.check_zone(zone, domain, &all));
-            found.check_hosts(&all);
+            found.check_hosts(applications, &all);
         }
         found.report_self_preservation(applications);
         found
@@ -192,9 +183,8 @@ impl<'s> FailureDomains<'s> {
             && domain.instances.iter().all(|it| it.is_overridden_out_of_service())
         {
             let first = domain.instances.iter().min_by_key(|it| it.changed_ms());
-            let renewing = domain.instances.iter().filter(|it| !self.clock.is_overdue(it.instance)).count();
-            let description =
-                format!("All {size} instances are out of service; {renewing} still send heartbeats.");
+            let renewing = domain.instances.iter().filter(|it| !it.is_overdue).count();
+            let description = format!("{renewing} of its {size} instances still send heartbeats.");
             let alert =
                 alert(AlertKind::ZoneOutOfService, Severity::Info, "is out of service").keyed("zone_out");
             let alert = alert.explain(description, "Return the zone to service when it has recovered.");
@@ -203,20 +193,25 @@ impl<'s> FailureDomains<'s> {
             self.alerts.push(Alert { affected: size, ..alert });
             self.zones_out_of_service.insert(zone);
         } else if domain.failed() >= MIN_FAILED_INSTANCES && domain.is_down(all) {
-            let alert = alert(AlertKind::ZoneOutage, Severity::Critical, "is down").keyed(ZONE_KEY_PREFIX);
-            self.alerts.push(self.outage(
-                alert,
-                domain,
-                "Check the zone, and take its instances out of service until it recovers.",
-            ));
+            let alert = alert(AlertKind::ZoneOutage, Severity::Critical, "is down").keyed("zone_lost");
+            let next_step = if domain.counts.down > domain.counts.overdue {
+                "Check the dependencies that the zone's instances share: they reach the registry, but report DOWN."
+            } else {
+                "Check the zone, and take its instances out of service until it recovers."
+            };
+            self.alerts.push(self.outage(alert, domain, next_step));
             self.zones.insert(zone);
         }
     }
 
-    fn check_hosts(&mut self, all: &Domain<'s>) {
+    fn check_hosts(&mut self, applications: &[ScannedApplication<'_>], all: &Domain<'s>) {
         let failed = all.instances.iter().filter(|it| it.health.is_failed() && !self.explains(it));
         let mut hosts: BTreeMap<&str, Domain<'_>> =
             failed.map(|it| (it.summary.ip_addr.as_str(), Domain::default())).collect();
+        // A heartbeat proves that the host is up, whatever the instance's status.
+        for renewing in applications.iter().flat_map(|app| app.instances).filter(|it| !it.is_overdue) {
+            hosts.remove(renewing.summary.ip_addr.as_str());
+        }
         for instance in &all.instances {
             if let Some(domain) = hosts.get_mut(instance.summary.ip_addr.as_str()) {
                 domain.add(instance);
@@ -258,9 +253,7 @@ impl<'s> FailureDomains<'s> {
                 PreservationScope::Site(site) => alert(format!("Site {site}")).label("site", site),
                 PreservationScope::Application(app) => alert(app.to_string()).label(APPLICATION_LABEL, app),
             };
-            if !held.is_empty() && held.iter().all(|it| self.explains(it)) {
-                alert.visibility = Visibility::Inhibited;
-            }
+            alert.is_inhibited = !held.is_empty() && held.iter().all(|it| self.explains(it));
             alert.until_ms = self.held_until_ms(held.into_iter());
             let description = format!(
                 "{} of {} stopped renewing together. They stay listed, so clients still call them.",

@@ -3,7 +3,7 @@
 //!
 //! Everything except [`HealthMonitor`] is a pure function of typed input. `scan` classifies instances; `availability`,
 //! `failure_domains`, `configuration` and `cluster` turn conditions into alerts; `evaluation` joins those with the replicated
-//! acknowledgments and silences; and `notifier` decides which transitions the leader announces.
+//! acknowledgments and silences; and `notifier` reconciles the records with the result.
 //!
 //! Limits apply only when alerts are displayed, never while they are evaluated.
 
@@ -14,6 +14,7 @@ mod configuration;
 mod evaluation;
 mod failure_domains;
 mod monitor;
+mod notifier;
 pub(crate) mod reachability;
 pub(crate) mod scan;
 #[cfg(test)]

@@ -1,8 +1,6 @@
 //! Runs health evaluations on a live node and caches the instance scan. On the leader, also records alert
 //! transitions.
 
-use std::collections::{BTreeSet, HashMap};
-use std::mem::{Discriminant, discriminant};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -10,20 +8,18 @@ use rs_registry_api::cluster::NodeReport;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    AlertRecord, AlertUpdate, CommandOutcome, HealthState, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES,
-    Notification, Registry, Severity,
+    AlertUpdate, CommandOutcome, HealthState, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES, Registry,
 };
 use rs_registry_support::metrics::{Warning, WarningKind};
 use rs_registry_support::runtime::{WallClock, blocking, lock, millis};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use super::alert::{Alert, AlertKind, Visibility, truncated};
-use super::availability::availability_key;
-use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NODE_LABEL, NodeSnapshot};
-use super::evaluation::{ActiveAlert, Evaluation, InstanceReport, RegistryFacts};
-use super::failure_domains::is_outage_key;
-use super::scan::{LeaseClock, LeaseRestartTracker};
+use super::alert::{Alert, truncated};
+use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
+use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
+use super::notifier::Notifier;
+use super::scan::LeaseClock;
 use crate::changes::event_log::EventLog;
 use crate::raft::propose::{Proposer, Submission};
 use crate::raft::{Consensus, Peers, Role, StateComparison, readiness_blockers};
@@ -38,6 +34,8 @@ const MAX_AGE: Duration = Duration::from_secs(5);
 const SCAN_INTERVAL_MULTIPLIER: u32 = 100;
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_INTERVAL: Duration = Duration::from_secs(30);
+/// A node that was paused for longer than this cannot know whether the cluster kept its quorum.
+const MAX_PAUSE_MS: i64 = 3000;
 
 struct CachedReport {
     report: Arc<InstanceReport>,
@@ -54,7 +52,8 @@ pub struct HealthMonitor {
     comparison: watch::Receiver<StateComparison>,
     wall_clock: WallClock,
     max_hold: Duration,
-    lease_run: Mutex<LeaseRestartTracker>,
+    /// The clock, and the term of the leader as of its last update.
+    lease_run: Mutex<(LeaseClock, Option<u64>)>,
     cluster_watch: Mutex<ClusterHealthTracker>,
     event_log: Mutex<EventLog>,
     /// Locked during a scan, so that concurrent callers share one.
@@ -93,7 +92,12 @@ impl HealthMonitor {
 
     pub fn lease_clock(&self) -> LeaseClock {
         let leader_term = self.consensus.knows_leader().then(|| self.consensus.status().term);
-        lock(&self.lease_run).update(self.now_ms(), leader_term)
+        let (clock, term) = &mut *lock(&self.lease_run);
+        let now_ms = self.now_ms();
+        let is_continuous =
+            std::mem::replace(term, leader_term) == leader_term && now_ms - clock.now_ms <= MAX_PAUSE_MS;
+        clock.advance(now_ms, leader_term.is_some(), is_continuous);
+        *clock
     }
 
     /// Returns the event log after applying pending changes. Blocking.
@@ -298,124 +302,4 @@ fn typed_warnings(report: &NodeReport) -> Vec<Warning> {
     warnings
         .map(|((kind, subject), text)| Warning { kind: WarningKind::from_name(&kind), subject, text })
         .collect()
-}
-
-/// How long a condition must persist before notifying. Warnings wait longer, to outlast a graceful shutdown.
-const CRITICAL_DELAY_MS: i64 = 5_000;
-const WARNING_DELAY_MS: i64 = 15_000;
-/// How long a recovery must persist before notifying, because a crash-looping instance is briefly UP.
-const RECOVERY_DELAY_MS: i64 = 30_000;
-/// Excess updates are deferred to the next round, so that a burst of alerts does not starve heartbeats.
-const MAX_UPDATES_PER_ROUND: usize = 500;
-
-#[derive(Debug, Default)]
-pub(crate) struct Notifier {
-    /// The time since which each update has been continuously pending.
-    pending_since_ms: HashMap<(String, Discriminant<AlertUpdate>), i64>,
-}
-
-impl Notifier {
-    /// Returns the updates that are due, by alert key.
-    pub(crate) fn plan(&mut self, evaluation: &Evaluation) -> Vec<(String, AlertUpdate)> {
-        let now_ms = evaluation.now_ms;
-        let previous = std::mem::take(&mut self.pending_since_ms);
-        // Process ended alerts first, to free capacity if the store is full.
-        let changes = evaluation
-            .all
-            .iter()
-            .filter_map(|alert| Some((alert.alert.key.clone(), change(alert, evaluation)?)));
-        let mut updates: Vec<_> = endings(evaluation).into_iter().chain(changes).collect();
-        updates.retain(|(key, update)| {
-            let id = (key.clone(), discriminant(update));
-            let since_ms = previous.get(&id).map_or(now_ms, |since_ms| now_ms.min(*since_ms));
-            self.pending_since_ms.insert(id, since_ms);
-            now_ms - since_ms >= delay_ms(update)
-        });
-        updates.truncate(MAX_UPDATES_PER_ROUND);
-        updates
-    }
-}
-
-fn delay_ms(update: &AlertUpdate) -> i64 {
-    match update {
-        AlertUpdate::Fire(it) if it.severity == Severity::Critical => CRITICAL_DELAY_MS,
-        AlertUpdate::Fire(_) => WARNING_DELAY_MS,
-        AlertUpdate::ExpireSilence => 0,
-        _ => RECOVERY_DELAY_MS,
-    }
-}
-
-/// Returns the update to propose if a firing alert has changed since its last notification.
-fn change(active: &ActiveAlert, evaluation: &Evaluation) -> Option<AlertUpdate> {
-    let alert = &active.alert;
-    if active.silence.is_some() || alert.visibility != Visibility::Normal {
-        return None;
-    }
-    let announced = |key: &str| evaluation.record(key)?.notification.as_ref();
-    let notification = || Box::new(alert.notification(active.since_ms));
-    let Some(last) = announced(&alert.key) else {
-        let is_announced = alert.legacy_key.as_deref().and_then(announced).is_some();
-        return (alert.severity > Severity::Info && !is_announced).then(|| AlertUpdate::Fire(notification()));
-    };
-    let became_outage = alert.kind == AlertKind::Outage
-        && alert.severity == Severity::Warning
-        && last.kind != alert.kind.as_str();
-    if alert.severity > last.severity || (alert.severity == last.severity && became_outage) {
-        return Some(AlertUpdate::Fire(notification()));
-    }
-    (alert.severity < last.severity && !is_uncertain(last, evaluation))
-        .then(|| AlertUpdate::Downgrade(notification()))
-}
-
-/// Returns the updates for records whose alert has ended or whose silence has expired.
-fn endings(evaluation: &Evaluation) -> Vec<(String, AlertUpdate)> {
-    let keys = evaluation.all.iter().flat_map(|it| [Some(&it.alert.key), it.alert.legacy_key.as_ref()]);
-    let firing: BTreeSet<&str> = keys.flatten().map(String::as_str).collect();
-    let ending = |key: &str, record: &AlertRecord| {
-        if record.silence.is_some() && record.active_silence(evaluation.now_ms).is_none() {
-            return Some(AlertUpdate::ExpireSilence);
-        }
-        match &record.notification {
-            _ if firing.contains(key) => None,
-            Some(last) if is_uncertain(last, evaluation) => None,
-            Some(last) => Some(AlertUpdate::End { resolution: resolution(key, last, evaluation) }),
-            None => record.acknowledgment.as_ref().map(|_| AlertUpdate::End { resolution: None }),
-        }
-    };
-    evaluation
-        .state
-        .alerts
-        .iter()
-        .filter_map(|(key, record)| Some((key.to_string(), ending(key, record)?)))
-        .collect()
-}
-
-/// Whether this node currently lacks the information to determine if the condition still holds.
-fn is_uncertain(last: &Notification, evaluation: &Evaluation) -> bool {
-    let unconfirmed = &evaluation.instances.unconfirmed;
-    match (last.labels.get(NODE_LABEL), last.application()) {
-        (Some(node), _) => node.parse().is_ok_and(|id| evaluation.unreachable_nodes.contains(&id)),
-        (None, Some(app)) => unconfirmed.contains(app),
-        (None, None) => !unconfirmed.is_empty(),
-    }
-}
-
-/// Returns the recovery summary, or `None` if the alert aged out or an operator cleared it.
-fn resolution(key: &str, last: &Notification, evaluation: &Evaluation) -> Option<String> {
-    let report = &evaluation.instances;
-    if let Some(app) = last.application() {
-        let (up, total) = report.serving.get(app)?;
-        if key == availability_key(app) {
-            let is_cleared = last.kind == AlertKind::BelowMinimum.as_str()
-                && evaluation
-                    .state
-                    .applications
-                    .get(app)
-                    .is_some_and(|history| history.cleared_ms >= last.since_ms);
-            return (!is_cleared).then(|| format!("{app} has {up} of {total} instances UP"));
-        }
-    }
-    let is_still_down = (is_outage_key(key) && !report.recovered_domains.contains(key))
-        || (last.kind == AlertKind::HeartbeatsLost.as_str() && report.serving.is_empty());
-    (!is_still_down).then(|| last.summary.clone())
 }

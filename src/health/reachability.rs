@@ -55,7 +55,11 @@ pub(crate) fn warnings(
         let other = lacking
             .iter()
             .find_map(|scanned| scanned.summary.vip_address.clone().filter(|vip| !vip.is_empty()));
-        add_warning(lacking, true, &|number| match &other {
+        // A VIP of its own is deliberate, as for a blue/green standby.
+        let is_missed = lacking.iter().any(|scanned| {
+            names(scanned.summary.vip_address.as_deref()).iter().all(|vip| is_misspelled(vip, &name))
+        });
+        add_warning(lacking, is_missed, &|number| match &other {
             Some(other) => {
                 format!("Lookups of VIP {expected} miss {number} instances, which use VIP {other}.")
             }
@@ -97,11 +101,12 @@ fn expected_vip(routable: &[&ScannedInstance<'_>], app: &str) -> Option<String> 
     if count * 2 > routable.len() { Some(vip) } else { is_name_misspelled.then(|| app.to_owned()) }
 }
 
-/// Whether a VIP is one edit away from the application name. Digits are ignored: they may differ on purpose.
+/// Whether a VIP is one edit away from the application name. Digits and suffixes such as `-b` are deliberate.
 fn is_misspelled(vip: &str, app: &str) -> bool {
     let letters = |text: &str| text.chars().filter(|letter| letter.is_alphabetic()).collect::<String>();
+    let has_suffix = vip.strip_prefix(app).is_some_and(|rest| !rest.starts_with(char::is_alphabetic));
     let (vip, app) = (letters(vip), letters(app));
-    vip != app && app.chars().count() >= 4 && is_one_edit_apart(&vip, &app)
+    !has_suffix && vip != app && app.chars().count() >= 4 && is_one_edit_apart(&vip, &app)
 }
 
 /// Whether the strings differ by one substitution, insertion, deletion or adjacent transposition.
@@ -212,6 +217,7 @@ mod tests {
             ("mailer", false),
             ("mailer-2", false),
             ("mailer-api", false),
+            ("mailer-b", false),
             ("billing", false),
         ] {
             assert_eq!(is_misspelled(vip, "mailer"), expected_misspelled, "{vip}");
@@ -235,8 +241,7 @@ mod tests {
         }
         let view = View::from_registry(&registry, 1);
         let lookup_names = |app: &str| {
-            let all: Vec<ScannedInstance<'_>> =
-                scan(&view, LeaseClock { now_ms: 0, leases_restarted_ms: None }).collect();
+            let all: Vec<ScannedInstance<'_>> = scan(&view, LeaseClock::new(0, None)).collect();
             let mut names =
                 LookupNameCounter::of(app, all.iter().filter(|scanned| scanned.app.as_str() == app));
             all.iter().for_each(|scanned| names.count(scanned));

@@ -6,20 +6,49 @@ use std::collections::{BTreeMap, BTreeSet};
 use rs_registry_api::applications::{ApplicationRow, Counts, Overview};
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
-    AppHistory, AppName, Author, ExpiredInstance, HealthState, InstanceId, InstanceSummary, LaneApp,
-    MIN_INSTANCES_KEY, Registration, Status,
+    APPLICATION_LABEL, AppHistory, AppName, Author, ExpiredInstance, HealthState, InstanceId,
+    InstanceSummary, LaneApp, MIN_INSTANCES_KEY, Registration, Status,
 };
 use rs_registry_core::view::{AppView, InstanceView, NamedInstance, View};
 
-/// This node's estimate of log time, and of when leases were last restarted.
-#[derive(Debug, Clone, Copy)]
+use super::alert::{ALL_INSTANCES, Scope, scope};
+
+/// Only the earlier periods that no later one outlasted are retained, and at most this many.
+const MAX_EARLIER_PERIODS: usize = 6;
+
+/// This node's estimate of log time, and of when clients were able to renew.
+///
+/// An instance is overdue if it failed to renew for too long within one uninterrupted period. An interruption
+/// therefore neither makes a live instance overdue nor a dead one healthy.
+#[derive(Debug, Clone, Copy, Default)]
 pub struct LeaseClock {
     pub now_ms: i64,
     /// When the current leader restarted all leases. `None` without a quorum, when clients cannot renew.
     pub leases_restarted_ms: Option<i64>,
+    /// The start and end of earlier periods, longest and oldest first. Unused entries are empty.
+    earlier_periods: [(i64, i64); MAX_EARLIER_PERIODS],
 }
 
 impl LeaseClock {
+    #[cfg(test)]
+    pub(crate) fn new(now_ms: i64, leases_restarted_ms: Option<i64>) -> Self {
+        Self { now_ms, leases_restarted_ms, ..Self::default() }
+    }
+
+    /// Advances to `now_ms`. Unless `is_continuous`, the current period ended with the previous call.
+    pub(super) fn advance(&mut self, now_ms: i64, has_leader: bool, is_continuous: bool) {
+        if let Some(since_ms) = self.leases_restarted_ms.take_if(|_| !(has_leader && is_continuous)) {
+            let longer =
+                self.earlier_periods.iter().take_while(|(start, end)| end - start > self.now_ms - since_ms);
+            let index = longer.count().min(MAX_EARLIER_PERIODS - 1);
+            self.earlier_periods[index..].fill((0, 0));
+            self.earlier_periods[index] = (since_ms, self.now_ms);
+        }
+        // The estimate is not monotonic: it follows this node's wall clock until the leader writes an entry.
+        self.leases_restarted_ms = has_leader.then(|| self.leases_restarted_ms.unwrap_or(now_ms).min(now_ms));
+        self.now_ms = now_ms;
+    }
+
     pub fn health(self, instance: &InstanceView) -> InstanceHealth {
         match instance.registration().status {
             Status::Down => InstanceHealth::Down,
@@ -31,57 +60,21 @@ impl LeaseClock {
         }
     }
 
-    pub(super) fn is_overdue(self, instance: &InstanceView) -> bool {
-        self.is_past(self.lease_start_ms(instance), instance.registration().lease_terms().overdue_after_ms())
+    fn is_overdue(&self, instance: &InstanceView) -> bool {
+        self.has_not_renewed_for(instance, instance.registration().lease_terms().overdue_after_ms())
+    }
+
+    pub(super) fn has_not_renewed_for(&self, instance: &InstanceView, duration_ms: u64) -> bool {
+        let current = self.leases_restarted_ms.map(|since_ms| (since_ms, self.now_ms));
+        let mut periods = current.iter().chain(&self.earlier_periods).filter(|(start, end)| start < end);
+        periods
+            .any(|(start, end)| instance.renewed_ms().max(*start).saturating_add_unsigned(duration_ms) < *end)
     }
 
     /// Returns the lease expiry time, ignoring self-preservation.
     pub(super) fn expiry_ms(self, instance: &InstanceView) -> i64 {
-        self.lease_start_ms(instance)
-            .saturating_add_unsigned(instance.registration().lease_terms().effective_ms())
-    }
-
-    /// Whether the instance would be overdue had a leader change or quorum loss not restarted its lease.
-    pub(super) fn is_unconfirmed(self, instance: &InstanceView) -> bool {
-        let overdue_after_ms = || instance.registration().lease_terms().overdue_after_ms();
-        self.lease_start_ms(instance) > instance.renewed_ms()
-            && self.is_past(instance.renewed_ms(), overdue_after_ms())
-            && !self.is_overdue(instance)
-    }
-
-    fn lease_start_ms(self, instance: &InstanceView) -> i64 {
-        instance.renewed_ms().max(self.leases_restarted_ms.unwrap_or(self.now_ms))
-    }
-
-    fn is_past(self, from_ms: i64, duration_ms: u64) -> bool {
-        from_ms.saturating_add_unsigned(duration_ms) < self.now_ms
-    }
-}
-
-/// Tracks [`LeaseClock::leases_restarted_ms`]. Only the leader knows the actual deadlines, but no lease
-/// expires within one lease duration of that time.
-#[derive(Debug, Default)]
-pub(super) struct LeaseRestartTracker {
-    term: u64,
-    since_ms: Option<i64>,
-    updated_ms: i64,
-}
-
-impl LeaseRestartTracker {
-    /// A node that was paused for longer than this cannot know whether the cluster kept its quorum.
-    const MAX_PAUSE_MS: i64 = 3000;
-
-    /// Call this at least every second, with the term of the known leader.
-    pub(crate) fn update(&mut self, now_ms: i64, leader_term: Option<u64>) -> LeaseClock {
-        let is_unbroken = leader_term == Some(self.term) && now_ms - self.updated_ms <= Self::MAX_PAUSE_MS;
-        // The estimate is not monotonic: it follows this node's wall clock until the leader writes an entry.
-        let since_ms = self.since_ms.filter(|_| is_unbroken).map_or(now_ms, |since_ms| since_ms.min(now_ms));
-        *self = Self {
-            term: leader_term.unwrap_or(self.term),
-            since_ms: leader_term.map(|_| since_ms),
-            updated_ms: now_ms,
-        };
-        LeaseClock { now_ms, leases_restarted_ms: self.since_ms }
+        let start_ms = instance.renewed_ms().max(self.leases_restarted_ms.unwrap_or(self.now_ms));
+        start_ms.saturating_add_unsigned(instance.registration().lease_terms().effective_ms())
     }
 }
 
@@ -93,6 +86,8 @@ pub(crate) struct ScannedInstance<'v> {
     /// Secrets are redacted.
     pub summary: InstanceSummary,
     pub health: InstanceHealth,
+    /// Whatever its status.
+    pub(super) is_overdue: bool,
 }
 
 impl<'v> ScannedInstance<'v> {
@@ -108,7 +103,22 @@ impl<'v> ScannedInstance<'v> {
         let mut summary = instance.registration().instance.summary();
         summary.metadata.retain(|(name, _)| keep(name));
         summary.metadata.shrink_to_fit();
-        Self { app, id, instance, summary: summary.redacted(), health: clock.health(instance) }
+        let (health, is_overdue) = (clock.health(instance), clock.is_overdue(instance));
+        Self { app, id, instance, summary: summary.redacted(), health, is_overdue }
+    }
+
+    pub(super) fn scopes(&self) -> impl Iterator<Item = Scope<'_>> {
+        let zone = self.summary.zone.as_deref().map(|zone| ("zone", zone));
+        [(APPLICATION_LABEL, self.app.as_str()), ("host", &self.summary.ip_addr), ALL_INSTANCES]
+            .into_iter()
+            .chain(zone)
+    }
+
+    /// When it becomes overdue if the cluster accepts renewals throughout.
+    pub(super) fn due_ms(&self) -> i64 {
+        self.instance
+            .renewed_ms()
+            .saturating_add_unsigned(self.registration().lease_terms().overdue_after_ms())
     }
 
     pub(crate) fn registration(&self) -> &'v Registration {
@@ -156,10 +166,33 @@ pub(crate) fn scan(view: &View, clock: LeaseClock) -> impl Iterator<Item = Scann
 }
 
 /// Like [`scan`], with only the metadata that alerts use, so that all instances fit in memory together.
-pub(super) fn scan_all(view: &View, clock: LeaseClock) -> Vec<ScannedInstance<'_>> {
+///
+/// A restarted node has no earlier periods, so the records stand in for them: the notifier records an alert only
+/// while every instance in its scope that is past [`ScannedInstance::due_ms`] is known to be overdue.
+pub(super) fn scan_all<'v>(
+    view: &'v View,
+    state: &HealthState,
+    clock: LeaseClock,
+) -> Vec<ScannedInstance<'v>> {
+    let mut recorded_ms: BTreeMap<Scope<'_>, i64> = BTreeMap::new();
+    for (scope, at_ms) in
+        state.alerts.values().filter_map(|it| Some((scope(it.notification.as_ref()?)?, it.notified_ms)))
+    {
+        recorded_ms.entry(scope).and_modify(|ms| *ms = at_ms.max(*ms)).or_insert(at_ms);
+    }
     let keep = |name: &str| name == "version" || name == MIN_INSTANCES_KEY;
-    let instances = view.applications().flat_map(AppView::named_instances);
-    instances.map(|named| ScannedInstance::with_metadata(named, clock, keep)).collect()
+    let classify = |named| {
+        let mut it = ScannedInstance::with_metadata(named, clock, keep);
+        let (is_up, due_ms) = (it.health == InstanceHealth::Up, it.due_ms());
+        // Only a host alert depends on the heartbeats of instances that are not UP.
+        let is_proof =
+            |scope: Scope<'_>| (is_up || scope.0 == "host") && recorded_ms.get(&scope) > Some(&due_ms);
+        if due_ms < clock.now_ms && it.scopes().any(is_proof) {
+            (it.is_overdue, it.health) = (true, if is_up { InstanceHealth::Overdue } else { it.health });
+        }
+        it
+    };
+    view.applications().flat_map(AppView::named_instances).map(classify).collect()
 }
 
 /// An application's instances and history. It may have no instances left.
@@ -322,28 +355,5 @@ fn application(group: &ScannedApplication<'_>, zones: &BTreeSet<&str>) -> Applic
         versions,
         more_versions,
         changed_ms: changed.chain(group.history.and_then(|it| it.last_exit).map(|exit| exit.at_ms)).max(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn leases_restart_when_a_new_leader_is_observed() {
-        let mut run = LeaseRestartTracker::default();
-        for (now_ms, leader_term, since_ms, what) in [
-            (10, None, None, "no leader"),
-            (20, Some(1), Some(20), "a leader"),
-            (30, Some(1), Some(20), "the same leader"),
-            (40, Some(2), Some(40), "a new leader"),
-            (50, None, None, "quorum lost"),
-            (60, Some(2), Some(60), "quorum restored"),
-            (3060, Some(2), Some(60), "this node kept running"),
-            (6061, Some(2), Some(6061), "this node was paused"),
-            (5000, Some(2), Some(5000), "the clock went back"),
-        ] {
-            assert_eq!(run.update(now_ms, leader_term).leases_restarted_ms, since_ms, "{what}");
-        }
     }
 }

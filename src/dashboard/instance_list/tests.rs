@@ -31,7 +31,7 @@ fn view() -> View {
 }
 
 fn listed(query: &str) -> Value {
-    listed_at(query, LeaseClock { now_ms: 99, leases_restarted_ms: None })
+    listed_at(query, LeaseClock::new(99, None))
 }
 
 fn listed_at(query: &str, clock: LeaseClock) -> Value {
@@ -99,7 +99,7 @@ fn page_includes_totals_and_facet_counts() {
 
 #[test]
 fn status_counts_match_filter_results() {
-    let clock = LeaseClock { now_ms: 80_000, leases_restarted_ms: Some(0) };
+    let clock = LeaseClock::new(80_000, Some(0));
     for (status, number) in [("UP", 0), ("SILENT", 3), ("DOWN", 1), ("OUT_OF_SERVICE", 0)] {
         let listed = listed_at(&format!("status={status}"), clock);
         assert_eq!(
@@ -121,11 +121,7 @@ fn completed_drains_are_flagged() {
     }
     registry.finish_drain(&keys[0], &mut Vec::new());
     let view = View::from_registry(&registry, 1);
-    let listed = list_instances(
-        &view,
-        &InstanceQuery::default(),
-        LeaseClock { now_ms: 99, leases_restarted_ms: None },
-    );
+    let listed = list_instances(&view, &InstanceQuery::default(), LeaseClock::new(99, None));
     assert_eq!(listed.instances.iter().map(|row| row.drained).collect::<Vec<_>>(), [true, false]);
 }
 
@@ -161,10 +157,6 @@ fn zones_beyond_the_limit_are_counted() {
         registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
     }
     let view = View::from_registry(&registry, 1);
-    let listed = list_instances(
-        &view,
-        &InstanceQuery::default(),
-        LeaseClock { now_ms: 99, leases_restarted_ms: None },
-    );
+    let listed = list_instances(&view, &InstanceQuery::default(), LeaseClock::new(99, None));
     assert_eq!((listed.zones.len(), listed.more_zones), (MAX_ZONES, 3));
 }

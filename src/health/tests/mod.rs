@@ -12,7 +12,7 @@ use rs_registry_core::registry::{Author, Change, Instance, InstanceKey, Metadata
 use rs_registry_core::view::View;
 
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
-use super::monitor::Notifier;
+use super::notifier::Notifier;
 use super::scan::LeaseClock;
 
 const MINUTE: i64 = 60;
@@ -26,6 +26,9 @@ struct World {
     /// Whether self-preservation keeps their leases.
     holds_leases: bool,
     leader_since_ms: i64,
+    /// Without a quorum, time passes but nothing is committed.
+    has_quorum: bool,
+    clock: LeaseClock,
     addresses: BTreeMap<InstanceKey, usize>,
     /// What an `alerts` webhook received.
     notifications: Vec<String>,
@@ -37,7 +40,17 @@ impl World {
         registry.raise_format(StorageFormat::ALERTS);
         registry.advance_time(START_MS, &mut Vec::new());
         let (notifier, dead, addresses, notifications) = Default::default();
-        Self { registry, notifier, dead, holds_leases: false, leader_since_ms: 0, addresses, notifications }
+        Self {
+            registry,
+            notifier,
+            dead,
+            holds_leases: false,
+            leader_since_ms: 0,
+            has_quorum: true,
+            clock: LeaseClock::new(START_MS, Some(0)),
+            addresses,
+            notifications,
+        }
     }
 
     /// Registers one instance of `app` for each character in `ids`, with the default 30 s interval and 90 s lease.
@@ -91,6 +104,18 @@ impl World {
 
     fn change_leader(&mut self) {
         (self.notifier, self.leader_since_ms) = (Notifier::default(), self.registry.now_ms());
+        self.clock.advance(self.registry.now_ms(), self.has_quorum, false);
+    }
+
+    /// Restarts all nodes, so that only replicated state remains.
+    fn restart(&mut self) {
+        self.clock = LeaseClock::default();
+        self.change_leader();
+    }
+
+    fn set_quorum(&mut self, has_quorum: bool) {
+        self.has_quorum = has_quorum;
+        self.change_leader();
     }
 
     /// Advances time in 5 s steps, or in 10-minute steps in the middle of a long wait.
@@ -106,6 +131,10 @@ impl World {
     fn step(&mut self, step_ms: i64) {
         let (now_ms, mut changes) = (self.registry.now_ms() + step_ms, Vec::new());
         self.registry.advance_time(now_ms, &mut changes);
+        self.clock.advance(now_ms, self.has_quorum, true);
+        if !self.has_quorum {
+            return;
+        }
         for (key, lease) in self.registry.registrations().map(|(key, it)| (key, it.lease)).collect::<Vec<_>>()
         {
             if !self.dead.contains(&key) {
@@ -129,8 +158,7 @@ impl World {
     }
 
     fn evaluate(&self) -> Evaluation {
-        let clock =
-            LeaseClock { now_ms: self.registry.now_ms(), leases_restarted_ms: Some(self.leader_since_ms) };
+        let clock = self.clock;
         let facts = RegistryFacts::of(&self.registry, 600_000);
         let report = InstanceReport::new(&View::from_registry(&self.registry, 1), &facts, clock);
         Evaluation::new(Arc::new(report), Vec::new(), BTreeSet::new(), facts.health, clock.now_ms)

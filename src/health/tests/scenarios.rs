@@ -110,7 +110,8 @@ const RULES: &[Scenario] = &[
         name: "a fifth is overdue and held, also across a leader change",
         steps: &[
             (|w| { w.start("A", "abcde", Up); w.kill("A", "a"); w.holds_leases = true; }, 3 * MINUTE, &["warning degraded A"]),
-            (World::change_leader, 55, &[]),
+            (World::change_leader, 55, &["warning degraded A"]),
+            (World::restart, 55, &["warning degraded A"]),
             (NOTHING, 2 * MINUTE, &["warning degraded A"]),
         ],
         notifications: &["Started warning: A has 4 of 5 instances UP"],
@@ -197,8 +198,9 @@ const RULES: &[Scenario] = &[
         name: "host outage",
         steps: &[(|w| for (app, port) in [("A", 1), ("B", 2)] {
             w.start(app, "ab", Up);
-            w.start_with(app, "c", Down, |it| (it.ip_addr, it.host_name, it.port.number) = ("10.9.9.9".into(), "box".into(), port));
-        }, MINUTE, &["critical host_outage Host box"])],
+            w.start_with(app, "c", Up, |it| (it.ip_addr, it.host_name, it.port.number) = ("10.9.9.9".into(), "box".into(), port));
+            w.kill(app, "c");
+        }, 80, &["critical host_outage Host box"])],
         notifications: &["Started critical: Host box is down"],
     },
     Scenario {
@@ -211,7 +213,7 @@ const RULES: &[Scenario] = &[
                 w.change_leader();
                 w.notifications.clear();
             }, 5, &["warning self_preservation The registry"]),
-            (NOTHING, 5 * MINUTE, &["critical heartbeats_lost All instances"]),
+            (NOTHING, 5 * MINUTE, &["critical heartbeats_lost All instances", "warning self_preservation The registry"]),
         ],
         notifications: &[
             "Started warning: The registry is in self-preservation",
@@ -386,7 +388,7 @@ fn headline_matches_counts() {
     assert_eq!(world.headline(), "A has 4 of 6 instances UP");
     world.kill("B", "abc");
     world.wait(2 * MINUTE);
-    assert_eq!(world.headline(), "2 applications degraded");
+    assert_eq!(world.headline(), "1 application down, 1 degraded");
     let row = json!(world.evaluate().instances.overview)["applications"][0].clone();
     assert_eq!(json!([row["name"], row["counts"]["up"], row["total"]]), json!(["B", 0, 3]));
 }

@@ -1,0 +1,143 @@
+//! Reconciles the replicated alert records with the evaluation, on the leader. Each round compares the two afresh, so
+//! a lost update or a leader change only delays a transition.
+
+use std::collections::{BTreeSet, HashMap};
+use std::mem::{Discriminant, discriminant, take};
+
+use rs_registry_core::registry::{APPLICATION_LABEL, AlertRecord, AlertUpdate, Notification, Severity};
+
+use super::alert::{AlertKind, scope};
+use super::availability::availability_key;
+use super::cluster::NODE_LABEL;
+use super::evaluation::{ActiveAlert, Evaluation};
+
+/// How long a condition must persist before notifying. Warnings wait longer, to outlast a graceful shutdown.
+const CRITICAL_DELAY_MS: i64 = 5_000;
+const WARNING_DELAY_MS: i64 = 15_000;
+/// How long a recovery must persist before notifying, because a crash-looping instance is briefly UP.
+const RECOVERY_DELAY_MS: i64 = 30_000;
+/// Excess updates are deferred to the next round, so that a burst of alerts does not starve heartbeats.
+const MAX_UPDATES_PER_ROUND: usize = 500;
+
+#[derive(Debug, Default)]
+pub(crate) struct Notifier {
+    /// The time since which each update has been continuously pending.
+    pending_since_ms: HashMap<(String, Discriminant<AlertUpdate>), i64>,
+    /// The fewest healthy instances that this leader has seen while each availability alert was firing.
+    min_healthy: HashMap<String, usize>,
+}
+
+impl Notifier {
+    /// Returns the updates that are due, by alert key.
+    pub(crate) fn plan(&mut self, evaluation: &Evaluation) -> Vec<(String, AlertUpdate)> {
+        let firing: BTreeSet<&str> = evaluation.all.iter().flat_map(|it| it.alert.keys()).collect();
+        self.min_healthy
+            .retain(|key, _| firing.contains(key.as_str()) || evaluation.notification(key).is_some());
+        for alert in evaluation.all.iter().map(|it| &it.alert).filter(|it| it.kind.is_availability_alert()) {
+            let healthy =
+                scope(&alert.notification(0)).map_or(0, |it| evaluation.instances.tally(it).healthy);
+            for key in alert.keys() {
+                self.min_healthy
+                    .entry(key.to_owned())
+                    .and_modify(|min| *min = healthy.min(*min))
+                    .or_insert(healthy);
+            }
+        }
+        // Process ended alerts first, to free capacity if the store is full.
+        let endings = evaluation.records().filter_map(|(key, record)| {
+            Some((key.to_owned(), self.ending(key, record, firing.contains(key), evaluation)?))
+        });
+        let changes =
+            evaluation.alerts().filter_map(|it| Some((it.alert.key.clone(), change(it, evaluation)?)));
+        let mut updates: Vec<_> = endings.chain(changes).collect();
+        let (now_ms, previous) = (evaluation.now_ms, take(&mut self.pending_since_ms));
+        updates.retain(|(key, update)| {
+            let id = (key.clone(), discriminant(update));
+            let since_ms = previous.get(&id).map_or(now_ms, |since_ms| now_ms.min(*since_ms));
+            self.pending_since_ms.insert(id, since_ms);
+            now_ms - since_ms >= delay_ms(update)
+        });
+        updates.truncate(MAX_UPDATES_PER_ROUND);
+        updates
+    }
+
+    /// Returns the update for a record whose alert has ended or whose silence has expired.
+    fn ending(
+        &self,
+        key: &str,
+        record: &AlertRecord,
+        is_firing: bool,
+        evaluation: &Evaluation,
+    ) -> Option<AlertUpdate> {
+        if record.silence.is_some() && record.active_silence(evaluation.now_ms).is_none() {
+            return Some(AlertUpdate::ExpireSilence);
+        }
+        match &record.notification {
+            _ if is_firing => None,
+            Some(last) if is_uncertain(last, evaluation) => None,
+            Some(last) => Some(AlertUpdate::End { resolution: self.resolution(key, last, evaluation) }),
+            None => record.acknowledgment.as_ref().map(|_| AlertUpdate::End { resolution: None }),
+        }
+    }
+
+    /// Returns the recovery summary, or `None` if there is no evidence of a recovery.
+    fn resolution(&self, key: &str, last: &Notification, evaluation: &Evaluation) -> Option<String> {
+        let Some(scope) = scope(last).or(last.application().map(|app| (APPLICATION_LABEL, app))) else {
+            return Some(last.summary.clone());
+        };
+        let (tally, kind) = (evaluation.instances.tally(scope), AlertKind::from_name(&last.kind));
+        // A leader that never saw the alert fire knows its worst point only if it was an outage.
+        let is_partial = kind.is_some_and(|it| it.is_availability_alert() && it != AlertKind::Outage);
+        let min_healthy = self.min_healthy.get(key).copied().or((!is_partial).then_some(0))?;
+        let is_cleared = kind == Some(AlertKind::BelowMinimum)
+            && evaluation.state.applications.get(scope.1).is_some_and(|it| it.cleared_ms >= last.since_ms);
+        (tally.healthy > min_healthy && !is_cleared).then(|| match scope {
+            (_, app) if key == availability_key(app) => {
+                format!("{app} has {} of {} instances UP", tally.healthy, tally.registered)
+            }
+            _ => last.summary.clone(),
+        })
+    }
+}
+
+fn delay_ms(update: &AlertUpdate) -> i64 {
+    match update {
+        AlertUpdate::Fire(it) if it.severity == Severity::Critical => CRITICAL_DELAY_MS,
+        AlertUpdate::Fire(_) => WARNING_DELAY_MS,
+        AlertUpdate::ExpireSilence => 0,
+        _ => RECOVERY_DELAY_MS,
+    }
+}
+
+/// Returns the update to propose if a firing alert differs from its record.
+fn change(active: &ActiveAlert, evaluation: &Evaluation) -> Option<AlertUpdate> {
+    let alert = &active.alert;
+    let (is_worse, is_better) = match evaluation.notification(&alert.key) {
+        Some(last) => {
+            let became_outage = alert.kind == AlertKind::Outage && last.kind != alert.kind.as_str();
+            let is_worse =
+                alert.severity > last.severity || (alert.severity == Severity::Warning && became_outage);
+            (is_worse, alert.severity < last.severity)
+        }
+        None => (
+            alert.severity > Severity::Info && alert.keys().all(|key| evaluation.notification(key).is_none()),
+            false,
+        ),
+    };
+    let update = match (is_better, is_worse) {
+        (true, _) => AlertUpdate::Downgrade,
+        // A quorum loss could only be committed once it is over.
+        (_, true) if active.silence.is_none() && alert.kind != AlertKind::QuorumLost => AlertUpdate::Fire,
+        _ => return None,
+    };
+    let notification = Box::new(alert.notification(active.since_ms));
+    (!is_uncertain(&notification, evaluation) || (is_worse && alert.kind.is_cluster_alert()))
+        .then(|| update(notification))
+}
+
+/// Whether this node currently lacks the information to determine if the condition holds.
+fn is_uncertain(alert: &Notification, evaluation: &Evaluation) -> bool {
+    let node = alert.labels.get(NODE_LABEL).and_then(|id| id.parse().ok());
+    node.is_some_and(|id| evaluation.unreachable_nodes.contains(&id))
+        || scope(alert).is_some_and(|it| evaluation.instances.tally(it).is_unconfirmed)
+}
