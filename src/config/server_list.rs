@@ -7,7 +7,7 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use rs_registry_support::http_client::ServerUrlError;
+use rs_registry_support::http_client::{ProxyUrlError, ServerUrlError};
 use rs_registry_support::input::{self, PathError};
 use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
@@ -39,6 +39,8 @@ pub enum ServerEntryError {
     Url(#[from] ServerUrlError),
     #[error(transparent)]
     File(#[from] PathError),
+    #[error(transparent)]
+    Proxy(#[from] ProxyUrlError),
     #[error("needs url, or urls with at most {max} entries")]
     UrlCount { max: usize },
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use rs_registry_core::registry::MAX_EUREKA_PEERS;
-use rs_registry_support::http_client::ServerUrl;
+use rs_registry_support::http_client::{ProxyUrl, ServerUrl};
 use rs_registry_support::input::{NamePattern, word};
 use serde::Deserialize;
 
@@ -28,6 +28,8 @@ pub struct Webhook {
     pub token_file: Option<PathBuf>,
     /// CA bundle for HTTPS. Defaults to the system trust store.
     pub ca_file: Option<PathBuf>,
+    /// The HTTP proxy that requests are tunneled through.
+    pub proxy_url: Option<ProxyUrl>,
 }
 
 /// Which events a webhook receives.
@@ -84,6 +86,7 @@ pub struct Table {
     secret_file: Option<PathBuf>,
     token_file: Option<PathBuf>,
     ca_file: Option<PathBuf>,
+    proxy_url: Option<String>,
 }
 
 impl From<String> for Table {
@@ -98,6 +101,7 @@ impl From<String> for Table {
             secret_file: None,
             token_file: None,
             ca_file: None,
+            proxy_url: None,
         }
     }
 }
@@ -105,7 +109,7 @@ impl From<String> for Table {
 impl ServerEntry for Webhook {
     type Table = Table;
     const EXPECTED: &'static str = "URL,... or [[webhook]] tables with url and optional events (all, alerts or \
-     outages), format, applications, include_secrets, secret_file, token_file and ca_file";
+     outages), format, applications, include_secrets, secret_file, token_file, ca_file and proxy_url";
     const MAX_ENTRIES: usize = 8;
 
     fn new(table: Table) -> Result<Self, ServerEntryError> {
@@ -123,6 +127,7 @@ impl ServerEntry for Webhook {
             secret_file: expand_optional_path(table.secret_file)?,
             token_file: expand_optional_path(table.token_file)?,
             ca_file: expand_optional_path(table.ca_file)?,
+            proxy_url: table.proxy_url.as_deref().map(str::parse).transpose()?,
         })
     }
 

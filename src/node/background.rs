@@ -17,6 +17,7 @@ use super::outage::is_cluster_outage;
 use super::supervisor::TaskSupervisor;
 use crate::auth::WriteAuthorizer;
 use crate::config::Config;
+use crate::health::HealthMonitor;
 use crate::http::AppState;
 use crate::lessor::{self, Lessor};
 use crate::outgoing::{Outgoing, checkpoint_progress};
@@ -101,28 +102,39 @@ impl BackgroundTasks {
     }
 
     /// Spawns the tasks that deliver changes to Eureka peers and webhooks while this node is the leader.
-    pub(crate) fn start_delivery_tasks(&self, outgoing: &Outgoing, parts: &mut TaskSupervisor) {
+    pub(crate) fn start_delivery_tasks(
+        &self,
+        outgoing: &Outgoing,
+        health: &Arc<HealthMonitor>,
+        parts: &mut TaskSupervisor,
+    ) {
         let receivers: Arc<[_]> = outgoing.sinks().into();
         for receiver in &*receivers {
-            let (node, receiver) = (self.clone(), receiver.clone());
+            let (node, receiver, health) = (self.clone(), receiver.clone(), health.clone());
             parts.spawn(receiver.kind(), move || {
-                let (node, receiver) = (node.clone(), receiver.clone());
+                let (node, receiver, health) = (node.clone(), receiver.clone(), health.clone());
                 async move {
-                    let send = || receiver.run(&node.state_machine, &node.proposer);
+                    let send = || receiver.run(&node.state_machine, &node.proposer, &health);
                     node.consensus.while_leading(send).await;
                 }
             });
         }
-        if !receivers.is_empty() {
-            let node = self.clone();
-            parts.spawn("progress", move || {
-                let (node, receivers) = (node.clone(), receivers.clone());
-                async move {
-                    let record = || checkpoint_progress(&receivers, &node.state_machine, &node.proposer);
-                    node.consensus.while_leading(record).await;
-                }
-            });
-        }
+        let (node, webhooks) = (self.clone(), outgoing.webhooks.clone());
+        parts.spawn("progress", move || {
+            let (node, receivers, webhooks) = (node.clone(), receivers.clone(), webhooks.clone());
+            async move {
+                let Self { state_machine, proposer, consensus, .. } = &node;
+                let checkpoint = || async {
+                    if !receivers.is_empty() {
+                        checkpoint_progress(&receivers, state_machine, proposer).await;
+                    }
+                };
+                let record = || async {
+                    tokio::join!(checkpoint(), webhooks.remove_stale_deliveries(state_machine, proposer));
+                };
+                consensus.while_leading(record).await;
+            }
+        });
     }
 
     /// Spawns the tasks that keep peer information, such as addresses, up to date.

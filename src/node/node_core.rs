@@ -118,7 +118,7 @@ impl NodeCore {
             downtime: ClusterOutage { since_ms: last_entry_ms, duration_ms: downtime_ms },
         };
         let mut supervisor = TaskSupervisor::new(state_machine.metrics().clone());
-        background.start_delivery_tasks(&outgoing, &mut supervisor);
+        background.start_delivery_tasks(&outgoing, &app_state.health, &mut supervisor);
         let (report_import_failure, import_failure) = mpsc::channel(1);
         Ok(Self {
             supervisor,

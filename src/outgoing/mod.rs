@@ -16,6 +16,7 @@ use rs_registry_core::registry::PeerProgress;
 use rs_registry_support::runtime::blocking;
 use webhooks::Webhooks;
 
+use crate::health::HealthMonitor;
 use crate::raft::propose::{Proposer, Submission};
 use crate::state_machine::StateMachine;
 
@@ -34,7 +35,12 @@ pub trait ChangeSink: Send + Sync + 'static {
     fn checkpoint_step_ms(&self) -> i64;
 
     /// Delivers changes, starting at the last checkpoint. Runs until dropped on loss of leadership.
-    fn run<'s>(&'s self, machine: &'s StateMachine, proposer: &'s Proposer) -> BoxFuture<'s, ()>;
+    fn run<'s>(
+        &'s self,
+        machine: &'s StateMachine,
+        proposer: &'s Proposer,
+        health: &'s Arc<HealthMonitor>,
+    ) -> BoxFuture<'s, ()>;
 }
 
 /// Runs work that scales with the registry size on a blocking thread. Propagates panics.
@@ -119,7 +125,12 @@ mod tests {
             10
         }
 
-        fn run<'s>(&'s self, _: &'s StateMachine, _: &'s Proposer) -> BoxFuture<'s, ()> {
+        fn run<'s>(
+            &'s self,
+            _: &'s StateMachine,
+            _: &'s Proposer,
+            _: &'s Arc<HealthMonitor>,
+        ) -> BoxFuture<'s, ()> {
             Box::pin(std::future::pending())
         }
     }

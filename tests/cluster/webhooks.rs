@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use std::{fs, thread};
 
-use rs_registry_testkit::{Cluster, Document, until};
+use rs_registry_testkit::{Cluster, Document, Request, TestDir, until, until_within};
 use serde_json::{Value, json};
 
 /// A webhook endpoint that fails its first requests with a large 503 page and accepts the rest.
@@ -137,4 +139,207 @@ fn text_format_delivers_only_selected_applications() {
         let bodies: Vec<&Value> = requests.iter().map(|(_, body)| body).collect();
         if bodies == [&expected] { Ok(()) } else { Err(format!("{bodies:?}")) }
     });
+}
+
+/// As a status of [`AlertReceiver`]: accept the request, but never respond.
+const NO_RESPONSE: u16 = 0;
+
+/// An endpoint whose status can be changed. It always rejects events of the application `BAD`.
+#[derive(Clone)]
+struct AlertReceiver {
+    addr: SocketAddr,
+    status: Arc<AtomicU16>,
+    /// Each event, with the status of its response.
+    events: Arc<Mutex<Vec<(u16, Value)>>>,
+}
+
+impl AlertReceiver {
+    fn start(status: u16) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
+        let addr = listener.local_addr().expect("local address");
+        let receiver = Self { addr, status: Arc::new(status.into()), events: Arc::default() };
+        let Self { status, events, .. } = receiver.clone();
+        thread::spawn(move || {
+            let mut open_streams = Vec::new();
+            for mut stream in listener.incoming().flatten() {
+                let batch = read_request(&stream).1["events"].as_array().cloned().unwrap_or_default();
+                let is_bad = batch.iter().any(|event| event["app"] == "BAD");
+                let status = if is_bad { 400 } else { status.load(Ordering::SeqCst) };
+                events.lock().expect("lock poisoned").extend(batch.into_iter().map(|event| (status, event)));
+                if status == NO_RESPONSE {
+                    open_streams.push(stream);
+                } else {
+                    drop(write!(
+                        stream,
+                        "HTTP/1.1 {status} X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+                    ));
+                }
+            }
+        });
+        receiver
+    }
+
+    fn table(&self) -> String {
+        format!("[[webhook]]\nurl = 'http://{}/'\nevents = 'alerts'\n", self.addr)
+    }
+
+    fn respond_with(&self, status: u16) {
+        self.status.store(status, Ordering::SeqCst);
+    }
+
+    /// The states of the application's events that got this status, deduplicated by ID.
+    fn states(&self, app: &str, status: u16) -> Vec<String> {
+        let (events, mut ids) = (self.events.lock().expect("lock poisoned"), BTreeSet::new());
+        let events = events.iter().filter(|(own, event)| *own == status && event["app"] == app);
+        let events = events.filter(|(_, event)| ids.insert(event["id"].to_string()));
+        events.map(|(_, event)| event["state"].as_str().expect("state").to_owned()).collect()
+    }
+
+    fn wait_for(&self, app: &str, status: u16, expected: &[&str]) {
+        until_within(
+            Duration::from_secs(150),
+            &format!("{app} has {expected:?} with status {status}"),
+            || {
+                let states = self.states(app, status);
+                if states == expected { Ok(()) } else { Err(format!("{states:?}")) }
+            },
+        );
+    }
+}
+
+fn start_with_config(size: u64, config: &str, flags: &[&str]) -> Cluster {
+    let mut cluster = Cluster::configure_in(TestDir::temporary(), size, |_| {});
+    let path = cluster.scratch("config.toml");
+    fs::write(&path, config).expect("write config");
+    for node in &mut cluster.nodes {
+        node.spec.extra_flags = vec![format!("--config={}", path.display())];
+        node.spec.extra_flags.extend(flags.iter().map(ToString::to_string));
+    }
+    cluster.start_nodes();
+    cluster
+}
+
+fn report_status(addr: SocketAddr, app: &str, status: &str) {
+    let document =
+        Document::new(app, app).lease_secs(3600).set("ipAddr", json!(format!("10.1.0.{}", app.len())));
+    document.set("status", json!(status)).register().expect_eventually(addr, 204);
+}
+
+#[test]
+fn receiver_converges_after_errors_without_alerts_that_ended_meanwhile() {
+    let (flaky, steady, filtered) =
+        (AlertReceiver::start(404), AlertReceiver::start(200), AlertReceiver::start(200));
+    let config = format!("{}{}{}applications = ['CART']\n", flaky.table(), steady.table(), filtered.table());
+    let cluster = start_with_config(1, &config, &[]);
+    let addr = cluster.addrs()[0];
+    for app in ["BAD", "CART", "ORDERS"] {
+        report_status(addr, app, "DOWN");
+    }
+    flaky.wait_for("CART", 404, &["started"]);
+    steady.wait_for("CART", 200, &["started"]);
+    flaky.respond_with(502);
+    report_status(addr, "CART", "UP");
+    steady.wait_for("CART", 200, &["started", "resolved"]);
+    flaky.respond_with(200);
+    flaky.wait_for("ORDERS", 200, &["started"]);
+    filtered.wait_for("CART", 200, &["started", "resolved"]);
+    thread::sleep(Duration::from_secs(3));
+    assert!(
+        flaky.states("CART", 200).is_empty() && flaky.states("CART", 502).iter().all(|it| it == "started")
+    );
+    assert!(filtered.states("ORDERS", 200).is_empty());
+    assert_eq!(steady.states("ORDERS", 200), ["started"]);
+}
+
+#[test]
+fn new_leader_resolves_an_alert_whose_delivery_was_never_recorded() {
+    let receiver = AlertReceiver::start(NO_RESPONSE);
+    let mut cluster = start_with_config(3, &receiver.table(), &[]);
+    let addr = cluster.addrs()[0];
+    report_status(addr, "ORDERS", "DOWN");
+    receiver.wait_for("ORDERS", NO_RESPONSE, &["started"]);
+    receiver.respond_with(502);
+    report_status(addr, "ORDERS", "UP");
+    let leader = cluster.leader();
+    cluster.nodes[leader].kill();
+    cluster.nodes[leader].start();
+    until_within(Duration::from_secs(150), "the resolution is attempted", || {
+        report_status(addr, "ORDERS", "UP");
+        let states = receiver.states("ORDERS", 502);
+        if states.iter().any(|it| it == "resolved") { Ok(()) } else { Err(format!("{states:?}")) }
+    });
+    // The ending must survive a restart of the whole cluster.
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    receiver.respond_with(200);
+    cluster.start_nodes();
+    receiver.wait_for("ORDERS", 200, &["resolved"]);
+    cluster.assert_states_equal();
+}
+
+#[test]
+fn alerts_are_delivered_in_format_7_and_resolved_after_the_upgrade() {
+    let receiver = AlertReceiver::start(404);
+    let mut cluster = start_with_config(1, &receiver.table(), &["--max-format=7"]);
+    let addr = cluster.addrs()[0];
+    for app in ["CART", "ORDERS"] {
+        report_status(addr, app, "DOWN");
+    }
+    receiver.wait_for("ORDERS", 404, &["started"]);
+    receiver.respond_with(200);
+    receiver.wait_for("CART", 200, &["started"]);
+    report_status(addr, "CART", "UP");
+    receiver.wait_for("CART", 200, &["started", "resolved"]);
+    receiver.wait_for("ORDERS", 200, &["started"]);
+
+    cluster.nodes[0].kill();
+    cluster.nodes[0].spec.extra_flags.pop();
+    cluster.start_nodes();
+    until("the format is raised", || {
+        let view = Request::get("/api/cluster").expect(addr).value();
+        if view["format"].as_u64() > Some(7) { Ok(()) } else { Err(view.to_string()) }
+    });
+    report_status(addr, "ORDERS", "UP");
+    receiver.wait_for("ORDERS", 200, &["started", "resolved"]);
+    assert_eq!(
+        receiver
+            .events
+            .lock()
+            .expect("lock poisoned")
+            .iter()
+            .filter(|(status, it)| *status == 200 && it["app"] == "ORDERS")
+            .count(),
+        2
+    );
+}
+
+#[test]
+fn webhook_is_reached_through_a_proxy_whose_password_is_not_logged() {
+    let proxy = TcpListener::bind("127.0.0.1:0").expect("bind");
+    let proxy_addr = proxy.local_addr().expect("local address");
+    let config = format!(
+        "[[webhook]]\nurl = 'http://hooks.invalid/'\nproxy_url = 'http://user:hunter2@{proxy_addr}'\n"
+    );
+    let exchange = thread::spawn(move || {
+        let respond = |status: &str| {
+            let (mut stream, mut connect) = (proxy.accept().expect("accept").0, [0; 1024]);
+            let length = stream.read(&mut connect).expect("read request");
+            write!(stream, "HTTP/1.1 {status}\r\n\r\n").expect("write response");
+            (stream, String::from_utf8_lossy(&connect[..length]).into_owned())
+        };
+        respond("407 Proxy Authentication Required");
+        let (tunnel, connect) = respond("200 OK");
+        (connect, read_request(&tunnel).1)
+    });
+    let cluster = start_with_config(1, &config, &[]);
+    report_status(cluster.addrs()[0], "ORDERS", "UP");
+    until("the event is delivered", || exchange.is_finished().then_some(()).ok_or(String::new()));
+    let (connect, body) = exchange.join().expect("proxy failed");
+    assert!(
+        connect.starts_with("CONNECT hooks.invalid:80 ") && connect.contains("Basic dXNlcjpodW50ZXIy"),
+        "{connect}"
+    );
+    assert_eq!(body["text"], "ORDERS/ORDERS is UP");
+    cluster.nodes[0].wait_for_log(&format!("through proxy {proxy_addr}"));
+    let log = cluster.nodes[0].log();
+    assert!(!log.contains("hunter2") && !log.contains("dXNlcjpodW50ZXIy"), "{log}");
 }

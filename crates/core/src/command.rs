@@ -274,6 +274,13 @@ impl Command {
                 format: RequiredFormat::AtLeast(StorageFormat::ALERTS),
                 counter: None,
             },
+            Command::UpdateAlert { update: AlertUpdate::SetDelivery { .. }, .. } => CommandProperties {
+                origin: None,
+                audit: None,
+                retry: RetryPolicy::Idempotent,
+                format: RequiredFormat::AtLeast(StorageFormat::ALERT_DELIVERIES),
+                counter: None,
+            },
             Command::UpdateAlert { .. } | Command::ClearApplication { .. } => CommandProperties {
                 origin: Some(Origin::Client),
                 audit: None,

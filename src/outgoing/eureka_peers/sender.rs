@@ -24,6 +24,7 @@ use super::renewals::RenewalScanner;
 use super::response::{BatchResult, FollowUp, SentItem, follow_up};
 use super::{EurekaPeer, QueueStatus};
 use crate::changes::{ChangeKind, FeedPosition};
+use crate::health::HealthMonitor;
 use crate::outgoing::{ChangeSink, run_blocking};
 use crate::raft::propose::{ClientConnection, Proposer, Submission, WriteMode};
 use crate::state_machine::StateMachine;
@@ -93,7 +94,12 @@ impl ChangeSink for EurekaPeer {
         1
     }
 
-    fn run<'s>(&'s self, machine: &'s StateMachine, proposer: &'s Proposer) -> BoxFuture<'s, ()> {
+    fn run<'s>(
+        &'s self,
+        machine: &'s StateMachine,
+        proposer: &'s Proposer,
+        _: &'s Arc<HealthMonitor>,
+    ) -> BoxFuture<'s, ()> {
         Box::pin(async move {
             let _guard = QueueStatusGuard(self);
             PeerSender::start(self, machine, proposer).await.run().await;

@@ -1,4 +1,4 @@
-//! Retry policy for webhook deliveries.
+//! Classifies webhook responses, and retries deliveries of instance changes.
 //!
 //! A rejected batch is split by application, so that one application's events cannot block the others.
 
@@ -99,7 +99,7 @@ async fn deliver(events: Vec<WebhookEvent>, sender: &impl WebhookSender) -> Deli
             }
             DeliveryFailureKind::Busy(wait) => (false, wait),
             DeliveryFailureKind::BadPayload => (true, Duration::ZERO),
-            DeliveryFailureKind::Other => (accepted_others, Duration::ZERO),
+            DeliveryFailureKind::NoResponse | DeliveryFailureKind::Other => (accepted_others, Duration::ZERO),
         };
         let timeout = DELIVERY_TIMEOUT + total_retry_after.min(MAX_RETRY_AFTER);
         if (is_event_specific && attempts >= MAX_REJECTED_ATTEMPTS) || started_at.elapsed() >= timeout {
@@ -176,10 +176,12 @@ pub(crate) enum DeliveryFailureKind {
     Busy(Duration),
     /// The receiver rejected the payload; resending it unchanged will not help.
     BadPayload,
-    /// The URL is wrong or was deleted, so a retry would not help.
+    /// The URL is wrong or was deleted.
     NotFound,
     /// 410 Gone: the receiver has unsubscribed.
     Gone,
+    /// The request may have been processed, but no response arrived.
+    NoResponse,
     /// The receiver is unreachable or returned another error.
     Other,
 }

@@ -5,6 +5,7 @@ use rs_registry_core::registry::{
     SelfPreservation, Severity,
 };
 use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::changes::{ChangeKind, ChangeRecord};
 use crate::config::WebhookEvents;
@@ -115,9 +116,6 @@ impl WebhookEvent {
 
     /// Returns the events for a change that match the subscription.
     pub(crate) fn from_change(recorded: &ChangeRecord, subscription: WebhookSubscription) -> Vec<Self> {
-        if matches!(recorded.kind, ChangeKind::Alert(_)) != subscription.is_for_alerts() {
-            return Vec::new();
-        }
         let (id, at_ms) = (recorded.id().to_string(), recorded.at_ms);
         match &recorded.kind {
             ChangeKind::Instance { key, before, after, outage, .. } => Self::from_instance_change(
@@ -132,20 +130,16 @@ impl WebhookEvent {
             ChangeKind::SelfPreservation { scope, active } => {
                 vec![Self::self_preservation(&id, at_ms, scope, active.as_ref())]
             }
-            ChangeKind::Alert(event) => {
-                event.iter().filter_map(|event| Self::alert(&id, at_ms, event, subscription)).collect()
-            }
+            ChangeKind::Alert(_) => Vec::new(),
         }
     }
 
-    pub(crate) fn alert(
-        id: &str,
-        at_ms: i64,
-        event: &AlertEvent,
-        subscription: WebhookSubscription,
-    ) -> Option<Self> {
+    /// Returns `None` if the subscription cannot express the transition.
+    pub(crate) fn alert(at_ms: i64, event: &AlertEvent, subscription: WebhookSubscription) -> Option<Self> {
         let AlertEvent { key, transition, notification } = event;
         let Notification { kind, severity, labels, since_ms, summary, description, next_step } = notification;
+        // Hash the key: it may contain characters that are invalid in a request ID.
+        let id = &format!("alert-{at_ms}-{:016x}", xxh3_64(format!("{key} {transition:?}").as_bytes()));
         let text = escape_for_chat(
             match transition {
                 AlertTransition::Started => {
@@ -256,13 +250,17 @@ pub(crate) fn batch_len(events: &[WebhookEvent]) -> usize {
     events.iter().take(MAX_BATCH_EVENTS).take_while(fits).count().max(1)
 }
 
-/// Returns the request ID that receivers use for deduplication. It covers the first and last event, so a
-/// longer batch with the same first event, such as one from a new leader, gets a different ID.
+/// Returns the request ID that receivers use for deduplication. It covers every event, because a retry or
+/// a new leader can batch them differently.
 pub(crate) fn request_id(events: &[WebhookEvent]) -> String {
     match events {
         [] => String::new(),
         [only] => only.id.clone(),
-        [first, .., last] => format!("{}_{}", first.id, last.id),
+        [first, last] => format!("{}_{}", first.id, last.id),
+        [first, .., last] => {
+            let ids: Vec<&str> = events.iter().map(|event| event.id.as_str()).collect();
+            format!("{}_{}_{:016x}", first.id, last.id, xxh3_64(ids.join(" ").as_bytes()))
+        }
     }
 }
 
@@ -388,6 +386,7 @@ mod tests {
         let large: Vec<WebhookEvent> = (0..5).map(|id| event(id, MAX_BATCH_BYTES / 2)).collect();
         assert_eq!(batch_len(&large), 2);
         assert_eq!(batch_len(&[event(0, MAX_BATCH_BYTES + 1)]), 1);
-        assert_eq!((request_id(&small[..1]), request_id(&small[..3])), ("0".to_owned(), "0_2".to_owned()));
+        assert_eq!((request_id(&small[..1]), request_id(&small[..2])), ("0".to_owned(), "0_1".to_owned()));
+        assert_ne!(request_id(&small[..4]), request_id(&[0, 1, 3].map(|id| event(id, 10))));
     }
 }

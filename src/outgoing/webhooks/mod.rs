@@ -1,9 +1,14 @@
-//! Delivers instance changes to the configured webhooks, and never contacts any other URL. The change feed
-//! serves as the delivery queue.
+//! Delivers instance changes and alerts to the configured webhooks, and never contacts any other URL.
+//!
+//! For instance changes, the change feed serves as the delivery queue. Alerts have no queue: `reconcile`
+//! computes what a receiver lacks, and `alerts` sends it.
 
+mod alerts;
 mod delivery;
 mod format;
+mod format_7;
 mod message;
+pub(crate) mod reconcile;
 mod resume;
 mod sender;
 
@@ -107,9 +112,13 @@ impl Webhook {
             let secrets = read_text_file(file, &name)?.parse();
             secrets.map_err(|source| WebhooksError::Secret { webhook: webhook(), source })
         });
-        let client = HttpClient::new(configured.ca_file.as_deref(), CONNECT_TIMEOUT)
-            .and_then(|client| client.preload_roots(slice::from_ref(&url)).map(|()| client))
-            .map_err(|source| WebhooksError::Client { webhook: webhook(), source: Box::new(source) })?;
+        let client = HttpClient::with_proxy(
+            configured.ca_file.as_deref(),
+            CONNECT_TIMEOUT,
+            configured.proxy_url.clone(),
+        )
+        .and_then(|client| client.preload_roots(slice::from_ref(&url)).map(|()| client))
+        .map_err(|source| WebhooksError::Client { webhook: webhook(), source: Box::new(source) })?;
         // Hash the URL: it may contain a secret, and the replicated state is displayed and backed up.
         let hash = xxh3_64(format!("{}{}", configured.url, configured.url_suffix).as_bytes());
         Ok(Self {

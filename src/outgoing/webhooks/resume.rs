@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use rs_registry_core::cluster::ClusterId;
 use rs_registry_core::registry::{
-    AlertEvent, AlertTransition, AppName, DELTA_RETENTION_MS, DeltaEntry, HealthState, InstanceId,
-    PreservationScope, Registration, Registry, SelfPreservation, Status,
+    AppName, DELTA_RETENTION_MS, DeltaEntry, InstanceId, PreservationScope, Registration, Registry,
+    SelfPreservation, Status,
 };
 use rs_registry_core::view::{AppView, View};
 use xxhash_rust::xxh3::xxh3_64;
@@ -29,7 +29,6 @@ struct RecentChanges {
     delivered_ms: i64,
     entries: Vec<RecentEntry>,
     self_preservation: Vec<(PreservationScope, SelfPreservation)>,
-    health: HealthState,
     view: Arc<View>,
     cluster: Option<ClusterId>,
 }
@@ -48,7 +47,6 @@ struct FeedCoverage {
     instances: HashMap<AppName, HashMap<InstanceId, Option<Status>>>,
     /// Scopes in which self-preservation was activated or deactivated.
     scopes: BTreeSet<PreservationScope>,
-    alert_keys: BTreeSet<Box<str>>,
 }
 
 /// Returns the initial progress of a webhook without a checkpoint, which normally receives only future
@@ -81,7 +79,6 @@ impl ResumePoint {
                 delivered_ms,
                 entries: entries.collect(),
                 self_preservation: scopes.map(|(scope, active)| (scope.clone(), *active)).collect(),
-                health: registry.health(),
                 view,
                 cluster: registry.cluster_id(),
             }
@@ -116,18 +113,6 @@ impl RecentChanges {
         // Hash the name: it may contain characters that are invalid in a request ID.
         let id_of =
             |since_ms: i64, name: &str| format!("recent-{since_ms}-{:016x}{mark}", xxh3_64(name.as_bytes()));
-        if subscription.is_for_alerts() {
-            let missed = self.health.alerts.iter().filter(|(key, record)| {
-                record.notified_ms > self.delivered_ms && !coverage.alert_keys.contains(&***key)
-            });
-            let events = missed.filter_map(|(key, record)| {
-                let notification = record.notification.clone()?;
-                let event =
-                    AlertEvent { key: (**key).into(), transition: AlertTransition::Started, notification };
-                WebhookEvent::alert(&id_of(record.notified_ms, key), record.notified_ms, &event, subscription)
-            });
-            return events.collect();
-        }
         let mut events = Vec::new();
         for RecentEntry { seq, change, current } in &self.entries {
             let outage = outages.get(seq).copied();
@@ -206,9 +191,7 @@ fn feed_coverage_after(changes: &ChangeFeed, mut position: FeedPosition) -> Feed
                 ChangeKind::SelfPreservation { scope, .. } => {
                     coverage.scopes.insert(scope.clone());
                 }
-                ChangeKind::Alert(event) => {
-                    coverage.alert_keys.extend(event.iter().map(|event| event.key.clone()))
-                }
+                ChangeKind::Alert(_) => {}
             }
         }
         if page.is_last {

@@ -1,6 +1,7 @@
 //! Subscribes to the change feed on behalf of one webhook and delivers its events.
 
 use std::future::pending;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hyper::Method;
 use hyper::header::{HeaderName, HeaderValue, USER_AGENT};
-use rs_registry_support::http_client::ClientRequest;
+use rs_registry_support::http_client::{ClientRequest, HttpClientError};
 use rs_registry_support::input::NamePattern;
 use rs_registry_support::metrics::WarningKind;
 use rs_registry_support::runtime::WallClock;
@@ -21,6 +22,7 @@ use super::message::{WebhookEvent, request_id};
 use super::resume::{ResumePoint, initial_progress};
 use super::{CHECKPOINT_INTERVAL, Webhook};
 use crate::changes::PositionOutOfRange;
+use crate::health::HealthMonitor;
 use crate::outgoing::{ChangeSink, run_blocking};
 use crate::raft::propose::Proposer;
 use crate::state_machine::StateMachine;
@@ -51,10 +53,19 @@ impl ChangeSink for Webhook {
         CHECKPOINT_INTERVAL.as_millis() as i64
     }
 
-    fn run<'s>(&'s self, machine: &'s StateMachine, _: &'s Proposer) -> BoxFuture<'s, ()> {
+    fn run<'s>(
+        &'s self,
+        machine: &'s StateMachine,
+        proposer: &'s Proposer,
+        health: &'s Arc<HealthMonitor>,
+    ) -> BoxFuture<'s, ()> {
         Box::pin(async move {
             let _guard = ClearWarningOnDrop(self);
-            self.deliver_changes(machine).await;
+            if self.subscription.is_for_alerts() {
+                self.deliver_alerts(machine, proposer, health).await;
+            } else {
+                self.deliver_changes(machine).await;
+            }
             tracing::warn!(
                 webhook = self.name,
                 "webhook returned 410 Gone; this node has stopped delivery. Remove it from the \
@@ -139,13 +150,11 @@ impl Webhook {
         events: Vec<WebhookEvent>,
         applications: &[NamePattern],
     ) -> impl Iterator<Item = WebhookEvent> {
-        let is_match = |event: &WebhookEvent| match &event.application {
-            Some(application) if !applications.is_empty() => {
-                applications.iter().any(|pattern| pattern.matches(application))
-            }
-            _ => true,
-        };
-        events.into_iter().filter(is_match)
+        events.into_iter().filter(|event| Self::selects(applications, event.application.as_deref()))
+    }
+
+    pub(super) fn selects(patterns: &[NamePattern], application: Option<&str>) -> bool {
+        patterns.is_empty() || application.is_none_or(|name| patterns.iter().any(|it| it.matches(name)))
     }
 }
 
@@ -165,7 +174,12 @@ impl WebhookSender for Webhook {
         }
         let request = request.body("application/json", body);
         let response = self.client.status(request, RESPONSE_TIMEOUT, MAX_RESPONSE_BYTES).await;
-        check_response(&response.map_err(|error| failed(error.to_string()))?)?;
+        check_response(&response.map_err(|error| match error {
+            HttpClientError::Timeout { .. } | HttpClientError::ConnectionClosed { .. } => {
+                DeliveryFailure { kind: DeliveryFailureKind::NoResponse, reason: error.to_string() }
+            }
+            _ => failed(error.to_string()),
+        })?)?;
         self.counts.events.inc_by(events.len() as u64);
         self.set_warning(None);
         Ok(())

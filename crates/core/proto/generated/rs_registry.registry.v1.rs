@@ -296,6 +296,40 @@ pub struct AlertRecord {
     pub silence: ::core::option::Option<AlertSilence>,
     #[prost(string, optional, tag = "5")]
     pub application: ::core::option::Option<::prost::alloc::string::String>,
+    /// The remaining fields are absent before format 8.
+    #[prost(bool, tag = "6")]
+    pub is_downgraded: bool,
+    /// sorted by receiver
+    #[prost(message, repeated, tag = "7")]
+    pub deliveries: ::prost::alloc::vec::Vec<ReceiverDelivery>,
+    #[prost(message, optional, tag = "8")]
+    pub ending: ::core::option::Option<AlertEnding>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReceiverDelivery {
+    #[prost(string, tag = "1")]
+    pub receiver: ::prost::alloc::string::String,
+    /// absent in a command: removes the delivery
+    #[prost(message, optional, tag = "2")]
+    pub delivery: ::core::option::Option<AlertDelivery>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlertDelivery {
+    #[prost(sint64, tag = "1")]
+    pub notified_ms: i64,
+    #[prost(enumeration = "Severity", tag = "2")]
+    pub severity: i32,
+    #[prost(bool, tag = "3")]
+    pub is_confirmed: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlertEnding {
+    #[prost(message, optional, tag = "1")]
+    pub notification: ::core::option::Option<Notification>,
+    #[prost(bool, tag = "2")]
+    pub is_resolved: bool,
+    #[prost(sint64, tag = "3")]
+    pub at_ms: i64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Notification {
@@ -491,7 +525,7 @@ pub struct AcknowledgeLegacyAlert {
 pub struct UpdateAlert {
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    #[prost(oneof = "update_alert::Update", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "update_alert::Update", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub update: ::core::option::Option<update_alert::Update>,
 }
 /// Nested message and enum types in `UpdateAlert`.
@@ -510,6 +544,9 @@ pub mod update_alert {
         Silence(super::SilenceAlert),
         #[prost(message, tag = "7")]
         Unsilence(super::UnsilenceAlert),
+        /// from format 8
+        #[prost(message, tag = "8")]
+        SetDelivery(super::ReceiverDelivery),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,5 +1,5 @@
-//! Replicated alert state: the last notification, the acknowledgment and the silence. The leader decides
-//! which alerts fire; see the server's `health` module.
+//! Replicated alert state: the last notification, what each webhook received, the acknowledgment and the
+//! silence. The leader decides which alerts fire; see the server's `health` module.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,9 @@ use crate::cluster::StorageFormat;
 
 /// The label that ties an alert to an application, for permissions and routing.
 pub const APPLICATION_LABEL: &str = "application";
+
+/// Twice the number of webhooks that can be configured, so that all of them can be replaced together.
+pub(super) const MAX_ALERT_RECEIVERS: usize = 16;
 
 /// Ordered by importance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -66,12 +69,37 @@ pub struct AlertSilence {
     pub max_severity: Option<Severity>,
 }
 
+/// The last notification of a firing alert that was sent to one webhook.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AlertDelivery {
+    /// The record's `notified_ms` at the time.
+    pub notified_ms: i64,
+    pub severity: Severity,
+    /// If false, the receiver may or may not consider the alert to be firing.
+    pub is_confirmed: bool,
+}
+
+/// How an alert ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlertEnding {
+    pub notification: Notification,
+    /// If false, the alert was dropped.
+    pub is_resolved: bool,
+    pub at_ms: i64,
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AlertRecord {
     /// The latest notification that the leader recorded. `None` unless the alert is firing.
     pub notification: Option<Notification>,
-    /// When webhooks were last notified.
+    /// When `notification` was recorded.
     pub notified_ms: i64,
+    /// Whether `notification` lowered the severity. Always false before [`StorageFormat::ALERT_DELIVERIES`].
+    pub is_downgraded: bool,
+    /// The webhooks that received this alert but not its ending, by checkpoint key.
+    pub deliveries: BTreeMap<String, AlertDelivery>,
+    /// Retained until `deliveries` is empty or the alert fires again.
+    pub ending: Option<AlertEnding>,
     pub acknowledgment: Option<Acknowledgment>,
     /// Outlives the alert, so that it also covers a recurrence.
     pub silence: Option<AlertSilence>,
@@ -105,6 +133,12 @@ pub enum AlertUpdate {
     Unsilence,
     /// Removes the silence if it has expired.
     ExpireSilence,
+    /// Records what a webhook received. `None` means that it does not consider the alert to be firing.
+    /// Ignored before [`StorageFormat::ALERT_DELIVERIES`].
+    SetDelivery {
+        receiver: String,
+        delivery: Option<AlertDelivery>,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -131,8 +165,17 @@ impl AlertRecord {
         self.silence.as_ref().filter(|silence| now_ms < silence.until_ms)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.notification.is_none() && self.acknowledgment.is_none() && self.silence.is_none()
+    /// The delivery of the current notification. `None` unless the alert is firing.
+    pub fn delivery(&self, is_confirmed: bool) -> Option<AlertDelivery> {
+        let severity = self.notification.as_ref()?.severity;
+        Some(AlertDelivery { notified_ms: self.notified_ms, severity, is_confirmed })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.notification.is_none()
+            && self.ending.is_none()
+            && self.acknowledgment.is_none()
+            && self.silence.is_none()
     }
 
     /// Eviction priority: when the store is full, the lowest value is evicted first. Critical alerts rank
@@ -146,7 +189,7 @@ impl AlertRecord {
         )
     }
 
-    pub(super) fn apply(
+    pub fn apply(
         &mut self,
         update: AlertUpdate,
         author: &Author,
@@ -163,6 +206,11 @@ impl AlertRecord {
                 {
                     self.acknowledgment = None;
                 }
+                self.is_downgraded = false;
+                if self.ending.take().is_some() {
+                    // A receiver may have accepted the ending without that being recorded yet.
+                    self.deliveries.values_mut().for_each(|it| it.is_confirmed = false);
+                }
                 let is_new = self.notification.replace(notification.clone()).is_none();
                 return Some((
                     if is_new { AlertTransition::Started } else { AlertTransition::Escalated },
@@ -172,18 +220,25 @@ impl AlertRecord {
             AlertUpdate::Downgrade(lower) => {
                 *self.notification.as_mut()? = (*lower).clone();
                 self.notified_ms = now_ms;
+                self.is_downgraded = has_deliveries;
                 return Some((AlertTransition::Downgraded, *lower));
             }
             AlertUpdate::End { resolution } => {
                 self.acknowledgment = None;
                 let last = self.notification.take()?;
-                return Some(match resolution {
+                let is_resolved = resolution.is_some();
+                let (transition, notification) = match resolution {
                     Some(summary) => {
                         let (description, next_step) = Default::default();
                         (AlertTransition::Resolved, Notification { summary, description, next_step, ..last })
                     }
                     None => (AlertTransition::Dropped, last),
-                });
+                };
+                if !self.deliveries.is_empty() {
+                    self.ending =
+                        Some(AlertEnding { notification: notification.clone(), is_resolved, at_ms: now_ms });
+                }
+                return Some((transition, notification));
             }
             AlertUpdate::Acknowledge { who } => {
                 self.acknowledgment = who.map(|who| Acknowledgment { who, since_ms: now_ms });
@@ -197,7 +252,27 @@ impl AlertRecord {
             }
             AlertUpdate::Unsilence => self.silence = None,
             AlertUpdate::ExpireSilence => self.silence = self.active_silence(now_ms).cloned(),
+            AlertUpdate::SetDelivery { receiver, delivery } if has_deliveries => {
+                self.set_delivery(receiver, delivery)
+            }
+            AlertUpdate::SetDelivery { .. } => {}
         }
         None
+    }
+
+    pub fn set_delivery(&mut self, receiver: String, delivery: Option<AlertDelivery>) {
+        self.deliveries.remove(&receiver);
+        if let Some(delivery) = delivery.filter(|_| self.notification.is_some() || self.ending.is_some()) {
+            if self.deliveries.len() >= MAX_ALERT_RECEIVERS {
+                // A webhook that is still configured is notified again, which evicts the next one.
+                let oldest =
+                    self.deliveries.iter().min_by_key(|(_, it)| it.notified_ms).map(|(key, _)| key.clone());
+                self.deliveries.retain(|key, _| Some(key) != oldest.as_ref());
+            }
+            self.deliveries.insert(receiver, delivery);
+        }
+        if self.deliveries.is_empty() {
+            self.ending = None;
+        }
     }
 }

@@ -160,6 +160,9 @@ impl Registry {
         if self.format < StorageFormat::ALERTS && to >= StorageFormat::ALERTS {
             self.migrate_to_alerts();
         }
+        if self.format < StorageFormat::ALERT_DELIVERIES && to >= StorageFormat::ALERT_DELIVERIES {
+            self.migrate_to_deliveries();
+        }
         self.format = self.format.max(to);
         if self.format >= StorageFormat::SHARED_ADDRESSES {
             self.instances.retire_address_index();

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use super::alert_record::{Acknowledgment, AlertRecord, AlertSilence, AlertUpdate, Notification, Severity};
+use super::alert_record::{
+    Acknowledgment, AlertDelivery, AlertEnding, AlertRecord, AlertSilence, AlertUpdate, Notification,
+    Severity,
+};
 use super::app_history::{AppHistory, Exit, ExpiredInstance};
 use super::health_state::HealthRecord;
 use super::instance_message::DecodeError;
@@ -95,8 +98,27 @@ impl TryFrom<message::AppHistory> for AppHistory {
 
 impl From<&AlertRecord> for message::AlertRecord {
     fn from(record: &AlertRecord) -> Self {
-        let AlertRecord { notification, notified_ms, acknowledgment, silence, application } = record.clone();
+        let AlertRecord {
+            notification,
+            notified_ms,
+            acknowledgment,
+            silence,
+            application,
+            is_downgraded,
+            deliveries,
+            ending,
+        } = record.clone();
         Self {
+            is_downgraded,
+            deliveries: deliveries
+                .into_iter()
+                .map(|(receiver, it)| encode_delivery(receiver, Some(it)))
+                .collect(),
+            ending: ending.map(|AlertEnding { notification, is_resolved, at_ms }| message::AlertEnding {
+                notification: Some(notification.into()),
+                is_resolved,
+                at_ms,
+            }),
             notification: notification.map(Into::into),
             notified_ms,
             acknowledgment: acknowledgment
@@ -119,8 +141,24 @@ impl TryFrom<message::AlertRecord> for AlertRecord {
     type Error = DecodeError;
 
     fn try_from(record: message::AlertRecord) -> Result<Self, DecodeError> {
-        let message::AlertRecord { notification, notified_ms, acknowledgment, silence, application } = record;
+        let message::AlertRecord {
+            notification,
+            notified_ms,
+            acknowledgment,
+            silence,
+            application,
+            is_downgraded,
+            deliveries,
+            ending,
+        } = record;
+        let delivery = |message::ReceiverDelivery { receiver, delivery }| {
+            let delivery = delivery.ok_or(DecodeError::Missing("an alert delivery"))?;
+            Ok::<_, DecodeError>((receiver, AlertDelivery::try_from(delivery)?))
+        };
         Ok(Self {
+            is_downgraded,
+            deliveries: deliveries.into_iter().map(delivery).collect::<Result<_, _>>()?,
+            ending: ending.map(AlertEnding::try_from).transpose()?,
             notification: notification.map(Notification::try_from).transpose()?,
             notified_ms,
             acknowledgment: acknowledgment
@@ -138,6 +176,32 @@ impl TryFrom<message::AlertSilence> for AlertSilence {
         let message::AlertSilence { who, reason, since_ms, until_ms, max_severity } = silence;
         let max_severity = max_severity.map(decode_severity).transpose()?;
         Ok(Self { who, reason, since_ms, until_ms, max_severity })
+    }
+}
+
+impl TryFrom<message::AlertEnding> for AlertEnding {
+    type Error = DecodeError;
+
+    fn try_from(ending: message::AlertEnding) -> Result<Self, DecodeError> {
+        let message::AlertEnding { notification, is_resolved, at_ms } = ending;
+        let notification = notification.ok_or(DecodeError::Missing("a notification"))?.try_into()?;
+        Ok(Self { notification, is_resolved, at_ms })
+    }
+}
+
+fn encode_delivery(receiver: String, delivery: Option<AlertDelivery>) -> message::ReceiverDelivery {
+    let delivery = delivery.map(|AlertDelivery { notified_ms, severity, is_confirmed }| {
+        message::AlertDelivery { notified_ms, severity: encode_severity(severity), is_confirmed }
+    });
+    message::ReceiverDelivery { receiver, delivery }
+}
+
+impl TryFrom<message::AlertDelivery> for AlertDelivery {
+    type Error = DecodeError;
+
+    fn try_from(delivery: message::AlertDelivery) -> Result<Self, DecodeError> {
+        let message::AlertDelivery { notified_ms, severity, is_confirmed } = delivery;
+        Ok(Self { notified_ms, severity: decode_severity(severity)?, is_confirmed })
     }
 }
 
@@ -192,6 +256,9 @@ impl From<AlertUpdate> for Update {
             }
             AlertUpdate::Unsilence => Self::Unsilence(message::UnsilenceAlert { only_if_expired: false }),
             AlertUpdate::ExpireSilence => Self::Unsilence(message::UnsilenceAlert { only_if_expired: true }),
+            AlertUpdate::SetDelivery { receiver, delivery } => {
+                Self::SetDelivery(encode_delivery(receiver, delivery))
+            }
         }
     }
 }
@@ -211,6 +278,9 @@ impl TryFrom<Update> for AlertUpdate {
             }
             Update::Unsilence(message::UnsilenceAlert { only_if_expired: false }) => Self::Unsilence,
             Update::Unsilence(message::UnsilenceAlert { only_if_expired: true }) => Self::ExpireSilence,
+            Update::SetDelivery(message::ReceiverDelivery { receiver, delivery }) => {
+                Self::SetDelivery { receiver, delivery: delivery.map(AlertDelivery::try_from).transpose()? }
+            }
         })
     }
 }

@@ -10,7 +10,7 @@ use super::lane::LaneApp;
 use super::lease::Registration;
 use super::name::{AppName, InstanceKey};
 use super::state_hash::health_record_hash;
-use super::{Change, ChangeCause, CommandOutcome, Registry};
+use super::{Change, ChangeCause, CommandOutcome, Registry, WEBHOOK_PROGRESS_PREFIX};
 use crate::cluster::StorageFormat;
 
 pub const MAX_ALERT_RECORDS: usize = 10_000;
@@ -234,6 +234,22 @@ impl Registry {
         self.hash.remove(health_record_hash(&self.health.record(&record.key())));
         self.hash.add(health_record_hash(&record));
         self.health.put(record);
+    }
+
+    /// Derives the deliveries of firing alerts from the webhooks' checkpoints, so that their endings are sent.
+    pub(super) fn migrate_to_deliveries(&mut self) {
+        for (key, record) in self.health.alerts.clone() {
+            let mut record = Arc::unwrap_or_clone(record);
+            for (receiver, checkpoint_ms) in &self.peer_progress {
+                if receiver.starts_with(WEBHOOK_PROGRESS_PREFIX) {
+                    record.set_delivery(
+                        receiver.to_string(),
+                        record.delivery(record.notified_ms <= *checkpoint_ms),
+                    );
+                }
+            }
+            self.put_health(HealthRecord::Alert(key, Some(record.into())));
+        }
     }
 
     /// Migrates the format 6 records and creates a history for every registered application.

@@ -39,8 +39,8 @@ use std::sync::Arc;
 
 pub use address::parse_address;
 pub use alert_record::{
-    APPLICATION_LABEL, Acknowledgment, AlertEvent, AlertRecord, AlertSilence, AlertTransition, AlertUpdate,
-    Notification, Severity,
+    APPLICATION_LABEL, Acknowledgment, AlertDelivery, AlertEnding, AlertEvent, AlertRecord, AlertSilence,
+    AlertTransition, AlertUpdate, Notification, Severity,
 };
 pub use app_history::{AppHistory, ExpiredInstance, MIN_INSTANCES_KEY, RECENT_WINDOW_MS, STARTUP_GRACE_MS};
 pub use apply::{CommandOutcome, MAX_CONFLICT_BYTES, limit_conflict_documents};

@@ -1,6 +1,7 @@
 //! A general-purpose HTTP and HTTPS client with connection pooling, per-request timeouts and response size
 //! limits.
 
+mod connector;
 mod server_url;
 
 use std::error::Error;
@@ -15,7 +16,6 @@ use hyper::body::Incoming;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Response, StatusCode};
 use hyper_rustls::{ConfigBuilderExt, HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::TokioExecutor;
 use rustls::client::WantsClientCert;
@@ -27,9 +27,10 @@ use rustls::{
 };
 use tokio::time::timeout;
 
+use self::connector::{Connector, ProxyFailure};
+pub use self::connector::{ProxyUrl, ProxyUrlError};
 pub use self::server_url::{ServerUrl, ServerUrlError};
 use crate::input::{FileReadError, MAX_FILE_BYTES, Reloading, gunzip};
-use crate::runtime::BoundedResolver;
 use crate::tls;
 
 /// How long [`HttpClient::status`] keeps draining the body after the response headers arrive.
@@ -44,10 +45,10 @@ pub struct HttpClient {
     plain: HyperClient,
     /// Initialized on the first HTTPS request, because loading the system's root certificates is slow.
     https: Arc<OnceLock<Reloading<HyperClient>>>,
-    connect_timeout: Duration,
+    connector: Connector,
 }
 
-type HyperClient = Client<HttpsConnector<HttpConnector<BoundedResolver>>, Full<Bytes>>;
+type HyperClient = Client<HttpsConnector<Connector>, Full<Bytes>>;
 
 #[derive(Debug, Clone)]
 pub struct ClientRequest<'u> {
@@ -117,20 +118,31 @@ impl HttpClient {
     /// Creates a client that trusts the CAs in `ca_file`, or the system's root certificates if it is `None`.
     /// `ca_file` is reloaded when it changes, and later requests then use new connections.
     pub fn new(ca_file: Option<&Path>, connect_timeout: Duration) -> Result<Self, HttpClientError> {
-        let plain = hyper_client(without_roots()?, connect_timeout);
+        Self::with_proxy(ca_file, connect_timeout, None)
+    }
+
+    /// Like [`Self::new`], but tunnels HTTP and HTTPS requests through `proxy`, which also resolves their hosts.
+    pub fn with_proxy(
+        ca_file: Option<&Path>,
+        connect_timeout: Duration,
+        proxy: Option<ProxyUrl>,
+    ) -> Result<Self, HttpClientError> {
+        let connector = Connector::new(connect_timeout, proxy);
+        let plain = hyper_client(without_roots()?, &connector);
         let https = match ca_file {
-            Some(ca_file) => OnceLock::from(trusting_ca_file(ca_file, connect_timeout)?),
+            Some(ca_file) => OnceLock::from(trusting_ca_file(ca_file, connector.clone())?),
             None => OnceLock::new(),
         };
-        Ok(Self { plain, https: Arc::new(https), connect_timeout })
+        Ok(Self { plain, https: Arc::new(https), connector })
     }
 
     /// Creates a client that skips certificate verification. Meant for servers on this host, whose
     /// certificates only cover their external names.
     pub fn without_verification(connect_timeout: Duration) -> Result<Self, HttpClientError> {
-        let client = hyper_client(insecure_skip_verify()?, connect_timeout);
+        let connector = Connector::new(connect_timeout, None);
+        let client = hyper_client(insecure_skip_verify()?, &connector);
         let https = OnceLock::from(Reloading::fixed(client.clone()));
-        Ok(Self { plain: client, https: Arc::new(https), connect_timeout })
+        Ok(Self { plain: client, https: Arc::new(https), connector })
     }
 
     /// Eagerly loads the system's root certificates if any of `urls` needs them, so that the cost and any
@@ -204,13 +216,16 @@ impl HttpClient {
         if let Some(https) = self.https.get() {
             return Ok(Some(https.current()));
         }
-        let client = hyper_client(from_system_roots()?, self.connect_timeout);
+        let client = hyper_client(from_system_roots()?, &self.connector);
         Ok(Some(self.https.get_or_init(|| Reloading::fixed(client)).current()))
     }
 }
 
 /// Maps a transport error to the most specific [`HttpClientError`].
 fn classify_error(authority: String, source: legacy::Error) -> HttpClientError {
+    if let Some(failure) = source.source().and_then(|cause| cause.downcast_ref::<ProxyFailure>()) {
+        return HttpClientError::Proxy { authority, problem: failure.to_string(), source };
+    }
     if tls::is_plaintext_peer(&source) {
         return HttpClientError::NotHttps { authority };
     }
@@ -254,12 +269,9 @@ pub async fn read_response(
     Ok(ClientResponse { status: head.status, headers: head.headers, body })
 }
 
-fn hyper_client(trust: ClientConfig, connect_timeout: Duration) -> HyperClient {
-    let mut connector = HttpConnector::new_with_resolver(BoundedResolver::default());
-    connector.set_connect_timeout(Some(connect_timeout));
-    connector.enforce_http(false);
+fn hyper_client(trust: ClientConfig, connector: &Connector) -> HyperClient {
     let builder = HttpsConnectorBuilder::new().with_tls_config(trust).https_or_http().enable_http1();
-    Client::builder(TokioExecutor::new()).build(builder.wrap_connector(connector))
+    Client::builder(TokioExecutor::new()).build(builder.wrap_connector(connector.clone()))
 }
 
 /// Why a request produced no response. Messages identify the server by host and port, never with credentials.
@@ -268,6 +280,11 @@ pub enum HttpClientError {
     /// The request was not sent.
     #[error("cannot reach {authority}; check that it is running and that the URL is correct")]
     Connect { authority: String, source: legacy::Error },
+    /// The request was not sent.
+    #[error(
+        "cannot reach {authority} through {problem}; check proxy_url, its credentials, and that the proxy allows CONNECT to this port"
+    )]
+    Proxy { authority: String, problem: String, source: legacy::Error },
     /// The request was not sent: the server does not speak TLS.
     #[error("{authority} speaks HTTP, not HTTPS; use http:// in its URL")]
     NotHttps { authority: String },
@@ -304,14 +321,11 @@ pub enum HttpClientError {
 
 /// Trusts the CA certificates in `ca_file`. A reload replaces the connection pool too, so that no connection
 /// outlives the CA that it was verified with.
-fn trusting_ca_file(
-    ca_file: &Path,
-    connect_timeout: Duration,
-) -> Result<Reloading<HyperClient>, HttpClientError> {
+fn trusting_ca_file(ca_file: &Path, connector: Connector) -> Result<Reloading<HyperClient>, HttpClientError> {
     let file = ca_file.to_owned();
     let client = Reloading::new("CA file", vec![file.clone()], MAX_FILE_BYTES, move |contents| {
         let roots = tls::parse_roots(&file, &contents.concat())?;
-        Ok(hyper_client(without_client_cert(builder()?.with_root_certificates(roots)), connect_timeout))
+        Ok(hyper_client(without_client_cert(builder()?.with_root_certificates(roots)), &connector))
     });
     client.map_err(|error| match error.downcast() {
         Ok(FileReadError { file, source }) => HttpClientError::CaFile { file, source },

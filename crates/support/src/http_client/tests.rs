@@ -245,3 +245,78 @@ async fn ca_file_is_loaded_eagerly() {
         .preload_roots(&["https://registry".parse().expect("valid URL")])
         .expect("system roots are not needed");
 }
+
+/// Starts a proxy that accepts one tunnel and serves it itself. Returns its URL and the `CONNECT` request.
+async fn mock_proxy(tls: Option<TlsAcceptor>) -> (ProxyUrl, tokio::task::JoinHandle<String>) {
+    async fn exchange(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, response: &[u8]) -> String {
+        let mut request = vec![0; 4096];
+        let read = stream.read(&mut request).await.expect("read request");
+        stream.write_all(response).await.expect("write response");
+        stream.flush().await.expect("flush");
+        String::from_utf8_lossy(&request[..read]).into_owned()
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+    let url = format!("http://user:pw@{}", listener.local_addr().expect("local address"));
+    let connect = tokio::spawn(async move {
+        let (mut stream, _) = listener.accept().await.expect("accept");
+        let connect = exchange(&mut stream, b"HTTP/1.1 200 OK\r\n\r\n").await;
+        let request = match tls {
+            Some(tls) => exchange(tls.accept(stream).await.expect("handshake"), &ok("", b"")).await,
+            None => exchange(stream, &ok("", b"")).await,
+        };
+        assert!(request.starts_with("GET /hook ") && !request.contains("dXNlcjpwdw"), "{request}");
+        connect
+    });
+    (url.parse().expect("valid URL"), connect)
+}
+
+#[tokio::test]
+async fn tunnels_http_and_https_through_a_proxy() {
+    let (authority, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca_file, issued) = (dir.path().join("ca.pem"), authority.issue("hooks.invalid"));
+    std::fs::write(&ca_file, authority.pem()).expect("write CA file");
+    let cert = CertificateDer::from_pem_slice(issued.cert.as_bytes()).expect("parse certificate");
+    let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("parse key");
+    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .and_then(|config| config.with_no_client_auth().with_single_cert(vec![cert], key));
+    let tls = TlsAcceptor::from(Arc::new(config.expect("valid TLS config")));
+    for (url, port) in
+        [("http://hooks.invalid", 80), ("http://hooks.invalid:81", 81), ("https://hooks.invalid", 443)]
+    {
+        let url: ServerUrl = url.parse().expect("valid URL");
+        let (proxy, connect) = mock_proxy(url.is_https().then(|| tls.clone())).await;
+        let client = HttpClient::with_proxy(Some(&ca_file), TIMEOUT, Some(proxy)).expect("create client");
+        let response =
+            client.status(ClientRequest::new(Method::GET, &url, "/hook"), TIMEOUT, MAX_BYTES).await;
+        assert_eq!(response.expect("request failed").status, StatusCode::OK);
+        let connect = connect.await.expect("proxy failed");
+        assert!(connect.starts_with(&format!("CONNECT hooks.invalid:{port} ")), "{connect}");
+        assert!(connect.contains("Proxy-Authorization: Basic dXNlcjpwdw==\r\n"), "{connect}");
+    }
+}
+
+#[tokio::test]
+async fn proxy_failure_names_the_proxy_without_its_credentials() {
+    let (proxy, _requests) =
+        mock_server(b"HTTP/1.1 407 Proxy Authentication Required\r\n\r\n".to_vec()).await;
+    let proxy_url = format!("http://user:hunter2@{}", proxy.authority()).parse().expect("valid URL");
+    let client = HttpClient::with_proxy(None, TIMEOUT, Some(proxy_url)).expect("create client");
+    let url = "http://hooks.invalid".parse().expect("valid URL");
+    let error = client
+        .status(ClientRequest::new(Method::GET, &url, "/"), TIMEOUT, MAX_BYTES)
+        .await
+        .expect_err("proxy rejects the tunnel");
+    let text = format!("{error} {error:?} {client:?}");
+    assert!(
+        text.starts_with(&format!("cannot reach hooks.invalid through proxy {}", proxy.authority())),
+        "{text}"
+    );
+    assert!(
+        text.contains("authorization required") && !text.contains("hunter2") && !text.contains("dXNlc"),
+        "{text}"
+    );
+    for invalid in ["proxy:3128", "https://proxy", "socks5://proxy", "http://proxy/path"] {
+        assert_eq!(invalid.parse::<ProxyUrl>(), Err(ProxyUrlError), "{invalid}");
+    }
+}

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use crate::cluster::{ClusterId, StorageFormat};
 use crate::command::Command;
 use crate::encoding::EncodedCommands;
+use crate::registry::alert_record::MAX_ALERT_RECEIVERS;
 use crate::registry::arbitrary::{START_MS, entries, key_of, plain_instance};
 use crate::registry::health_state::MAX_IDLE_HISTORIES;
 use crate::registry::*;
@@ -152,6 +153,49 @@ fn ending_an_alert_clears_the_acknowledgment_but_keeps_the_silence() {
     assert!(record.notification.is_none() && record.acknowledgment.is_none() && record.silence.is_some());
     apply(&mut registry, &update("key", AlertUpdate::Unsilence));
     assert!(registry.health().alerts.is_empty());
+}
+
+#[test]
+fn severity_limit_and_escalation_rule_apply_from_format_8() {
+    for (format, applies) in [(StorageFormat::ALERTS, false), (StorageFormat::ALERT_DELIVERIES, true)] {
+        let (mut registry, max_severity) = (registry(format), Some(Severity::Warning));
+        for change in [
+            AlertUpdate::Fire(notification(Severity::Warning)),
+            AlertUpdate::Acknowledge { who: Some("Ann".to_owned()) },
+            AlertUpdate::Silence { duration_ms: 1000, application: None, max_severity },
+            AlertUpdate::Fire(notification(Severity::Warning)),
+        ] {
+            apply(&mut registry, &update("key", change));
+        }
+        assert!(registry.health().alerts["key"].acknowledgment.is_some());
+        apply(&mut registry, &update("key", AlertUpdate::Fire(notification(Severity::Critical))));
+        let record = registry.health().alerts["key"].clone();
+        assert_eq!(record.acknowledgment.is_none(), applies);
+        assert_eq!(record.silence.as_ref().unwrap().max_severity, max_severity.filter(|_| applies));
+    }
+}
+
+#[test]
+fn deliveries_are_bounded_and_stored_with_the_ending() {
+    let mut registry = registry(StorageFormat::ALERT_DELIVERIES);
+    apply(&mut registry, &update("key", AlertUpdate::Fire(notification(Severity::Critical))));
+    apply(&mut registry, &update("key", AlertUpdate::Downgrade(notification(Severity::Warning))));
+    let delivery = registry.health().alerts["key"].delivery(true);
+    for number in 0..=MAX_ALERT_RECEIVERS {
+        apply(
+            &mut registry,
+            &update("key", AlertUpdate::SetDelivery { receiver: number.to_string(), delivery }),
+        );
+    }
+    apply(&mut registry, &update("key", AlertUpdate::End { resolution: Some("recovered".to_owned()) }));
+    let record = registry.health().alerts["key"].clone();
+    assert_eq!(record.deliveries.len(), MAX_ALERT_RECEIVERS);
+    assert_eq!(record.ending.as_ref().unwrap().notification.summary, "recovered");
+    let stored = registry.health().records().next().unwrap();
+    assert_eq!(
+        HealthRecord::try_from(crate::encoding::message::HealthRecord::from(&stored)).unwrap(),
+        stored
+    );
 }
 
 #[test]

@@ -1,0 +1,286 @@
+//! Sends a webhook its pending alert messages. Each request is built from a new evaluation, so a retry never
+//! carries a stale message, and nothing is dropped.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{AlertUpdate, HealthState, Registry};
+use rs_registry_support::input::NamePattern;
+use tokio::time::{Instant, sleep};
+
+use super::delivery::{DeliveryFailureKind, WebhookSender};
+use super::format_7::{self, LocalRecords};
+use super::message::{WebhookEvent, batch_len};
+use super::reconcile::{PendingMessage, difference, pending, pending_among};
+use super::{Webhook, Webhooks};
+use crate::health::HealthMonitor;
+use crate::outgoing::run_blocking;
+use crate::raft::propose::{Proposer, Submission};
+use crate::state_machine::StateMachine;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// With jitter and the timeout of a hung request, a retry follows well within a minute.
+const MAX_BACKOFF: Duration = Duration::from_secs(15);
+/// A request is rebuilt if recording the attempt took longer, such as during a quorum loss.
+const MAX_MESSAGE_AGE: Duration = Duration::from_secs(5);
+const MAX_UPDATES_PER_ENTRY: usize = 100;
+/// Also the delay after an election, so that a brief leader with an older configuration removes nothing.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Webhook {
+    /// Delivers alerts until the receiver returns 410 Gone.
+    pub(super) async fn deliver_alerts(
+        &self,
+        machine: &StateMachine,
+        proposer: &Proposer,
+        health: &Arc<HealthMonitor>,
+    ) {
+        let (state, receiver) = (machine.clone(), self.progress_key.clone());
+        let mut local = run_blocking(move || LocalRecords::resume(&state, &receiver)).await;
+        let mut retries = RetrySchedule::default();
+        loop {
+            let (state, health, receiver) = (machine.clone(), health.clone(), self.progress_key.clone());
+            let (messages, delivered_ms);
+            let applications = self.applications.clone();
+            (messages, delivered_ms, local) =
+                run_blocking(move || plan(local, &state, &health, &receiver, &applications)).await;
+            self.delivered_ms.store(delivered_ms, Ordering::Relaxed);
+            let planned_at = Instant::now();
+            let (mut due, mut skipped) = (Vec::new(), Vec::new());
+            for message in messages {
+                let is_selected = Self::selects(&self.applications, message.event.notification.application());
+                match WebhookEvent::alert(message.at_ms, &message.event, self.subscription) {
+                    Some(event) if is_selected => due.push((event, message)),
+                    _ if message.attempt.is_some() => {}
+                    _ => skipped.push(message),
+                }
+            }
+            // What the receiver cannot be sent counts as delivered, or its ending would be retained forever.
+            record(&skipped, |it| Some(&it.acknowledgment), &mut local, proposer).await;
+            let (mut events, mut messages): (Vec<_>, Vec<_>) = retries.select(due).into_iter().unzip();
+            if events.is_empty() {
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            events.truncate(batch_len(&events));
+            messages.truncate(events.len());
+            record(&messages, |it| it.attempt.as_ref(), &mut local, proposer).await;
+            // An attempt has no effect if its alert has just ended, so the ending would never follow.
+            let stored = machine.with_registry(|registry| registry.stored_health().alerts.clone());
+            let is_tracked = |PendingMessage { event, .. }: &PendingMessage| {
+                let record =
+                    local.records.get(&event.key).or_else(|| stored.get(&*event.key).map(AsRef::as_ref));
+                record.is_some_and(|it| it.deliveries.contains_key(&*self.progress_key))
+            };
+            if planned_at.elapsed() > MAX_MESSAGE_AGE || !messages.iter().all(is_tracked) {
+                record(&messages, |it| it.withdrawal.as_ref(), &mut local, proposer).await;
+                continue;
+            }
+            let Err(failure) = self.send(&events).await else {
+                record(&messages, |it| Some(&it.acknowledgment), &mut local, proposer).await;
+                if retries.on_success(&events) {
+                    self.on_recovered();
+                }
+                continue;
+            };
+            if failure.kind != DeliveryFailureKind::NoResponse {
+                record(&messages, |it| it.withdrawal.as_ref(), &mut local, proposer).await;
+            }
+            self.on_failure(&failure, retries.on_failure(&events));
+            match failure.kind {
+                DeliveryFailureKind::Gone => return,
+                DeliveryFailureKind::Busy(wait) => sleep(wait.max(POLL_INTERVAL)).await,
+                _ => sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+}
+
+/// Returns the pending messages, and the log time up to which `local` has been delivered. Blocking.
+fn plan(
+    mut local: LocalRecords,
+    machine: &StateMachine,
+    health: &HealthMonitor,
+    receiver: &str,
+    applications: &[NamePattern],
+) -> (Vec<PendingMessage>, i64, LocalRecords) {
+    let (format, now_ms) = machine.with_registry(|registry| (registry.format(), registry.now_ms()));
+    let (evaluation, is_replicated) =
+        (health.evaluate_in_background(), format >= StorageFormat::ALERT_DELIVERIES);
+    if !is_replicated || !local.records.is_empty() {
+        local.refresh(machine, format);
+    }
+    let records = || local.records.iter().map(|(key, record)| (&**key, record));
+    let mut messages = pending_among(records(), &evaluation, receiver);
+    if is_replicated {
+        messages.extend(pending(&evaluation, receiver));
+    }
+    let undelivered = records().filter_map(|(key, record)| difference(key, record, receiver));
+    let undelivered =
+        undelivered.filter(|it| Webhook::selects(applications, it.event.notification.application()));
+    // Subtract one because further changes may share this timestamp.
+    let delivered_ms = undelivered.map(|it| it.at_ms).fold(now_ms, i64::min) - 1;
+    (messages, delivered_ms, local)
+}
+
+/// Applies one update of each message to the local or the replicated record, whichever it came from.
+async fn record(
+    messages: &[PendingMessage],
+    select: fn(&PendingMessage) -> Option<&AlertUpdate>,
+    local: &mut LocalRecords,
+    proposer: &Proposer,
+) {
+    let mut commands = Vec::new();
+    for message in messages {
+        let Some(update) = select(message).cloned() else { continue };
+        match local.records.get_mut(&message.event.key) {
+            Some(record) => format_7::apply(record, update, message.at_ms),
+            None => commands.push(Command::UpdateAlert { key: message.event.key.clone(), update }),
+        }
+    }
+    commit(&commands, proposer).await;
+}
+
+/// Retries until the commands are committed. Dropped on loss of leadership.
+async fn commit(commands: &[Command], proposer: &Proposer) {
+    for commands in commands.chunks(MAX_UPDATES_PER_ENTRY) {
+        while let Err(error) = proposer.propose(Submission::Leader(commands)).await {
+            tracing::debug!(%error, "failed to record alert deliveries; retrying");
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl Webhooks {
+    /// Removes the deliveries of webhooks that no longer receive alerts. Runs until dropped.
+    pub(crate) async fn remove_stale_deliveries(&self, machine: &StateMachine, proposer: &Proposer) {
+        loop {
+            sleep(CLEANUP_INTERVAL).await;
+            commit(&self.stale_deliveries(&machine.with_registry(Registry::health)), proposer).await;
+        }
+    }
+
+    fn stale_deliveries(&self, state: &HealthState) -> Vec<Command> {
+        let is_configured = |receiver: &str| {
+            self.iter().any(|it| it.subscription.is_for_alerts() && *it.progress_key == *receiver)
+        };
+        let mut commands = Vec::new();
+        for (key, record) in &state.alerts {
+            for receiver in record.deliveries.keys().filter(|receiver| !is_configured(receiver)) {
+                let update = AlertUpdate::SetDelivery { receiver: receiver.clone(), delivery: None };
+                commands.push(Command::UpdateAlert { key: (**key).into(), update });
+            }
+        }
+        commands
+    }
+}
+
+/// Backs off each application separately, so that one whose messages are rejected cannot block the others.
+#[derive(Default)]
+struct RetrySchedule {
+    /// The failed attempts and the time of the next one, by application.
+    failed: HashMap<Option<String>, (u32, Instant)>,
+    /// Applications per retry. Halves after a failure, which isolates a rejected one, and doubles after a success.
+    max_applications: usize,
+}
+
+impl RetrySchedule {
+    /// Selects the next request's events: those of applications that have not failed, or else the longest due.
+    fn select<T>(&mut self, mut events: Vec<(WebhookEvent, T)>) -> Vec<(WebhookEvent, T)> {
+        let applications: HashSet<_> = events.iter().map(|(event, _)| &event.application).collect();
+        self.failed.retain(|application, _| applications.contains(application));
+        if applications.len() > self.failed.len() {
+            events.retain(|(event, _)| !self.failed.contains_key(&event.application));
+            return events;
+        }
+        let mut due: Vec<_> = self.failed.iter().filter(|(_, (_, at))| *at <= Instant::now()).collect();
+        due.sort_by_key(|(_, (_, at))| *at);
+        let due: HashSet<_> = due.into_iter().take(self.max_applications.max(1)).map(|(it, _)| it).collect();
+        events.retain(|(event, _)| due.contains(&event.application));
+        events
+    }
+
+    /// Returns the highest number of failed attempts among the applications.
+    fn on_failure(&mut self, events: &[WebhookEvent]) -> u32 {
+        let applications: HashSet<_> = events.iter().map(|event| &event.application).collect();
+        self.max_applications = applications.len() / 2;
+        let back_off = |application: &Option<String>| {
+            let attempts = self.failed.get(application).map_or(0, |(attempts, _)| *attempts);
+            let backoff = POLL_INTERVAL.saturating_mul(2u32.saturating_pow(attempts)).min(MAX_BACKOFF);
+            let at = Instant::now() + backoff.mul_f64(rand::random_range(0.5..1.0));
+            self.failed.insert(application.clone(), (attempts + 1, at));
+            attempts + 1
+        };
+        applications.into_iter().map(back_off).max().unwrap_or(1)
+    }
+
+    /// Returns whether these were the last applications that had failed.
+    fn on_success(&mut self, events: &[WebhookEvent]) -> bool {
+        let had_failed = !self.failed.is_empty();
+        self.max_applications = self.max_applications.max(1).saturating_mul(2);
+        for event in events {
+            self.failed.remove(&event.application);
+        }
+        had_failed && self.failed.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rs_registry_core::registry::{AlertDelivery, AlertRecord, Severity};
+
+    use super::*;
+    use crate::config;
+
+    /// Returns how long after `outage` the receiver has accepted the messages of all applications but the first.
+    async fn convergence_time(applications: usize, outage: Duration) -> Duration {
+        let event =
+            |number: usize| WebhookEvent { application: Some(number.to_string()), ..WebhookEvent::missed(0) };
+        let mut pending: Vec<_> = (0..applications).map(event).collect();
+        let (mut retries, recovers_at) = (RetrySchedule::default(), Instant::now() + outage);
+        while pending.len() > 1 && recovers_at.elapsed() < Duration::from_secs(600) {
+            let selected = retries.select(pending.iter().map(|it| (it.clone(), ())).collect());
+            let events: Vec<_> = selected.into_iter().map(|(event, ())| event).take(100).collect();
+            if events.is_empty() {
+                sleep(POLL_INTERVAL).await;
+            } else if Instant::now() < recovers_at || events.contains(&pending[0]) {
+                retries.on_failure(&events);
+                sleep(POLL_INTERVAL).await;
+            } else {
+                retries.on_success(&events);
+                pending.retain(|it| !events.contains(it));
+            }
+        }
+        recovers_at.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn receiver_converges_within_a_minute_despite_a_rejected_application() {
+        for (applications, outage_s) in [(2, 0), (2, 7200), (50, 0), (50, 600), (500, 60)] {
+            let time = convergence_time(applications, Duration::from_secs(outage_s)).await;
+            assert!(time < Duration::from_secs(60), "{applications} applications, {outage_s} s: {time:?}");
+        }
+    }
+
+    #[test]
+    fn deliveries_of_removed_webhooks_are_stale() {
+        let mut configured = "http://a/,http://b/".parse::<config::Webhooks>().unwrap().to_vec();
+        configured[0].events = config::WebhookEvents::Alerts;
+        let webhooks = Webhooks::new(&configured, "shop", &Arc::default()).unwrap();
+        let [alerts, changes] = [0, 1].map(|index| webhooks.0[index].progress_key.to_string());
+        let delivery = AlertDelivery { notified_ms: 1, severity: Severity::Critical, is_confirmed: true };
+        let deliveries =
+            [alerts, changes.clone(), "webhook removed".to_owned()].map(|it| (it, delivery)).into();
+        let mut state = HealthState::default();
+        state.alerts.insert("key".into(), Arc::new(AlertRecord { deliveries, ..AlertRecord::default() }));
+        let removal = |receiver| Command::UpdateAlert {
+            key: "key".into(),
+            update: AlertUpdate::SetDelivery { receiver, delivery: None },
+        };
+        assert_eq!(webhooks.stale_deliveries(&state), [changes, "webhook removed".to_owned()].map(removal));
+    }
+}
