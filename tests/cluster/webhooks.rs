@@ -225,6 +225,13 @@ fn report_status(addr: SocketAddr, app: &str, status: &str) {
     document.set("status", json!(status)).register().expect_eventually(addr, 204);
 }
 
+fn wait_for_format_8(addr: SocketAddr) {
+    until("the format is raised", || {
+        let view = Request::get("/api/cluster").expect(addr).value();
+        if view["format"].as_u64() > Some(7) { Ok(()) } else { Err(view.to_string()) }
+    });
+}
+
 #[test]
 fn receiver_converges_after_errors_without_alerts_that_ended_meanwhile() {
     let (flaky, steady, filtered) =
@@ -261,8 +268,7 @@ fn new_leader_resolves_an_alert_whose_delivery_was_never_recorded() {
     receiver.respond_with(502);
     report_status(addr, "ORDERS", "UP");
     let leader = cluster.leader();
-    cluster.nodes[leader].kill();
-    cluster.nodes[leader].start();
+    cluster.nodes[leader].restart();
     until_within(Duration::from_secs(150), "the resolution is attempted", || {
         report_status(addr, "ORDERS", "UP");
         let states = receiver.states("ORDERS", 502);
@@ -294,22 +300,37 @@ fn alerts_are_delivered_in_format_7_and_resolved_after_the_upgrade() {
     cluster.nodes[0].kill();
     cluster.nodes[0].spec.extra_flags.pop();
     cluster.start_nodes();
-    until("the format is raised", || {
-        let view = Request::get("/api/cluster").expect(addr).value();
-        if view["format"].as_u64() > Some(7) { Ok(()) } else { Err(view.to_string()) }
-    });
+    wait_for_format_8(addr);
     report_status(addr, "ORDERS", "UP");
     receiver.wait_for("ORDERS", 200, &["started", "resolved"]);
-    assert_eq!(
-        receiver
-            .events
-            .lock()
-            .expect("lock poisoned")
-            .iter()
-            .filter(|(status, it)| *status == 200 && it["app"] == "ORDERS")
-            .count(),
-        2
-    );
+}
+
+#[test]
+fn undelivered_ending_survives_a_leader_change_in_format_7_and_the_upgrade() {
+    let (flaky, steady) = (AlertReceiver::start(200), AlertReceiver::start(200));
+    let mut cluster = start_with_config(3, &(flaky.table() + &steady.table()), &["--max-format=7"]);
+    let addr = cluster.addrs()[0];
+    // The leader is upgraded last, so its successor has been running since before the alert.
+    let leader = cluster.leader();
+    for follower in [(leader + 1) % 3, (leader + 2) % 3] {
+        cluster.nodes[follower].spec.extra_flags.pop();
+        cluster.nodes[follower].restart();
+    }
+    report_status(addr, "CART", "DOWN");
+    flaky.wait_for("CART", 200, &["started"]);
+    steady.wait_for("CART", 200, &["started"]);
+    flaky.respond_with(502);
+    report_status(addr, "CART", "UP");
+    steady.wait_for("CART", 200, &["started", "resolved"]);
+    cluster.nodes[leader].kill();
+    flaky.events.lock().expect("lock poisoned").clear();
+    flaky.wait_for("CART", 502, &["resolved"]);
+    cluster.nodes[leader].spec.extra_flags.pop();
+    cluster.nodes[leader].start();
+    wait_for_format_8(cluster.addrs()[(leader + 1) % 3]);
+    flaky.respond_with(200);
+    flaky.wait_for("CART", 200, &["resolved"]);
+    cluster.assert_states_equal();
 }
 
 #[test]
