@@ -188,3 +188,263 @@ tests:
             exp_annotations:
               summary: A node of production/registry-peers reports webhook_failing
               description: Run "rs-registry get alerts" for the cause and the next step.
+
+  - name: a dead application fires one rule
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x120
+      - series: rs_registry_alerts{job="r", instance="a", kind="outage", severity="critical", application="ORDERS"}
+        values: 1x120
+      - series: rs_registry_alerts{job="r", instance="a", kind="self_preservation", severity="warning", application="ORDERS"}
+        values: 1x120
+      - series: rs_registry_self_preservation_in_force{job="r", instance="a", application="ORDERS"}
+        values: 1x120
+      - series: rs_registry_alerts{job="r", instance="a", kind="self_preservation", severity="warning", application=""}
+        values: 1x120
+      - series: rs_registry_self_preservation_in_force{job="r", instance="a"}
+        values: 1x120
+    promql_expr_test:
+      - expr: &firing count by (alertname, application) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryApplicationDown", application="ORDERS"}', value: 1}
+
+  - name: an escalation replaces the warning
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x120
+      - series: rs_registry_alerts{job="r", instance="a", kind="degraded", severity="warning", application="ORDERS"}
+        values: 1x32 stale
+      - series: rs_registry_alerts{job="r", instance="a", kind="outage", severity="critical", application="ORDERS"}
+        values: _x33 1x40
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryApplicationDegraded", application="ORDERS"}', value: 1}
+      - expr: *firing
+        eval_time: 9m30s
+        exp_samples:
+          - {labels: '{alertname="RsRegistryApplicationDown", application="ORDERS"}', value: 1}
+
+  - name: an old outage does not mask self-preservation, but a silence does
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x120
+      - series: rs_registry_alerts{job="r", instance="a", kind="outage", severity="critical", application="VAULT"}
+        values: 1x120
+      - series: rs_registry_alerts{job="r", instance="a", kind="self_preservation", severity="warning", application=""}
+        values: _x80 1x40
+      - series: rs_registry_self_preservation_in_force{job="r", instance="a"}
+        values: 0x80 1x40
+      - series: rs_registry_alerts{job="r", instance="a", kind="self_preservation", severity="warning", application="ORDERS"}
+        values: 1x120
+      - series: rs_registry_alerts{job="r", instance="a", kind="degraded", severity="warning", application="ORDERS"}
+        values: 1x120
+      - series: rs_registry_self_preservation_in_force{job="r", instance="a", application="ORDERS"}
+        values: 1x120
+      - series: rs_registry_self_preservation_in_force{job="r", instance="a", application="SILENCED"}
+        values: 1x120
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 23m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryApplicationDown", application="VAULT"}', value: 1}
+          - {labels: '{alertname="RsRegistrySelfPreservation"}', value: 1}
+          - {labels: '{alertname="RsRegistrySelfPreservation", application="ORDERS"}', value: 1}
+
+  - name: a flapping application does not resolve between failures
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x120
+      - series: rs_registry_alerts{job="r", instance="a", kind="outage", severity="critical", application="ORDERS"}
+        values: 1x8 stale _x7 1x8 stale
+      - series: rs_registry_alerts{job="r", instance="a", kind="degraded", severity="warning", application="MAIL"}
+        values: 1x22 stale _x3 1x8 stale
+      - series: rs_registry_alerts{job="r", instance="a", kind="outage", severity="critical", application="BLIP"}
+        values: 1x1 stale
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m30s
+        exp_samples:
+          - {labels: '{alertname="RsRegistryApplicationDown", application="ORDERS"}', value: 1}
+      - expr: *firing
+        eval_time: 4m30s
+        exp_samples:
+          - {labels: '{alertname="RsRegistryApplicationDown", application="ORDERS"}', value: 1}
+      - expr: *firing
+        eval_time: 6m15s
+        exp_samples:
+          - {labels: '{alertname="RsRegistryApplicationDown", application="ORDERS"}', value: 1}
+          - {labels: '{alertname="RsRegistryApplicationDegraded", application="MAIL"}', value: 1}
+      - expr: *firing
+        eval_time: 13m
+        exp_samples: []
+
+  - name: quorum loss fires one rule and resolves no outage
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x8 0x60
+      - series: rs_registry_ready{job="r", instance="a"}
+        values: 1x8 0x60
+      - series: rs_registry_proposals_failed_total{job="r", instance="a", reason="no_quorum"}
+        values: 0x8 0+30x60
+      - series: rs_registry_http_requests_total{job="r", instance="a", status="503", route="renew"}
+        values: 0x8 0+30x60
+      - series: rs_registry_alerts{job="r", instance="a", kind="outage", severity="critical", application="ORDERS"}
+        values: 1x68
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryNoLeader"}', value: 1}
+          - {labels: '{alertname="RsRegistryApplicationDown", application="ORDERS"}', value: 1}
+
+  - name: a stopped node fires one rule
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x120
+      - series: rs_registry_build_info{job="r", instance="a"}
+        values: 1x60
+      - series: rs_registry_build_info{job="r", instance="b"}
+        values: 1x4 stale
+      - series: up{job="r", instance="b"}
+        values: 1x4 0x60
+      - series: rs_registry_alerts{job="r", instance="a", kind="node_unreachable", severity="warning", application=""}
+        values: _x5 1x60
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryNodeDown"}', value: 1}
+
+  - name: an isolated node fires one rule
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x120
+      - series: rs_registry_committed_index{job="r", instance="a"}
+        values: 9000x60
+      - series: rs_registry_applied_index{job="r", instance="b"}
+        values: 5000x60
+      - series: rs_registry_has_leader{job="r", instance="b"}
+        values: 0x60
+      - series: rs_registry_ready{job="r", instance="b"}
+        values: 0x60
+      - series: rs_registry_alerts{job="r", instance="a", kind="node_unreachable", severity="warning", application=""}
+        values: 1x60
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryNodeWithoutLeader"}', value: 1}
+
+  - name: a failed log disk fires one rule
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x120
+      - series: rs_registry_has_leader{job="r", instance="b"}
+        values: 0x60
+      - series: rs_registry_ready{job="r", instance="b"}
+        values: 0x60
+      - series: rs_registry_disk_failed{job="r", instance="b", part="log"}
+        values: 1x60
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryDiskFailed"}', value: 1}
+
+  - name: a stopped cluster fires one rule
+    interval: 15s
+    input_series:
+      - series: rs_registry_build_info{job="r", instance="a"}
+        values: 1x4 stale
+      - series: up{job="r", instance="a"}
+        values: 1x4 0x60
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryGone"}', value: 1}
+
+  - name: symptoms fire without a known cause
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x120
+      - series: rs_registry_ready{job="r", instance="a"}
+        values: 0x60
+      - series: rs_registry_proposals_failed_total{job="r", instance="a", reason="overloaded"}
+        values: 0+30x60
+      - series: rs_registry_http_requests_total{job="r", instance="a", status="503", route="renew"}
+        values: 0+30x60
+      - series: rs_registry_alerts{job="r", instance="a", kind="node_unreachable", severity="warning", application=""}
+        values: 1x60
+      - series: rs_registry_eureka_peer_lag_seconds{job="r", instance="a", url="e"}
+        values: 90x60
+      - series: rs_registry_certificate_end_time_seconds{job="r", instance="a"}
+        values: 864000x60
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryNotReady"}', value: 1}
+          - {labels: '{alertname="RsRegistryProposalsFailing"}', value: 1}
+          - {labels: '{alertname="RsRegistryServerErrors"}', value: 1}
+          - {labels: '{alertname="RsRegistryNodeWarning"}', value: 1}
+          - {labels: '{alertname="RsRegistryEurekaPeerBehind"}', value: 1}
+          - {labels: '{alertname="RsRegistryCertificateEndsSoon"}', value: 1}
+
+  - name: an unreachable Eureka peer fires one rule
+    interval: 15s
+    input_series:
+      - series: rs_registry_eureka_peer_reachable{job="r", instance="a", url="e"}
+        values: 0x60
+      - series: rs_registry_eureka_peer_lag_seconds{job="r", instance="a", url="e"}
+        values: 90x60
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryEurekaPeerUnreachable"}', value: 1}
+
+  - name: an expiring certificate fires one rule
+    interval: 15s
+    input_series:
+      - series: rs_registry_certificate_end_time_seconds{job="r", instance="a"}
+        values: 86400x60
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryCertificateEnds"}', value: 1}
+
+  - name: hosts and zones are named
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x120
+      - series: rs_registry_alerts{job="r", instance="a", kind="host_outage", severity="critical", application="", subject="10.0.0.7"}
+        values: 1x20
+      - series: rs_registry_alerts{job="r", instance="a", kind="zone_outage", severity="critical", application="", subject="eu-1a"}
+        values: 1x20
+    alert_rule_test:
+      - alertname: RsRegistryInfrastructureDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: r, kind: host_outage, subject: 10.0.0.7}
+            exp_annotations:
+              summary: Host 10.0.0.7 is down in r (host_outage)
+              description: Run "rs-registry get alerts" for the cause and the next step.
+          - exp_labels: {severity: critical, job: r, kind: zone_outage, subject: eu-1a}
+            exp_annotations:
+              summary: Zone eu-1a is down in r (zone_outage)
+              description: Run "rs-registry get alerts" for the cause and the next step.

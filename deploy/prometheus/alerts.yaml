@@ -1,6 +1,7 @@
 # Prometheus alerting rules; load them with rule_files: [alerts.yaml]. docs/troubleshooting.md has a runbook for each.
 # Clusters are identified by the labels cluster, namespace and job; the first two are optional. The job alone is not
 # enough, because the Prometheus Operator gives the same job to identically named releases in different namespaces.
+# One incident fires one rule: an "unless" clause drops a symptom that another rule reports. Needs Prometheus 2.42.
 groups:
   - name: rs-registry
     rules:
@@ -15,14 +16,18 @@ groups:
             Writes are rejected and no lease expires; reads continue. A majority of the voters must be up and able to
             reach each other. Run "rs-registry cluster status" for the cause.
 
-      # The next four rules ignore nodes without a leader, whose view of the applications is stale.
+      # The next four rules ignore a node without a leader, whose view of the applications is stale. If no node has a
+      # leader, the critical rules use every node, so that quorum loss does not resolve an outage.
       - alert: RsRegistryApplicationDown
         expr: >-
           max by (cluster, namespace, job, application) (
             rs_registry_alerts{severity="critical", application!=""}
-            and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
+            unless on (cluster, namespace, job, instance) (
+              rs_registry_has_leader == 0 and on (cluster, namespace, job) rs_registry_has_leader == 1
+            )
           ) > 0
         for: 1m
+        keep_firing_for: 5m
         labels:
           severity: critical
         annotations:
@@ -31,12 +36,17 @@ groups:
           description: >-
             Run "rs-registry get alerts {{ $labels.application }}" for the cause and the next step.
 
+      # A range bridges short recoveries here, because keep_firing_for would outlast an escalation.
       - alert: RsRegistryApplicationDegraded
         expr: >-
           max by (cluster, namespace, job, application) (
-            rs_registry_alerts{severity="warning", application!=""}
+            max_over_time(rs_registry_alerts{severity="warning", application!="", kind!="self_preservation"}[2m])
             and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
           ) > 0
+          unless on (cluster, namespace, job, application) (
+            (rs_registry_alerts{severity="critical"} or rs_registry_alerts{kind="self_preservation"})
+            and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
+          )
         for: 5m
         labels:
           severity: warning
@@ -48,23 +58,34 @@ groups:
 
       - alert: RsRegistryInfrastructureDown
         expr: >-
-          max by (cluster, namespace, job, kind) (
+          max by (cluster, namespace, job, kind, subject) (
             rs_registry_alerts{kind=~"zone_outage|host_outage|heartbeats_lost"}
-            and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
+            unless on (cluster, namespace, job, instance) (
+              rs_registry_has_leader == 0 and on (cluster, namespace, job) rs_registry_has_leader == 1
+            )
           ) > 0
         for: 1m
+        keep_firing_for: 5m
         labels:
           severity: critical
         annotations:
           summary: >-
-            Instances of several applications failed together in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} ({{ $labels.kind }})
+            {{ if $labels.subject }}{{ if eq $labels.kind "zone_outage" }}Zone{{ else }}Host{{ end }}
+            {{ $labels.subject }} is down{{ else }}Instances of several applications failed together{{ end }}
+            in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} ({{ $labels.kind }})
           description: >-
             Run "rs-registry get alerts" for the cause and the next step.
 
       - alert: RsRegistryNodeWarning
         expr: >-
           max by (cluster, namespace, job, kind) (
-            rs_registry_alerts{kind=~"node_unreachable|webhook_failing|node_warning"}
+            (
+              rs_registry_alerts{kind=~"webhook_failing|node_warning"}
+              or (
+                rs_registry_alerts{kind="node_unreachable"}
+                unless on (cluster, namespace, job) (up == 0 or rs_registry_has_leader == 0)
+              )
+            )
             and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
           ) > 0
         for: 5m
@@ -90,7 +111,10 @@ groups:
             it resolves after 6 hours.
 
       - alert: RsRegistryNodeWithoutLeader
-        expr: rs_registry_has_leader == 0
+        expr: >-
+          rs_registry_has_leader == 0
+          and on (cluster, namespace, job) rs_registry_has_leader == 1
+          unless on (cluster, namespace, job, instance) rs_registry_disk_failed{part="log"} == 1
         for: 1m
         labels:
           severity: warning
@@ -101,7 +125,12 @@ groups:
             /readyz.
 
       - alert: RsRegistryNodeDown
-        expr: up == 0 and on (cluster, namespace, job, instance) present_over_time(rs_registry_build_info[1d])
+        expr: >-
+          up == 0
+          and on (cluster, namespace, job, instance) present_over_time(rs_registry_build_info[1d])
+          unless on (cluster, namespace, job) (
+            present_over_time(rs_registry_build_info[6h]) unless on (cluster, namespace, job) rs_registry_build_info
+          )
         for: 1m
         labels:
           severity: warning
@@ -112,7 +141,9 @@ groups:
             rebuild it if its disk is lost.
 
       - alert: RsRegistryNotReady
-        expr: rs_registry_ready == 0
+        expr: >-
+          rs_registry_ready == 0
+          unless on (cluster, namespace, job, instance) (rs_registry_has_leader == 0 or rs_registry_disk_failed == 1)
         for: 5m
         labels:
           severity: warning
@@ -164,6 +195,7 @@ groups:
         expr: >-
           max by (cluster, namespace, job) (rs_registry_committed_index)
           - on (cluster, namespace, job) group_right () rs_registry_applied_index > 1000
+          unless on (cluster, namespace, job, instance) rs_registry_has_leader == 0
         for: 1m
         labels:
           severity: warning
@@ -216,6 +248,7 @@ groups:
           sum by (cluster, namespace, job, instance, reason) (
             rate(rs_registry_proposals_failed_total{reason!~"not_leader|client_gone"}[5m])
           ) > 0.1
+          unless on (cluster, namespace, job, instance) avg_over_time(rs_registry_has_leader[5m]) < 0.9
         for: 2m
         labels:
           severity: warning
@@ -234,6 +267,7 @@ groups:
           / sum by (cluster, namespace, job, instance) (
             rate(rs_registry_http_requests_total{route!~"readyz|actuator"}[5m])
           ) > 0.05
+          unless on (cluster, namespace, job, instance) avg_over_time(rs_registry_has_leader[5m]) < 0.9
         for: 5m
         labels:
           severity: warning
@@ -241,8 +275,24 @@ groups:
           summary: "{{ $labels.instance }} returns 5xx for {{ $value | humanizePercentage }} of requests"
           description: Writes or linearizable reads are not reaching a quorum in time, or the node is overloaded.
 
+      # rs_registry_alerts omits silenced and inhibited scopes. For the cluster or a site, only an outage that began in
+      # the last 15 minutes counts as the same incident.
       - alert: RsRegistrySelfPreservation
-        expr: max by (cluster, namespace, job, application) (rs_registry_self_preservation_in_force) == 1
+        expr: >-
+          max by (cluster, namespace, job, application) (
+            (
+              rs_registry_self_preservation_in_force{application=~"[^*].*"}
+              and on (cluster, namespace, job, application) rs_registry_alerts{kind="self_preservation"}
+              unless on (cluster, namespace, job, application) rs_registry_alerts{severity="critical"}
+            ) or (
+              rs_registry_self_preservation_in_force{application!~"[^*].*"}
+              and on (cluster, namespace, job) rs_registry_alerts{kind="self_preservation", application=""}
+              unless on (cluster, namespace, job) (
+                rs_registry_alerts{severity="critical", kind=~"outage|zone_outage|host_outage|heartbeats_lost"}
+                unless rs_registry_alerts offset 15m
+              )
+            )
+          ) == 1
         for: 1m
         labels:
           severity: warning
@@ -268,7 +318,9 @@ groups:
             Run "rs-registry cluster status" for the last error.
 
       - alert: RsRegistryEurekaPeerBehind
-        expr: max by (cluster, namespace, job, url) (rs_registry_eureka_peer_lag_seconds) > 60
+        expr: >-
+          max by (cluster, namespace, job, url) (rs_registry_eureka_peer_lag_seconds) > 60
+          unless max by (cluster, namespace, job, url) (rs_registry_eureka_peer_reachable) == 0
         for: 2m
         labels:
           severity: warning
@@ -277,7 +329,7 @@ groups:
             Eureka peer {{ $labels.url }} is {{ $value | humanizeDuration }} behind
             {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
           description: >-
-            Its clients read stale data because it is unreachable or overloaded. Run "rs-registry cluster status" for
+            Its clients read stale data because it is slow or overloaded. Run "rs-registry cluster status" for
             the last error, and check the CPU usage of the peer.
 
       - alert: RsRegistryEurekaPeerRefuses
@@ -314,7 +366,7 @@ groups:
             A node without free file descriptors cannot accept connections. Raise the limit (LimitNOFILE, ulimit -n).
 
       - alert: RsRegistryCertificateEndsSoon
-        expr: rs_registry_certificate_end_time_seconds - time() < 30 * 24 * 3600
+        expr: rs_registry_certificate_end_time_seconds - time() < 30 * 24 * 3600 >= 3 * 24 * 3600
         labels:
           severity: warning
         annotations:
