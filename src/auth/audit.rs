@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::http::Extensions;
 use rs_registry_core::command::{AuditEntry, Command};
-use rs_registry_core::registry::{Author, CommandOutcome};
+use rs_registry_core::registry::{AlertUpdate, Author, CommandOutcome, Severity};
 use rs_registry_support::logging::AUDIT_TARGET;
 
 use crate::auth::{ANONYMOUS, Principal};
@@ -56,6 +56,52 @@ impl Requester {
     }
 }
 
+/// The fields of an audit record that depend on the command.
+#[derive(Default)]
+struct AuditedWrite<'c> {
+    action: &'static str,
+    is_renewal: bool,
+    app: Option<&'c str>,
+    instance: Option<&'c str>,
+    alert: Option<&'c str>,
+    acknowledged_by: Option<&'c str>,
+    duration_ms: Option<u64>,
+    max_severity: Option<Severity>,
+}
+
+impl<'c> AuditedWrite<'c> {
+    /// `None` for commands that no client requests.
+    fn of(command: &'c Command) -> Option<Self> {
+        let on_alert = |action, key: &'c str| Self { action, alert: Some(key), ..Self::default() };
+        let acknowledgment = |key: &'c str, acknowledged_by: Option<&'c str>| {
+            let action = if acknowledged_by.is_some() { "acknowledge" } else { "unacknowledge" };
+            Self { acknowledged_by, ..on_alert(action, key) }
+        };
+        Some(match command {
+            Command::UpdateAlert { key, update } => match update {
+                AlertUpdate::Acknowledge { who } => acknowledgment(key, who.as_deref()),
+                AlertUpdate::Silence { duration_ms, application, max_severity } => Self {
+                    app: application.as_deref(),
+                    duration_ms: Some(*duration_ms),
+                    max_severity: *max_severity,
+                    ..on_alert("silence", key)
+                },
+                AlertUpdate::Unsilence => on_alert("unsilence", key),
+                _ => return None,
+            },
+            Command::AcknowledgeLegacyAlert { key, user } => acknowledgment(key, user.as_deref()),
+            Command::ClearApplication { app } => {
+                Self { action: "clear", app: Some(app.as_str()), ..Self::default() }
+            }
+            _ => {
+                let AuditEntry { action, key, is_renewal } = command.properties().audit?;
+                let (app, instance) = (Some(key.app.as_str()), Some(key.id.as_str()));
+                Self { action, is_renewal, app, instance, ..Self::default() }
+            }
+        })
+    }
+}
+
 /// Writes the audit records that the configured level selects.
 #[derive(Debug, Clone, Copy)]
 pub struct AuditLog {
@@ -74,7 +120,7 @@ impl AuditLog {
         command: &Command,
         result: Result<(u64, &CommandOutcome), &ProposeError>,
     ) {
-        let Some(AuditEntry { action, key, is_renewal }) = command.properties().audit else {
+        let Some(write) = AuditedWrite::of(command) else {
             return;
         };
         // Skip writes that definitely failed; they would flood the audit log on a node that cannot commit.
@@ -82,7 +128,7 @@ impl AuditLog {
             matches!(result, Ok(_) | Err(ProposeError::Unknown | ProposeError::ClientDisconnected));
         let is_enabled = match self.level {
             AuditLevel::None => false,
-            AuditLevel::Changes => !is_renewal,
+            AuditLevel::Changes => !write.is_renewal,
             AuditLevel::All => true,
         };
         if !(is_enabled && may_be_written) {
@@ -101,9 +147,13 @@ impl AuditLog {
             target: AUDIT_TARGET,
             who = requester.name(),
             from = requester.from.map(tracing::field::display),
-            what = action,
-            app = key.app.as_str(),
-            instance = key.id.as_str(),
+            what = write.action,
+            app = write.app,
+            instance = write.instance,
+            alert = write.alert,
+            acknowledged_by = write.acknowledged_by,
+            duration_ms = write.duration_ms,
+            max_severity = write.max_severity.map(Severity::as_str),
             index = result.ok().map(|(index, _)| index),
             outcome,
             reason = requester.reason.as_deref(),

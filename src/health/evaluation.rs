@@ -148,7 +148,7 @@ fn api_severity(severity: Severity) -> api::Severity {
 
 fn api_silence(silence: &AlertSilence) -> api::Silence {
     let AlertSilence { who, reason, since_ms, until_ms, .. } = silence.clone();
-    api::Silence { who, reason, since_ms, until_ms }
+    api::Silence { who, reason, since_ms, until_ms, max_severity: silence.max_severity.map(api_severity) }
 }
 
 /// A point-in-time evaluation of instance and cluster health.

@@ -2,6 +2,7 @@
 //! changes to the view, the lessor, the state store and outgoing replication. It does not depend on Raft;
 //! `raft/state_machine.rs` is the adapter.
 
+mod alert_log;
 pub mod checkpoints;
 mod duplicate_ids;
 mod flush;
@@ -317,6 +318,7 @@ impl StateMachine {
         self.publish_format(&state);
         self.0.import_gate.update(&state.registry);
         drop(state);
+        alert_log::log_transitions(&changes, position.index);
         counts.add_to(&self.0.metrics.applied);
         self.0.applied_index.send_replace(position.index);
         Ok(outcomes)

@@ -2,12 +2,14 @@
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use rs_registry_testkit::users::{PASSWORD, bearer, enable_auth, hash_secret};
-use rs_registry_testkit::{Cluster, Document, Request, TestDir, run, run_err, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, Request, TestDir, run, run_err, run_ok, until, until_within};
 use serde_json::{Value, json};
 
 use super::webhooks::{WebhookReceiver, read_request};
@@ -46,11 +48,13 @@ fn acknowledgments_and_silences_are_replicated_and_survive_a_restart() {
     let urls = format!("--urls=http://{}", addrs[1]);
     // An election on a busy machine briefly raises alerts of its own, so select the application.
     let exit_code = || run(&["get", "alerts", "ORDERS", "--exit-code", &urls]).status.code();
+    register(addrs[1], "ORDERS", 1, "UP");
     assert_eq!(exit_code(), Some(0));
     register(addrs[0], "ORDERS", 1, "DOWN");
     until_alert(addrs[1], "application ORDERS", |alert| alert["severity"] == "critical");
     assert_eq!(exit_code(), Some(4));
-    let series = "rs_registry_alerts{kind=\"outage\",severity=\"critical\",application=\"ORDERS\"} 1";
+    let series =
+        "rs_registry_alerts{kind=\"outage\",severity=\"critical\",application=\"ORDERS\",subject=\"\"} 1";
     let has_series = || Request::get("/metrics").expect(addrs[1]).text().contains(series);
     until("the metric has the alert", || has_series().then_some(()).ok_or(String::new()));
 
@@ -116,6 +120,14 @@ fn a_team_can_acknowledge_and_silence_only_its_own_alerts() {
             );
         }
     }
+    for (key, status) in [("all ORDERS", 204), ("all CART", 403)] {
+        let body = json!({"key": key, "duration": "1h", "reason": "test"}).to_string();
+        assert_eq!(Request::post("/api/alerts/silence").json(body).with(&team).expect(addr).status, status);
+    }
+    let body = json!({"key": "all CART", "duration": "1h", "reason": "test"}).to_string();
+    assert_eq!(Request::post("/api/alerts/silence").json(body).with(&ops).expect(addr).status, 204);
+    let unsilence = Request::post("/api/alerts/unsilence").json(r#"{"key": "all CART"}"#);
+    assert_eq!(unsilence.with(&team).expect(addr).status, 403);
     let own = Request::get("/api/alerts?app=orders").with(&team).expect(addr).value();
     assert_eq!(own["alerts"][0]["acknowledgment"]["who"], "team");
 }
@@ -250,4 +262,233 @@ fn alert_for_dead_application_persists_until_cleared() {
     for addr in &addrs {
         vault(*addr, "the alert is cleared", Value::is_null);
     }
+}
+
+fn cluster_with_receiver(size: u64) -> (Cluster, WebhookReceiver) {
+    let receiver = WebhookReceiver::start(0);
+    let config = format!("[[webhook]]\nurl = \"http://{}\"\nevents = \"alerts\"\n", receiver.addr);
+    (cluster_with_config(size, &config), receiver)
+}
+
+/// Waits until the receiver's last message about `subject` contains `expected`.
+fn until_last_message(receiver: &WebhookReceiver, subject: &str, expected: &str) {
+    until_within(Duration::from_secs(120), expected, || {
+        let texts = receiver.texts();
+        let last = texts.iter().rfind(|text| text.contains(subject));
+        last.is_some_and(|text| text.contains(expected)).then_some(()).ok_or(format!("{texts:?}"))
+    });
+}
+
+fn alerts_exit_code(addr: SocketAddr, app: &str) -> Option<i32> {
+    run(&["get", "alerts", app, "--exit-code", &format!("--urls=http://{addr}")]).status.code()
+}
+
+fn has_critical_series(addr: SocketAddr, app: &str) -> bool {
+    let labels = format!("severity=\"critical\",application=\"{app}\"");
+    Request::get("/metrics").expect(addr).text().contains(&labels)
+}
+
+#[test]
+#[ignore = "slow: .ci/full"]
+fn an_outage_stays_critical_through_a_leader_change() {
+    let (mut cluster, receiver) = cluster_with_receiver(3);
+    let (leader, addrs) = (cluster.leader(), cluster.addrs());
+    // The leases lapse together, so self-preservation keeps the instances listed as UP.
+    for id in 1..=6 {
+        let document =
+            Document::new("ORDERS", &format!("i-{id}")).set("ipAddr", json!(format!("10.0.1.{id}")));
+        let lease = json!({"renewalIntervalInSecs": 2, "durationInSecs": 6});
+        document.set("leaseInfo", lease).register().expect_eventually(addrs[leader], 204);
+    }
+    until_last_message(&receiver, "ORDERS has no healthy", "Critical: ORDERS");
+    for addr in &addrs {
+        until_alert(*addr, "application ORDERS", |alert| alert["severity"] == "critical");
+    }
+    let successor = ((leader + 1) % 3 + 1).to_string();
+    run_ok(&["cluster", "transfer-leader", &successor, &format!("--urls=http://{}", addrs[leader])]);
+    let transferred = Instant::now();
+    // Longer than the restarted leases.
+    while transferred.elapsed() < Duration::from_secs(8) {
+        for addr in &addrs {
+            assert_eq!(
+                (alerts_exit_code(*addr, "ORDERS"), has_critical_series(*addr, "ORDERS")),
+                (Some(4), true)
+            );
+        }
+        thread::sleep(Duration::from_millis(200));
+    }
+    let texts = receiver.texts();
+    assert!(!texts.iter().any(|text| text.starts_with("Resolved: ORDERS")), "{texts:?}");
+}
+
+#[test]
+fn a_silenced_warning_does_not_hide_an_outage() {
+    let (cluster, receiver) = cluster_with_receiver(1);
+    let addr = cluster.addrs()[0];
+    let urls = format!("--urls=http://{addr}");
+    (1..=4).for_each(|id| register(addr, "ORDERS", id, if id == 4 { "DOWN" } else { "UP" }));
+    until_alert(addr, "application ORDERS", |alert| alert["severity"] == "warning");
+    let output = run_ok(&["alert", "silence", "ORDERS", "--for", "7d", "--reason", "new disk", &urls]);
+    assert_eq!(output, "application ORDERS: silenced for 7d; covers warning and below\n");
+    until_alert(addr, "application ORDERS", |alert| alert["silence"]["max_severity"] == "warning");
+    assert_eq!(alerts_exit_code(addr, "ORDERS"), Some(0));
+
+    (1..=3).for_each(|id| register(addr, "ORDERS", id, "DOWN"));
+    until_last_message(&receiver, "ORDERS", "ORDERS has no healthy");
+    assert_eq!((alerts_exit_code(addr, "ORDERS"), has_critical_series(addr, "ORDERS")), (Some(4), true));
+    let text = run_ok(&["get", "alerts", "ORDERS", &urls]);
+    assert!(text.contains("new disk (covers warning and below)"), "{text}");
+    cluster.nodes[0].wait_for_log("alert state changed");
+}
+
+#[test]
+#[ignore = "slow: .ci/full"]
+fn a_recovery_and_a_second_outage_are_announced_during_a_zone_outage() {
+    let (cluster, receiver) = cluster_with_receiver(1);
+    let put = |app: &str, zone: u8, host: u8, status: &str| {
+        Document::new(app, &format!("i-{zone}-{host}"))
+            .lease_secs(600)
+            .set("ipAddr", json!(format!("10.0.{zone}.{host}")))
+            .set("status", json!(status))
+            .set("metadata", json!({"zone": format!("zone-{zone}")}))
+            .register()
+            .expect_eventually(cluster.addrs()[0], 204);
+    };
+    for (zone, status) in [(1, "UP"), (2, "UP"), (3, "UP"), (2, "DOWN")] {
+        (1..=3).for_each(|host| put("BILLING", zone, host, status));
+        put("ORDERS", zone, 100, status);
+    }
+    until_last_message(&receiver, "zone-2", "Critical: Zone zone-2");
+    let down = "ORDERS has no healthy";
+    for (status, expected) in [("DOWN", down), ("UP", "ORDERS has 2 of 3"), ("DOWN", down)] {
+        put("ORDERS", 1, 100, status);
+        put("ORDERS", 3, 100, status);
+        until_last_message(&receiver, "ORDERS", expected);
+    }
+}
+
+#[test]
+fn a_silence_in_advance_covers_an_outage_and_is_listed() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let urls = format!("--urls=http://{addr}");
+    register(addr, "ORDERS", 1, "UP");
+    let output = run_ok(&["alert", "silence", "orders", "--for", "2h", "--reason", "migration", &urls]);
+    assert_eq!(output, "application ORDERS: silenced for 2h; covers all alerts of ORDERS\n");
+    let silence = &Request::get("/api/alerts").expect(addr).value()["silences"][0];
+    assert_eq!(json!([silence["key"], silence["max_severity"]]), json!(["all ORDERS", null]));
+    let text = run_ok(&["get", "alerts", &urls]);
+    assert!(text.contains("migration (covers all alerts of ORDERS)"), "{text}");
+
+    register(addr, "ORDERS", 1, "DOWN");
+    until_alert(addr, "application ORDERS", |it| {
+        it["severity"] == "critical" && it["silence"]["reason"] == "migration"
+    });
+    assert_eq!((alerts_exit_code(addr, "ORDERS"), has_critical_series(addr, "ORDERS")), (Some(0), false));
+    // Both this silence and the first must end.
+    run_ok(&["alert", "silence", "ORDERS", "--for", "1h", "--reason", "outage", &urls]);
+    run_ok(&["alert", "unsilence", "ORDERS", &urls]);
+    assert_eq!(alerts_exit_code(addr, "ORDERS"), Some(4));
+    assert_eq!(Request::get("/api/alerts").expect(addr).value()["silences"], json!([]));
+}
+
+#[test]
+fn a_name_does_not_silence_everything_while_another_alert_fires() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    register(addr, "ORDERS", 1, "UP");
+    Document::new("ORDERS", "local")
+        .set("hostName", json!("localhost"))
+        .register()
+        .expect_eventually(addr, 204);
+    let error = run_err(&[
+        "alert",
+        "silence",
+        "ORDERS",
+        "--for=1h",
+        "--reason=test",
+        &format!("--urls=http://{addr}"),
+    ]);
+    assert!(error.contains("has another firing alert") && error.contains("\"all ORDERS\""), "{error}");
+}
+
+#[test]
+fn a_silence_in_advance_requires_format_8() {
+    let cluster = Cluster::start_with(1, &["--max-format", "7"]);
+    let addr = cluster.addrs()[0];
+    let urls = format!("--urls=http://{addr}");
+    let silence = ["alert", "silence", "ORDERS", "--for=1h", "--reason=test", &urls];
+    register(addr, "ORDERS", 1, "UP");
+    assert!(run_err(&silence).contains("upgrade every node"));
+    register(addr, "ORDERS", 1, "DOWN");
+    assert!(run_ok(&silence).contains("covers all severities"));
+    register(addr, "ORDERS", 1, "UP");
+    run_ok(&silence);
+}
+
+#[test]
+fn an_unknown_name_is_an_error_in_every_alert_command() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let urls = format!("--urls=http://{addr}");
+    register(addr, "ORDERS", 1, "UP");
+    for (command, expected) in [
+        ("get alerts ODERS", "did you mean ORDERS?"),
+        ("get alerts ODERS --exit-code", "did you mean ORDERS?"),
+        ("alert clear ODERS", "did you mean ORDERS?"),
+        ("alert silence ODERS --for=1h --reason=test", "application ODERS not found"),
+        ("alert unsilence ODERS", "no alert has the key"),
+        ("alert ack ODERS", "no alert has the key"),
+        ("alert unack ODERS", "no alert has the key"),
+    ] {
+        let output = run(&command.split(' ').chain([urls.as_str()]).collect::<Vec<_>>());
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(1) && error.contains(expected), "{command}: {output:?}");
+    }
+    assert_eq!(alerts_exit_code(addr, "orders"), Some(0));
+}
+
+#[test]
+fn alert_actions_are_audited_and_need_no_user_variable() {
+    let cluster = Cluster::start_with(1, &["--log-format", "json"]);
+    let addr = cluster.addrs()[0];
+    let urls = format!("--urls=http://{addr}");
+    register(addr, "ORDERS", 1, "DOWN");
+    let ack = Command::new(env!("CARGO_BIN_EXE_rs-registry"))
+        .env_clear()
+        .args(["alert", "ack", "ORDERS", &urls])
+        .output()
+        .unwrap();
+    assert!(ack.status.success(), "{ack:?}");
+    run_ok(&["alert", "unack", "ORDERS", &urls]);
+    run_ok(&["alert", "silence", "ORDERS", "--for=1h", "--reason=migration", &urls]);
+    run_ok(&["alert", "unsilence", "ORDERS", &urls]);
+    run_ok(&["alert", "clear", "ORDERS", &urls]);
+    let node = &cluster.nodes[0];
+    node.wait_for_log("\"what\":\"clear\"");
+    node.wait_for_log("alert state changed");
+    let lines: Vec<Value> = node.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+    let select = |message: &str, fields: &[&str]| -> Value {
+        let matching = lines.iter().filter(|line| line["message"] == message);
+        matching.map(|line| fields.iter().map(|field| line[*field].clone()).collect::<Value>()).collect()
+    };
+    let (key, user) = ("application ORDERS", format!("uid {}", rustix::process::getuid().as_raw()));
+    assert_eq!(
+        select(
+            "write",
+            &["what", "alert", "app", "acknowledged_by", "duration_ms", "max_severity", "reason"]
+        ),
+        json!([
+            ["register", null, "ORDERS", null, null, null, null],
+            ["acknowledge", key, null, user, null, null, null],
+            ["unacknowledge", key, null, null, null, null, null],
+            ["silence", key, "ORDERS", null, 3_600_000, "critical", "migration"],
+            ["unsilence", key, null, null, null, null, null],
+            ["clear", null, "ORDERS", null, null, null, null],
+        ])
+    );
+    assert_eq!(
+        select("alert state changed", &["key", "state", "severity"]),
+        json!([[key, "started", "critical"]])
+    );
 }

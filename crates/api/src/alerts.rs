@@ -102,12 +102,15 @@ pub struct Silence {
     pub reason: String,
     pub since_ms: i64,
     pub until_ms: i64,
+    /// The highest severity that is silenced. Null covers all severities.
+    pub max_severity: Option<Severity>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct KeyedSilence {
+    /// An alert's key, or `all APP` for all alerts of an application.
     pub key: String,
     #[serde(flatten)]
     pub silence: Silence,
@@ -118,6 +121,8 @@ pub struct KeyedSilence {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AlertRequest {
+    /// An alert's key. To silence all alerts of an application, use `all APP`, or `application APP` while it
+    /// has no firing alert.
     pub key: String,
     /// Required to acknowledge, unless you authenticate: an authenticated user's name takes precedence.
     #[serde(skip_serializing_if = "Option::is_none")]

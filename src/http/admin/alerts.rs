@@ -1,6 +1,8 @@
 //! `/api/alerts`: lists, acknowledges and silences alerts. `/api/troubles` serves them in the version 0.3
 //! format.
 
+mod targets;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,13 +15,15 @@ use rs_registry_api::alerts::{
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, AlertUpdate, AppName, CommandOutcome, InstanceKey, MAX_ALERT_RECORDS, MAX_REASON_BYTES,
+    APPLICATION_LABEL, AlertUpdate, AppName, CommandOutcome, InstanceKey, MAX_ALERT_RECORDS,
+    MAX_REASON_BYTES, Registry,
 };
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
 
+use self::targets::{Target, TargetError};
 use crate::auth::audit::Requester;
-use crate::health::{AlertKind, Evaluation, HealthMonitor, MAX_KEY_BYTES, update_command};
+use crate::health::{AlertKind, Evaluation, HealthMonitor, update_command};
 use crate::http::admin::listings::{as_json, scan};
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
@@ -46,6 +50,16 @@ pub struct Rejection(StatusCode, String);
 impl From<Rejection> for HttpResponse {
     fn from(Rejection(status, error): Rejection) -> Self {
         json_error(status, error)
+    }
+}
+
+impl From<TargetError> for Rejection {
+    fn from(error: TargetError) -> Self {
+        let status = match error {
+            TargetError::UnknownKey(_) | TargetError::UnknownApplication(_) => StatusCode::NOT_FOUND,
+            TargetError::OtherAlertFiring { .. } => StatusCode::CONFLICT,
+        };
+        Self(status, error.to_string())
     }
 }
 
@@ -120,71 +134,42 @@ fn silence(duration: Option<&str>, reason: Option<&str>) -> Result<AlertUpdate, 
     Ok(AlertUpdate::Silence { duration_ms: millis(duration), application: None, max_severity: None })
 }
 
-/// A record to update, and the application whose permissions apply.
-struct Target {
-    key: String,
-    application: Option<String>,
-}
-
-/// The records that `update` applies to. A version 0.3 key can map to several alerts.
-fn targets(evaluation: &Evaluation, key: &str, update: &AlertUpdate) -> Vec<Target> {
-    let mut targets = Vec::new();
-    let alerts = evaluation.alerts().map(|it| &it.alert);
-    for alert in alerts.filter(|alert| alert.key == key || alert.legacy_key.as_deref() == Some(key)) {
-        let target =
-            |key: &str| Target { key: key.to_owned(), application: alert.application().map(str::to_owned) };
-        targets.push(target(&alert.key));
-        let withdraws = *update == AlertUpdate::Acknowledge { who: None };
-        targets.extend(
-            alert
-                .legacy_key
-                .as_deref()
-                .filter(|key| withdraws && evaluation.record(key).is_some())
-                .map(target),
-        );
-    }
-    // A silence can be changed while its alert is not firing.
-    let changes_silence = matches!(update, AlertUpdate::Silence { .. } | AlertUpdate::Unsilence);
-    if let Some(record) =
-        evaluation.record(key).filter(|it| targets.is_empty() && changes_silence && it.silence.is_some())
-    {
-        targets.push(Target { key: key.to_owned(), application: record.application.clone() });
-    }
-    targets
-}
-
 pub(crate) async fn apply(
     state: &AppState,
     requester: &Requester,
     key: String,
     update: AlertUpdate,
 ) -> Result<HttpResponse, HttpResponse> {
-    let unknown = || {
-        let key: String = key.chars().take(MAX_KEY_BYTES).collect();
-        Rejection(
-            StatusCode::NOT_FOUND,
-            format!("no alert has the key {key:?}; rs-registry get alerts lists the keys"),
-        )
-    };
-    let (wanted, kind) = (key.clone(), update.clone());
-    let found = with_monitor(state, move |monitor| match targets(&monitor.evaluate(), &wanted, &kind) {
-        none if none.is_empty() => targets(&monitor.evaluate_fresh(), &wanted, &kind),
-        found => found,
+    let (machine, format) = (state.state_machine.clone(), state.state_machine.format());
+    let requested = update.clone();
+    let found = with_monitor(state, move |monitor| {
+        let resolve = |evaluation: Evaluation| {
+            let is_known = |app: &str| {
+                machine.view().application(app).is_some()
+                    || machine.with_registry(Registry::health).applications.contains_key(app)
+            };
+            targets::resolve(&evaluation, &key, &requested, format, is_known)
+        };
+        // What a silence covers depends on the current severity, so a cached scan is not good enough.
+        if matches!(requested, AlertUpdate::Silence { .. }) {
+            return resolve(monitor.evaluate_fresh());
+        }
+        resolve(monitor.evaluate()).or_else(|_| resolve(monitor.evaluate_fresh()))
     });
     let mut commands = Vec::new();
-    let format = state.state_machine.format();
-    for Target { key, application } in found.await? {
+    for Target { key, application, max_severity, format: required } in
+        found.await?.map_err(Rejection::from)?
+    {
         state.check_alert(requester, application.as_deref()).map_err(HttpError::from)?;
         let update = match update.clone() {
             AlertUpdate::Silence { duration_ms, .. } => {
-                AlertUpdate::Silence { duration_ms, application, max_severity: None }
+                let max_severity = max_severity.filter(|_| format >= StorageFormat::ALERT_DELIVERIES);
+                AlertUpdate::Silence { duration_ms, application, max_severity }
             }
             other => other,
         };
-        commands.push(update_command(format, &key, update).ok_or(HttpError::NeedsUpgrade)?);
-    }
-    if commands.is_empty() {
-        return Err(unknown().into());
+        let command = update_command(format, &key, update).filter(|_| format >= required);
+        commands.push(command.ok_or(HttpError::NeedsUpgrade)?);
     }
     let outcomes =
         state.commit(requester, &commands, WriteMode::Batch).await.map_err(HttpError::from)?.outcomes;

@@ -9,9 +9,15 @@ use rs_registry_api::alerts::{AlertList, AlertRequest, KeyedSilence, Silence};
 use rs_registry_support::input::parse_duration;
 use serde_json::{Value, json};
 
-use super::instances::{encode_segment, format_duration};
+use super::admin_client::{AdminClient, parse};
+use super::instances::{encode_segment, format_duration, not_found_message, try_get};
 use super::nodes::NodesArgs;
 use super::{plain, print};
+
+/// The key prefix of an application's availability alert.
+const AVAILABILITY_PREFIX: &str = "application ";
+/// The key prefix of a silence that covers all alerts of an application.
+const ALL_ALERTS_PREFIX: &str = "all ";
 
 /// Acknowledge, silence or clear an alert
 #[derive(Debug, Args)]
@@ -27,13 +33,16 @@ enum Action {
         #[command(flatten)]
         target: Target,
 
-        /// Your name; ignored if you authenticate [default: $USER]
+        /// Your name; ignored if you authenticate [default: $USER, $LOGNAME or your user ID]
         #[arg(long)]
         who: Option<String>,
     },
     /// Withdraw an acknowledgment
     Unack(Target),
     /// Temporarily exclude an alert from webhooks, metrics and --exit-code
+    ///
+    /// The silence covers the alert's current severity and below. For an application without a firing alert, or
+    /// with the key "all APP", it covers all of the application's alerts and severities.
     Silence {
         #[command(flatten)]
         target: Target,
@@ -71,13 +80,42 @@ impl Target {
     /// Every key contains a space.
     fn key(&self) -> String {
         let key = self.key.trim();
-        if key.contains(' ') { key.to_owned() } else { format!("application {}", key.to_uppercase()) }
+        if key.contains(' ') {
+            key.to_owned()
+        } else {
+            format!("{AVAILABILITY_PREFIX}{}", key.to_uppercase())
+        }
+    }
+
+    fn send(&self, client: &AdminClient, action: &str, request: AlertRequest) -> anyhow::Result<()> {
+        let body = json!(AlertRequest { key: self.key(), ..request });
+        send(client, Method::POST, &format!("/api/alerts/{action}"), Some(&body))
     }
 
     fn post(&self, action: &str, request: AlertRequest, done: &str) -> anyhow::Result<()> {
-        let body = json!(AlertRequest { key: self.key(), ..request });
-        send(&self.nodes, Method::POST, &format!("/api/alerts/{action}"), Some(&body))?;
+        self.send(&self.nodes.client()?, action, request)?;
         print(&format!("{}: {done}\n", plain(&self.key())))
+    }
+
+    /// Silences the target and prints what the silence covers, which the node decides.
+    fn silence(&self, duration: &str, reason: String) -> anyhow::Result<()> {
+        let (client, key) = (self.nodes.client()?, self.key());
+        let request = AlertRequest {
+            duration: Some(duration.to_owned()),
+            reason: Some(reason),
+            ..AlertRequest::default()
+        };
+        self.send(&client, "silence", request)?;
+        let app = key.strip_prefix(AVAILABILITY_PREFIX).or_else(|| key.strip_prefix(ALL_ALERTS_PREFIX));
+        let all_key = app.map(|app| format!("{ALL_ALERTS_PREFIX}{}", app.to_uppercase()));
+        let list = crate::cli::runtime()?.block_on(try_list(&client, app));
+        let silences = list.iter().flat_map(|list| &list.silences);
+        let stored = silences
+            .filter(|it| it.key == key || Some(&it.key) == all_key.as_ref())
+            .max_by_key(|it| it.silence.since_ms);
+        let covers =
+            stored.map(|it| format!("; covers {}", coverage(&it.key, &it.silence))).unwrap_or_default();
+        print(&format!("{}\n", plain(&format!("{key}: silenced for {duration}{covers}"))))
     }
 }
 
@@ -89,28 +127,59 @@ pub(super) fn checked_duration(text: &str) -> Result<String, String> {
 pub fn run(args: AlertArgs) -> anyhow::Result<()> {
     match args.action {
         Action::Ack { target, who } => {
-            let who = who.or_else(|| std::env::var("USER").ok());
+            let who = Some(who.unwrap_or_else(local_user));
             target.post("acknowledge", AlertRequest { who, ..AlertRequest::default() }, "acknowledged")
         }
         Action::Unack(target) => {
             target.post("unacknowledge", AlertRequest::default(), "acknowledgment withdrawn")
         }
-        Action::Silence { target, duration, reason } => {
-            let done = format!("silenced for {duration}");
-            let request =
-                AlertRequest { duration: Some(duration), reason: Some(reason), ..AlertRequest::default() };
-            target.post("silence", request, &done)
-        }
+        Action::Silence { target, duration, reason } => target.silence(&duration, reason),
         Action::Unsilence(target) => target.post("unsilence", AlertRequest::default(), "no longer silenced"),
         Action::Clear { nodes, app } => {
-            send(&nodes, Method::DELETE, &format!("/api/applications/{}/gone", encode_segment(&app)), None)?;
+            let client = nodes.client()?;
+            if let Some(list) = crate::cli::runtime()?.block_on(try_list(&client, Some(&app))) {
+                require_known_application(&client, &app, &list)?;
+            }
+            send(&client, Method::DELETE, &format!("/api/applications/{}/gone", encode_segment(&app)), None)?;
             print(&format!("{}: cleared\n", plain(&app.to_uppercase())))
         }
     }
 }
 
-fn send(nodes: &NodesArgs, method: Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
-    let client = nodes.client()?;
+/// Containers, cron jobs and CI runners often have no `$USER`.
+fn local_user() -> String {
+    let mut names = ["USER", "LOGNAME"].into_iter().filter_map(|name| std::env::var(name).ok());
+    names
+        .find(|name| !name.trim().is_empty())
+        .unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()))
+}
+
+async fn try_list(client: &AdminClient, app: Option<&str>) -> Option<AlertList> {
+    let filter = app.map(|app| format!("?app={}", encode_segment(app))).unwrap_or_default();
+    parse(&try_get(client, &format!("/api/alerts{filter}")).await?).ok()
+}
+
+/// Fails if `app` has no instances, and `list`, which is filtered by it, has no alert or silence. Otherwise, a
+/// misspelled name would pass as healthy.
+pub(super) fn require_known_application(
+    client: &AdminClient,
+    app: &str,
+    list: &AlertList,
+) -> anyhow::Result<()> {
+    if !list.alerts.is_empty() || !list.silences.is_empty() {
+        return Ok(());
+    }
+    crate::cli::runtime()?.block_on(async {
+        let response =
+            client.request(Method::GET, &format!("/eureka/apps/{}", encode_segment(app)), None).await?;
+        if response.status == StatusCode::NOT_FOUND {
+            bail!(not_found_message(client, app, None).await);
+        }
+        response.into_body().map(drop)
+    })
+}
+
+fn send(client: &AdminClient, method: Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
     let response = crate::cli::runtime()?.block_on(client.request(method, path, body))?;
     match response.status {
         StatusCode::NO_CONTENT => Ok(()),
@@ -137,7 +206,7 @@ pub(crate) fn text(list: &AlertList) -> String {
             alert.reason.as_ref().map(|reason| format!("Reason: {reason}")),
             Some(format!("Next step: {}", alert.next_step)),
             alert.acknowledgment.as_ref().map(|it| format!("Acknowledged by {}", it.who)),
-            alert.silence.as_ref().map(|it| silenced(list, it)),
+            alert.silence.as_ref().map(|it| silenced(list, &alert.key, it)),
             Some(format!("Key: {}", alert.key)),
         ];
         text.extend(details.iter().flatten().map(|line| format!("{:10}{}\n", "", plain(line))));
@@ -145,15 +214,27 @@ pub(crate) fn text(list: &AlertList) -> String {
     if list.more > 0 {
         let _ = writeln!(text, "\nand {} more", list.more);
     }
-    for KeyedSilence { key, silence } in
-        list.silences.iter().filter(|it| list.alerts.iter().all(|alert| alert.key != it.key))
-    {
-        let _ = writeln!(text, "\n{}", plain(&format!("{key}: {}", silenced(list, silence))));
+    // A silence is shown with its alert, unless that has ended or escalated beyond it.
+    let is_shown = |it: &KeyedSilence| {
+        list.alerts.iter().any(|alert| alert.key == it.key && alert.silence.as_ref() == Some(&it.silence))
+    };
+    for KeyedSilence { key, silence } in list.silences.iter().filter(|it| !is_shown(it)) {
+        let _ = writeln!(text, "\n{}", plain(&format!("{key}: {}", silenced(list, key, silence))));
     }
     text
 }
 
-fn silenced(list: &AlertList, Silence { who, reason, until_ms, .. }: &Silence) -> String {
+fn silenced(list: &AlertList, key: &str, silence: &Silence) -> String {
+    let Silence { who, reason, until_ms, .. } = silence;
     let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
-    format!("Silenced{by} for another {}: {reason}", format_duration(until_ms - list.now_ms))
+    let remaining = format_duration(until_ms - list.now_ms);
+    format!("Silenced{by} for another {remaining}: {reason} (covers {})", coverage(key, silence))
+}
+
+fn coverage(key: &str, silence: &Silence) -> String {
+    match (key.strip_prefix(ALL_ALERTS_PREFIX), silence.max_severity) {
+        (Some(app), _) => format!("all alerts of {app}"),
+        (None, Some(severity)) => format!("{} and below", severity.as_str()),
+        (None, None) => "all severities".to_owned(),
+    }
 }

@@ -124,13 +124,12 @@ pub fn get(args: GetArgs) -> anyhow::Result<u8> {
 
 fn get_alerts(args: &GetArgs) -> anyhow::Result<u8> {
     let query = args.instance.as_ref().map(|app| format!("?app={}", encode_segment(app))).unwrap_or_default();
-    let body = send_request(
-        &args.nodes.client()?,
-        Method::GET,
-        &format!("/api/alerts{query}"),
-        RequestSubject::Nodes,
-    )?;
+    let client = args.nodes.client()?;
+    let body = send_request(&client, Method::GET, &format!("/api/alerts{query}"), RequestSubject::Nodes)?;
     let list: AlertList = parse(&body)?;
+    if let Some(app) = &args.instance {
+        alerts::require_known_application(&client, app, &list)?;
+    }
     print(&if args.json { format!("{body:#}\n") } else { alerts::text(&list) })?;
     Ok(match list.headline.severity.filter(|_| args.exit_code) {
         Some(Severity::Critical) => 4,
@@ -313,7 +312,7 @@ fn suggestion<'k>(name: &str, known: impl IntoIterator<Item = &'k str>) -> Strin
     closest.map(|known| format!("; did you mean {known}?")).unwrap_or_default()
 }
 
-async fn try_get(client: &AdminClient, path: &str) -> Option<Value> {
+pub(super) async fn try_get(client: &AdminClient, path: &str) -> Option<Value> {
     let response = client.request(Method::GET, path, None).await.ok()?;
     (response.status == StatusCode::OK).then_some(response.body)
 }

@@ -1,0 +1,125 @@
+//! Resolves the key in an alert action to the records that it updates.
+
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::registry::{AlertUpdate, AppName, Severity};
+
+use crate::health::{Alert, Evaluation, MAX_KEY_BYTES, application_silence_key};
+
+/// The prefix of an application's availability alert, which is what the CLI sends for a bare name.
+const AVAILABILITY_PREFIX: &str = "application ";
+/// The prefix of [`application_silence_key`].
+const ALL_ALERTS_PREFIX: &str = "all ";
+
+pub(super) struct Target {
+    pub key: String,
+    /// The application whose permissions apply.
+    pub application: Option<String>,
+    /// The highest severity that a silence would cover; `None` for all.
+    pub max_severity: Option<Severity>,
+    /// The oldest storage format in which every node honors the record.
+    pub format: StorageFormat,
+}
+
+impl Target {
+    fn new(key: &str, application: Option<&str>, max_severity: Option<Severity>) -> Self {
+        let application = application.map(str::to_owned);
+        Self { key: key.to_owned(), application, max_severity, format: StorageFormat::LEGACY_ALERTS }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TargetError {
+    #[error("no alert has the key {0:?}; rs-registry get alerts lists the keys")]
+    UnknownKey(String),
+    #[error("application {0} not found; rs-registry get apps lists the names")]
+    UnknownApplication(AppName),
+    #[error(
+        "{app} has another firing alert: silence the key {key:?}, or {:?} for all of its alerts",
+        application_silence_key(.app.as_str())
+    )]
+    OtherAlertFiring { app: AppName, key: String },
+}
+
+/// Returns at least one target. `is_known` reports whether an application has instances or a history.
+pub(super) fn resolve(
+    evaluation: &Evaluation,
+    key: &str,
+    update: &AlertUpdate,
+    format: StorageFormat,
+    is_known: impl Fn(&str) -> bool,
+) -> Result<Vec<Target>, TargetError> {
+    // A version 0.3 key can map to several alerts.
+    let alerts = evaluation.alerts().map(|it| &*it.alert);
+    let firing: Vec<&Alert> =
+        alerts.filter(|alert| alert.key == key || alert.legacy_key.as_deref() == Some(key)).collect();
+    let mut targets: Vec<Target> =
+        firing.iter().map(|it| Target::new(&it.key, it.application(), Some(it.severity))).collect();
+    match update {
+        AlertUpdate::Acknowledge { who: None } => targets.extend(firing.iter().filter_map(|alert| {
+            let legacy_key = alert.legacy_key.as_deref().filter(|key| evaluation.record(key).is_some())?;
+            Some(Target::new(legacy_key, alert.application(), None))
+        })),
+        AlertUpdate::Silence { .. } if targets.is_empty() => {
+            targets.extend(silence_without_alert(evaluation, key, format, is_known)?);
+        }
+        AlertUpdate::Unsilence => {
+            let own = stored_silence(evaluation, key);
+            // Also end the application's silence if the key names the application, or has no silence of its own.
+            let named = named_application(key);
+            let covered = firing.first().filter(|_| own.is_none()).and_then(|it| it.application());
+            let app = named.as_ref().map(AppName::as_str).or(covered);
+            let all = app.and_then(|app| stored_silence(evaluation, &application_silence_key(app)));
+            if targets.is_empty() {
+                targets.extend(own);
+            }
+            targets.extend(all);
+            targets.dedup_by(|a, b| a.key == b.key);
+        }
+        _ => {}
+    }
+    if targets.is_empty() {
+        return Err(TargetError::UnknownKey(key.chars().take(MAX_KEY_BYTES).collect()));
+    }
+    Ok(targets)
+}
+
+fn named_application(key: &str) -> Option<AppName> {
+    AppName::parse(key.strip_prefix(AVAILABILITY_PREFIX).or_else(|| key.strip_prefix(ALL_ALERTS_PREFIX))?)
+        .ok()
+}
+
+fn stored_silence(evaluation: &Evaluation, key: &str) -> Option<Target> {
+    let record = evaluation.record(key)?;
+    Some(Target::new(key, record.application.as_deref(), record.silence.as_ref()?.max_severity))
+}
+
+fn silence_without_alert(
+    evaluation: &Evaluation,
+    key: &str,
+    format: StorageFormat,
+    is_known: impl Fn(&str) -> bool,
+) -> Result<Option<Target>, TargetError> {
+    // Receivers still consider a recorded alert firing, as between two failures of a flapping application.
+    if let Some(last) = evaluation.record(key).and_then(|it| it.notification.as_ref()) {
+        return Ok(Some(Target::new(key, last.application(), Some(last.severity))));
+    }
+    let stored = stored_silence(evaluation, key);
+    let extends_stored = stored.is_some() && format < StorageFormat::ALERT_DELIVERIES;
+    let Some(app) = named_application(key).filter(|_| !extends_stored) else {
+        return Ok(stored);
+    };
+    let all_key = application_silence_key(app.as_str());
+    let is_extension = stored_silence(evaluation, &all_key).is_some();
+    // The most important one. An operator who means this alert must not silence an outage by accident.
+    let other = evaluation.alerts().find(|it| it.alert.application() == Some(app.as_str()));
+    if let Some(other) = other.filter(|it| it.needs_attention() && key.starts_with(AVAILABILITY_PREFIX)) {
+        return Err(TargetError::OtherAlertFiring { key: other.alert.key.clone(), app });
+    }
+    if !(is_extension || stored.is_some() || other.is_some() || is_known(app.as_str())) {
+        return Err(TargetError::UnknownApplication(app));
+    }
+    Ok(Some(Target {
+        format: StorageFormat::ALERT_DELIVERIES,
+        ..Target::new(&all_key, Some(app.as_str()), None)
+    }))
+}
