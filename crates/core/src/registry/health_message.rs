@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use super::alert_record::{Acknowledgment, AlertRecord, AlertSilence, AlertUpdate, Notification, Severity};
+use super::alert_record::{
+    Acknowledgment, AlertDelivery, AlertEnding, AlertRecord, AlertSilence, AlertUpdate, Notification,
+    Severity,
+};
 use super::app_history::{AppHistory, Exit, ExpiredInstance};
 use super::health_state::HealthRecord;
 use super::instance_message::DecodeError;
@@ -95,17 +98,39 @@ impl TryFrom<message::AppHistory> for AppHistory {
 
 impl From<&AlertRecord> for message::AlertRecord {
     fn from(record: &AlertRecord) -> Self {
-        let AlertRecord { notification, notified_ms, acknowledgment, silence, application } = record.clone();
+        let AlertRecord {
+            notification,
+            notified_ms,
+            acknowledgment,
+            silence,
+            application,
+            is_downgraded,
+            deliveries,
+            ending,
+        } = record.clone();
         Self {
+            is_downgraded,
+            deliveries: deliveries
+                .into_iter()
+                .map(|(receiver, it)| encode_delivery(receiver, Some(it)))
+                .collect(),
+            ending: ending.map(|AlertEnding { notification, is_resolved, at_ms }| message::AlertEnding {
+                notification: Some(notification.into()),
+                is_resolved,
+                at_ms,
+            }),
             notification: notification.map(Into::into),
             notified_ms,
             acknowledgment: acknowledgment
                 .map(|Acknowledgment { who, since_ms }| message::Acknowledgment { who, since_ms }),
-            silence: silence.map(|AlertSilence { who, reason, since_ms, until_ms }| message::AlertSilence {
-                who,
-                reason,
-                since_ms,
-                until_ms,
+            silence: silence.map(|AlertSilence { who, reason, since_ms, until_ms, max_severity }| {
+                message::AlertSilence {
+                    max_severity: max_severity.map(encode_severity),
+                    who,
+                    reason,
+                    since_ms,
+                    until_ms,
+                }
             }),
             application,
         }
@@ -116,20 +141,84 @@ impl TryFrom<message::AlertRecord> for AlertRecord {
     type Error = DecodeError;
 
     fn try_from(record: message::AlertRecord) -> Result<Self, DecodeError> {
-        let message::AlertRecord { notification, notified_ms, acknowledgment, silence, application } = record;
+        let message::AlertRecord {
+            notification,
+            notified_ms,
+            acknowledgment,
+            silence,
+            application,
+            is_downgraded,
+            deliveries,
+            ending,
+        } = record;
+        let delivery = |message::ReceiverDelivery { receiver, delivery }| {
+            let delivery = delivery.ok_or(DecodeError::Missing("an alert delivery"))?;
+            Ok::<_, DecodeError>((receiver, AlertDelivery::try_from(delivery)?))
+        };
         Ok(Self {
+            is_downgraded,
+            deliveries: deliveries.into_iter().map(delivery).collect::<Result<_, _>>()?,
+            ending: ending.map(AlertEnding::try_from).transpose()?,
             notification: notification.map(Notification::try_from).transpose()?,
             notified_ms,
             acknowledgment: acknowledgment
                 .map(|message::Acknowledgment { who, since_ms }| Acknowledgment { who, since_ms }),
-            silence: silence.map(|message::AlertSilence { who, reason, since_ms, until_ms }| AlertSilence {
-                who,
-                reason,
-                since_ms,
-                until_ms,
-            }),
+            silence: silence.map(AlertSilence::try_from).transpose()?,
             application,
         })
+    }
+}
+
+impl TryFrom<message::AlertSilence> for AlertSilence {
+    type Error = DecodeError;
+
+    fn try_from(silence: message::AlertSilence) -> Result<Self, DecodeError> {
+        let message::AlertSilence { who, reason, since_ms, until_ms, max_severity } = silence;
+        let max_severity = max_severity.map(decode_severity).transpose()?;
+        Ok(Self { who, reason, since_ms, until_ms, max_severity })
+    }
+}
+
+impl TryFrom<message::AlertEnding> for AlertEnding {
+    type Error = DecodeError;
+
+    fn try_from(ending: message::AlertEnding) -> Result<Self, DecodeError> {
+        let message::AlertEnding { notification, is_resolved, at_ms } = ending;
+        let notification = notification.ok_or(DecodeError::Missing("a notification"))?.try_into()?;
+        Ok(Self { notification, is_resolved, at_ms })
+    }
+}
+
+fn encode_delivery(receiver: String, delivery: Option<AlertDelivery>) -> message::ReceiverDelivery {
+    let delivery = delivery.map(|AlertDelivery { notified_ms, severity, is_confirmed }| {
+        message::AlertDelivery { notified_ms, severity: encode_severity(severity), is_confirmed }
+    });
+    message::ReceiverDelivery { receiver, delivery }
+}
+
+impl TryFrom<message::AlertDelivery> for AlertDelivery {
+    type Error = DecodeError;
+
+    fn try_from(delivery: message::AlertDelivery) -> Result<Self, DecodeError> {
+        let message::AlertDelivery { notified_ms, severity, is_confirmed } = delivery;
+        Ok(Self { notified_ms, severity: decode_severity(severity)?, is_confirmed })
+    }
+}
+
+fn encode_severity(severity: Severity) -> i32 {
+    i32::from(match severity {
+        Severity::Info => message::Severity::Info,
+        Severity::Warning => message::Severity::Warning,
+        Severity::Critical => message::Severity::Critical,
+    })
+}
+
+fn decode_severity(value: i32) -> Result<Severity, DecodeError> {
+    match message::Severity::try_from(value) {
+        Ok(message::Severity::Info) => Ok(Severity::Info),
+        Ok(message::Severity::Warning) => Ok(Severity::Warning),
+        Ok(message::Severity::Critical) => Ok(Severity::Critical),
+        Err(_) => Err(DecodeError::UnknownEnumValue { what: "severity", value }),
     }
 }
 
@@ -137,13 +226,8 @@ impl From<Notification> for message::Notification {
     fn from(
         Notification { kind, severity, labels, since_ms, summary, description, next_step }: Notification,
     ) -> Self {
-        let severity = match severity {
-            Severity::Info => message::Severity::Info,
-            Severity::Warning => message::Severity::Warning,
-            Severity::Critical => message::Severity::Critical,
-        };
         let labels = labels.into_iter().map(|(name, value)| message::Pair { name, value }).collect();
-        Self { kind, severity: severity.into(), labels, since_ms, summary, description, next_step }
+        Self { kind, severity: encode_severity(severity), labels, since_ms, summary, description, next_step }
     }
 }
 
@@ -153,12 +237,7 @@ impl TryFrom<message::Notification> for Notification {
     fn try_from(notification: message::Notification) -> Result<Self, DecodeError> {
         let message::Notification { kind, severity, labels, since_ms, summary, description, next_step } =
             notification;
-        let severity = match message::Severity::try_from(severity) {
-            Ok(message::Severity::Info) => Severity::Info,
-            Ok(message::Severity::Warning) => Severity::Warning,
-            Ok(message::Severity::Critical) => Severity::Critical,
-            Err(_) => return Err(DecodeError::UnknownEnumValue { what: "severity", value: severity }),
-        };
+        let severity = decode_severity(severity)?;
         let labels = labels.into_iter().map(|pair| (pair.name, pair.value)).collect();
         Ok(Self { kind, severity, labels, since_ms, summary, description, next_step })
     }
@@ -171,11 +250,15 @@ impl From<AlertUpdate> for Update {
             AlertUpdate::Downgrade(notification) => Self::Downgrade((*notification).into()),
             AlertUpdate::End { resolution } => Self::End(message::EndAlert { resolution }),
             AlertUpdate::Acknowledge { who } => Self::Acknowledge(message::AcknowledgeAlert { who }),
-            AlertUpdate::Silence { duration_ms, application } => {
-                Self::Silence(message::SilenceAlert { duration_ms, application })
+            AlertUpdate::Silence { duration_ms, application, max_severity } => {
+                let max_severity = max_severity.map(encode_severity);
+                Self::Silence(message::SilenceAlert { duration_ms, application, max_severity })
             }
             AlertUpdate::Unsilence => Self::Unsilence(message::UnsilenceAlert { only_if_expired: false }),
             AlertUpdate::ExpireSilence => Self::Unsilence(message::UnsilenceAlert { only_if_expired: true }),
+            AlertUpdate::SetDelivery { receiver, delivery } => {
+                Self::SetDelivery(encode_delivery(receiver, delivery))
+            }
         }
     }
 }
@@ -189,11 +272,15 @@ impl TryFrom<Update> for AlertUpdate {
             Update::Downgrade(notification) => Self::Downgrade(Box::new(notification.try_into()?)),
             Update::End(message::EndAlert { resolution }) => Self::End { resolution },
             Update::Acknowledge(message::AcknowledgeAlert { who }) => Self::Acknowledge { who },
-            Update::Silence(message::SilenceAlert { duration_ms, application }) => {
-                Self::Silence { duration_ms, application }
+            Update::Silence(message::SilenceAlert { duration_ms, application, max_severity }) => {
+                let max_severity = max_severity.map(decode_severity).transpose()?;
+                Self::Silence { duration_ms, application, max_severity }
             }
             Update::Unsilence(message::UnsilenceAlert { only_if_expired: false }) => Self::Unsilence,
             Update::Unsilence(message::UnsilenceAlert { only_if_expired: true }) => Self::ExpireSilence,
+            Update::SetDelivery(message::ReceiverDelivery { receiver, delivery }) => {
+                Self::SetDelivery { receiver, delivery: delivery.map(AlertDelivery::try_from).transpose()? }
+            }
         })
     }
 }
