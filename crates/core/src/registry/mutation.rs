@@ -14,6 +14,7 @@ use super::name::{AppName, InstanceKey};
 use super::overrides::OperatorOverride;
 use super::self_preservation::{PreservationScope, SelfPreservation};
 use super::state_hash::{StateHash, delta_entry_hash};
+use crate::cluster::StorageFormat;
 
 /// The parameters of an in-place update. Every update also renews the lease.
 #[derive(Clone, Copy)]
