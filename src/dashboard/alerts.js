@@ -245,6 +245,5 @@ const attribution = ({ who, reason }) => `${who ? ` by ${who}` : ""}${reason ? `
  * @param {number} now
  */
 function originOf(alert, now) {
-  const until = alert.until_ms === null ? "" : `, until ${shortMomentNear(now, alert.until_ms)} at the latest`;
-  return `Since ${shortMomentNear(now, alert.since_ms)} (${span(now - alert.since_ms)})${until}${alert.who || alert.reason ? `, set${attribution(alert)}` : ""}`;
+  return `Since ${shortMomentNear(now, alert.since_ms)} (${span(now - alert.since_ms)})${alert.who || alert.reason ? `, set${attribution(alert)}` : ""}`;
 }

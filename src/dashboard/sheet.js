@@ -105,7 +105,7 @@ export class Sheet {
     const { effective_duration_ms: duration, renewal_interval_ms: interval, registered_ms: registered, up_since_ms: up } = lease;
     this.#leasePairs = [
       ["Last heartbeat", this.#meter.element],
-      ["Renewed by", state.keptUntil === null ? keeper : `self-preservation, until ${state.keptUntil} at the latest`],
+      ["Renewed by", state.keptUntil === null ? keeper : `self-preservation, which releases it by ${state.keptUntil}`],
       ["Expires after", `${span(duration)} without a heartbeat; one is due every ${span(interval)}`],
       ["Registered", moment(registered)],
       ["First UP", up === null ? "never" : moment(up)],

@@ -240,9 +240,13 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
         }
     };
     // Version 0.3 derived these keys from its own messages, so they must not follow today's wording.
-    let message = match kind {
-        WarningKind::Webhook => &format!("the webhook {subject} does not accept events"),
-        WarningKind::DeniedWrites => "2 writes were refused in the last 10 minutes",
+    let message = match (kind, subject.as_str()) {
+        (WarningKind::Webhook, _) => &format!("the webhook {subject} does not accept events"),
+        (WarningKind::DeniedWrites, _) => "2 writes were refused in the last 10 minutes",
+        (WarningKind::Disk, "log") => "the log cannot be written",
+        (WarningKind::Disk, "state") => "the state cannot be written",
+        (WarningKind::Disk, "snapshot") => "no snapshot can be written",
+        (WarningKind::Disk, _) => "no file can be opened",
         _ => text,
     };
     let words = message.split([':', ';']).next().unwrap_or_default();

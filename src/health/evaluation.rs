@@ -73,12 +73,8 @@ impl InstanceReport {
             .iter()
             .flat_map(|app| availability::alerts(app, &domains, &facts.health, clock))
             .collect();
-        alerts.extend(configuration::overrides(
-            &instances,
-            &facts.unregistered_overrides,
-            &domains,
-            clock.now_ms,
-        ));
+        let unregistered = &facts.unregistered_overrides;
+        alerts.extend(configuration::overrides(&instances, unregistered, &domains, clock.now_ms));
         alerts.extend(configuration::client_misconfigurations(&applications));
         alerts.extend(configuration::duplicates(&instances, &facts.duplicate_ids));
         alerts.extend(domains.alerts);
@@ -196,6 +192,7 @@ impl Evaluation {
                 None => alert.observed_since_ms.min(now_ms),
             };
             let silence = silence(&state, &alert.key, alert.application(), alert.severity, now_ms).cloned();
+            let acknowledgment = own.into_iter().chain(legacy).find_map(|it| it.acknowledgment.clone());
             // The state machine clears an acknowledgment only when it records an escalation.
             let is_current = |it: &Acknowledgment| {
                 !(is_escalating && silence.is_none())
@@ -203,11 +200,7 @@ impl Evaluation {
             };
             ActiveAlert {
                 since_ms,
-                acknowledgment: own
-                    .into_iter()
-                    .chain(legacy)
-                    .find_map(|it| it.acknowledgment.clone())
-                    .filter(is_current),
+                acknowledgment: acknowledgment.filter(is_current),
                 is_inhibited: alert.is_inhibited && (recorded.is_none() || is_escalating),
                 silence,
                 alert,
@@ -239,13 +232,10 @@ impl Evaluation {
     /// silenced nor inhibited.
     pub(crate) fn is_announceable(&self, key: &str) -> bool {
         let keys = || {
-            let unsilenced = self.alerts().filter(|it| it.silence.is_none()).map(|it| &it.alert);
-            let keys = unsilenced.flat_map(|alert| {
-                alert
-                    .keys()
-                    .filter(|key| self.notification(key).is_none_or(|last| last.severity <= alert.severity))
-            });
-            keys.map(str::to_owned).collect()
+            let unsilenced = self.alerts().filter(|it| it.silence.is_none());
+            let keys = unsilenced.flat_map(|it| it.alert.keys().map(|key| (key, it.alert.severity)));
+            let recorded = |key| self.notification(key).map(|last| last.severity);
+            keys.filter(|(key, now)| recorded(key) <= Some(*now)).map(|(key, _)| key.to_owned()).collect()
         };
         self.announceable_keys.get_or_init(keys).contains(key)
     }
@@ -305,8 +295,10 @@ impl Evaluation {
     /// recorded severity until its downgrade or end is recorded, so that Prometheus does not resolve a flapping one.
     /// Silenced alerts are excluded, so that a silence also stops Prometheus from paging.
     pub fn metric_series(&self) -> BTreeMap<[String; 4], usize> {
-        let mut recorded: BTreeMap<&str, &Notification> =
-            self.records().filter_map(|(key, record)| Some((key, record.notification.as_ref()?))).collect();
+        let recorded = self.records().filter_map(|(key, record)| Some((key, record.notification.as_ref()?)));
+        // Format 6 records have no kind or severity.
+        let mut recorded: BTreeMap<_, _> =
+            recorded.filter(|(_, it)| AlertKind::from_name(&it.kind).is_some()).collect();
         let mut series: BTreeMap<[String; 4], usize> = BTreeMap::new();
         let mut add = |key: &str, it: &Notification| {
             if silence(&self.state, key, it.application(), it.severity, self.now_ms).is_some() {
@@ -316,8 +308,8 @@ impl Evaluation {
             let [app, subject] = [it.application(), subject.map(String::as_str)].map(|label| {
                 label.map_or("", |label| if series.len() < MAX_METRIC_SERIES { label } else { OTHER_LABEL })
             });
-            *series.entry([&it.kind, it.severity.as_str(), app, subject].map(str::to_owned)).or_default() +=
-                1;
+            let labels = [&it.kind, it.severity.as_str(), app, subject].map(str::to_owned);
+            *series.entry(labels).or_default() += 1;
         };
         for ActiveAlert { alert, .. } in self.alerts() {
             let last = alert.keys().filter_map(|key| recorded.remove(key)).max_by_key(|it| it.severity);
@@ -338,13 +330,8 @@ fn silence<'s>(
     severity: Severity,
     now_ms: i64,
 ) -> Option<&'s AlertSilence> {
-    let covering = |key: &str| {
-        state
-            .alerts
-            .get(key)?
-            .active_silence(now_ms)
-            .filter(|it| it.max_severity.is_none_or(|max| severity <= max))
-    };
+    let covers = |it: &&AlertSilence| it.max_severity.is_none_or(|max| severity <= max);
+    let covering = |key: &str| state.alerts.get(key)?.active_silence(now_ms).filter(covers);
     covering(key).or_else(|| covering(&application_silence_key(app?)))
 }
 

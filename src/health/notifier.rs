@@ -23,7 +23,7 @@ const MAX_UPDATES_PER_ROUND: usize = 500;
 pub(crate) struct Notifier {
     /// The time since which each update has been continuously pending.
     pending_since_ms: HashMap<(String, Discriminant<AlertUpdate>), i64>,
-    /// The fewest healthy instances that this leader has seen while each availability alert was firing.
+    /// The fewest healthy instances that this leader has seen during each availability alert above `info`.
     min_healthy: HashMap<String, usize>,
 }
 
@@ -31,18 +31,17 @@ impl Notifier {
     /// Returns the updates that are due, by alert key.
     pub(crate) fn plan(&mut self, evaluation: &Evaluation) -> Vec<(String, AlertUpdate)> {
         let firing: BTreeSet<&str> = evaluation.all.iter().flat_map(|it| it.alert.keys()).collect();
-        self.min_healthy
-            .retain(|key, _| firing.contains(key.as_str()) || evaluation.notification(key).is_some());
-        for alert in evaluation.all.iter().map(|it| &it.alert).filter(|it| it.kind.is_availability_alert()) {
-            let healthy =
-                scope(&alert.notification(0)).map_or(0, |it| evaluation.instances.tally(it).healthy);
-            for key in alert.keys() {
-                self.min_healthy
-                    .entry(key.to_owned())
-                    .and_modify(|min| *min = healthy.min(*min))
-                    .or_insert(healthy);
-            }
+        let mut previous = take(&mut self.min_healthy);
+        for alert in evaluation.all.iter().map(|it| &it.alert).filter(|it| it.severity > Severity::Info) {
+            let Some(tally) = scope(&alert.notification(0)).map(|it| evaluation.instances.tally(it)) else {
+                continue;
+            };
+            let min = previous.get(&alert.key).map_or(tally.healthy, |min| tally.healthy.min(*min));
+            self.min_healthy.extend(alert.keys().map(|key| (key.to_owned(), min)));
         }
+        previous
+            .retain(|key, _| !self.min_healthy.contains_key(key) && evaluation.notification(key).is_some());
+        self.min_healthy.extend(previous);
         // Process ended alerts first, to free capacity if the store is full.
         let endings = evaluation.records().filter_map(|(key, record)| {
             Some((key.to_owned(), self.ending(key, record, firing.contains(key), evaluation)?))
@@ -112,22 +111,21 @@ fn delay_ms(update: &AlertUpdate) -> i64 {
 /// Returns the update to propose if a firing alert differs from its record.
 fn change(active: &ActiveAlert, evaluation: &Evaluation) -> Option<AlertUpdate> {
     let alert = &active.alert;
-    let (is_worse, is_better) = match evaluation.notification(&alert.key) {
+    let last = evaluation.notification(&alert.key);
+    let is_worse = match last {
+        Some(last) if last.severity != alert.severity => last.severity < alert.severity,
         Some(last) => {
-            let became_outage = alert.kind == AlertKind::Outage && last.kind != alert.kind.as_str();
-            let is_worse =
-                alert.severity > last.severity || (alert.severity == Severity::Warning && became_outage);
-            (is_worse, alert.severity < last.severity)
+            alert.kind == AlertKind::Outage
+                && alert.severity == Severity::Warning
+                && last.kind != alert.kind.as_str()
         }
-        None => (
-            alert.severity > Severity::Info && alert.keys().all(|key| evaluation.notification(key).is_none()),
-            false,
-        ),
+        None => alert.keys().all(|key| evaluation.notification(key).is_none()),
     };
-    let update = match (is_better, is_worse) {
-        (true, _) => AlertUpdate::Downgrade,
-        // A quorum loss could only be committed once it is over.
-        (_, true) if active.silence.is_none() && alert.kind != AlertKind::QuorumLost => AlertUpdate::Fire,
+    // A quorum loss could only be committed once it is over.
+    let can_fire = active.needs_attention() && alert.kind != AlertKind::QuorumLost;
+    let update = match last {
+        Some(last) if last.severity > alert.severity => AlertUpdate::Downgrade,
+        _ if is_worse && can_fire => AlertUpdate::Fire,
         _ => return None,
     };
     let notification = Box::new(alert.notification(active.since_ms));

@@ -90,6 +90,17 @@ fn alert_key_is_independent_of_the_message() {
 }
 
 #[test]
+fn legacy_keys_are_those_of_version_0_3() {
+    for (kind, key) in [
+        (WarningKind::Webhook, "node_warning Node 2 the webhook pager does not accept events"),
+        (WarningKind::DeniedWrites, "node_warning Node 2  writes were refused in the last  minutes"),
+    ] {
+        let alert = alerts_after(0, |it| warn(it, kind, "pager", "new wording")).remove(0);
+        assert_eq!(alert.legacy_key.unwrap(), key);
+    }
+}
+
+#[test]
 fn brief_pause_or_restart_raises_no_warning() {
     assert_eq!(alerts_after(1000, |it| node(it, 3).is_unreachable = true), []);
     assert_eq!(

@@ -37,7 +37,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let mut registry = Registry::default();
-        registry.raise_format(StorageFormat::ALERTS);
+        registry.raise_format(StorageFormat::ALERT_DELIVERIES);
         registry.advance_time(START_MS, &mut Vec::new());
         let (notifier, dead, addresses, notifications) = Default::default();
         Self {
@@ -95,6 +95,20 @@ impl World {
         self.registry.set_author(Author { user: "ann".into(), reason: reason.into() });
         for key in keys(app, ids) {
             self.registry.set_status(&key, Status::OutOfService, None, true, Origin::Client, &mut Vec::new());
+        }
+    }
+
+    /// Eureka's status call, which a drain uses too.
+    fn disable(&mut self, app: &str, ids: &str) {
+        for key in keys(app, ids) {
+            self.registry.set_status(
+                &key,
+                Status::OutOfService,
+                None,
+                false,
+                Origin::Client,
+                &mut Vec::new(),
+            );
         }
     }
 

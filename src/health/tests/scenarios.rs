@@ -1,10 +1,13 @@
 //! Tests of the application alert rules, individually and in realistic scenarios.
 
+use rs_registry_core::registry::Severity;
 use rs_registry_core::registry::Status::{Down, Starting, Up};
 use rs_registry_core::registry::{AlertUpdate, LaneName, MIN_INSTANCES_KEY, OverdueStats, PreservationScope};
 use serde_json::json;
 
 use super::*;
+use crate::health::application_silence_key;
+use crate::health::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
 
 /// An action, the seconds to wait after it, and the alerts expected at that point.
 type Step = (fn(&mut World), i64, &'static [&'static str]);
@@ -302,6 +305,277 @@ const REALISTIC_SCENARIOS: &[Scenario] = &[
         notifications: &["Started critical: Zone west is down", "Dropped critical: Zone west is down"],
     },
 ];
+
+#[rustfmt::skip]
+const OVERLAPPING_INCIDENTS: &[Scenario] = &[
+    Scenario {
+        name: "an outage outlasts a leader change, a restart and a quorum loss",
+        steps: &[
+            (|w| { w.start("A", "abcdef", Up); w.kill("A", "abcdef"); w.holds_leases = true; }, 80, &["critical outage A"]),
+            (World::change_leader, 5, &["critical outage A"]),
+            (World::restart, 40, &["critical outage A"]),
+            (|w| { w.set_quorum(false); w.restart(); }, 5 * MINUTE, &["critical outage A"]),
+            (|w| w.set_quorum(true), 40, &["critical outage A"]),
+            (|w| w.dead.clear(), MINUTE, &[]),
+        ],
+        notifications: &["Started critical: A has no healthy instances", "Resolved critical: A has 6 of 6 instances UP"],
+    },
+    Scenario {
+        name: "an outage outlasts the deregistration of its instances",
+        steps: &[
+            (|w| { w.start("A", "ab", Up); w.start("A", "ab", Down); }, 10, &["critical outage A"]),
+            (|w| w.deregister("A", "ab"), 5 * MINUTE, &["critical outage A"]),
+            (|w| w.start("A", "c", Starting), MINUTE, &["critical outage A"]),
+        ],
+        notifications: &["Started critical: A has no healthy instances"],
+    },
+    Scenario {
+        name: "an outage that lost heartbeats inhibited",
+        steps: &[
+            (|w| { for app in ["A", "B"] { w.start(app, "abc", Up); w.kill(app, "abc"); } w.holds_leases = true; }, 2 * MINUTE, &["critical heartbeats_lost All instances"]),
+            (World::restart, 40, &["critical heartbeats_lost All instances"]),
+            (|w| w.start("B", "abc", Up), MINUTE, &["critical outage A"]),
+        ],
+        notifications: &[
+            "Started critical: All instances are missing heartbeats",
+            "Started critical: A has no healthy instances",
+            "Resolved critical: All instances are missing heartbeats",
+        ],
+    },
+    Scenario {
+        name: "two outages during a zone outage",
+        steps: &[
+            (|w| { two_zones(w); w.start_tagged("B", "defg", Up, "zone", "east"); kill_west(w); w.holds_leases = true; }, 2 * MINUTE, &["critical zone_outage Zone west"]),
+            (|w| w.start_tagged("A", "abc", Down, "zone", "east"), 10, &["critical zone_outage Zone west", "critical outage A"]),
+            (|w| w.start_tagged("A", "abc", Up, "zone", "east"), 45, &["critical zone_outage Zone west", "warning degraded A"]),
+            (|w| w.start_tagged("A", "abc", Down, "zone", "east"), 10, &["critical zone_outage Zone west", "critical outage A"]),
+        ],
+        notifications: &[
+            "Started critical: Zone west is down",
+            "Started critical: A has no healthy instances",
+            "Downgraded warning: A has 3 of 5 instances UP",
+            "Escalated critical: A has no healthy instances",
+        ],
+    },
+];
+
+#[rustfmt::skip]
+const ENDINGS: &[Scenario] = &[
+    Scenario {
+        name: "five of six die and expire",
+        steps: &[
+            (|w| { w.start("A", "abcdef", Up); w.kill("A", "abcde"); w.holds_leases = true; }, 3 * MINUTE, &["warning degraded A"]),
+            (|w| w.holds_leases = false, MINUTE, &["info instances_expired A"]),
+        ],
+        notifications: &["Started warning: A has 1 of 6 instances UP", "Dropped warning: A has 1 of 6 instances UP"],
+    },
+    Scenario {
+        name: "a failed instance is taken out just before a leader change",
+        steps: &[
+            (|w| { w.start("A", "ab", Up); w.start("A", "a", Down); }, MINUTE, &["warning degraded A"]),
+            (|w| { w.take_out("A", "a", "disk"); w.change_leader(); }, MINUTE, &["info override A"]),
+        ],
+        notifications: &["Started warning: A has 1 of 2 instances UP", "Dropped warning: A has 1 of 2 instances UP"],
+    },
+    Scenario {
+        name: "a failed instance recovers",
+        steps: &[
+            (|w| { w.start("A", "ab", Up); w.start("A", "a", Down); }, MINUTE, &["warning degraded A"]),
+            (|w| w.start("A", "a", Up), MINUTE, &[]),
+        ],
+        notifications: &["Started warning: A has 1 of 2 instances UP", "Resolved warning: A has 2 of 2 instances UP"],
+    },
+    Scenario {
+        name: "self-preservation ends because the leases expire",
+        steps: &[
+            (|w| {
+                w.start("A", "abcdef", Up);
+                w.kill("A", "a");
+                w.holds_leases = true;
+                w.wait(2 * MINUTE);
+                w.registry.set_self_preservation(PreservationScope::Cluster, Some(OverdueStats { overdue: 1, leases: 6 }), &mut Vec::new());
+            }, MINUTE, &["warning self_preservation The registry"]),
+            (|w| { w.holds_leases = false; w.registry.set_self_preservation(PreservationScope::Cluster, None, &mut Vec::new()); }, MINUTE, &["info instances_expired A"]),
+        ],
+        notifications: &["Started warning: The registry is in self-preservation", "Dropped warning: The registry is in self-preservation"],
+    },
+];
+
+#[rustfmt::skip]
+const ROUTINE_WORK: &[Scenario] = &[
+    Scenario {
+        name: "rolling deployment at the minimum",
+        steps: &[
+            (|w| w.start_tagged("A", "abc", Up, MIN_INSTANCES_KEY, "3"), MINUTE, &[]),
+            (|w| w.disable("A", "a"), 2 * HOUR, &["info below_minimum A", "info override A"]),
+            (|w| w.deregister("A", "a"), MINUTE, &["info below_minimum A"]),
+            (|w| w.start_tagged("A", "x", Starting, MIN_INSTANCES_KEY, "3"), MINUTE, &["info below_minimum A"]),
+            (|w| w.start_tagged("A", "x", Up, MIN_INSTANCES_KEY, "3"), MINUTE, &[]),
+        ],
+        notifications: &[],
+    },
+    Scenario {
+        name: "replaced instances are overdue, also across a leader change",
+        steps: &[
+            (|w| { w.start("A", "abxy", Up); w.kill("A", "ab"); }, 70, &["info degraded A"]),
+            (World::change_leader, 80, &["info degraded A"]),
+        ],
+        notifications: &[],
+    },
+    Scenario {
+        name: "standby with its own VIP",
+        steps: &[(|w| {
+            w.start("ORDERS", "abc", Up);
+            w.start_with("ORDERS", "xy", Up, |it| it.vip_address = Some("orders-b".into()));
+        }, MINUTE, &[])],
+        notifications: &[],
+    },
+];
+
+#[test]
+fn no_outage_is_missed_when_incidents_overlap() {
+    run(OVERLAPPING_INCIDENTS);
+}
+
+#[test]
+fn only_a_recovery_resolves_an_alert() {
+    run(ENDINGS);
+}
+
+#[test]
+fn routine_work_never_exceeds_info() {
+    run(ROUTINE_WORK);
+}
+
+#[test]
+fn a_drain_is_shown_as_a_drain() {
+    let mut world = World::new();
+    world.start("A", "ab", Up);
+    world.disable("A", "a");
+    let alert = world.evaluate().list(None, 1).alerts.remove(0);
+    assert_eq!(alert.summary, "A has 1 instance draining or on standby");
+    assert!(alert.next_step.starts_with("None for a drain"), "{}", alert.next_step);
+}
+
+#[test]
+fn interruptions_neither_revive_dead_instances_nor_condemn_live_ones() {
+    let mut world = World::new();
+    world.start("A", "abcdefghij", Up);
+    world.kill("A", "a");
+    world.holds_leases = true;
+    world.wait(70);
+    for _ in 0..10 {
+        world.change_leader();
+        world.wait(5);
+    }
+    assert_eq!(world.headline(), "9 of 10 instances healthy");
+    world.set_quorum(false);
+    world.wait(5 * MINUTE);
+    assert_eq!(world.headline(), "9 of 10 instances healthy");
+    world.set_quorum(true);
+    assert_eq!(world.headline(), "9 of 10 instances healthy");
+}
+
+#[test]
+fn a_record_is_no_evidence_against_an_instance_that_could_not_renew() {
+    let mut world = World::new();
+    world.start("A", "ab", Up);
+    world.set_quorum(false);
+    world.wait(5 * MINUTE);
+    world.set_quorum(true);
+    world.start("A", "a", Down);
+    // Its next heartbeat is still to come.
+    world.kill("A", "b");
+    world.wait(25);
+    assert_eq!(world.alerts(), ["warning degraded A"]);
+}
+
+#[test]
+fn a_host_is_down_only_if_none_of_its_instances_renews() {
+    let mut world = World::new();
+    for (app, port) in [("A", 1), ("B", 2)] {
+        world.start(app, "ab", Up);
+        world.start_with(app, "c", Down, |it| (it.ip_addr, it.port.number) = ("10.9.9.9".into(), port));
+    }
+    world.wait(MINUTE);
+    assert_eq!(world.alerts(), ["warning degraded A", "warning degraded B"]);
+    world.kill("A", "c");
+    world.kill("B", "c");
+    world.wait(80);
+    world.restart();
+    let host = ["host_outage", "critical", "", "10.9.9.9"].map(str::to_owned);
+    assert!(world.evaluate().metric_series().contains_key(&host));
+    assert!(world.alerts()[0].starts_with("critical host_outage"), "{:?}", world.alerts());
+}
+
+fn silence(world: &mut World, key: &str, max_severity: Option<Severity>) {
+    let silence = AlertUpdate::Silence { duration_ms: 3_600_000, application: None, max_severity };
+    world.registry.update_alert(key, silence, &mut Vec::new());
+}
+
+#[test]
+fn escalation_overrides_the_silence_acknowledgment_and_start_time_of_a_warning() {
+    let mut world = World::new();
+    world.start("A", "ab", Up);
+    world.start("A", "a", Down);
+    world.wait(MINUTE);
+    silence(&mut world, "application A", Some(Severity::Warning));
+    let acknowledge = AlertUpdate::Acknowledge { who: Some("Ann".to_owned()) };
+    world.registry.update_alert("application A", acknowledge, &mut Vec::new());
+    assert!(!world.evaluate().is_announceable("application A"));
+    let outage_ms = world.registry.now_ms();
+    world.start("A", "b", Down);
+    for seconds in [0, 10] {
+        world.wait(seconds);
+        let alert = world.evaluate().list(None, 1).alerts.remove(0);
+        assert_eq!((alert.since_ms, alert.acknowledgment, alert.silence), (outage_ms, None, None));
+        assert!(world.evaluate().is_announceable("application A"));
+    }
+    // The record follows the silenced warning, so that the next outage is announced too.
+    world.start("A", "b", Up);
+    world.wait(MINUTE);
+    world.start("A", "b", Down);
+    world.wait(10);
+    assert_eq!(world.notifications.iter().filter(|it| it.starts_with("Escalated critical")).count(), 2);
+}
+
+#[test]
+fn an_application_silence_covers_all_of_its_alerts_and_no_others() {
+    let mut world = World::new();
+    silence(&mut world, &application_silence_key("A"), None);
+    world.start("A", "a", Down);
+    world.start("B", "a", Down);
+    world.wait(MINUTE);
+    assert_eq!(world.notifications, ["Started critical: B has no healthy instances"]);
+    assert_eq!(world.evaluate().metric_series().len(), 1);
+}
+
+#[test]
+fn metrics_keep_an_outage_until_its_recovery_is_recorded() {
+    let mut world = World::new();
+    world.start("A", "a", Down);
+    world.wait(10);
+    let outage = world.evaluate().metric_series();
+    world.start("A", "a", Up);
+    world.wait(20);
+    assert_eq!((world.evaluate().metric_series(), outage.len()), (outage, 1));
+    world.wait(20);
+    assert!(world.evaluate().metric_series().is_empty());
+}
+
+#[test]
+fn quorum_loss_is_never_recorded() {
+    let cluster =
+        ClusterSnapshot { nodes: [(0, NodeSnapshot::default())].into(), ..ClusterSnapshot::default() };
+    let mut world = World::new();
+    for now_ms in [0, 60_000] {
+        let (alerts, _) = ClusterHealthTracker::default().observe(&cluster, now_ms);
+        let Evaluation { instances, state, .. } = world.evaluate();
+        let evaluation = Evaluation::new(instances, alerts, BTreeSet::new(), state, now_ms);
+        assert_eq!(evaluation.list(None, 1).alerts[0].kind, "quorum_lost");
+        assert_eq!(world.notifier.plan(&evaluation), []);
+    }
+}
 
 fn run(scenarios: &[Scenario]) {
     for Scenario { name, steps, notifications } in scenarios {
