@@ -166,33 +166,30 @@ pub(crate) fn scan(view: &View, clock: LeaseClock) -> impl Iterator<Item = Scann
 }
 
 /// Like [`scan`], with only the metadata that alerts use, so that all instances fit in memory together.
-///
+pub(super) fn scan_all(view: &View, clock: LeaseClock) -> Vec<ScannedInstance<'_>> {
+    let keep = |name: &str| name == "version" || name == MIN_INSTANCES_KEY;
+    let instances = view.applications().flat_map(AppView::named_instances);
+    instances.map(|named| ScannedInstance::with_metadata(named, clock, keep)).collect()
+}
+
 /// A restarted node has no earlier periods, so the records stand in for them: the notifier records an alert only
 /// while every instance in its scope that is past [`ScannedInstance::due_ms`] is known to be overdue.
-pub(super) fn scan_all<'v>(
-    view: &'v View,
-    state: &HealthState,
-    clock: LeaseClock,
-) -> Vec<ScannedInstance<'v>> {
+pub(crate) fn mark_recorded_overdue(instances: &mut [ScannedInstance<'_>], state: &HealthState, now_ms: i64) {
     let mut recorded_ms: BTreeMap<Scope<'_>, i64> = BTreeMap::new();
     for (scope, at_ms) in
         state.alerts.values().filter_map(|it| Some((scope(it.notification.as_ref()?)?, it.notified_ms)))
     {
         recorded_ms.entry(scope).and_modify(|ms| *ms = at_ms.max(*ms)).or_insert(at_ms);
     }
-    let keep = |name: &str| name == "version" || name == MIN_INSTANCES_KEY;
-    let classify = |named| {
-        let mut it = ScannedInstance::with_metadata(named, clock, keep);
+    for it in instances {
         let (is_up, due_ms) = (it.health == InstanceHealth::Up, it.due_ms());
         // Only a host alert depends on the heartbeats of instances that are not UP.
         let is_proof =
             |scope: Scope<'_>| (is_up || scope.0 == "host") && recorded_ms.get(&scope) > Some(&due_ms);
-        if due_ms < clock.now_ms && it.scopes().any(is_proof) {
+        if due_ms < now_ms && it.scopes().any(is_proof) {
             (it.is_overdue, it.health) = (true, if is_up { InstanceHealth::Overdue } else { it.health });
         }
-        it
-    };
-    view.applications().flat_map(AppView::named_instances).map(classify).collect()
+    }
 }
 
 /// An application's instances and history. It may have no instances left.
