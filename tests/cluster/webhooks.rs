@@ -297,6 +297,8 @@ fn alerts_are_delivered_in_format_7_and_resolved_after_the_upgrade() {
     receiver.wait_for("CART", 200, &["started", "resolved"]);
     receiver.wait_for("ORDERS", 200, &["started"]);
 
+    // Recover first, so that the alert cannot be sent again after the upgrade.
+    report_status(addr, "ORDERS", "UP");
     cluster.nodes[0].kill();
     cluster.nodes[0].spec.extra_flags.pop();
     cluster.start_nodes();
