@@ -87,28 +87,28 @@ impl Target {
         }
     }
 
-    fn send(&self, client: &AdminClient, action: &str, request: AlertRequest) -> anyhow::Result<()> {
+    async fn send(&self, client: &AdminClient, action: &str, request: AlertRequest) -> anyhow::Result<()> {
         let body = json!(AlertRequest { key: self.key(), ..request });
-        send(client, Method::POST, &format!("/api/alerts/{action}"), Some(&body))
+        send(client, Method::POST, &format!("/api/alerts/{action}"), Some(&body)).await
     }
 
-    fn post(&self, action: &str, request: AlertRequest, done: &str) -> anyhow::Result<()> {
-        self.send(&self.nodes.client()?, action, request)?;
+    async fn post(&self, action: &str, request: AlertRequest, done: &str) -> anyhow::Result<()> {
+        self.send(&self.nodes.client()?, action, request).await?;
         print(&format!("{}: {done}\n", plain(&self.key())))
     }
 
     /// Silences the target and prints what the silence covers, which the node decides.
-    fn silence(&self, duration: &str, reason: String) -> anyhow::Result<()> {
+    async fn silence(&self, duration: &str, reason: String) -> anyhow::Result<()> {
         let (client, key) = (self.nodes.client()?, self.key());
         let request = AlertRequest {
             duration: Some(duration.to_owned()),
             reason: Some(reason),
             ..AlertRequest::default()
         };
-        self.send(&client, "silence", request)?;
+        self.send(&client, "silence", request).await?;
         let app = key.strip_prefix(AVAILABILITY_PREFIX).or_else(|| key.strip_prefix(ALL_ALERTS_PREFIX));
         let all_key = app.map(|app| format!("{ALL_ALERTS_PREFIX}{}", app.to_uppercase()));
-        let list = crate::cli::runtime()?.block_on(try_list(&client, app));
+        let list = try_list(&client, app).await;
         let silences = list.iter().flat_map(|list| &list.silences);
         let stored = silences
             .filter(|it| it.key == key || Some(&it.key) == all_key.as_ref())
@@ -125,22 +125,29 @@ pub(super) fn checked_duration(text: &str) -> Result<String, String> {
 }
 
 pub fn run(args: AlertArgs) -> anyhow::Result<()> {
-    match args.action {
+    crate::cli::runtime()?.block_on(perform(args.action))
+}
+
+async fn perform(action: Action) -> anyhow::Result<()> {
+    match action {
         Action::Ack { target, who } => {
             let who = Some(who.unwrap_or_else(local_user));
-            target.post("acknowledge", AlertRequest { who, ..AlertRequest::default() }, "acknowledged")
+            target.post("acknowledge", AlertRequest { who, ..AlertRequest::default() }, "acknowledged").await
         }
         Action::Unack(target) => {
-            target.post("unacknowledge", AlertRequest::default(), "acknowledgment withdrawn")
+            target.post("unacknowledge", AlertRequest::default(), "acknowledgment withdrawn").await
         }
-        Action::Silence { target, duration, reason } => target.silence(&duration, reason),
-        Action::Unsilence(target) => target.post("unsilence", AlertRequest::default(), "no longer silenced"),
+        Action::Silence { target, duration, reason } => target.silence(&duration, reason).await,
+        Action::Unsilence(target) => {
+            target.post("unsilence", AlertRequest::default(), "no longer silenced").await
+        }
         Action::Clear { nodes, app } => {
             let client = nodes.client()?;
-            if let Some(list) = crate::cli::runtime()?.block_on(try_list(&client, Some(&app))) {
-                require_known_application(&client, &app, &list)?;
+            if let Some(list) = try_list(&client, Some(&app)).await {
+                require_known_application(&client, &app, &list).await?;
             }
-            send(&client, Method::DELETE, &format!("/api/applications/{}/gone", encode_segment(&app)), None)?;
+            send(&client, Method::DELETE, &format!("/api/applications/{}/gone", encode_segment(&app)), None)
+                .await?;
             print(&format!("{}: cleared\n", plain(&app.to_uppercase())))
         }
     }
@@ -161,7 +168,7 @@ async fn try_list(client: &AdminClient, app: Option<&str>) -> Option<AlertList> 
 
 /// Fails if `app` has no instances, and `list`, which is filtered by it, has no alert or silence. Otherwise, a
 /// misspelled name would pass as healthy.
-pub(super) fn require_known_application(
+pub(super) async fn require_known_application(
     client: &AdminClient,
     app: &str,
     list: &AlertList,
@@ -169,18 +176,16 @@ pub(super) fn require_known_application(
     if !list.alerts.is_empty() || !list.silences.is_empty() {
         return Ok(());
     }
-    crate::cli::runtime()?.block_on(async {
-        let response =
-            client.request(Method::GET, &format!("/eureka/apps/{}", encode_segment(app)), None).await?;
-        if response.status == StatusCode::NOT_FOUND {
-            bail!(not_found_message(client, app, None).await);
-        }
-        response.into_body().map(drop)
-    })
+    let response =
+        client.request(Method::GET, &format!("/eureka/apps/{}", encode_segment(app)), None).await?;
+    if response.status == StatusCode::NOT_FOUND {
+        bail!(not_found_message(client, app, None).await);
+    }
+    response.into_body().map(drop)
 }
 
-fn send(client: &AdminClient, method: Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
-    let response = crate::cli::runtime()?.block_on(client.request(method, path, body))?;
+async fn send(client: &AdminClient, method: Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
+    let response = client.request(method, path, body).await?;
     match response.status {
         StatusCode::NO_CONTENT => Ok(()),
         StatusCode::NOT_FOUND if response.error().is_none() => {

@@ -124,11 +124,19 @@ pub fn get(args: GetArgs) -> anyhow::Result<u8> {
 
 fn get_alerts(args: &GetArgs) -> anyhow::Result<u8> {
     let query = args.instance.as_ref().map(|app| format!("?app={}", encode_segment(app))).unwrap_or_default();
-    let client = args.nodes.client()?;
-    let body = send_request(&client, Method::GET, &format!("/api/alerts{query}"), RequestSubject::Nodes)?;
+    let body = send_request(
+        &args.nodes.client()?,
+        Method::GET,
+        &format!("/api/alerts{query}"),
+        RequestSubject::Nodes,
+    )?;
     let list: AlertList = parse(&body)?;
     if let Some(app) = &args.instance {
-        alerts::require_known_application(&client, app, &list)?;
+        crate::cli::runtime()?.block_on(alerts::require_known_application(
+            &args.nodes.client()?,
+            app,
+            &list,
+        ))?;
     }
     print(&if args.json { format!("{body:#}\n") } else { alerts::text(&list) })?;
     Ok(match list.headline.severity.filter(|_| args.exit_code) {
@@ -139,11 +147,10 @@ fn get_alerts(args: &GetArgs) -> anyhow::Result<u8> {
 }
 
 fn get_readers(args: &GetArgs) -> anyhow::Result<()> {
-    let client = args.nodes.client()?;
     let request = |parameter: &str| {
         let filter = args.instance.as_ref().map(|app| format!("?{parameter}={}", encode_segment(app)));
         let path = format!("/api/readers{}", filter.unwrap_or_default());
-        send_request(&client, Method::GET, &path, RequestSubject::Nodes)
+        send_request(&args.nodes.client()?, Method::GET, &path, RequestSubject::Nodes)
     };
     let body = match request("callers_of") {
         Err(error) if format!("{error:#}").contains("unknown parameter \"callers_of\"") => {
@@ -253,6 +260,7 @@ enum RequestSubject<'a> {
     Instance(&'a str, &'a str),
 }
 
+/// Use `client` only once: its pooled connections stall after this call drops their runtime.
 fn send_request(
     client: &AdminClient,
     method: Method,
