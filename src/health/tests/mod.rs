@@ -1,6 +1,7 @@
 //! A registry, its clients and the leader's notifier under simulated time.
 
 mod cluster;
+mod model;
 mod scenarios;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,7 +143,8 @@ impl World {
         }
     }
 
-    fn step(&mut self, step_ms: i64) {
+    /// Advances time, and renews or expires every lease.
+    fn advance(&mut self, step_ms: i64) {
         let (now_ms, mut changes) = (self.registry.now_ms() + step_ms, Vec::new());
         self.registry.advance_time(now_ms, &mut changes);
         self.clock.advance(now_ms, self.has_quorum, true);
@@ -157,7 +159,14 @@ impl World {
                 self.registry.expire(&[(key, lease.renew_seq)], &mut changes);
             }
         }
-        let evaluation = self.evaluate();
+    }
+
+    fn step(&mut self, step_ms: i64) {
+        self.advance(step_ms);
+        if !self.has_quorum {
+            return;
+        }
+        let (evaluation, mut changes) = (self.evaluate(), Vec::new());
         for (key, update) in self.notifier.plan(&evaluation) {
             self.registry.update_alert(&key, update, &mut changes);
         }
