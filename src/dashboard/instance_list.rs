@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use query::{InstanceQuery, QueryError};
 use rs_registry_api::instances::{ApplicationCounts, InstanceHealth, InstancePage, InstanceRow};
-use rs_registry_core::registry::{AppName, InstanceId, Status};
+use rs_registry_core::registry::{AppName, HealthState, InstanceId, Status};
 use rs_registry_core::view::{AppView, View};
 
 use super::changes::author_and_reason;
-use crate::health::scan::{LeaseClock, ScannedInstance, scan};
+use crate::health::scan::{LeaseClock, RecordedAlerts, ScannedInstance, scan};
 
 /// Maximum number of zones in a response. Most registries have only a few.
 const MAX_ZONES: usize = 100;
@@ -75,13 +75,15 @@ enum SortKey {
 pub(crate) fn list_instances<'v>(
     view: &'v View,
     query: &InstanceQuery,
+    health: &HealthState,
     clock: LeaseClock,
 ) -> InstancePage<'v> {
+    let recorded = RecordedAlerts::new(health, clock.now_ms);
     let mut zones: BTreeMap<String, usize> = BTreeMap::new();
     let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|health| (health, 0)));
     let mut matches = Vec::new();
     let mut hidden_in_lanes = 0;
-    for scanned in scan(view, clock) {
+    for scanned in scan(view, clock).map(|it| recorded.mark(it)) {
         if query.hides_lane(scanned.app)
             && view.application(scanned.app.as_str()).is_some_and(|app| app.lane().is_some())
         {
@@ -106,7 +108,7 @@ pub(crate) fn list_instances<'v>(
     let mut labels: BTreeMap<&str, IdShortener> = BTreeMap::new();
     let mut applications = BTreeMap::new();
     let mut instances = Vec::new();
-    for scanned in page.map(|(_, named)| ScannedInstance::new(named, clock)) {
+    for scanned in page.map(|(_, named)| recorded.mark(ScannedInstance::new(named, clock))) {
         let name = scanned.app.as_str();
         if let Some(app) = view.application(name).filter(|_| !labels.contains_key(name)) {
             labels.insert(name, IdShortener::for_app(app));

@@ -15,7 +15,7 @@ use rs_registry_core::view::View;
 
 use super::alert::{Alert, AlertKind, Scope, application_silence_key, plural, scope};
 use super::failure_domains::{FailureDomains, Preservation};
-use super::scan::{LeaseClock, applications, mark_recorded_overdue, overview, scan_all};
+use super::scan::{LeaseClock, applications, overview, scan_all};
 use super::{availability, configuration};
 use crate::raft::NodeId;
 use crate::state_machine::DuplicateId;
@@ -66,8 +66,7 @@ pub(super) struct Tally {
 
 impl InstanceReport {
     pub fn new(view: &View, facts: &RegistryFacts, clock: LeaseClock) -> Self {
-        let mut instances = scan_all(view, clock);
-        mark_recorded_overdue(&mut instances, &facts.health, clock.now_ms);
+        let instances = scan_all(view, &facts.health, clock);
         let applications = applications(&instances, &facts.health, clock.now_ms);
         let domains = FailureDomains::find(&applications, &facts.preservation, clock);
         let mut alerts: Vec<Alert> = applications

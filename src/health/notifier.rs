@@ -90,7 +90,16 @@ impl Notifier {
         let min_healthy = self.min_healthy.get(key).copied().or((!is_partial).then_some(0))?;
         let is_cleared = kind == Some(AlertKind::BelowMinimum)
             && evaluation.state.applications.get(scope.1).is_some_and(|it| it.cleared_ms >= last.since_ms);
-        (tally.healthy > min_healthy && !is_cleared).then(|| match scope {
+        // Self-preservation also ends when the held leases expire, while unrelated instances may have started.
+        let mut histories = evaluation
+            .state
+            .applications
+            .iter()
+            .filter(|(app, _)| last.application().is_none_or(|own| own == app.as_str()));
+        let has_expired = kind == Some(AlertKind::SelfPreservation)
+            && histories
+                .any(|(_, it)| it.expired.back().is_some_and(|expired| expired.at_ms > last.since_ms));
+        (tally.healthy > min_healthy && !is_cleared && !has_expired).then(|| match scope {
             (_, app) if key == availability_key(app) => {
                 format!("{app} has {} of {} instances UP", tally.healthy, tally.registered)
             }

@@ -166,29 +166,45 @@ pub(crate) fn scan(view: &View, clock: LeaseClock) -> impl Iterator<Item = Scann
 }
 
 /// Like [`scan`], with only the metadata that alerts use, so that all instances fit in memory together.
-pub(super) fn scan_all(view: &View, clock: LeaseClock) -> Vec<ScannedInstance<'_>> {
+pub(super) fn scan_all<'v>(
+    view: &'v View,
+    state: &HealthState,
+    clock: LeaseClock,
+) -> Vec<ScannedInstance<'v>> {
+    let recorded = RecordedAlerts::new(state, clock.now_ms);
     let keep = |name: &str| name == "version" || name == MIN_INSTANCES_KEY;
     let instances = view.applications().flat_map(AppView::named_instances);
-    instances.map(|named| ScannedInstance::with_metadata(named, clock, keep)).collect()
+    instances.map(|named| recorded.mark(ScannedInstance::with_metadata(named, clock, keep))).collect()
 }
 
 /// A restarted node has no earlier periods, so the records stand in for them: the notifier records an alert only
 /// while every instance in its scope that is past [`ScannedInstance::due_ms`] is known to be overdue.
-pub(crate) fn mark_recorded_overdue(instances: &mut [ScannedInstance<'_>], state: &HealthState, now_ms: i64) {
-    let mut recorded_ms: BTreeMap<Scope<'_>, i64> = BTreeMap::new();
-    for (scope, at_ms) in
-        state.alerts.values().filter_map(|it| Some((scope(it.notification.as_ref()?)?, it.notified_ms)))
-    {
-        recorded_ms.entry(scope).and_modify(|ms| *ms = at_ms.max(*ms)).or_insert(at_ms);
+pub(crate) struct RecordedAlerts<'s> {
+    recorded_ms: BTreeMap<Scope<'s>, i64>,
+    now_ms: i64,
+}
+
+impl<'s> RecordedAlerts<'s> {
+    pub(crate) fn new(state: &'s HealthState, now_ms: i64) -> Self {
+        let mut recorded_ms = BTreeMap::new();
+        for (scope, at_ms) in
+            state.alerts.values().filter_map(|it| Some((scope(it.notification.as_ref()?)?, it.notified_ms)))
+        {
+            recorded_ms.entry(scope).and_modify(|ms| *ms = at_ms.max(*ms)).or_insert(at_ms);
+        }
+        Self { recorded_ms, now_ms }
     }
-    for it in instances {
+
+    /// Marks the instance as overdue if a record shows that it is.
+    pub(crate) fn mark<'v>(&self, mut it: ScannedInstance<'v>) -> ScannedInstance<'v> {
         let (is_up, due_ms) = (it.health == InstanceHealth::Up, it.due_ms());
         // Only a host alert depends on the heartbeats of instances that are not UP.
         let is_proof =
-            |scope: Scope<'_>| (is_up || scope.0 == "host") && recorded_ms.get(&scope) > Some(&due_ms);
-        if due_ms < now_ms && it.scopes().any(is_proof) {
+            |scope: Scope<'_>| (is_up || scope.0 == "host") && self.recorded_ms.get(&scope) > Some(&due_ms);
+        if due_ms < self.now_ms && it.scopes().any(is_proof) {
             (it.is_overdue, it.health) = (true, if is_up { InstanceHealth::Overdue } else { it.health });
         }
+        it
     }
 }
 

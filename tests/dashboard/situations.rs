@@ -118,7 +118,8 @@ fn forgotten_override() -> (Cluster, &'static str) {
     });
     let addr = cluster.addrs()[0];
     register_services(addr);
-    let path = "/eureka/apps/BILLING/billing-1.shop.internal%3A8080/status?value=OUT_OF_SERVICE";
+    let path =
+        "/eureka/apps/BILLING/billing-1.shop.internal%3A8080/status?value=OUT_OF_SERVICE&until=removed";
     assert_eq!(Request::put(path).expect(addr).status, 200);
     let drain = "/eureka/apps/BILLING/billing-2.shop.internal%3A8080/status?value=OUT_OF_SERVICE&wait=readers&settle=300ms";
     assert_eq!(Request::put(drain).expect(addr).status, 200);

@@ -37,7 +37,7 @@ fn listed(query: &str) -> Value {
 fn listed_at(query: &str, clock: LeaseClock) -> Value {
     let parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
     let query = InstanceQuery::parse(parameters).unwrap();
-    serde_json::to_value(list_instances(&view(), &query, clock)).unwrap()
+    serde_json::to_value(list_instances(&view(), &query, &HealthState::default(), clock)).unwrap()
 }
 
 fn ids(query: &str) -> Vec<String> {
@@ -121,7 +121,8 @@ fn completed_drains_are_flagged() {
     }
     registry.finish_drain(&keys[0], &mut Vec::new());
     let view = View::from_registry(&registry, 1);
-    let listed = list_instances(&view, &InstanceQuery::default(), LeaseClock::new(99, None));
+    let listed =
+        list_instances(&view, &InstanceQuery::default(), &HealthState::default(), LeaseClock::new(99, None));
     assert_eq!(listed.instances.iter().map(|row| row.drained).collect::<Vec<_>>(), [true, false]);
 }
 
@@ -157,6 +158,7 @@ fn zones_beyond_the_limit_are_counted() {
         registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
     }
     let view = View::from_registry(&registry, 1);
-    let listed = list_instances(&view, &InstanceQuery::default(), LeaseClock::new(99, None));
+    let listed =
+        list_instances(&view, &InstanceQuery::default(), &HealthState::default(), LeaseClock::new(99, None));
     assert_eq!((listed.zones.len(), listed.more_zones), (MAX_ZONES, 3));
 }

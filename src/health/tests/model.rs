@@ -9,16 +9,20 @@ use std::ops::Range;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
     AlertEvent, AlertTransition, AlertUpdate, OverdueStats, PreservationScope, Severity,
 };
 use rs_registry_testkit::env_value;
 
 use super::*;
+use crate::dashboard::{InstanceQuery, list_instances};
 use crate::health::{AlertKind, application_silence_key};
 use crate::outgoing::webhooks::reconcile::pending;
 
 const QUICK_SEEDS: u64 = 30;
+/// Seeds that found a bug: a deployment made expired self-preservation look resolved.
+const REGRESSION_SEEDS: [u64; 2] = [111, 372];
 const ACTIONS: usize = 14;
 const STEP_MS: i64 = 5000;
 /// Two thirds of the default lease, and a step.
@@ -415,6 +419,11 @@ impl Model {
             let alert = alert.ok_or_else(|| violation("the list"))?;
             let row = evaluation.instances.overview.applications.iter().find(|row| row.name == app);
             ensure(row.is_some_and(|row| row.counts.up == 0), || violation("the overview"))?;
+            let view = View::from_registry(&self.world.registry, 1);
+            let listed =
+                list_instances(&view, &InstanceQuery::default(), &evaluation.state, self.world.clock);
+            let mut rows = listed.instances.iter().filter(|row| row.app == app);
+            ensure(rows.all(|row| row.health != InstanceHealth::Up), || violation("the instance list"))?;
             if alert.silence.is_none() {
                 let headline = list.headline.severity.map(|it| it.as_str());
                 ensure(headline == Some("critical"), || violation("the headline"))?;
@@ -571,7 +580,8 @@ fn firing_severity(event: &AlertEvent) -> Option<Severity> {
 fn invariants_hold() {
     let first = env_value("ALERT_FIRST_SEED").unwrap_or(1);
     let seeds = first..first + env_value("ALERT_SEEDS").unwrap_or(QUICK_SEEDS);
-    let violations: Vec<String> = seeds.filter_map(|seed| run(seed, None).err()).collect();
+    let violations: Vec<String> =
+        seeds.chain(REGRESSION_SEEDS).filter_map(|seed| run(seed, None).err()).collect();
     let summary: Vec<_> = violations.iter().filter_map(|it| it.lines().next()).collect();
     assert!(violations.is_empty(), "{}\n\n{}", summary.join("\n"), violations[0]);
 }

@@ -64,7 +64,8 @@ pub(crate) async fn get_instances(state: &Arc<AppState>, query: Option<&str>) ->
         Err(error) => return json_error(StatusCode::BAD_REQUEST, error),
     };
     listing(state, move |state| {
-        as_json(&list_instances(&state.state_machine.view(), &query, state.health.lease_clock()))
+        let health = state.state_machine.with_registry(Registry::health);
+        as_json(&list_instances(&state.state_machine.view(), &query, &health, state.health.lease_clock()))
     })
     .await
 }
@@ -84,7 +85,8 @@ pub(crate) async fn get_instance(
         // Views do not track lease ownership.
         let owner =
             machine.with_registry(|registry| registry.get(&key).map(|registration| registration.lease.owner));
-        match detail(&machine.view(), &key, owner, state.health.lease_clock(), history.clone()) {
+        let health = machine.with_registry(Registry::health);
+        match detail(&machine.view(), &key, owner, &health, state.health.lease_clock(), history.clone()) {
             Some(detail) => as_json(&detail),
             None => json_response(
                 StatusCode::NOT_FOUND,

@@ -27,7 +27,7 @@ async function dismissal(page) {
   await expectHeadline(page, "critical", "CART has no healthy instances", { Down: 3, Up: 0 });
   await cart.report("UP");
   await page.click("#bring-back");
-  await expectHeadline(page, "critical", "2 applications degraded", COUNTS);
+  await expectHeadline(page, "critical", "1 application down, 1 degraded", COUNTS);
 }
 
 async function acknowledgment(page) {
@@ -36,7 +36,7 @@ async function acknowledgment(page) {
   await confirm(page);
   await seen(page, "#alerts .acknowledgment", "Acknowledged by <b>Ann</b> at ");
   assert.equal((await ordersAlert()).acknowledgment.who, "<b>Ann</b>");
-  await expectHeadline(page, "critical", "2 applications degraded", COUNTS);
+  await expectHeadline(page, "critical", "1 application down, 1 degraded", COUNTS);
   await pressOnAlert(page, OUTAGE, "Unacknowledge");
   await alertButton(page, OUTAGE, "Acknowledge");
   assert.equal((await ordersAlert()).acknowledgment, null);
@@ -65,7 +65,7 @@ async function silence(page) {
   await pressOnAlert(page, "Silenced until", "Unsilence");
   await alertButton(page, OUTAGE, "Silence");
   await go(page, "#");
-  await expectHeadline(page, "critical", "2 applications degraded", COUNTS);
+  await expectHeadline(page, "critical", "1 application down, 1 degraded", COUNTS);
 
   // The alert resolves while the dialog is open.
   await pressOnAlert(page, OUTAGE, "Silence");
@@ -116,6 +116,6 @@ async function timedOverride(page) {
 
 await browse(async (page) => {
   await seen(page, "#connection", "live");
-  await expectHeadline(page, "critical", "2 applications degraded", COUNTS);
+  await expectHeadline(page, "critical", "1 application down, 1 degraded", COUNTS);
   for (const step of [dismissal, acknowledgment, silence, clearing, timedOverride]) await step(page);
 }, { expected: ["status of 404"] });

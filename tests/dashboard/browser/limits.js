@@ -14,7 +14,7 @@ for (let number = 0; number < 20; number += 1) await request("PUT", `eureka/apps
 
 await browse(async (page) => {
   await seen(page, "#connection", "live");
-  await expectHeadline(page, "critical", "103 applications degraded", COUNTS);
+  await expectHeadline(page, "critical", "103 applications down", COUNTS);
   await seen(page, "#more-alerts", "and 95 more");
   assert.equal(await page.$eval("#badge", (badge) => badge.textContent), "103");
   await page.click("#more-alerts");
@@ -23,7 +23,7 @@ await browse(async (page) => {
   // Dismissing every listed alert does not hide the outages beyond the list.
   await page.$$eval("#alerts .close", (buttons) => buttons.forEach((button) => button.click()));
   await seen(page, "#bring-back", "Show 100 dismissed");
-  await expectHeadline(page, "critical", "103 applications degraded", COUNTS);
+  await expectHeadline(page, "critical", "103 applications down", COUNTS);
   assert.equal(await page.$eval("#badge", (badge) => badge.textContent), "3");
 
   // The oldest outage is beyond the limit.

@@ -4,7 +4,7 @@ import { accessible, browse, go, openInstance, picture, seen } from "./browse.js
 
 await browse(async (page) => {
   await seen(page, "#counts", "Missing heartbeats 2");
-  await seen(page, "#alerts li", "6 of 8 UP; 2 missing heartbeats.");
+  await seen(page, "#alerts li", "6 of 8 instances UP 2 missing heartbeats.");
   await seen(page, "#alerts li", "QUIET is in self-preservation 2 of 8 leases stopped renewing together. They stay listed, so clients still call them.");
   await go(page, "#cluster");
   await seen(page, "#preservation", "Self-preservation is active: 2 leases retained in QUIET since");
