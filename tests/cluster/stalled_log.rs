@@ -84,7 +84,7 @@ fn every_audit_record_is_written_or_counted_as_dropped() {
         log.lines().map(|line| serde_json::from_str(line).expect("a whole line")).collect();
     let written = lines.iter().filter(|line| line["target"] == "rs_registry::audit").count();
     assert_eq!(written as f64 + dropped, f64::from(sent));
-    let reports = lines.iter().filter(|line| line["target"] == "rs_registry_support::logging::stderr");
+    let reports = lines.iter().filter(|line| line["target"] == "rs_registry::logging");
     assert!(reports.filter_map(|report| report["lines"].as_f64()).sum::<f64>() >= dropped);
 }
 

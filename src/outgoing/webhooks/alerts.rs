@@ -78,6 +78,7 @@ impl Webhook {
             };
             if planned_at.elapsed() > MAX_MESSAGE_AGE || !messages.iter().all(is_tracked) {
                 record(&messages, |it| it.withdrawal.as_ref(), &mut local, proposer).await;
+                sleep(POLL_INTERVAL).await;
                 continue;
             }
             let Err(failure) = self.send(&events).await else {

@@ -81,7 +81,7 @@ fn flush_within(timeout: Duration) {
 
 fn report_dropped(lines: u64) {
     if tracing::dispatcher::has_been_set() {
-        tracing::warn!(lines, "dropped log lines because stderr was blocked or failing");
+        tracing::warn!(target: "rs_registry::logging", lines, "dropped log lines because stderr was blocked or failing");
     } else {
         print_to_stderr(&format!("dropped {lines} lines because stderr was blocked or failing"));
     }
