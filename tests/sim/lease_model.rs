@@ -202,17 +202,17 @@ impl LeaseModel {
             let younger_by_ms = other.renewed_ms.saturating_sub(expired.renewed_ms);
             expired.duration_ms >= other.overdue_after_ms() + younger_by_ms + TOLERANCE_MS
         };
-        let scope = self.certain_scope(expired, &was_overdue)?;
+        let scope = self.certain_scopes(expired, &was_overdue).pop()?;
         Some(format!("too many leases of {scope:?} are overdue"))
     }
 
-    /// A scope in which self-preservation certainly protects `lease`, given the certainly overdue leases.
-    fn certain_scope<'l>(
+    /// The scopes that certainly meet the conditions to hold `lease`, given the certainly overdue leases.
+    fn certain_scopes<'l>(
         &self,
         lease: &'l ModelLease,
         is_overdue: &impl Fn(&ModelLease) -> bool,
-    ) -> Option<&'l Scope> {
-        lease.scopes.iter().find(|scope| {
+    ) -> Vec<&'l Scope> {
+        let scopes = lease.scopes.iter().filter(|scope| {
             let in_scope = || self.leases.values().filter(|other| other.scopes.contains(scope));
             let is_counted = |other: &&ModelLease| other.is_registered && other.long_stop == LongStop::No;
             let (mut leases, mut overdue_by_app) = (0, BTreeMap::new());
@@ -231,7 +231,8 @@ impl LeaseModel {
             overdue_by_app.contains_key(&lease.app)
                 && meets_minimums(scope, leases, overdue, overdue_by_app.len())
                 && exceeds_threshold(overdue, in_scope().count())
-        })
+        });
+        scopes.collect()
     }
 
     fn track_stops(&mut self, cluster: ClusterCondition) {
@@ -295,11 +296,18 @@ impl LeaseModel {
         };
         let is_overdue =
             |lease: &ModelLease| is_older_than(lease, lease.overdue_after_ms() + COMMIT_DELAY_MS);
+        // The extra duration starts when the scope that holds the lease ends, even if another one could start.
+        let is_protected = |lease: &ModelLease| {
+            let certain = self.certain_scopes(lease, &is_overdue);
+            let may_be_active =
+                |scope: &&Scope| self.may_be_active_until_ms.get(scope).is_some_and(|ms| now_ms <= *ms);
+            !certain.is_empty()
+                && lease.scopes.iter().filter(may_be_active).all(|scope| certain.contains(&scope))
+        };
         let due = self.leases.iter().filter(|(_, lease)| {
             lease.is_registered && lease.is_protected && lease.may_be_older_than(lease.duration_ms, now_ms)
         });
-        let due: Vec<_> =
-            due.map(|(key, it)| (key.clone(), self.certain_scope(it, &is_overdue).is_some())).collect();
+        let due: Vec<_> = due.map(|(key, it)| (key.clone(), is_protected(it))).collect();
         for (key, is_protected) in due {
             let lease = self.leases.get_mut(&key).expect("a tracked lease");
             lease.is_protected = is_protected;
