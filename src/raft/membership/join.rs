@@ -76,6 +76,8 @@ impl Consensus {
     /// Requests that the leader record this node's configured address, unless the node is also reachable at
     /// the address in the membership. Runs until dropped.
     pub async fn reconcile_peer_address(&self, peers: &Arc<Peers>, own: &str) {
+        // Determined once, because an operator can promote another voter before the first check.
+        let loopback = self.initial_loopback_address().await;
         let mut verified = None;
         let mut last_reason = String::new();
         loop {
@@ -88,9 +90,7 @@ impl Consensus {
                 verified = None;
                 continue;
             };
-            if !self.is_sole_voter_on_loopback(&known)
-                && peers.describe_at(self.node_id(), &known).await.is_ok()
-            {
+            if loopback.as_ref() != Some(&known) && peers.describe_at(self.node_id(), &known).await.is_ok() {
                 tracing::info!(
                     target: "rs_registry::raft::membership::own_address", known,
                     own,
@@ -120,11 +120,19 @@ impl Consensus {
         }
     }
 
-    /// Whether this is a single node that is moving off loopback in order to grow. It may still reach itself at
-    /// the `known` address, but members on other hosts could not.
-    fn is_sole_voter_on_loopback(&self, known: &str) -> bool {
-        known.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback())
-            && self.status().voters.iter().eq([&self.node_id()])
+    /// Waits for the first membership, and returns this node's address in it if it is the only voter and that is
+    /// a loopback address. Such a node may still reach itself there, but members on other hosts could not.
+    async fn initial_loopback_address(&self) -> Option<String> {
+        const POLL_INTERVAL: Duration = Duration::from_millis(20);
+        while self.status().voters.is_empty() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let status = self.status();
+        let is_loopback =
+            |addr: &String| addr.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback());
+        let address =
+            status.nodes.get(&self.node_id()).map(|node| node.peer_addr.clone()).filter(is_loopback);
+        address.filter(|_| status.voters.iter().eq([&self.node_id()]))
     }
 
     /// Sends the change to the leader. Tries every peer if the leader is unknown, as when it cannot reach us.
