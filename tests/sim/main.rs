@@ -37,7 +37,7 @@ use std::thread;
 use std::time::Instant;
 
 use bug_injection::BugInjection;
-use fault_kinds::{Corruption, FaultKind};
+use fault_kinds::{Corruption, FaultKind, TargetNodes};
 use rs_registry_testkit::env_value;
 use tokio::runtime::{Builder, Runtime};
 use tracing_subscriber::filter::Targets;
@@ -106,6 +106,20 @@ fn corruption_is_repaired_or_raises_an_alarm() {
         "simulation: {quarantines} quarantines, {restores} restores, {interventions} operator interventions"
     );
     assert!(quarantines > 0 && restores > 0 && interventions > 0, "a repair path was not exercised");
+}
+
+/// A node whose disk is rolled back to before a replacement does not know the new voter, and needs its response.
+#[test]
+#[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
+fn stale_disk_rejoins_after_a_replacement() {
+    let kinds = [FaultKind::StaleDisk(TargetNodes::Follower), FaultKind::ReplaceMember];
+    for seed in 1..=8 {
+        assert_eq!(
+            world::run_with(seed, BugInjection::None, &kinds).violations,
+            Vec::<String>::new(),
+            "seed {seed}"
+        );
+    }
 }
 
 #[derive(Default)]

@@ -64,7 +64,10 @@ pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap
     let started_at = Instant::now();
     let mut has_lost_state = false;
     loop {
-        consensus.update_peers(peers);
+        // The membership on a stale disk would drop the members that were learned from peers below.
+        if !has_lost_state {
+            consensus.update_peers(peers);
+        }
         let Ok((last_log, _)) = consensus.last_log_id_and_term().await else {
             return AdmissionOutcome::Proceed;
         };
