@@ -71,22 +71,37 @@ impl Corrupter {
         let (corrupt, healthy): (Vec<_>, Vec<_>) =
             hosts.into_iter().partition(|host| host.has_corrupt_state());
         if corrupt.is_empty() || healthy.is_empty() {
-            return true;
+            // A node that restarted during a dispute cannot see that it was settled, and rejects the snapshot that
+            // it needs until the operator chooses a state.
+            let mut hosts: Vec<_> = corrupt.into_iter().chain(healthy).collect();
+            let purged_index = hosts.iter().map(|host| host.purged_index()).max().unwrap_or(0);
+            let Some(stuck) =
+                hosts.iter_mut().find(|host| host.has_dispute() && host.last_applied() < purged_index)
+            else {
+                return true;
+            };
+            discard_state(stuck, &members, rules);
+            self.interventions += 1;
+            return false;
         }
         if has_alarm {
             // The healthy state is only usable if it reaches the beginning of the others' logs.
             let reach = healthy.iter().map(|host| host.last_applied()).max();
             let is_usable = reach >= corrupt.iter().map(|host| host.purged_index()).max();
             for host in if is_usable { corrupt } else { healthy } {
-                rules.trace(format!("the operator discards the state of node {}", host.id));
-                // As the manual says: without its state, a node knows only the configured members.
-                host.configure_members(&members);
-                host.restart_without_state();
+                discard_state(host, &members, rules);
             }
             self.interventions += 1;
         }
         false
     }
+}
+
+fn discard_state(host: &mut SimHost, members: &[NodeId], rules: &InvariantChecker) {
+    rules.trace(format!("the operator discards the state of node {}", host.id));
+    // As the manual says: without its state, a node knows only the configured members.
+    host.configure_members(members);
+    host.restart_without_state();
 }
 
 /// Writes in place, so that handles which the node has open see the change.

@@ -113,13 +113,21 @@ fn corruption_is_repaired_or_raises_an_alarm() {
 #[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
 fn stale_disk_rejoins_after_a_replacement() {
     let kinds = [FaultKind::StaleDisk(TargetNodes::Follower), FaultKind::ReplaceMember];
-    for seed in 1..=8 {
-        assert_eq!(
-            world::run_with(seed, BugInjection::None, &kinds).violations,
-            Vec::<String>::new(),
-            "seed {seed}"
-        );
-    }
+    let has_overlap = |seed| {
+        let run = world::run_with(seed, BugInjection::None, &kinds);
+        assert_eq!(run.violations, Vec::<String>::new(), "seed {seed}");
+        let Some(replaced) = run.trace.iter().position(|line| line.contains("[{1, 2, 3}, {")) else {
+            return false;
+        };
+        // The backup was taken before the replacement, on a node that stayed a member.
+        let backup = run.trace[..replaced].iter().rfind(|line| line.contains("StaleDisk"));
+        let node =
+            backup.filter(|line| line.ends_with("begins")).and_then(|line| line.split(['[', ']']).nth(1));
+        let new_voters = run.trace[replaced].rsplit('{').next().unwrap_or_default();
+        node.is_some_and(|node| !node.is_empty() && new_voters.contains(node))
+    };
+    let overlaps = (1..=20).filter(|seed| has_overlap(*seed)).take(2).count();
+    assert_eq!(overlaps, 2, "too few seeds overlap the two faults");
 }
 
 #[derive(Default)]
