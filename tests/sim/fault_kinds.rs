@@ -44,7 +44,7 @@ pub enum FaultKind {
     /// An operator restarts the nodes one after the other.
     RollingRestart,
     TransferLeadership,
-    /// An operator stops a voter for good, and starts an empty node that replaces it. At most once per run.
+    /// An operator stops a voter permanently, and starts an empty node that replaces it. At most once per run.
     ReplaceMember,
     /// Clients of the [fleet](super::fleet) cannot reach any node.
     CutOff(ClientGroup),

@@ -208,7 +208,7 @@ impl DiagnosisInput {
         Some(ReadinessBlocker { kind: BlockerKind::NoQuorum, text })
     }
 
-    /// Set if so many voters have lost their data that none of them can be admitted again, even if all other
+    /// Set if enough voters have lost their data that none of them can be admitted again, even if all other
     /// voters are running. The text is the same on every node.
     fn quorum_lost_its_data(&self) -> Option<ReadinessBlocker> {
         let has_lost_state =
