@@ -13,6 +13,8 @@ use super::scan::{LeaseClock, ScannedApplication, ScannedInstance};
 const DEGRADED_THRESHOLD_DIVISOR: usize = 5;
 /// The time that the leader may take to remove an instance whose lease has expired.
 const EXPIRY_TOLERANCE_MS: u64 = 2000;
+/// How long an instance that shuts down gracefully may report DOWN before it deregisters.
+const SHUTDOWN_GRACE_MS: i64 = 15_000;
 
 /// All availability alerts of an application share one key, so that a warning escalates instead of resolving.
 pub(crate) fn availability_key(app: &str) -> String {
@@ -114,6 +116,10 @@ fn no_healthy_instances(
     }
 }
 
+fn may_be_shutting_down(it: &ScannedInstance<'_>, now_ms: i64) -> bool {
+    it.health == InstanceHealth::Down && now_ms.saturating_sub(it.changed_ms()) < SHUTDOWN_GRACE_MS
+}
+
 fn below_minimum(app: &ScannedApplication<'_>, now_ms: i64) -> Option<Alert> {
     let minimum = app.min_instances.filter(|minimum| app.counts.up < *minimum)?;
     // Instances that are out of service or being replaced are routine work.
@@ -123,7 +129,8 @@ fn below_minimum(app: &ScannedApplication<'_>, now_ms: i64) -> Option<Alert> {
     let departed =
         app.history.map(|it| it.departures).filter(|it| is_recent(it.1)).map_or(0, |it| it.0 as usize);
     let deregistered = departed.saturating_sub(app.expired.iter().filter(|it| is_recent(it.at_ms)).count());
-    let planned = app.counts.out_of_service + starting.count().max(deregistered);
+    let stopping = app.instances.iter().filter(|it| may_be_shutting_down(it, now_ms)).count();
+    let planned = app.counts.out_of_service + stopping + starting.count().max(deregistered);
     let severity = if app.counts.up + planned < minimum { Severity::Warning } else { Severity::Info };
     let predicate = format!("has {} of {minimum} required instances UP", app.counts.up);
     let last_departure_ms = app.history.map(|it| it.departures.1).filter(|ms| *ms > 0);
@@ -148,13 +155,14 @@ fn degraded(
     unhealthy.sort_by_key(|it| it.changed_ms());
     let threshold = app.instances.len().div_ceil(DEGRADED_THRESHOLD_DIVISOR);
     let since_ms = unhealthy.get(threshold - 1)?.changed_ms();
-    // Deployments that kill instances without deregistering them leave overdue leases until expiry.
-    let is_about_to_expire = |it: &ScannedInstance<'_>| {
+    // A deployment either kills an instance, which is then overdue until it expires, or lets it report DOWN first.
+    let may_be_leaving = |it: &ScannedInstance<'_>| {
         let lease_ms = it.registration().lease_terms().effective_ms().saturating_add(EXPIRY_TOLERANCE_MS);
-        it.health == InstanceHealth::Overdue && !clock.has_not_renewed_for(it.instance, lease_ms)
+        may_be_shutting_down(it, clock.now_ms)
+            || (it.health == InstanceHealth::Overdue && !clock.has_not_renewed_for(it.instance, lease_ms))
     };
     let is_lasting = recorded > Some(Severity::Info)
-        || unhealthy.iter().filter(|it| !is_about_to_expire(it)).count() >= threshold;
+        || unhealthy.iter().filter(|it| !may_be_leaving(it)).count() >= threshold;
     let severity = if is_lasting { Severity::Warning } else { Severity::Info };
     let is_inhibited = unhealthy.iter().filter(|it| !domains.explains(it)).count() < threshold;
     let predicate = format!("has {} of {} instances UP", app.counts.up, app.instances.len());

@@ -277,7 +277,7 @@ impl Model {
     fn do_routine_work(&mut self) -> Checked {
         let routine = self.rng.random_range(0..4);
         let names =
-            ["rolling deployment", "restart after a drain", "disabled standby", "standby with its own VIP"];
+            ["rolling deployment", "restart in place", "disabled standby", "standby with its own VIP"];
         self.log(names[routine].to_owned());
         if routine >= 2 {
             let vip = if routine == 2 { "blue" } else { "green" };
@@ -292,8 +292,14 @@ impl Model {
             return Ok(());
         }
         for old in std::mem::take(&mut self.release.0).chars() {
-            self.drain(old);
-            self.wait(4 * STEP_MS)?;
+            // Without a drain, a Spring client reports DOWN while it shuts down.
+            if u32::from(old).is_multiple_of(2) {
+                self.drain(old);
+                self.wait(4 * STEP_MS)?;
+            } else {
+                self.register_routine_instance(old, Status::Down, "blue");
+                self.wait(2 * STEP_MS)?;
+            }
             self.world.deregister(ROUTINE, &old.to_string());
             let new = if routine == 0 { self.start_routine_instance(Status::Starting, "blue") } else { old };
             self.wait(4 * STEP_MS)?;

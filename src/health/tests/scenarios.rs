@@ -659,6 +659,9 @@ fn headline_matches_counts() {
     world.start("A", "a", Down);
     assert_eq!(world.headline(), "8 of 9 instances healthy");
     world.start("A", "b", Down);
+    // They may be shutting down.
+    assert_eq!(world.headline(), "7 of 9 instances healthy");
+    world.wait(15);
     assert_eq!(world.headline(), "A has 4 of 6 instances UP");
     world.kill("B", "abc");
     world.wait(2 * MINUTE);
