@@ -60,6 +60,7 @@ pub struct InstanceReport {
 pub(super) struct Tally {
     pub registered: usize,
     pub healthy: usize,
+    pub has_overdue: bool,
     /// Whether an instance counts as healthy only because the cluster could not accept its renewal.
     pub is_unconfirmed: bool,
 }
@@ -92,6 +93,7 @@ impl InstanceReport {
             let is_healthy = instance.health == InstanceHealth::Up;
             tally.registered += 1;
             tally.healthy += usize::from(is_healthy);
+            tally.has_overdue |= instance.health == InstanceHealth::Overdue;
             tally.is_unconfirmed |= is_healthy && instance.due_ms() < clock.now_ms;
         }
         Self {

@@ -4,7 +4,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::mem::{Discriminant, discriminant, take};
 
-use rs_registry_core::registry::{APPLICATION_LABEL, AlertRecord, AlertUpdate, Notification, Severity};
+use rs_registry_core::registry::{
+    APPLICATION_LABEL, AlertRecord, AlertUpdate, AppHistory, Notification, Severity,
+};
 
 use super::alert::{AlertKind, scope};
 use super::availability::availability_key;
@@ -36,15 +38,24 @@ impl Notifier {
             let Some(tally) = scope(&alert.notification(0)).map(|it| evaluation.instances.tally(it)) else {
                 continue;
             };
-            let min = previous.get(&alert.key).map_or(tally.healthy, |min| tally.healthy.min(*min));
+            // What recovered before the alert was announced does not resolve it.
+            let is_recorded = alert.keys().any(|key| evaluation.notification(key).is_some());
+            let earlier = previous.get(&alert.key).filter(|_| is_recorded);
+            let min = earlier.map_or(tally.healthy, |min| tally.healthy.min(*min));
             self.min_healthy.extend(alert.keys().map(|key| (key.to_owned(), min)));
         }
         previous
             .retain(|key, _| !self.min_healthy.contains_key(key) && evaluation.notification(key).is_some());
         self.min_healthy.extend(previous);
         // Process ended alerts first, to free capacity if the store is full.
-        let endings = evaluation.records().filter_map(|(key, record)| {
-            Some((key.to_owned(), self.ending(key, record, firing.contains(key), evaluation)?))
+        let endings = evaluation.records().flat_map(|(key, record)| {
+            let is_expired = record.silence.is_some() && record.active_silence(evaluation.now_ms).is_none();
+            let ending = self.ending(key, record, firing.contains(key), evaluation);
+            is_expired
+                .then_some(AlertUpdate::ExpireSilence)
+                .into_iter()
+                .chain(ending)
+                .map(|it| (key.to_owned(), it))
         });
         let changes =
             evaluation.alerts().filter_map(|it| Some((it.alert.key.clone(), change(it, evaluation)?)));
@@ -60,7 +71,7 @@ impl Notifier {
         updates
     }
 
-    /// Returns the update for a record whose alert has ended or whose silence has expired.
+    /// Returns the update for a record whose alert has ended.
     fn ending(
         &self,
         key: &str,
@@ -68,9 +79,6 @@ impl Notifier {
         is_firing: bool,
         evaluation: &Evaluation,
     ) -> Option<AlertUpdate> {
-        if record.silence.is_some() && record.active_silence(evaluation.now_ms).is_none() {
-            return Some(AlertUpdate::ExpireSilence);
-        }
         match &record.notification {
             _ if is_firing => None,
             Some(last) if is_uncertain(last, evaluation) => None,
@@ -90,16 +98,16 @@ impl Notifier {
         let min_healthy = self.min_healthy.get(key).copied().or((!is_partial).then_some(0))?;
         let is_cleared = kind == Some(AlertKind::BelowMinimum)
             && evaluation.state.applications.get(scope.1).is_some_and(|it| it.cleared_ms >= last.since_ms);
-        // Self-preservation also ends when the held leases expire, while unrelated instances may have started.
+        // Self-preservation also ends when it releases dead leases, while unrelated instances may have started.
         let mut histories = evaluation
             .state
             .applications
             .iter()
             .filter(|(app, _)| last.application().is_none_or(|own| own == app.as_str()));
-        let has_expired = kind == Some(AlertKind::SelfPreservation)
-            && histories
-                .any(|(_, it)| it.expired.back().is_some_and(|expired| expired.at_ms > last.since_ms));
-        (tally.healthy > min_healthy && !is_cleared && !has_expired).then(|| match scope {
+        let has_expired = |it: &AppHistory| it.expired.back().is_some_and(|it| it.at_ms > last.since_ms);
+        let was_released = kind == Some(AlertKind::SelfPreservation)
+            && (tally.has_overdue || histories.any(|(_, it)| has_expired(it)));
+        (tally.healthy > min_healthy && !is_cleared && !was_released).then(|| match scope {
             (_, app) if key == availability_key(app) => {
                 format!("{app} has {} of {} instances UP", tally.healthy, tally.registered)
             }

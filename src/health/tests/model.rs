@@ -21,8 +21,9 @@ use crate::health::{AlertKind, application_silence_key};
 use crate::outgoing::webhooks::reconcile::pending;
 
 const QUICK_SEEDS: u64 = 30;
-/// Seeds that found a bug: a deployment made expired self-preservation look resolved.
-const REGRESSION_SEEDS: [u64; 2] = [111, 372];
+/// Seeds that found bugs: a deployment as self-preservation ended, a recovery before the alert was sent, and a silence
+/// that expired during a recovery.
+const REGRESSION_SEEDS: [u64; 6] = [111, 372, 1344, 3214, 4199, 8884];
 const ACTIONS: usize = 14;
 const STEP_MS: i64 = 5000;
 /// Two thirds of the default lease, and a step.
