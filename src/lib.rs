@@ -28,6 +28,7 @@ mod dashboard;
 mod dns;
 mod drain;
 mod health;
+pub mod history;
 pub mod http;
 pub mod lessor;
 pub mod node;

@@ -171,13 +171,8 @@ impl AuditLog {
         if self.level == AuditLevel::None {
             return;
         }
-        let (what, node) = match change {
-            MembershipChange::AddLearner { node_id, .. } => ("add_learner", Some(*node_id)),
-            MembershipChange::Promote { node_id } => ("promote", Some(*node_id)),
-            MembershipChange::Remove { node_id } => ("remove", Some(*node_id)),
-            MembershipChange::SetAddress { node_id, .. } => ("set_address", Some(*node_id)),
-            MembershipChange::TransferLeader { to } => ("transfer_leader", *to),
-        };
+        let (action, node) = change.action();
+        let what = action.as_str();
         let (outcome, details) = match result {
             Ok(done) => ("done", done.as_str()),
             Err(MembershipError::Rejected(reason)) => ("refused", reason.as_str()),

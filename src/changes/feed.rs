@@ -5,13 +5,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use foldhash::fast::RandomState;
-use rs_registry_core::registry::{Change, Registry};
+use rs_registry_core::registry::{AppName, Change, Registry};
 use rs_registry_support::runtime::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
+use super::InstanceCounts;
 use super::filter::{ChangeTopic, InstanceFilter, WatchAction};
-use super::history::{ChangeAuthors, ChangeHistory, ChangeRecord, HistoryBatch, PositionOutOfRange};
+use super::history::{ChangeHistory, ChangeRecord, HistoryBatch, PositionOutOfRange};
 use super::position::FeedPosition;
 
 /// Minimum interval between wakeup rounds. Changes within it are batched into one write per connection.
@@ -95,10 +96,15 @@ impl ChangeFeed {
     }
 
     /// Records the changes of the next log entry. `registry` is the state after the entry.
-    pub fn record(&self, index: u64, changes: &[Change], authors: &ChangeAuthors, registry: &Registry) {
-        if self.history().record(index, changes, authors, registry) {
+    pub fn record(&self, index: u64, changes: &[Change], registry: &Registry) {
+        if self.history().record(index, changes, registry) {
             self.notify_changed();
         }
+    }
+
+    /// As of the last recorded entry.
+    pub(crate) fn instance_counts(&self, app: &AppName) -> InstanceCounts {
+        self.history().instance_counts(app)
     }
 
     fn notify_changed(&self) {

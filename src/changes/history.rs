@@ -4,20 +4,19 @@
 //! The history is a pure function of the log: nodes that applied the same entries have the same history.
 
 use std::collections::{HashMap, VecDeque};
-use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use rs_registry_core::cluster::ClusterId;
 use rs_registry_core::registry::{
-    AlertEvent, Author, Change, ChangeCause, InstanceKey, PreservationScope, Registration, Registry,
+    AlertEvent, AppName, Change, ChangeCause, InstanceKey, PreservationScope, Registration, Registry,
     SelfPreservation,
 };
 
-use super::OutageDetector;
 use super::filter::{ChangeTopic, zone_of};
 use super::position::{FeedPosition, QualifiedPosition};
+use super::{InstanceCounts, OutageDetector};
 
 /// How long changes are retained, in log time.
 pub(crate) const RETENTION_MS: i64 = 180_000;
@@ -37,7 +36,6 @@ pub struct ChangeRecord {
     /// Log time in epoch milliseconds.
     pub at_ms: i64,
     pub kind: ChangeKind,
-    pub author: Option<Arc<Author>>,
     /// The cluster ID prefix, or 0 if there is no ID yet.
     cluster: u32,
     /// Shared by consecutive changes of an application.
@@ -160,6 +158,10 @@ impl ChangeHistory {
         self.start
     }
 
+    pub(crate) fn instance_counts(&self, app: &AppName) -> InstanceCounts {
+        self.counts.0.get(app).copied().unwrap_or_default()
+    }
+
     /// The position after the last applied entry.
     pub(crate) fn end(&self) -> FeedPosition {
         FeedPosition::end_of(self.end)
@@ -167,13 +169,7 @@ impl ChangeHistory {
 
     /// Records the changes of the next log entry and evicts old ones. `registry` is the state after the
     /// entry. Returns whether anything was recorded.
-    pub(crate) fn record(
-        &mut self,
-        index: u64,
-        changes: &[Change],
-        authors: &ChangeAuthors,
-        registry: &Registry,
-    ) -> bool {
+    pub(crate) fn record(&mut self, index: u64, changes: &[Change], registry: &Registry) -> bool {
         self.end = index;
         let at_ms = registry.now_ms();
         let cluster = registry.cluster_id().map_or(0, ClusterId::prefix);
@@ -212,8 +208,8 @@ impl ChangeHistory {
                 }
                 ChangeKind::SelfPreservation { .. } | ChangeKind::Alert(_) => Arc::default(),
             };
-            let (author, zones, text) = (authors.get(change_index), OnceLock::new(), OnceLock::new());
-            self.add(ChangeRecord { position, at_ms, kind, author, cluster, topics, zones, text });
+            let (zones, text) = (OnceLock::new(), OnceLock::new());
+            self.add(ChangeRecord { position, at_ms, kind, cluster, topics, zones, text });
         }
         self.trim(at_ms);
         number > 0
@@ -311,25 +307,6 @@ fn changes_after(
     changes.range(first..).take(limit).cloned().collect()
 }
 
-/// Sorted ranges of change indexes with their authors. Unattributed changes are omitted.
-#[derive(Debug, Default)]
-pub struct ChangeAuthors(Vec<(Range<usize>, Arc<Author>)>);
-
-impl ChangeAuthors {
-    /// Attributes a range of changes to `author`. Ranges must be added in ascending order.
-    pub fn attribute(&mut self, range: Range<usize>, author: Author) {
-        if !author.is_unknown() && !range.is_empty() {
-            self.0.push((range, Arc::new(author)));
-        }
-    }
-
-    pub(super) fn get(&self, index: usize) -> Option<Arc<Author>> {
-        let next = self.0.partition_point(|(range, _)| range.end <= index);
-        let (_, author) = self.0.get(next).filter(|(range, _)| range.contains(&index))?;
-        Some(author.clone())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::Origin;
@@ -345,7 +322,7 @@ mod tests {
             let instance = plain_registration(&key).instance;
             registry.register(key, instance, None, Origin::Client, &mut changes);
         }
-        history.record(1, &changes, &ChangeAuthors::default(), &registry);
+        history.record(1, &changes, &registry);
         let topics = |index: usize| &history.changes[index].topics;
         assert!(Arc::ptr_eq(topics(0), topics(2)));
         assert_ne!(topics(0), topics(1));

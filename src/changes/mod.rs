@@ -1,11 +1,9 @@
-//! Recent instance changes for all subscribers: long polls, watches, xDS clients, webhooks and the
-//! dashboard's event list.
+//! Recent instance changes for all subscribers: long polls, watches, xDS clients and webhooks.
 //!
 //! [`history::ChangeHistory`] is deterministic and bounded. [`ChangeFeed`] shares it between threads and wakes the
 //! subscribers of changed [`ChangeTopic`]s. A subscriber has no queue, only a [`FeedPosition`], so a slow one
 //! uses no extra memory. One that falls behind the history must resync.
 
-pub(crate) mod event_log;
 mod feed;
 mod filter;
 mod history;
@@ -18,7 +16,7 @@ use std::collections::HashMap;
 pub(crate) use feed::{ChangeFeed, ChangeListener};
 pub(crate) use filter::{ChangeTopic, InstanceFilter, WatchAction};
 use foldhash::fast::RandomState;
-pub(crate) use history::{ChangeAuthors, ChangeKind, ChangeRecord, PositionOutOfRange};
+pub(crate) use history::{ChangeKind, ChangeRecord, PositionOutOfRange};
 pub(crate) use position::{FeedPosition, QualifiedPosition};
 use rs_registry_core::registry::{AppName, Change, Registration, Registry, Status};
 
@@ -28,9 +26,19 @@ use rs_registry_core::registry::{AppName, Change, Registration, Registry, Status
 pub(crate) struct OutageDetector(HashMap<AppName, InstanceCounts, RandomState>);
 
 #[derive(Debug, Clone, Copy, Default)]
-struct InstanceCounts {
-    registered: usize,
-    up: usize,
+pub(crate) struct InstanceCounts {
+    pub registered: usize,
+    pub up: usize,
+}
+
+impl InstanceCounts {
+    /// `None` stands for an instance that is not registered.
+    pub(crate) fn replace(&mut self, old: Option<&Registration>, new: Option<&Registration>) {
+        let adjust =
+            |count: usize, old: bool, new: bool| (count + usize::from(new)).saturating_sub(usize::from(old));
+        self.registered = adjust(self.registered, old.is_some(), new.is_some());
+        self.up = adjust(self.up, is_up(old), is_up(new));
+    }
 }
 
 impl OutageDetector {
@@ -57,12 +65,7 @@ impl OutageDetector {
                 Change::Removed { key, previous, .. } => (key, Some(&**previous), None),
                 _ => continue,
             };
-            let count = self.0.entry(key.app.clone()).or_default();
-            let adjust = |count: usize, before: bool, after: bool| {
-                (count + usize::from(after)).saturating_sub(usize::from(before))
-            };
-            count.registered = adjust(count.registered, before.is_some(), after.is_some());
-            count.up = adjust(count.up, is_up(before), is_up(after));
+            self.0.entry(key.app.clone()).or_default().replace(before, after);
             if is_up(before) && !is_up(after) && before.is_some_and(|it| it.is_monitored(&key.app)) {
                 losses.insert(&key.app, change_index);
             }

@@ -121,7 +121,7 @@ proptest! {
             }
             let (_, changes) = entry.apply(&mut registry);
             for node in &mut nodes {
-                node.record(index, &changes, &ChangeAuthors::default(), &registry);
+                node.record(index, &changes, &registry);
             }
             if let SubscriberStep::Read { at_other_node, disconnects } = next {
                 subscriber.read(&nodes[usize::from(at_other_node)], &registry, disconnects);
@@ -140,7 +140,7 @@ fn register(registry: &mut Registry, history: &mut ChangeHistory, index: u64, id
     let instance = Instance { status, ..plain_instance(&key) };
     let mut changes = Vec::new();
     registry.register(key, instance.into(), Some(index as i64), Origin::Client, &mut changes);
-    history.record(index, &changes, &ChangeAuthors::default(), registry);
+    history.record(index, &changes, registry);
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn losing_the_last_up_instance_is_an_outage() {
     let mut changes = Vec::new();
     registry.cancel(&key_of("ORDERS", "b"), Origin::Client, &mut changes);
     registry.cancel(&key_of("ORDERS", "a"), Origin::Client, &mut changes);
-    history.record(4, &changes, &ChangeAuthors::default(), &registry);
+    history.record(4, &changes, &registry);
     let batch = history.after(FeedPosition::end_of(0), &[], 10).expect("history should retain all changes");
     let outages: Vec<_> = batch
         .changes
@@ -203,7 +203,7 @@ async fn only_subscribers_of_the_application_or_vip_are_woken() {
     let instance = Instance { vip_address: Some("x, shop".into()), ..plain_instance(&key) };
     let previous = Arc::new(Registration { instance: instance.into(), ..plain_registration(&key) });
     let removed = Change::Removed { key, previous, cause: ChangeCause::Expired };
-    changes.record(1, &[removed], &ChangeAuthors::default(), &Registry::default());
+    changes.record(1, &[removed], &Registry::default());
     assert!(
         timeout(Duration::from_secs(60), all.changed()).await.is_err(),
         "woke before the entry was applied"

@@ -25,6 +25,8 @@ impl Config {
             ("snapshot_log_bytes", self.snapshot_log_bytes, 32 * MIB..=64 * GIB),
             ("snapshot_keep_entries", self.snapshot_keep_entries, 0..=100_000_000),
             ("state_flush_interval_ms", self.state_flush_interval_ms, 10..=600_000),
+            ("history_retention_ms", self.history_retention_ms, 0..=3650 * 86_400_000),
+            ("history_max_bytes", self.history_max_bytes, 0..=4 * GIB),
             ("lease_tick_ms", self.lease_tick_ms, 10..=250),
             ("self_preservation_threshold_percent", self.self_preservation_threshold_percent.into(), 1..=99),
             ("self_preservation_window_ms", self.self_preservation_window_ms, 100..=3_600_000),
@@ -46,6 +48,16 @@ impl Config {
     }
 
     pub(super) fn check_ranges(&self) -> Result<(), ConfigViolation> {
+        // Such a value most likely lacks its unit, and would delete the history.
+        for (key, value, min, example) in [
+            ("history_retention_ms", self.history_retention_ms, 1000, "1s; add a unit, as in 30d"),
+            ("history_max_bytes", self.history_max_bytes, MIB, "1MiB; add a unit, as in 256MiB"),
+        ] {
+            if (1..min).contains(&value) {
+                let problem = format!("{value} is below {example}, or use 0 to disable the history");
+                return Err(ConfigViolation { key, problem });
+            }
+        }
         match self.bounded_settings().find(|number| !number.range.contains(&number.value)) {
             Some(BoundedSetting { key, value, range }) => Err(ConfigViolation {
                 key,

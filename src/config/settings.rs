@@ -230,6 +230,14 @@ pub struct Config {
     #[arg(long, help_heading = STORAGE, value_name = "MS", default_value_t = 5000)]
     pub state_flush_interval_ms: u64,
 
+    /// How long to retain the event history, in milliseconds or with a unit such as 30d; 0 disables it
+    #[arg(long, help_heading = STORAGE, value_name = "MS", default_value_t = 30 * 86_400_000)]
+    pub history_retention_ms: u64,
+
+    /// Maximum size of the event history on disk, at least 1MiB; 0 disables it
+    #[arg(long, help_heading = STORAGE, value_name = "BYTES", default_value_t = 256 * MIB)]
+    pub history_max_bytes: u64,
+
     /// Interval in milliseconds between the leader's scans for expired leases
     #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 250)]
     pub lease_tick_ms: u64,

@@ -1,21 +1,26 @@
-//! `/api/changes`: registry events, newest first. Similar events within one minute are grouped into one row,
+//! `/api/changes`: the event history, newest first. Similar events within one minute are grouped into one row,
 //! optionally across applications.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
 
-use rs_registry_api::changes::{self as api, ChangeDetails, ChangeKind, ChangeList, ChangeRow, FieldDiff};
-use rs_registry_core::registry::{AppName, Author, InstanceId, Status};
+use rs_registry_api::changes::{
+    self as api, ChangeDetails, ChangeKind, ChangeList, ChangeRow, ChangedAlert, FieldDiff, HistoryGap,
+};
+use rs_registry_core::registry::Author;
+use rs_registry_support::input::PointInTime;
 
 use super::instance_list::QueryError;
-use crate::dashboard::event_log::{EventKind, EventLogSnapshot, FieldChange, InstanceDiff, LoggedEvent};
+use crate::history::message::{Event, EventKind, Gap, InstanceDiff};
+use crate::history::{EventRange, HistoryReader};
 
 const DEFAULT_LIMIT: usize = 50;
-const MAX_LIMIT: usize = 200;
+pub(super) const MAX_LIMIT: usize = 200;
 /// Similar events within this window are grouped into one row.
 const GROUPING_WINDOW_MS: i64 = 60_000;
 /// Maximum number of instance IDs or application names listed in a row.
 const MAX_LISTED_NAMES: usize = 20;
-const PARAMETERS: &str = "app, id, zone, who, kind, until, causes, before or limit";
+const PARAMETERS: &str = "app, id, zone, who, kind, since, until, causes, before or limit";
 
 /// Filters and pagination for the change list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,7 +30,9 @@ pub(crate) struct ChangesQuery {
     zone: Option<String>,
     who: Option<String>,
     kinds: Vec<ChangeKind>,
-    /// Inclusive upper bound on the event time.
+    /// Whether `kind` selects the alerts that were resolved or dropped.
+    has_ended_alerts: bool,
+    since_ms: Option<i64>,
     until_ms: Option<i64>,
     /// Whether to group similar events across applications.
     by_cause: bool,
@@ -33,8 +40,21 @@ pub(crate) struct ChangesQuery {
     limit: Option<usize>,
 }
 
+pub(super) fn parse_time(name: &'static str, value: &str, now_ms: i64) -> Result<i64, QueryError> {
+    // In a query string, the unescaped plus sign of a UTC offset is a space.
+    let with_plus =
+        || value.rsplit_once(' ').and_then(|(time, offset)| format!("{time}+{offset}").parse().ok());
+    let time = || value.parse::<PointInTime>().ok().or_else(with_plus).map(|time| time.epoch_ms(now_ms));
+    let wanted =
+        "a duration such as 12h, an RFC 3339 time such as 2026-01-31T03:00:00Z, or epoch milliseconds";
+    value.parse().ok().or_else(time).ok_or(QueryError::InvalidValue { name, wanted })
+}
+
 impl ChangesQuery {
-    pub(crate) fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, QueryError> {
+    pub(crate) fn parse(
+        parameters: impl IntoIterator<Item = (String, String)>,
+        now_ms: i64,
+    ) -> Result<Self, QueryError> {
         let mut query = Self::default();
         for (name, value) in parameters {
             let invalid = |name, wanted| QueryError::InvalidValue { name, wanted };
@@ -43,18 +63,9 @@ impl ChangesQuery {
                 "id" => query.id = Some(value),
                 "zone" => query.zone = Some(value),
                 "who" => query.who = Some(value.to_lowercase()),
-                "kind" if value == "gone" => query.kinds.extend([ChangeKind::Cancelled, ChangeKind::Expired]),
-                "kind" => match serde_json::from_value(value.into()) {
-                    Ok(ChangeKind::Other(_)) | Err(_) => {
-                        return Err(invalid("kind", "an event kind, such as taken_out or gone"));
-                    }
-                    Ok(kind) => query.kinds.push(kind),
-                },
-                "until" => {
-                    let until_ms =
-                        value.parse().map_err(|_| invalid("until", "a time in epoch milliseconds"))?;
-                    query.until_ms = Some(until_ms);
-                }
+                "kind" => query.add_kind(&value)?,
+                "since" => query.since_ms = Some(parse_time("since", &value, now_ms)?),
+                "until" => query.until_ms = Some(parse_time("until", &value, now_ms)?),
                 "causes" if value == "yes" || value == "no" => query.by_cause = value == "yes",
                 "causes" => return Err(invalid("causes", "yes or no")),
                 "before" => query.before = Some(value.parse().map_err(|_| invalid("before", "a number"))?),
@@ -65,200 +76,245 @@ impl ChangesQuery {
                 _ => return Err(QueryError::UnknownParameter { name, known: PARAMETERS }),
             }
         }
+        if query.since_ms.zip(query.until_ms).is_some_and(|(since_ms, until_ms)| since_ms > until_ms) {
+            return Err(QueryError::InvalidValue { name: "since", wanted: "earlier than until" });
+        }
         Ok(query)
     }
 
-    fn matches(&self, record: &LoggedEvent, kind: &ChangeKind) -> bool {
-        let matches_filter = |expected: &Option<String>, actual: Option<&str>| {
-            expected.as_deref().is_none_or(|expected| actual == Some(expected))
-        };
-        matches_filter(&self.app, record.app.as_ref().map(|app| app.as_str()))
-            && matches_filter(&self.id, record.id.as_ref().map(|id| id.as_str()))
-            && matches_filter(&self.zone, record.zone.as_deref())
-            && self.until_ms.is_none_or(|until_ms| record.at_ms <= until_ms)
-            && self.who.as_ref().is_none_or(|who| record.author.user.to_lowercase() == *who)
-            && (self.kinds.is_empty() || self.kinds.contains(kind))
-    }
-}
-
-/// A single event, or a group of similar events.
-struct ChangeGroup {
-    row: ChangeRow,
-    /// Instances already counted, so that repeated changes to one instance count once.
-    counted: HashMap<AppName, HashSet<InstanceId>>,
-}
-
-/// Classifies an event. Returns `None` if nothing changed.
-fn kind(event: &EventKind) -> Option<ChangeKind> {
-    Some(match event {
-        EventKind::Registered { .. } => ChangeKind::Registered,
-        EventKind::Cancelled => ChangeKind::Cancelled,
-        EventKind::Expired => ChangeKind::Expired,
-        EventKind::PreservationActivated { .. } | EventKind::PreservationDeactivated => {
-            ChangeKind::SelfPreservation
-        }
-        EventKind::LeaderChanged { .. } => ChangeKind::Leader,
-        EventKind::NodeUnreachable { .. } | EventKind::NodeRecovered { .. } => ChangeKind::Node,
-        EventKind::Changed(InstanceDiff { status, overridden, fields, .. }) => {
-            match (overridden.0 == overridden.1, overridden.1) {
-                (false, Some(Status::OutOfService)) => ChangeKind::TakenOut,
-                (false, Some(_)) => ChangeKind::Overridden,
-                (false, None) => ChangeKind::PutBack,
-                _ if status.0 != status.1 => ChangeKind::Status,
-                _ if !fields.is_empty() && fields.iter().all(|field| field.is_metadata) => {
-                    ChangeKind::Metadata
+    fn add_kind(&mut self, name: &str) -> Result<(), QueryError> {
+        match name.trim().to_lowercase().replace('-', "_").as_str() {
+            "gone" => self.kinds.extend([ChangeKind::Cancelled, ChangeKind::Expired]),
+            "alert_ended" => self.has_ended_alerts = true,
+            name => match serde_json::from_value(name.into()) {
+                Ok(ChangeKind::Other(_)) | Err(_) => {
+                    let wanted = "registered, registered_again, cancelled, expired, gone, taken_out, drained, \
+                                  put_back, overridden, status, metadata, document, self_preservation, alert, \
+                                  alert_ended, alert_action, leader, node or membership";
+                    return Err(QueryError::InvalidValue { name: "kind", wanted });
                 }
-                _ if !fields.is_empty() => ChangeKind::Document,
-                _ => return None,
-            }
+                Ok(kind) => self.kinds.push(kind),
+            },
         }
-    })
-}
+        Ok(())
+    }
 
-fn details(event: &EventKind) -> ChangeDetails {
-    let none = ChangeDetails::default();
-    match *event {
-        EventKind::Changed(ref difference) => ChangeDetails { diff: api_diff(difference), ..none },
-        EventKind::PreservationActivated { overdue, leases } => {
-            ChangeDetails { begins: Some(true), overdue: Some(overdue), leases: Some(leases), ..none }
-        }
-        EventKind::PreservationDeactivated => ChangeDetails { begins: Some(false), ..none },
-        EventKind::LeaderChanged { node_id } => ChangeDetails { node_id: Some(node_id), ..none },
-        EventKind::NodeUnreachable { node_id } | EventKind::NodeRecovered { node_id } => {
-            let answers = Some(matches!(event, EventKind::NodeRecovered { .. }));
-            ChangeDetails { node_id: Some(Some(node_id)), answers, ..none }
-        }
-        EventKind::Registered { .. } | EventKind::Cancelled | EventKind::Expired => none,
+    fn matches(&self, event: &Event) -> bool {
+        let kind = api_kind(event.kind());
+        let is_ending = kind == ChangeKind::Alert && matches!(event.action.as_str(), "resolved" | "dropped");
+        let has_kind = match (&self.kinds[..], self.has_ended_alerts) {
+            ([], false) => kind != ChangeKind::RegisteredAgain,
+            (kinds, has_ended_alerts) => kinds.contains(&kind) || (has_ended_alerts && is_ending),
+        };
+        // Without an application, the unlisted instances of repeats would match every ID.
+        let has_id = |id: &String| match &event.repeats {
+            Some(repeats) if self.app.is_none() => event.id == *id || repeats.ids.contains(id),
+            _ => event.may_concern(id),
+        };
+        has_kind
+            && self.id.as_ref().is_none_or(has_id)
+            && self.zone.as_ref().is_none_or(|zone| event.zone == *zone)
+            && self.who.as_ref().is_none_or(|who| event.who.to_lowercase() == *who)
     }
 }
 
-pub(super) fn api_diff(InstanceDiff { status, overridden, fields, .. }: &InstanceDiff) -> api::InstanceDiff {
-    let name = |status: Status| status.as_str().to_owned();
-    let field = |field: &FieldChange| FieldDiff {
-        name: field.name.to_string(),
-        is_metadata: field.is_metadata,
-        old: field.old.as_deref().map(str::to_owned),
-        new: field.new.as_deref().map(str::to_owned),
+/// Returns the page of changes that match `query`. `history` is `None` if it is disabled.
+pub(crate) fn changes(history: Option<HistoryReader>, query: &ChangesQuery, now_ms: i64) -> ChangeList {
+    let Some(mut history) = history else {
+        return ChangeList { now_ms, since_ms: now_ms, is_disabled: true, ..ChangeList::default() };
     };
-    api::InstanceDiff {
-        status: Some((name(status.0), name(status.1))),
-        overridden: Some((overridden.0.map(name), overridden.1.map(name))),
-        fields: Some(fields.iter().map(field).collect()),
-    }
-}
-
-/// Returns the author's name and reason, mapping empty strings to `None`.
-pub(super) fn author_and_reason(author: &Author) -> (Option<String>, Option<String>) {
-    let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-    (text(&author.user), text(&author.reason))
-}
-
-impl ChangeGroup {
-    fn new(record: &LoggedEvent, kind: ChangeKind) -> Self {
-        let (who, reason) = author_and_reason(&record.author);
-        let row = ChangeRow {
-            seq: record.seq,
-            at_ms: record.at_ms,
-            kind,
-            app: record.app.as_ref().map(ToString::to_string),
-            zone: record.zone.as_deref().map(str::to_owned),
-            who,
-            reason,
-            details: details(&record.event),
-            ..ChangeRow::default()
-        };
-        Self { row, counted: HashMap::new() }
-    }
-
-    /// Returns the key that events are grouped by, or `None` for cluster events, which are never grouped.
-    fn group_key(&self, by_cause: bool) -> Option<GroupKey> {
-        let app = self.row.app.clone()?;
-        let app = (!by_cause).then_some(app);
-        Some((
-            self.row.kind.clone(),
-            app,
-            self.row.who.clone(),
-            self.row.reason.clone(),
-            self.row.details.clone(),
-        ))
-    }
-
-    /// Adds an event to this row. Must also be called for the row's first event.
-    fn add(&mut self, record: &LoggedEvent) {
-        self.row.zone = self.row.zone.take().filter(|zone| record.zone.as_deref() == Some(zone));
-        let Some(app) = &record.app else { return };
-        if !self.counted.contains_key(app) {
-            self.add_application(app);
+    let range = EventRange {
+        app: query.app.as_deref(),
+        since_ms: query.since_ms.unwrap_or(0),
+        until_ms: query.until_ms.unwrap_or(i64::MAX),
+        before_seq: query.before.unwrap_or(u64::MAX),
+    };
+    let mut rows = RowBuilder::new(query.limit.unwrap_or(DEFAULT_LIMIT), query.by_cause);
+    let (mut next, mut oldest_ms) = (None, range.since_ms);
+    history.read(range, |event| {
+        if !query.matches(&event) || rows.add(&event) {
+            return ControlFlow::Continue(());
         }
-        let seen_ids = self.counted.entry(app.clone()).or_default();
-        let new_id = record.id.as_ref().filter(|id| seen_ids.insert((*id).clone()));
-        self.row.instances += match record.event {
-            // A batch registration event carries only the first instance's ID.
-            EventKind::Registered { instances } => {
-                u64::from(instances).saturating_sub(u64::from(new_id.is_none()))
-            }
-            _ => u64::from(new_id.is_some()),
-        };
-        // IDs are ambiguous in a row that spans several applications.
-        if let Some(id) =
-            new_id.filter(|_| self.row.applications.is_empty() && self.row.ids.len() < MAX_LISTED_NAMES)
-        {
-            self.row.ids.push(id.to_string());
-        }
-    }
-
-    fn add_application(&mut self, app: &AppName) {
-        self.row.application_count += 1;
-        if self.row.application_count == 1 {
-            return;
-        }
-        self.row.ids.clear();
-        self.row.applications.extend(self.row.app.take());
-        if self.row.applications.len() < MAX_LISTED_NAMES {
-            self.row.applications.push(app.to_string());
-        }
-    }
+        // `before` is exclusive, so the next page starts with this event.
+        (next, oldest_ms) = (Some(event.seq + 1), event.at_ms);
+        ControlFlow::Break(())
+    });
+    let changes = rows.finish();
+    let newest_ms = query.before.and(changes.first()).map_or(range.until_ms, |row| row.at_ms);
+    let gaps = api_gaps(history.gaps(oldest_ms, newest_ms));
+    ChangeList { now_ms, since_ms: history.since_ms(), next, changes, gaps, is_disabled: false }
 }
 
 /// `(kind, application, author, reason, details)`. The application is `None` when grouping by cause.
 type GroupKey = (ChangeKind, Option<String>, Option<String>, Option<String>, ChangeDetails);
 
-/// Returns the page of changes that match `query`.
-pub(crate) fn changes(events: &EventLogSnapshot, query: &ChangesQuery, now_ms: i64) -> ChangeList {
-    let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
-    let mut rows: Vec<ChangeGroup> = Vec::new();
-    // Index of the last row per key. Earlier rows with that key are already outside the grouping window.
-    let mut row_indexes: HashMap<GroupKey, usize> = HashMap::new();
-    let mut next = None;
-    let records = events.newest_first.iter().map(|record| &**record);
-    for record in records.filter(|record| query.before.is_none_or(|before| record.seq < before)) {
-        let Some(kind) = kind(&record.event).filter(|kind| query.matches(record, kind)) else {
-            continue;
-        };
-        let mut row = ChangeGroup::new(record, kind);
-        let group_key = row.group_key(query.by_cause);
-        let row_index = group_key.as_ref().and_then(|group_key| row_indexes.get(group_key));
-        let existing_row = row_index.and_then(|row_index| rows.get_mut(*row_index));
-        if let Some(existing_row) =
-            existing_row.filter(|existing| existing.row.at_ms - record.at_ms <= GROUPING_WINDOW_MS)
-        {
-            existing_row.add(record);
-            continue;
-        }
-        if rows.len() == limit {
-            // `before` is exclusive, so the next page starts with this event.
-            next = Some(record.seq + 1);
-            break;
-        }
-        row_indexes.extend(group_key.map(|group_key| (group_key, rows.len())));
-        row.add(record);
-        rows.push(row);
+/// Groups events, newest first, into rows.
+#[derive(Debug, Default)]
+pub(super) struct RowBuilder {
+    limit: usize,
+    by_cause: bool,
+    /// Each row, and the applications that it has counted.
+    rows: Vec<(ChangeRow, HashSet<String>)>,
+    /// The last row for each key. Earlier ones with that key accept no more events.
+    open_rows: HashMap<GroupKey, usize>,
+    /// The last row that has each application and instance ID.
+    instance_rows: HashMap<(String, String), usize>,
+}
+
+impl RowBuilder {
+    pub(super) fn new(limit: usize, by_cause: bool) -> Self {
+        Self { limit, by_cause, ..Self::default() }
     }
-    ChangeList {
-        now_ms,
-        since_ms: events.since_ms,
-        next,
-        changes: rows.into_iter().map(|group| group.row).collect(),
+
+    /// Returns false if the event needs a new row, and the limit is reached.
+    pub(super) fn add(&mut self, event: &Event) -> bool {
+        let row = row(event);
+        let instance = (event.app.clone(), event.id.clone());
+        let key = (!event.id.is_empty() && row.repeats.is_none()).then(|| {
+            let app = row.app.clone().filter(|_| !self.by_cause);
+            (row.kind.clone(), app, row.who.clone(), row.reason.clone(), row.details.clone())
+        });
+        // If the instance has changed again since that row began, this event belongs to an earlier incident.
+        let is_same_incident = |index: &usize| {
+            self.rows[*index].0.at_ms - event.at_ms <= GROUPING_WINDOW_MS
+                && self.instance_rows.get(&instance).is_none_or(|last| last < index)
+        };
+        let index =
+            match key.as_ref().and_then(|key| self.open_rows.get(key)).copied().filter(is_same_incident) {
+                Some(index) => {
+                    let (row, applications) = &mut self.rows[index];
+                    merge(row, applications, event);
+                    index
+                }
+                None if self.rows.len() == self.limit => return false,
+                None => {
+                    self.open_rows.extend(key.map(|key| (key, self.rows.len())));
+                    self.rows.push((row, HashSet::from([event.app.clone()])));
+                    self.rows.len() - 1
+                }
+            };
+        self.instance_rows.insert(instance, index);
+        true
+    }
+
+    pub(super) fn finish(self) -> Vec<ChangeRow> {
+        self.rows.into_iter().map(|(row, _)| row).collect()
+    }
+}
+
+fn merge(row: &mut ChangeRow, applications: &mut HashSet<String>, event: &Event) {
+    row.first_ms = event.at_ms;
+    row.instances += 1;
+    row.zone.take_if(|zone| *zone != event.zone);
+    if !applications.contains(&event.app) {
+        applications.insert(event.app.clone());
+        row.application_count += 1;
+        // IDs are ambiguous in a row that spans several applications.
+        row.ids.clear();
+        row.applications.extend(row.app.take());
+        if row.applications.len() < MAX_LISTED_NAMES {
+            row.applications.push(event.app.clone());
+        }
+    }
+    if row.applications.is_empty() && row.ids.len() < MAX_LISTED_NAMES {
+        row.ids.push(event.id.clone());
+    }
+}
+
+pub(super) fn non_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
+/// Returns the author's name and reason, mapping empty strings to `None`.
+pub(super) fn author_and_reason(author: &Author) -> (Option<String>, Option<String>) {
+    (non_empty(&author.user), non_empty(&author.reason))
+}
+
+fn row(event: &Event) -> ChangeRow {
+    let repeats = event.repeats.as_ref().filter(|repeats| repeats.count > 1);
+    let ids = repeats.map_or_else(|| Vec::from_iter(non_empty(&event.id)), |repeats| repeats.ids.clone());
+    ChangeRow {
+        seq: event.seq,
+        index: event.index(),
+        at_ms: event.at_ms,
+        first_ms: event.first_ms(),
+        kind: api_kind(event.kind()),
+        app: non_empty(&event.app),
+        zone: non_empty(&event.zone).filter(|_| ids.len() <= 1),
+        instances: ids.len() as u64 + u64::from(repeats.is_some_and(|it| it.has_more_ids)),
+        ids,
+        application_count: usize::from(!event.app.is_empty()),
+        applications: Vec::new(),
+        who: non_empty(&event.who),
+        reason: non_empty(&event.reason),
+        repeats: repeats.map(|repeats| repeats.count),
+        last_heartbeat_ms: event.last_heartbeat_ms,
+        until_ms: event.until_ms,
+        details: details(event),
+    }
+}
+
+fn details(event: &Event) -> ChangeDetails {
+    let alert = event.alert.as_ref().map(|alert| ChangedAlert {
+        key: alert.key.clone(),
+        kind: non_empty(&alert.kind),
+        severity: non_empty(&alert.severity).and_then(|name| serde_json::from_value(name.into()).ok()),
+        summary: non_empty(&alert.summary),
+        since_ms: (alert.since_ms != 0).then_some(alert.since_ms),
+    });
+    let members = event.members.clone();
+    ChangeDetails {
+        diff: event.diff.as_ref().map(api_diff).unwrap_or_default(),
+        begins: (event.kind() == EventKind::SelfPreservation).then_some(event.preservation.is_some()),
+        overdue: event.preservation.map(|it| it.overdue),
+        leases: event.preservation.map(|it| it.leases),
+        node_id: event.node_id.map(Some),
+        answers: event.is_reachable,
+        version: non_empty(&event.version).filter(|_| event.kind() == EventKind::Registered),
+        action: non_empty(&event.action),
+        alert,
+        members: members.map(|it| api::Members { voters: it.voters, learners: it.learners }),
+    }
+}
+
+pub(super) fn api_diff(diff: &InstanceDiff) -> api::InstanceDiff {
+    let fields = diff.fields.iter().cloned().map(|field| FieldDiff {
+        name: field.name,
+        is_metadata: field.is_metadata,
+        old: field.old,
+        new: field.new,
+    });
+    api::InstanceDiff {
+        status: non_empty(&diff.old_status).zip(non_empty(&diff.new_status)),
+        overridden: Some((diff.old_override.clone(), diff.new_override.clone())),
+        fields: Some(fields.collect()),
+    }
+}
+
+pub(super) fn api_gaps(gaps: Vec<Gap>) -> Vec<HistoryGap> {
+    gaps.into_iter().map(|Gap { from_ms, to_ms, cause }| HistoryGap { from_ms, to_ms, cause }).collect()
+}
+
+fn api_kind(kind: EventKind) -> ChangeKind {
+    match kind {
+        EventKind::Unspecified => ChangeKind::Other(String::new()),
+        EventKind::Registered => ChangeKind::Registered,
+        EventKind::RegisteredAgain => ChangeKind::RegisteredAgain,
+        EventKind::Cancelled => ChangeKind::Cancelled,
+        EventKind::Expired => ChangeKind::Expired,
+        EventKind::TakenOut => ChangeKind::TakenOut,
+        EventKind::Drained => ChangeKind::Drained,
+        EventKind::PutBack => ChangeKind::PutBack,
+        EventKind::Overridden => ChangeKind::Overridden,
+        EventKind::Status => ChangeKind::Status,
+        EventKind::Metadata => ChangeKind::Metadata,
+        EventKind::Document => ChangeKind::Document,
+        EventKind::SelfPreservation => ChangeKind::SelfPreservation,
+        EventKind::Alert => ChangeKind::Alert,
+        EventKind::AlertAction => ChangeKind::AlertAction,
+        EventKind::Leader => ChangeKind::Leader,
+        EventKind::Node => ChangeKind::Node,
+        EventKind::Membership => ChangeKind::Membership,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use rs_registry_api::changes::{InstanceEvent, InstanceHistory};
 use rs_registry_api::instances::{InstanceDetail, LeaseDetail};
@@ -11,9 +12,13 @@ use rs_registry_core::registry::{
 };
 use rs_registry_core::view::{AppView, View};
 
-use super::changes::{api_diff, author_and_reason};
-use crate::dashboard::event_log::{EventKind, LoggedEvent};
+use super::changes::{api_diff, api_gaps, author_and_reason, non_empty};
 use crate::health::scan::{LeaseClock, RecordedAlerts, ScannedInstance};
+use crate::history::message::{Event, EventKind};
+use crate::history::{EventRange, HistoryReader};
+
+/// Maximum number of recent events listed per instance.
+const MAX_EVENTS: usize = 16;
 
 /// Returns `None` if the instance is not registered. `owner` must come from the registry, because views do
 /// not track lease ownership.
@@ -149,32 +154,43 @@ fn links(instance: &Instance) -> Vec<(Cow<'static, str>, String)> {
     present.filter(|(_, url)| !url.is_empty()).collect()
 }
 
-/// Lists an instance's newest `limit` events and the number omitted. `since_ms` is the start of the
-/// history, in log time.
-pub(crate) fn events(events: &[LoggedEvent], limit: usize, since_ms: i64) -> InstanceHistory {
-    let more = events.len().saturating_sub(limit);
-    InstanceHistory { since_ms, events: events.iter().take(limit).map(instance_event).collect(), more }
+/// Lists an instance's newest events, except its initial registrations. `history` is `None` if it is disabled.
+pub(crate) fn instance_history(
+    history: Option<HistoryReader>,
+    key: &InstanceKey,
+    now_ms: i64,
+) -> InstanceHistory {
+    let Some(mut history) = history else {
+        return InstanceHistory { since_ms: now_ms, ..InstanceHistory::default() };
+    };
+    let (mut events, mut more) = (Vec::new(), 0);
+    history.read(EventRange { app: Some(key.app.as_str()), ..EventRange::ALL }, |event| {
+        match instance_event(&event).filter(|_| event.id == key.id.as_str()) {
+            Some(event) if events.len() < MAX_EVENTS => events.push(event),
+            Some(_) => more += 1,
+            None => {}
+        }
+        ControlFlow::Continue(())
+    });
+    InstanceHistory { since_ms: history.since_ms(), events, more, gaps: api_gaps(history.gaps(0, now_ms)) }
 }
 
-fn instance_event(record: &LoggedEvent) -> InstanceEvent {
-    let (what, difference) = match &record.event {
-        EventKind::Expired => ("expired", None),
-        EventKind::Changed(difference) if difference.is_reregistration => {
-            ("registered_again", Some(difference))
-        }
-        EventKind::Changed(difference) => ("changed", Some(difference)),
-        // Deregistration is the only remaining per-instance event.
-        _ => ("cancelled", None),
+fn instance_event(event: &Event) -> Option<InstanceEvent> {
+    let diff = event.diff.as_ref().filter(|diff| !diff.new_status.is_empty());
+    let what = match event.kind() {
+        EventKind::Expired => "expired",
+        EventKind::Cancelled => "cancelled",
+        _ if diff?.is_reregistration => "registered_again",
+        _ => "changed",
     };
-    let (who, reason) = author_and_reason(&record.author);
-    InstanceEvent {
-        at_ms: record.at_ms,
+    Some(InstanceEvent {
+        at_ms: event.at_ms,
         what: what.to_owned(),
-        who,
-        reason,
-        is_another_document: difference.map(|difference| difference.document_changed),
-        diff: difference.map(api_diff).unwrap_or_default(),
-    }
+        who: non_empty(&event.who),
+        reason: non_empty(&event.reason),
+        is_another_document: diff.map(|diff| diff.is_another_document),
+        diff: diff.map(api_diff).unwrap_or_default(),
+    })
 }
 
 #[cfg(test)]

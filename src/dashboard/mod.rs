@@ -1,4 +1,4 @@
-//! Dashboard content: static assets, instance lists and details, changes and rates. This module does no I/O;
+//! Dashboard content: static assets, instance lists and details, changes, timelines and rates.
 //! [`crate::http`] serves it. Alerts come from [`crate::health`].
 
 mod application;
@@ -8,13 +8,13 @@ mod detail;
 mod instance_list;
 mod override_list;
 mod rates;
+mod timeline;
 
 pub(crate) use application::application_detail;
 pub(crate) use assets::{ASSETS, Asset, inline_script_hash};
 pub(crate) use changes::{ChangesQuery, changes};
-pub(crate) use detail::{detail, detail_at_change, events};
+pub(crate) use detail::{detail, detail_at_change, instance_history};
 pub(crate) use instance_list::{InstanceQuery, list_instances};
 pub(crate) use override_list::override_list;
 pub(crate) use rates::{CounterTotals, RateHistory, cluster_summary};
-
-use crate::changes::event_log;
+pub(crate) use timeline::{CurrentInstances, timeline, timeline_period};

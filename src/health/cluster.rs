@@ -6,7 +6,6 @@ use rs_registry_core::registry::Severity;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
 use super::alert::{Alert, AlertKind, abbreviated_list, key, plural};
-use crate::changes::event_log::EventKind;
 use crate::raft::NodeId;
 
 /// A peer is reported as unreachable after this long without a response.
@@ -61,17 +60,17 @@ impl ClusterSnapshot {
 /// Tracks state across snapshots: the duration of each condition and the frequency of leader changes.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterHealthTracker {
-    leader: Option<NodeId>,
     last_known_leader: Option<NodeId>,
     leader_changes_ms: VecDeque<i64>,
-    unreachable: BTreeSet<NodeId>,
+    /// The nodes that have been unreachable for long enough to report.
+    pub(super) unreachable: BTreeSet<NodeId>,
     first_seen_ms: BTreeMap<String, i64>,
 }
 
 impl ClusterHealthTracker {
-    /// Returns the current alerts, and the events since the previous call.
-    pub(crate) fn observe(&mut self, cluster: &ClusterSnapshot, now_ms: i64) -> (Vec<Alert>, Vec<EventKind>) {
-        let mut events: Vec<EventKind> = self.track_leader(cluster.leader(), now_ms).into_iter().collect();
+    /// Returns the current alerts.
+    pub(crate) fn observe(&mut self, cluster: &ClusterSnapshot, now_ms: i64) -> Vec<Alert> {
+        self.track_leader(cluster.leader(), now_ms);
         let mut alerts: Vec<Alert> =
             cluster.nodes.iter().flat_map(|(id, node)| node_alerts(cluster, *id, node)).collect();
         alerts.extend(diverged(cluster).chain(version_skew(cluster)).chain(self.leader_flapping()));
@@ -100,24 +99,16 @@ impl ClusterHealthTracker {
         });
         let mut unreachable = cluster.unreachable();
         unreachable.retain(|id| has_lasted(&unreachable_key(id), UNREACHABLE_AFTER_MS));
-        events.extend(
-            self.unreachable.difference(&unreachable).map(|id| EventKind::NodeRecovered { node_id: *id }),
-        );
-        events.extend(
-            unreachable.difference(&self.unreachable).map(|id| EventKind::NodeUnreachable { node_id: *id }),
-        );
         self.unreachable = unreachable;
-        (alerts, events)
+        alerts
     }
 
-    fn track_leader(&mut self, leader: Option<NodeId>, now_ms: i64) -> Option<EventKind> {
+    fn track_leader(&mut self, leader: Option<NodeId>, now_ms: i64) {
         if leader.is_some() && leader != self.last_known_leader {
             self.leader_changes_ms.extend(self.last_known_leader.map(|_| now_ms));
             self.last_known_leader = leader;
         }
         self.leader_changes_ms.retain(|at_ms| now_ms - at_ms < LEADER_CHANGE_WINDOW_MS);
-        (std::mem::replace(&mut self.leader, leader) != leader)
-            .then_some(EventKind::LeaderChanged { node_id: leader })
     }
 
     fn leader_flapping(&self) -> Option<Alert> {
@@ -234,6 +225,12 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             Severity::Info,
             "denied writes",
             "Correct the client's credentials, or its permissions in the auth file.",
+        ),
+        WarningKind::History => (
+            AlertKind::NodeWarning,
+            Severity::Warning,
+            "cannot store all of its event history",
+            "Check that node's disk. The registry is unaffected, and other nodes have their own history.",
         ),
         WarningKind::Other => {
             (AlertKind::NodeWarning, Severity::Warning, "reports a warning", "Check that node's log.")

@@ -1,12 +1,13 @@
 //! Runs health evaluations on a live node and caches the instance scan. On the leader, also records alert
-//! transitions.
+//! transitions and cluster events.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rs_registry_api::cluster::NodeReport;
 use rs_registry_core::cluster::StorageFormat;
-use rs_registry_core::command::Command;
+use rs_registry_core::command::{ClusterEvent, Command};
 use rs_registry_core::registry::{
     AlertUpdate, CommandOutcome, HealthState, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES, Registry,
 };
@@ -20,7 +21,6 @@ use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::scan::LeaseClock;
-use crate::changes::event_log::EventLog;
 use crate::raft::propose::{Proposer, Submission};
 use crate::raft::{Consensus, Peers, Role, StateComparison, readiness_blockers};
 use crate::state_machine::StateMachine;
@@ -55,7 +55,6 @@ pub struct HealthMonitor {
     /// The clock, and the term of the leader as of its last update.
     lease_run: Mutex<(LeaseClock, Option<u64>)>,
     cluster_watch: Mutex<ClusterHealthTracker>,
-    event_log: Mutex<EventLog>,
     /// Locked during a scan, so that concurrent callers share one.
     cached: Mutex<Option<CachedReport>>,
 }
@@ -70,19 +69,8 @@ impl HealthMonitor {
         wall_clock: WallClock,
         max_hold: Duration,
     ) -> Self {
-        let (lease_run, cluster_watch, event_log, cached) = Default::default();
-        Self {
-            consensus,
-            machine,
-            peers,
-            comparison,
-            wall_clock,
-            max_hold,
-            lease_run,
-            cluster_watch,
-            event_log,
-            cached,
-        }
+        let (lease_run, cluster_watch, cached) = Default::default();
+        Self { consensus, machine, peers, comparison, wall_clock, max_hold, lease_run, cluster_watch, cached }
     }
 
     /// The current log time. Compute ages from this, because it can differ from the wall clock.
@@ -98,13 +86,6 @@ impl HealthMonitor {
             std::mem::replace(term, leader_term) == leader_term && now_ms - clock.now_ms <= MAX_PAUSE_MS;
         clock.advance(now_ms, leader_term.is_some(), is_continuous);
         *clock
-    }
-
-    /// Returns the event log after applying pending changes. Blocking.
-    pub fn event_log(&self) -> MutexGuard<'_, EventLog> {
-        let mut log = lock(&self.event_log);
-        log.catch_up(self.machine.changes());
-        log
     }
 
     /// Evaluates alerts, reusing a cached scan that may be up to one second stale. Blocking.
@@ -147,8 +128,10 @@ impl HealthMonitor {
         let (view, facts) = self.machine.with_registry(|registry| {
             (self.machine.view(), RegistryFacts::of(registry, millis(self.max_hold)))
         });
-        let (duplicate_ids, events_since_ms) =
-            (self.machine.duplicate_ids().active(clock.now_ms), self.event_log().since_ms());
+        let (duplicate_ids, events_since_ms) = (
+            self.machine.duplicate_ids().active(clock.now_ms),
+            self.machine.history().extent(clock.now_ms).0,
+        );
         let facts = RegistryFacts { duplicate_ids, events_since_ms, ..facts };
         let report = Arc::new(InstanceReport::new(&view, &facts, clock));
         CachedReport {
@@ -164,9 +147,7 @@ impl HealthMonitor {
         // Hold the lock while taking the snapshot, so that snapshots are observed in order.
         let mut watch = lock(&self.cluster_watch);
         let (cluster, now_ms) = (self.cluster_snapshot(), self.now_ms());
-        let (alerts, events) = watch.observe(&cluster, now_ms);
-        let mut log = self.event_log();
-        events.into_iter().for_each(|event| log.record_cluster_event(now_ms, event));
+        let alerts = watch.observe(&cluster, now_ms);
         (cluster, alerts)
     }
 
@@ -215,12 +196,16 @@ impl HealthMonitor {
     /// until dropped.
     pub async fn run(self: Arc<Self>, proposer: Proposer) {
         let lead = || async {
-            tokio::join!(self.notify(&proposer), self.expire_overrides(&proposer));
+            tokio::join!(
+                self.notify(&proposer),
+                self.expire_overrides(&proposer),
+                self.record_cluster_events(&proposer)
+            );
         };
         tokio::join!(self.watch(), self.consensus.while_leading(lead));
     }
 
-    /// Polls even when there are no requests, because durations and the event history must not have gaps.
+    /// Polls even when there are no requests, because durations must not have gaps.
     async fn watch(self: &Arc<Self>) {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -250,6 +235,33 @@ impl HealthMonitor {
                 let result = proposer.propose(Submission::Leader(&[command])).await;
                 if !result.is_ok_and(|batch| batch.outcomes == [CommandOutcome::Done]) {
                     break;
+                }
+            }
+        }
+    }
+
+    /// Writes this node's election to the log, and then each change in the reachability of the others.
+    async fn record_cluster_events(&self, proposer: &Proposer) {
+        let record = async |event| {
+            proposer.propose(Submission::Leader(&[Command::RecordClusterEvent { event }])).await.is_ok()
+        };
+        drop(self.machine.watch_format().wait_for(|format| *format >= StorageFormat::CLUSTER_EVENTS).await);
+        while !record(ClusterEvent::Elected { node_id: self.consensus.node_id() }).await {
+            sleep(TICK).await;
+        }
+        let mut recorded = BTreeSet::new();
+        loop {
+            sleep(TICK).await;
+            let (unreachable, members) =
+                (lock(&self.cluster_watch).unreachable.clone(), self.consensus.status().nodes);
+            // A removed node has not become reachable.
+            recorded.retain(|id| members.contains_key(id));
+            for node_id in &unreachable ^ &recorded {
+                let is_reachable = !unreachable.contains(&node_id);
+                if members.contains_key(&node_id)
+                    && record(ClusterEvent::Reachability { node_id, is_reachable }).await
+                {
+                    recorded = &recorded ^ &BTreeSet::from([node_id]);
                 }
             }
         }

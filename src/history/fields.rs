@@ -2,30 +2,16 @@
 
 use rs_registry_core::registry::{EncodedInstance, Instance, Port, Registration, redact_value};
 
+use super::message::FieldChange;
+
 /// Maximum number of changed fields recorded per event.
 const MAX_CHANGED_FIELDS: usize = 8;
 const MAX_VALUE_CHARS: usize = 100;
 
-/// A changed document field or metadata key. A value of `None` means that it was absent.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FieldChange {
-    pub name: Box<str>,
-    pub is_metadata: bool,
-    pub old: Option<Box<str>>,
-    pub new: Option<Box<str>>,
-}
-
-impl FieldChange {
-    pub(super) fn bytes(&self) -> usize {
-        let value = |value: &Option<Box<str>>| value.as_ref().map_or(0, |text| text.len());
-        size_of::<Self>() + self.name.len() + value(&self.old) + value(&self.new)
-    }
-}
-
 /// Diffs the documents of two registrations. The declared status is excluded, because readers see the
 /// effective status instead.
-pub(crate) fn diff_registrations(old: &Registration, new: &Registration) -> Box<[FieldChange]> {
-    diff_documents(&old.instance, &new.instance).into()
+pub(super) fn diff_registrations(old: &Registration, new: &Registration) -> Vec<FieldChange> {
+    diff_documents(&old.instance, &new.instance)
 }
 
 fn diff_documents(old: &EncodedInstance, new: &EncodedInstance) -> Vec<FieldChange> {
@@ -47,9 +33,9 @@ fn change(name: &str, is_metadata: bool, old: Option<&str>, new: Option<&str>) -
     FieldChange { name: truncate(name), is_metadata, old: old.map(sanitize), new: new.map(sanitize) }
 }
 
-fn truncate(text: &str) -> Box<str> {
+pub(super) fn truncate(text: &str) -> String {
     match text.char_indices().nth(MAX_VALUE_CHARS) {
-        Some((end, _)) => format!("{}…", &text[..end]).into(),
+        Some((end, _)) => format!("{}…", &text[..end]),
         None => text.into(),
     }
 }

@@ -26,6 +26,7 @@ use crate::xds::XdsService;
 
 /// A listing scans all instances and can occupy a CPU core for several hundred milliseconds.
 const MAX_CONCURRENT_LISTINGS: usize = 2;
+const MAX_CONCURRENT_HISTORY_READS: usize = 4;
 
 /// State shared by all handlers.
 pub struct AppState {
@@ -71,6 +72,8 @@ pub struct OperatorState {
     pub dashboard_feed: DashboardFeed,
     /// Limits concurrent listings.
     pub listings: Semaphore,
+    /// Limits concurrent reads of the history. They have their own permits, because they wait for the disk.
+    pub history_reads: Arc<Semaphore>,
     /// Allows one backup at a time.
     pub backups: Arc<Semaphore>,
 }
@@ -114,6 +117,7 @@ impl AppState {
         let operators = OperatorState {
             dashboard_feed: DashboardFeed::default(),
             listings: Semaphore::new(MAX_CONCURRENT_LISTINGS),
+            history_reads: Arc::new(Semaphore::new(MAX_CONCURRENT_HISTORY_READS)),
             backups: Arc::new(Semaphore::new(1)),
         };
         let health = HealthMonitor::new(

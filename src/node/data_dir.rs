@@ -18,6 +18,7 @@ use rs_registry_support::runtime::blocking;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
+use crate::history::HistorySettings;
 use crate::raft::{
     AddressChange, Consensus, LOG_FILE_BYTES, LogStore, NodeId, OfflineStorage, StateDeviation,
 };
@@ -78,6 +79,14 @@ pub(crate) fn open(
         check_single_member(config, OfflineStorage::new(log.clone(), machine.clone()))?;
         announce_single_node(config);
     }
+    let history = HistorySettings {
+        dir: dir.join("history"),
+        retention: Duration::from_millis(config.history_retention_ms),
+        max_bytes: config.history_max_bytes,
+    };
+    machine
+        .start_history(history)
+        .context("cannot spawn the history thread; raise this user's thread limit")?;
     Ok(DataDir { lock, log, state_machine: machine })
 }
 

@@ -14,7 +14,7 @@ use rs_registry_support::runtime::blocking;
 
 use super::types::{TypeConfig, log_id_from_message, stored_membership_from_message};
 use crate::state_machine::{LoadedSnapshot, StateMachine};
-use crate::storage::{DiskFailures, DiskPart, SnapshotDir, SnapshotError, SnapshotFile};
+use crate::storage::{DiskPart, SnapshotError, SnapshotFile};
 
 /// Delay before retrying a failed snapshot write.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -32,18 +32,13 @@ pub enum SnapshotData {
 pub(crate) type RaftSnapshot = SnapshotOf<TypeConfig, SnapshotData>;
 
 pub struct SnapshotBuilder {
-    snapshots: SnapshotDir,
-    failures: DiskFailures,
+    machine: StateMachine,
     pub(super) captured: Option<(StateHeader, RegistrySnapshot)>,
 }
 
 impl SnapshotBuilder {
     pub fn new(machine: &StateMachine) -> Self {
-        Self {
-            snapshots: machine.snapshots().clone(),
-            failures: machine.failures().clone(),
-            captured: Some(machine.capture_snapshot()),
-        }
+        Self { machine: machine.clone(), captured: Some(machine.capture_snapshot()) }
     }
 }
 
@@ -65,11 +60,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let (header, file) = loop {
             match self.write(captured.clone()).await {
                 Ok(written) => break written,
-                Err(error) => self.failures.report(DiskPart::Snapshot, self.snapshots.dir(), &error),
+                Err(error) => {
+                    self.machine.failures().report(DiskPart::Snapshot, self.machine.snapshots().dir(), &error)
+                }
             }
             tokio::time::sleep(RETRY_DELAY).await;
         };
-        self.failures.clear(DiskPart::Snapshot);
+        self.machine.failures().clear(DiskPart::Snapshot);
         tracing::info!(
             index = header.applied.map_or(0, |applied| applied.index),
             instances = header.registrations,
@@ -87,9 +84,10 @@ impl SnapshotBuilder {
         &self,
         captured: Arc<(StateHeader, RegistrySnapshot)>,
     ) -> io::Result<(StateHeader, SnapshotFile)> {
-        let snapshots = self.snapshots.clone();
+        let machine = self.machine.clone();
         let write_task = blocking(move || {
-            let file = snapshots.write(&captured.0, &captured.1)?;
+            machine.sync_history(&captured.0);
+            let file = machine.snapshots().write(&captured.0, &captured.1)?;
             Ok((file.header()?, file))
         });
         write_task.await?

@@ -1,7 +1,7 @@
 //! Logs alert transitions. Every node logs each one when it applies the entry, and again if it replays the entry
 //! after a restart, so `index` and `key` identify a transition across the cluster.
 
-use rs_registry_core::registry::{AlertEvent, AlertTransition, Change};
+use rs_registry_core::registry::{AlertEvent, Change};
 
 pub(super) fn log_transitions(changes: &[Change], index: u64) {
     for change in changes {
@@ -9,16 +9,9 @@ pub(super) fn log_transitions(changes: &[Change], index: u64) {
             continue;
         };
         let AlertEvent { key, transition, notification, .. } = &**event;
-        let state = match transition {
-            AlertTransition::Started => "started",
-            AlertTransition::Escalated => "escalated",
-            AlertTransition::Downgraded => "downgraded",
-            AlertTransition::Resolved => "resolved",
-            AlertTransition::Dropped => "dropped",
-        };
         tracing::info!(
             key = &**key,
-            state,
+            state = transition.as_str(),
             kind = notification.kind.as_str(),
             severity = notification.severity.as_str(),
             app = notification.application(),

@@ -38,7 +38,12 @@ impl StateMachine {
         write: impl FnOnce(PendingFlush) -> Result<(), StateStoreError>,
     ) -> Result<(), StateStoreError> {
         let _guard = lock(&self.0.flush_lock);
-        let result = self.take_pending().map_or(Ok(()), write);
+        let result = self.take_pending().map_or(Ok(()), |pending| {
+            let (PendingFlush::Full(header, _) | PendingFlush::Incremental(StateUpdate { header, .. })) =
+                &pending;
+            self.sync_history(header);
+            write(pending)
+        });
         match &result {
             Ok(()) => self.0.failures.clear(DiskPart::State),
             Err(error) => {

@@ -1,5 +1,5 @@
 //! The replicated state machine. Applies committed log entries to the in-memory registry and propagates the
-//! changes to the view, the lessor, the state store and outgoing replication. It does not depend on Raft;
+//! changes to the view, the lessor, the state store, the history and outgoing replication. It does not depend on Raft;
 //! `raft/state_machine.rs` is the adapter.
 
 mod alert_log;
@@ -11,7 +11,7 @@ mod log_clock;
 pub(crate) mod state;
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use arc_swap::ArcSwap;
 pub use checkpoints::{Checkpoint, STATE_HASH_VERSION, StateHashes};
@@ -31,7 +31,8 @@ use state::newest_state;
 pub use state::{EntryContent, LoadedSnapshot, LogPosition};
 use tokio::sync::watch;
 
-use crate::changes::{ChangeAuthors, ChangeFeed};
+use crate::changes::ChangeFeed;
+use crate::history::{AppliedPosition, Capture, History, HistorySettings};
 use crate::state_machine::log_clock::LogClock;
 use crate::state_machine::state::{MachineState, load_if_consistent};
 use crate::storage::{DiskFailures, Provenance, ProvenanceFile, SnapshotDir, StateStore, StoredState};
@@ -58,6 +59,7 @@ struct StateMachineInner {
     import_gate: ImportGate,
     observer: Arc<dyn StateObserver>,
     changes: Arc<ChangeFeed>,
+    history: OnceLock<History>,
     duplicate_ids: DuplicateIds,
     store: StateStore,
     /// Held for the duration of a flush, so that updates are written in order.
@@ -114,6 +116,7 @@ impl StateMachine {
             cluster_ids,
             observer,
             changes,
+            history: OnceLock::new(),
             duplicate_ids: DuplicateIds::default(),
             store,
             flush_lock: Mutex::default(),
@@ -122,6 +125,24 @@ impl StateMachine {
             failures: DiskFailures::default(),
             metrics,
         })))
+    }
+
+    /// Starts to record the event history, which is otherwise disabled. Call this once, before any entry is applied.
+    pub fn start_history(&self, settings: HistorySettings) -> io::Result<()> {
+        let history = History::start(settings, self.state().history_position(), self.0.metrics.clone())?;
+        self.0.history.set(history).map_err(|_| io::Error::other("the history is already started"))
+    }
+
+    pub(crate) fn history(&self) -> &History {
+        static DISABLED: History = History::DISABLED;
+        self.0.history.get().unwrap_or(&DISABLED)
+    }
+
+    /// Makes the history durable up to a state that is about to be written, because a restart will not replay the
+    /// entries before it. Blocks.
+    pub(crate) fn sync_history(&self, header: &StateHeader) {
+        let index = header.applied.map_or(0, |applied| applied.index);
+        self.history().sync(AppliedPosition { index, at_ms: header.now_ms });
     }
 
     /// The read view as of the last applied entry.
@@ -261,12 +282,18 @@ impl StateMachine {
         let mut changes = Vec::new();
         let mut outcomes = Vec::new();
         let mut counts = CommandCounts::default();
-        let mut authors = ChangeAuthors::default();
+        let mut capture = Capture::default();
         let _span = self.0.metrics.traces.start_apply(position.index);
         let mut state = self.state();
         match content {
-            EntryContent::Blank => self.0.log_clock.begin_term(),
+            EntryContent::Blank => {
+                self.0.log_clock.begin_term();
+                if state.registry.format() < StorageFormat::CLUSTER_EVENTS {
+                    capture.add_election();
+                }
+            }
             EntryContent::Membership(membership) => {
+                capture.add_membership(&membership);
                 state.membership =
                     StoredMembership { log_id: Some(position.into()), membership: Some(membership) };
             }
@@ -282,10 +309,10 @@ impl StateMachine {
                     #[cfg(feature = "injected-bugs")]
                     let command = crate::injected_bugs::mutate_command(command, &state.registry);
                     let counter = command.properties().counter;
-                    let first_change = changes.len();
+                    let (first_change, intent) = (changes.len(), Capture::intent(&command, &state.registry));
                     state.registry.set_author(author.clone());
                     let outcome = command.apply(&mut state.registry, &mut changes);
-                    authors.attribute(first_change..changes.len(), author);
+                    capture.add_command(intent, &outcome, &changes[first_change..], &author);
                     counts.record(counter, &outcome);
                     outcomes.push(outcome);
                 }
@@ -308,12 +335,14 @@ impl StateMachine {
             state.visible_index = position.index;
             let view = view.update(&changes, position.index);
             // Subscribers start from a view and continue with the feed, so the feed must never lag the view.
-            self.0.changes.record(position.index, &changes, &authors, &state.registry);
+            self.0.changes.record(position.index, &changes, &state.registry);
             self.0.view.store(Arc::new(view));
         } else {
-            self.0.changes.record(position.index, &changes, &authors, &state.registry);
+            self.0.changes.record(position.index, &changes, &state.registry);
             view.apply_renewals(&changes);
         }
+        capture.count_instances(|app| self.0.changes.instance_counts(app));
+        self.history().record(state.history_position(), capture);
         state.checkpoint_if_due();
         self.publish_format(&state);
         self.0.import_gate.update(&state.registry);
@@ -376,6 +405,7 @@ impl StateMachine {
         let index = state.applied_index();
         let view = View::from_registry(&state.registry, state.visible_index);
         let mut current = self.state();
+        self.history().skip(current.registry.now_ms(), state.history_position());
         *current = MachineState { dirty: DirtySet::all_dirty(), ..state };
         self.0.log_clock.reset(current.registry.now_ms());
         self.0.observer.replaced(&current.registry);

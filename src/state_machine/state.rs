@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoints::{Checkpoint, Checkpoints};
 use super::flush::DirtySet;
+use crate::history::AppliedPosition;
 use crate::storage::{SnapshotDir, SnapshotError, SnapshotFile, StoredState};
 
 pub(crate) struct MachineState {
@@ -70,6 +71,10 @@ impl MachineState {
 
     pub(crate) fn applied_index(&self) -> u64 {
         self.applied.map_or(0, |applied| applied.index)
+    }
+
+    pub(super) fn history_position(&self) -> AppliedPosition {
+        AppliedPosition { index: self.applied_index(), at_ms: self.registry.now_ms() }
     }
 
     pub(crate) fn header(&self) -> StateHeader {

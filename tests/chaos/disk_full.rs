@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use rs_registry_testkit::{Cluster, Document, Request, applications, until};
+use rs_registry_testkit::{Cluster, Document, Request, applications, copy_dir, until};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -91,6 +91,46 @@ fn follower_has_no_space_to_install_a_snapshot() {
     cluster.nodes[index].wait_ready();
     cluster.assert_states_equal();
     assert_eq!(applications(addr)["LARGE"].len(), INSTANCES);
+}
+
+#[test]
+#[ignore = "mounts a file system: tests/chaos/run.sh"]
+fn full_history_disk_costs_only_history() {
+    let disk = SmallDisk::mount().expect("this test needs permission to mount a tmpfs");
+    let mut cluster = Cluster::start_with(1, &["--state-flush-interval-ms", "100"]);
+    let (addr, node) = (cluster.addrs()[0], &mut cluster.nodes[0]);
+    assert!(node.terminate().success());
+    let history = node.spec.data_dir.join("history");
+    copy_dir(&history, &disk.0.path().join("data"));
+    fs::remove_dir_all(&history).expect("remove the history");
+    std::os::unix::fs::symlink(disk.0.path().join("data"), &history).expect("link the history");
+    node.restart();
+    let wait_for_alert = |text: &str, is_expected: bool| {
+        until(text, || {
+            let alerts = Request::get("/api/alerts").expect(addr).text();
+            (alerts.contains(text) == is_expected).then_some(()).ok_or(alerts)
+        });
+    };
+    let register = |number: usize| {
+        assert_eq!(Document::new(&format!("APP-{number}"), "i").register().expect(addr).status, 204);
+    };
+    disk.fill(1024 * 1024);
+    register(0);
+    wait_for_alert("new events replace the oldest", true);
+    disk.fill(0);
+    (1..150).for_each(register);
+    wait_for_alert(NO_SPACE, true);
+    assert_eq!(Request::get("/readyz").expect(addr).status, 200);
+    let changes = || Request::get("/api/changes?kind=registered&limit=200").expect(addr).value();
+    assert_eq!(changes()["gaps"][0]["cause"], "disk");
+
+    disk.free();
+    wait_for_alert("event history", false);
+    until("the queued events are stored", || {
+        let list = changes();
+        let is_complete = list["changes"].as_array().map(Vec::len) == Some(150) && list["gaps"] == json!([]);
+        is_complete.then_some(()).ok_or_else(|| list.to_string())
+    });
 }
 
 /// A tmpfs that is unmounted on drop. Large enough for a minute of registrations at any rate.

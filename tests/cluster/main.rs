@@ -26,6 +26,7 @@ mod eureka_peers;
 mod file_limit;
 mod from_eureka;
 mod full_disk;
+mod history;
 mod identity;
 mod import;
 mod lanes;

@@ -42,6 +42,11 @@ fn peer_code_is_up_to_date() {
 }
 
 #[test]
+fn history_code_is_up_to_date() {
+    check("history.proto", configure(), "proto/generated");
+}
+
+#[test]
 fn xds_code_is_up_to_date() {
     check("xds.proto", configure(), "proto/generated");
 }

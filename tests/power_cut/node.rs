@@ -40,6 +40,8 @@ struct ClientHistory {
     addr: SocketAddr,
     /// The expected instances before the first write and after each write.
     states: Vec<InstanceStates>,
+    /// For each write that added or removed an instance, the kind of its event and the ID.
+    events: Vec<Option<(&'static str, String)>>,
 }
 
 impl NodeRecording {
@@ -62,7 +64,8 @@ impl NodeRecording {
         Self { operations: trace::read(&[trace]), clients, root: spec.data_dir.clone(), spec }
     }
 
-    /// Simulates a power cut at `position` and restarts the node. Fails if an acknowledged write is missing.
+    /// Simulates a power cut at `position` and restarts the node. Fails if an acknowledged write is missing,
+    /// from the registry or from the history.
     pub fn cut_at(&self, position: usize) -> Result<(), String> {
         let mut rng = StdRng::seed_from_u64(position as u64);
         let survival = SURVIVAL_MODES[rng.random_range(0..SURVIVAL_MODES.len())];
@@ -88,6 +91,15 @@ impl NodeRecording {
                 let expected = &client.states[acknowledged];
                 return Err(format!(
                     "power cut at {position} ({survival:?}): after {acknowledged} writes {} has {recovered:?}, not {expected:?}",
+                    client.app
+                ));
+            }
+            let events = instance_events(node.spec.http, &client.app);
+            let expected = |writes: usize| client.events[..writes].iter().flatten();
+            if ![acknowledged, next].iter().any(|writes| expected(*writes).eq(&events)) {
+                let expected: Vec<_> = expected(acknowledged).collect();
+                return Err(format!(
+                    "power cut at {position} ({survival:?}): the history of {} is {events:?}, not {expected:?}",
                     client.app
                 ));
             }
@@ -131,7 +143,7 @@ fn run_client(http: SocketAddr, number: u64) -> ClientHistory {
         connection.send(&request.bytes(http)).expect("send the request");
         connection.receive(request.method()).expect("a response")
     };
-    let mut states = vec![InstanceStates::new()];
+    let (mut states, mut events) = (vec![InstanceStates::new()], Vec::new());
     for write in 0..WRITES {
         let id = format!("i-{}", rng.random_range(0..INSTANCES));
         let exists = states[write].contains_key(&id);
@@ -145,8 +157,27 @@ fn run_client(http: SocketAddr, number: u64) -> ClientHistory {
         });
         assert!(matches!(response.status, 200 | 204), "{response:?}");
         states.push(instances(&send(Request::get(&document.app_path()).accept_json())));
+        let kind = if exists { "cancelled" } else { "registered" };
+        events.push((states[write + 1].contains_key(&id) != exists).then_some((kind, id)));
     }
-    ClientHistory { app, addr: connection.local_addr().expect("the local address"), states }
+    ClientHistory { app, addr: connection.local_addr().expect("the local address"), states, events }
+}
+
+/// The registrations and deregistrations in an application's history, oldest first.
+fn instance_events(http: SocketAddr, app: &str) -> Vec<(&'static str, String)> {
+    let mut events = Vec::new();
+    for kind in ["registered", "cancelled"] {
+        // The rows of a single instance are never grouped.
+        for id in (0..INSTANCES).map(|number| format!("i-{number}")) {
+            let list =
+                Request::get(&format!("/api/changes?app={app}&id={id}&kind={kind}")).expect(http).value();
+            assert_eq!(list["gaps"], json!([]), "{list}");
+            let rows = list["changes"].as_array().expect("a list").iter();
+            events.extend(rows.map(|row| (row["seq"].as_u64(), (kind, id.clone()))));
+        }
+    }
+    events.sort();
+    events.into_iter().map(|(_, event)| event).collect()
 }
 
 fn instances(response: &rs_registry_testkit::Response) -> InstanceStates {

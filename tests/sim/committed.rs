@@ -197,6 +197,7 @@ fn client_write(command: &Command) -> Option<(&InstanceKey, ClientWrite)> {
         | Command::AcknowledgeLegacyAlert { .. }
         | Command::SetSelfPreservation { .. }
         | Command::RecordOutage { .. }
+        | Command::RecordClusterEvent { .. }
         | Command::AdvanceInitialImport { .. }
         | Command::ImportInstance { .. }
         | Command::SetPeerProgress { .. }

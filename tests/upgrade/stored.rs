@@ -5,7 +5,7 @@ use std::process::Command;
 
 use rs_registry_testkit::{
     Applications, Cluster, Document, Node, NodeBinary, NodeSpec, RELEASED, Request, applications, free_addr,
-    run_ok, until,
+    night, run_ok, until,
 };
 use serde_json::{Value, json};
 
@@ -130,6 +130,41 @@ fn upgrade_can_be_rolled_back_while_format_is_pinned() {
     }
     run_workload(&cluster.addrs(), "AFTER", 5);
     cluster.assert_states_equal();
+}
+
+#[test]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
+fn history_survives_a_rollback_and_the_upgrade_of_the_format() {
+    let mut cluster = start_released(&[]);
+    run_workload(&cluster.addrs(), "BEFORE", 1);
+    let format =
+        Request::get("/api/cluster").expect(cluster.addrs()[0]).value()["format"].as_u64().expect("a format");
+    let roll = |cluster: &mut Cluster, binary: NodeBinary, flags: &[String]| {
+        for node in &mut cluster.nodes {
+            assert!(node.terminate().success());
+            node.spec.extra_flags = flags.to_vec();
+            node.restart_with(binary);
+        }
+    };
+    roll(&mut cluster, NodeBinary::Current, &[format!("--max-format={format}")]);
+    // The night has a silence, which needs format 7.
+    if format >= 7 {
+        night::play(cluster.addrs()[0]);
+        drop(cluster.wait_converged());
+    }
+    roll(&mut cluster, NodeBinary::Released, &[]);
+    run_workload(&cluster.addrs(), "UNRECORDED", 1);
+    drop(cluster.wait_converged());
+    roll(&mut cluster, NodeBinary::Current, &[]);
+    assert_upgraded(&mut cluster);
+    if format < 7 {
+        night::play(cluster.addrs()[0]);
+    }
+    for addr in cluster.addrs() {
+        night::wait_for_story(addr);
+        let list = Request::get("/api/changes?app=UNRECORDED").expect(addr).value();
+        assert_eq!(json!([list["changes"], list["gaps"][0]["cause"]]), json!([[], "not_recorded"]));
+    }
 }
 
 #[test]

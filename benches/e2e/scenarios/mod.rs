@@ -6,6 +6,7 @@
 mod availability;
 mod clients;
 mod expiry;
+mod history;
 mod readers;
 mod resources;
 mod restarts;
@@ -20,7 +21,7 @@ use tokio::runtime::Runtime;
 
 type Scenario = fn(&mut Cluster, &Runtime);
 
-pub const ALL: [(&str, Scenario); 14] = [
+pub const ALL: [(&str, Scenario); 15] = [
     ("catch_up", restarts::catch_up),
     ("churn", resources::churn),
     ("disk", resources::disk),
@@ -29,6 +30,7 @@ pub const ALL: [(&str, Scenario); 14] = [
     ("failover", availability::failover),
     ("frozen_failover", availability::frozen_failover),
     ("graceful_shutdown", availability::graceful_shutdown),
+    ("history", history::history),
     ("long_polls", readers::long_polls),
     ("mass_expiry", expiry::mass_expiry),
     ("quorum_recovery", availability::quorum_recovery),

@@ -1,7 +1,8 @@
-//! `/api/changes` and `/api/watch`.
+//! `/api/changes`, `/api/applications/{app}/timeline` and `/api/watch`.
 
 use serde::{Deserialize, Serialize};
 
+use super::alerts::Severity;
 use super::instances::InstanceDetail;
 
 /// A page of events, newest first.
@@ -15,17 +16,41 @@ pub struct ChangeList {
     /// Pass this as `before` to fetch the next page.
     pub next: Option<u64>,
     pub changes: Vec<ChangeRow>,
+    /// The periods within this page for which this node may lack events, newest first.
+    pub gaps: Vec<HistoryGap>,
+    /// Whether this node is configured to store no history.
+    pub is_disabled: bool,
 }
 
-/// A single event, or similar events within one minute.
+/// A period for which this node may lack events. Another node may have them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct HistoryGap {
+    /// 0 if the gap reaches back to the start of the cluster.
+    pub from_ms: i64,
+    pub to_ms: i64,
+    /// `snapshot` (the node caught up from one), `not_recorded` (it ran without history), `disk` (slow or full) or
+    /// `corrupt`.
+    pub cause: String,
+}
+
+/// A single event, similar events within one minute, or the collapsed repeats of ten minutes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct ChangeRow {
+    /// Identifies the row's newest event, on every node.
     pub seq: u64,
+    /// The log index of the newest event.
+    pub index: u64,
+    /// The time of the newest event.
     pub at_ms: i64,
-    /// `registered`, `cancelled`, `expired`, `taken_out`, `put_back`, `overridden`, `status`, `metadata`,
-    /// `document`, `self_preservation`, `leader` or `node`.
+    /// The time of the oldest event.
+    pub first_ms: i64,
+    /// `registered`, `registered_again`, `cancelled`, `expired`, `taken_out`, `drained`, `put_back`, `overridden`,
+    /// `status`, `metadata`, `document`, `self_preservation`, `alert`, `alert_action`, `leader`, `node` or
+    /// `membership`.
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub kind: ChangeKind,
     /// Null for cluster events and for rows that span several applications.
@@ -40,6 +65,16 @@ pub struct ChangeRow {
     pub applications: Vec<String>,
     pub who: Option<String>,
     pub reason: Option<String>,
+    /// The number of events in a row of collapsed repeats, whose `instances` is a lower bound and whose other
+    /// details are those of the newest. Omitted for other rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<u64>,
+    /// The last heartbeat of the instance in the newest event. Omitted except for `expired`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_heartbeat_ms: Option<i64>,
+    /// When a timed override or a silence expires. Omitted otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until_ms: Option<i64>,
     #[serde(flatten)]
     pub details: ChangeDetails,
 }
@@ -60,6 +95,11 @@ pub enum ChangeKind {
     SelfPreservation,
     Leader,
     Node,
+    RegisteredAgain,
+    Drained,
+    Alert,
+    AlertAction,
+    Membership,
     /// A value from a newer server.
     #[serde(untagged)]
     Other(String),
@@ -80,12 +120,89 @@ pub struct ChangeDetails {
     /// All leases in the scope. Omitted unless self-preservation started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leases: Option<u32>,
-    /// Null if there is no leader. Omitted except for `leader` and `node`.
+    /// Omitted except for `node`, for `leader` from storage format 8 on, and for an operator's `membership` change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_id: Option<Option<u64>>,
     /// Whether the node became reachable. Omitted except for `node`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answers: Option<bool>,
+    /// The `version` metadata. Omitted except for `registered` instances that have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// For `alert`: `started`, `escalated`, `downgraded`, `resolved` or `dropped`. For `alert_action`: `acknowledged`,
+    /// `unacknowledged`, `silenced`, `unsilenced`, `silence_expired` or `cleared`. For an operator's `membership`
+    /// change: `add_learner`, `promote`, `remove`, `set_address` or `transfer_leader`. Omitted otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub action: Option<String>,
+    /// Omitted except for `alert`, `node`, and an `alert_action` other than `cleared`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert: Option<ChangedAlert>,
+    /// The members after the change. Omitted except for a `membership` event without `action`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub members: Option<Members>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct ChangedAlert {
+    /// `all APP` for a silence that covers a whole application.
+    pub key: String,
+    /// Null if the alert had not been announced, like `severity`, `summary` and `since_ms`.
+    pub kind: Option<String>,
+    pub severity: Option<Severity>,
+    pub summary: Option<String>,
+    pub since_ms: Option<i64>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct Members {
+    pub voters: Vec<u64>,
+    pub learners: Vec<u64>,
+}
+
+/// An application's instance counts over a period, with the events that explain them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct Timeline {
+    pub app: String,
+    pub now_ms: i64,
+    /// Start of the retained history.
+    pub since_ms: i64,
+    /// Start of the first bucket.
+    pub from_ms: i64,
+    pub bucket_ms: i64,
+    /// Up to 181, oldest first, aligned to multiples of `bucket_ms`. Null where this node has no history.
+    pub buckets: Vec<Option<TimelineBucket>>,
+    /// When another version started to register, oldest first; the last one of each bucket.
+    pub versions: Vec<TimelineVersion>,
+    /// Up to 200 alert transitions and operator actions, newest first.
+    pub marks: Vec<ChangeRow>,
+    pub has_more_marks: bool,
+    pub gaps: Vec<HistoryGap>,
+    /// Whether this node is configured to store no history.
+    pub is_disabled: bool,
+}
+
+/// An instance is healthy while it is `UP`. One that expired, or is overdue now, counts until its last heartbeat.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct TimelineBucket {
+    pub min_healthy: u32,
+    pub max_healthy: u32,
+    pub max_registered: u32,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct TimelineVersion {
+    pub at_ms: i64,
+    pub version: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -123,6 +240,8 @@ pub struct InstanceHistory {
     /// The newest 16.
     pub events: Vec<InstanceEvent>,
     pub more: usize,
+    /// The periods for which this node may lack events, newest first.
+    pub gaps: Vec<HistoryGap>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,6 +17,7 @@ use utoipa::OpenApi;
     applications::ApplicationList,
     applications::LaneList,
     changes::ChangeList,
+    changes::Timeline,
     changes::WatchPoll,
     changes::WatchPosition,
     changes::WatchSnapshot,

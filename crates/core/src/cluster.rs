@@ -149,6 +149,8 @@ impl StorageFormat {
     /// Alert records track what each webhook received, a silence can be limited by severity, and an escalation
     /// clears the acknowledgment.
     pub const ALERT_DELIVERIES: Self = Self(8);
+    /// The log names each leader, unreachable nodes, and the operator behind a membership change.
+    pub const CLUSTER_EVENTS: Self = Self(8);
 
     /// Decodes a stored or received format number. The first format is encoded as 0.
     pub fn from_stored(number: u32) -> Self {

@@ -106,6 +106,10 @@ pub enum Command {
     RecordOutage {
         outage: ClusterOutage,
     },
+    /// Changes no state: it gives an event a place in the log, so that the history of every node has it.
+    RecordClusterEvent {
+        event: ClusterEvent,
+    },
     /// Begins or finishes the import of the initial registry. It never moves backward.
     AdvanceInitialImport {
         to: InitialImport,
@@ -129,6 +133,46 @@ pub enum Command {
         id: ClusterId,
         replaces: Option<ClusterId>,
     },
+}
+
+/// Something that happened to the cluster's nodes, which Raft's own entries do not show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClusterEvent {
+    Elected {
+        node_id: u64,
+    },
+    /// As seen by the leader.
+    Reachability {
+        node_id: u64,
+        is_reachable: bool,
+    },
+    /// An operator's request succeeded. A leadership transfer may name no node.
+    MemberAction {
+        action: MemberAction,
+        node_id: Option<u64>,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberAction {
+    AddLearner,
+    Promote,
+    Remove,
+    SetAddress,
+    TransferLeader,
+}
+
+impl MemberAction {
+    /// The name in the audit log and the history.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::AddLearner => "add_learner",
+            Self::Promote => "promote",
+            Self::Remove => "remove",
+            Self::SetAddress => "set_address",
+            Self::TransferLeader => "transfer_leader",
+        }
+    }
 }
 
 /// A command's static properties, separate from its effect ([`Command::apply`]) and its encoding.
@@ -326,6 +370,13 @@ impl Command {
                 format: RequiredFormat::AtLeast(StorageFormat::CLUSTER_OUTAGES),
                 counter: None,
             },
+            Command::RecordClusterEvent { event } => CommandProperties {
+                origin: matches!(event, ClusterEvent::MemberAction { .. }).then_some(Origin::Client),
+                audit: None,
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::CLUSTER_EVENTS),
+                counter: None,
+            },
             Command::AdvanceInitialImport { .. } => CommandProperties {
                 origin: Some(Origin::Import),
                 audit: None,
@@ -403,6 +454,7 @@ impl Command {
                 registry.set_self_preservation(scope, stats, changes)
             }
             Command::RecordOutage { outage } => registry.record_outage(outage),
+            Command::RecordClusterEvent { .. } => CommandOutcome::Done,
             Command::AdvanceInitialImport { to } => registry.advance_initial_import(to),
             Command::ImportInstance { key, instance, last_dirty_ms } => {
                 registry.import_instance(key, instance, last_dirty_ms, changes)

@@ -8,6 +8,7 @@ mod cluster;
 pub mod golden;
 mod http;
 mod http2;
+pub mod night;
 mod node;
 pub mod normalize;
 mod process;

@@ -1,136 +1,138 @@
-use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
-use rs_registry_core::registry::{Origin, Registry};
+use rs_registry_core::registry::{AppName, Registry, Status};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::dashboard::event_log::EventLog;
+use crate::dashboard::{CurrentInstances, timeline};
+use crate::health::scan::LeaseClock;
+use crate::history::tests::{EPOCH_MS, TestNode, cancel, put_back, register, take_out};
 
 /// Registers ten instances. Later, `oncall` takes three out of service, and one deregisters.
-fn history() -> EventLog {
-    let (mut registry, mut history) = (Registry::default(), EventLog::default());
-    let mut apply_at =
-        |at_ms: i64,
-         who: &str,
-         apply: &mut dyn FnMut(&mut Registry, &mut Vec<rs_registry_core::registry::Change>)| {
-            let mut changes = Vec::new();
-            registry.advance_time(at_ms, &mut changes);
-            apply(&mut registry, &mut changes);
-            let author = Author { user: who.into(), reason: "".into() };
-            history.record_entry(&changes, author, &registry);
-        };
-    apply_at(0, "ci", &mut |registry, changes| {
-        for number in 0..10 {
-            let key = key_of("A", &number.to_string());
-            let instance = plain_registration(&key).instance;
-            registry.register(key, instance, None, Origin::Client, changes);
-        }
-    });
+fn node() -> TestNode {
+    let node = TestNode::new();
+    node.apply(0, "ci", (0..10).map(|number| register("A", &number.to_string(), Status::Up, &[])));
     for number in 0..3 {
-        apply_at(100_000 + number, "oncall", &mut |registry, changes| {
-            let key = key_of("A", &number.to_string());
-            registry.set_status(&key, Status::OutOfService, None, false, Origin::Client, changes);
-        });
+        node.apply(100_000 + number, "oncall", [take_out("A", &number.to_string(), false)]);
     }
-    apply_at(200_000, "", &mut |registry, changes| {
-        registry.cancel(&key_of("A", "9"), Origin::Client, changes);
-    });
-    history
+    node.apply(200_000, "", [cancel("A", "9"), register("A", "8", Status::Up, &[])]);
+    node
 }
 
-fn listed(query: &str) -> Value {
-    let query = ChangesQuery::parse(form_urlencoded::parse(query.as_bytes()).into_owned()).unwrap();
-    serde_json::to_value(changes(&history().snapshot(), &query, 0)).unwrap()
+fn parse(query: &str, now_ms: i64) -> Result<ChangesQuery, QueryError> {
+    ChangesQuery::parse(form_urlencoded::parse(query.as_bytes()).into_owned(), now_ms)
 }
 
-fn row_summaries(query: &str) -> Vec<(String, u64, Option<String>)> {
-    let listed = listed(query);
-    let line = |line: &Value| {
-        let who = line["who"].as_str().map(str::to_owned);
-        (line["kind"].as_str().unwrap().to_owned(), line["instances"].as_u64().unwrap(), who)
+fn listed(node: &TestNode, query: &str) -> Value {
+    json!(changes(Some(node.reader()), &parse(query, node.now_ms()).unwrap(), node.now_ms()))
+}
+
+/// Each row as its kind, number of instances and user.
+fn summaries(node: &TestNode, query: &str) -> Vec<String> {
+    let summary = |row: &Value| {
+        let who = row["who"].as_str().unwrap_or("-");
+        format!("{} {} {who}", row["kind"].as_str().unwrap(), row["instances"])
     };
-    listed["changes"].as_array().unwrap().iter().map(line).collect()
+    listed(node, query)["changes"].as_array().unwrap().iter().map(summary).collect()
 }
 
 #[test]
-fn similar_changes_are_grouped_with_their_author() {
-    let line =
-        |kind: &str, instances, who: Option<&str>| (kind.to_owned(), instances, who.map(str::to_owned));
-    let all = [
-        line("cancelled", 1, None),
-        line("taken_out", 3, Some("oncall")),
-        line("registered", 10, Some("ci")),
-    ];
-    assert_eq!(row_summaries(""), all);
-    assert_eq!(row_summaries("kind=gone"), all[..1]);
-    assert_eq!(row_summaries("who=OnCall&app=a"), all[1..2]);
-    assert_eq!(row_summaries("id=2"), [line("taken_out", 1, Some("oncall"))]);
-    assert!(row_summaries("zone=z").is_empty() && row_summaries("app=B").is_empty());
-    assert_eq!(row_summaries("until=100001"), [line("taken_out", 2, Some("oncall")), all[2].clone()]);
+fn similar_changes_are_grouped_and_filtered() {
+    let node = node();
+    let all = ["cancelled 1 -", "taken_out 3 oncall", "registered 10 ci"];
+    let until = format!("until={}", EPOCH_MS + 100_001);
+    for (query, expected) in [
+        ("", &all[..]),
+        ("kind=gone", &all[..1]),
+        ("kind=Taken-Out&kind=registered", &all[1..]),
+        ("kind=registered_again", &["registered_again 1 -"]),
+        ("kind=alert_ended", &[]),
+        ("who=OnCall&app=a", &all[1..2]),
+        ("id=2", &["taken_out 1 oncall", "registered 1 ci"]),
+        ("zone=z", &[]),
+        ("app=B", &[]),
+        (&until, &["taken_out 2 oncall", all[2]]),
+        ("since=2m&until=1m", &all[1..2]),
+        ("since=2024-10-04T02:01:00+02:00", &all[..2]),
+    ] {
+        assert_eq!(summaries(&node, query), expected, "{query}");
+    }
 }
 
 #[test]
 fn causes_parameter_groups_across_applications() {
-    let (mut registry, mut history, mut changes) = (Registry::default(), EventLog::default(), Vec::new());
-    let keys: Vec<_> =
-        (0..60).map(|number| key_of(&format!("A{}", number % 30), &format!("{number}"))).collect();
-    for key in &keys {
-        registry.register(key.clone(), plain_registration(key).instance, None, Origin::Client, &mut changes);
-    }
-    for key in &keys {
-        registry.cancel(key, Origin::Client, &mut changes);
-    }
-    history.record_entry(&changes, Author::default(), &registry);
-    let listed = |query: &str| {
-        let query = ChangesQuery::parse(form_urlencoded::parse(query.as_bytes()).into_owned()).unwrap();
-        serde_json::to_value(super::changes(&history.snapshot(), &query, 0)).unwrap()
-    };
-    assert_eq!(listed("kind=cancelled")["changes"].as_array().map(Vec::len), Some(30));
-    let grouped = listed("kind=cancelled&causes=yes");
-    let line = &grouped["changes"][0];
-    assert_eq!(
-        (&grouped["changes"][1], &line["app"], &line["ids"]),
-        (&Value::Null, &Value::Null, &json!([]))
-    );
-    assert_eq!((&line["instances"], &line["application_count"]), (&json!(60), &json!(30)));
-    assert_eq!(line["applications"].as_array().map(Vec::len), Some(MAX_LISTED_NAMES));
-    let single_app = listed("app=A7&kind=cancelled&causes=yes");
-    assert_eq!(
-        (&single_app["changes"][0]["app"], &single_app["changes"][0]["ids"]),
-        (&json!("A7"), &json!(["37", "7"]))
-    );
+    let node = TestNode::new();
+    let names = || (0..60).map(|number| (format!("A{}", number % 30), number.to_string()));
+    node.apply(0, "", names().map(|(app, id)| register(&app, &id, Status::Up, &[])));
+    node.apply(0, "", names().map(|(app, id)| cancel(&app, &id)));
+    assert_eq!(summaries(&node, "kind=cancelled").len(), 30);
+    let grouped = listed(&node, "kind=cancelled&causes=yes");
+    let row = &grouped["changes"][0];
+    assert_eq!(json!([grouped["changes"][1], row["app"], row["ids"]]), json!([null, null, []]));
+    assert_eq!(json!([row["instances"], row["application_count"]]), json!([60, 30]));
+    assert_eq!(row["applications"].as_array().map(Vec::len), Some(MAX_LISTED_NAMES));
+    let row = &listed(&node, "app=A7&kind=cancelled&causes=yes")["changes"][0];
+    assert_eq!(json!([row["app"], row["ids"]]), json!(["A7", ["37", "7"]]));
 }
 
 #[test]
-fn repeated_changes_count_an_instance_once() {
-    let (mut registry, mut history, key) = (Registry::default(), EventLog::default(), key_of("A", "1"));
-    let mut changes = Vec::new();
-    registry.register(key.clone(), plain_registration(&key).instance, None, Origin::Client, &mut changes);
-    for status in [Status::OutOfService, Status::Up, Status::OutOfService] {
-        registry.set_status(&key, status, None, false, Origin::Client, &mut changes);
+fn separate_incidents_are_not_merged() {
+    let node = node();
+    for (at_ms, id) in [(300_000, "5"), (310_000, "6"), (320_000, "6")] {
+        node.apply(at_ms, "ann", [take_out("A", id, true)]);
+        node.apply(at_ms + 1000, "ann", [put_back("A", id)]);
     }
-    history.record_entry(&changes, Author::default(), &registry);
-    let listed = super::changes(&history.snapshot(), &ChangesQuery::default(), 0);
-    let taken_out =
-        listed.changes.iter().find(|line| line.kind == ChangeKind::TakenOut).expect("row missing");
-    assert_eq!((taken_out.instances, taken_out.ids.as_slice()), (1, &["1".to_owned()][..]));
+    let rows = summaries(&node, "who=ann");
+    assert_eq!(rows.iter().filter(|row| row.starts_with("taken_out")).count(), 2, "{rows:?}");
+    assert_eq!(rows[..2], ["put_back 1 ann", "taken_out 1 ann"]);
+    assert_eq!(summaries(&node, "kind=taken_out&id=6"), ["taken_out 1 ann"; 2]);
 }
 
 #[test]
 fn next_cursor_returns_the_following_page() {
-    let first = listed("limit=1");
-    assert_eq!(first["changes"][0]["kind"], "cancelled");
-    let second = listed(&format!("limit=1&before={}", first["next"]));
-    assert_eq!(
-        (&second["changes"][0]["kind"], &second["changes"][0]["instances"]),
-        (&json!("taken_out"), &json!(3))
-    );
-    assert_eq!(listed("limit=9")["next"], Value::Null);
+    let node = node();
+    assert_eq!(summaries(&node, "limit=1"), ["cancelled 1 -"]);
+    let next = listed(&node, "limit=1")["next"].clone();
+    assert_eq!(summaries(&node, &format!("limit=1&before={next}")), ["taken_out 3 oncall"]);
+    assert_eq!(listed(&node, "limit=9")["next"], Value::Null);
 }
 
 #[test]
 fn invalid_parameters_are_rejected() {
-    for query in ["kind=x", "limit=0", "limit=201", "before=x", "until=x", "causes=1", "page=2"] {
-        let parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
-        assert!(ChangesQuery::parse(parameters).is_err(), "{query}");
+    let queries = ["kind=x", "limit=0", "limit=201", "before=x", "until=x", "causes=1", "page=2"];
+    for query in queries.into_iter().chain(["since=03:00", "since=1h&until=2h"]) {
+        assert!(parse(query, EPOCH_MS).is_err(), "{query}");
     }
+}
+
+#[test]
+fn timeline_shows_a_deployment_a_crash_and_a_rollback() {
+    const MINUTE: i64 = 60_000;
+    let (node, app) = (TestNode::new(), AppName::parse("A").unwrap());
+    let start = |id, version| register("A", id, Status::Up, &[("version", version)]);
+    node.apply(0, "", [start("a", "1"), start("b", "1")]);
+    node.apply(70 * MINUTE, "", [cancel("A", "b"), start("b", "1")]);
+    node.apply(80 * MINUTE, "", [start("c", "2")]);
+    node.apply(81 * MINUTE, "", [cancel("A", "a")]);
+    // Self-preservation holds the lease of c, which never renewed.
+    node.expire(90 * MINUTE, "A", "c");
+    node.apply(100 * MINUTE, "", [start("d", "1")]);
+    node.apply(110 * MINUTE, "ann: leak", [take_out("A", "d", true)]);
+    node.apply(120 * MINUTE, "", []);
+    let (now_ms, health) = (node.now_ms(), node.machine.with_registry(Registry::health));
+    let current = CurrentInstances::new(&app, &node.machine.view(), &health, LeaseClock::new(now_ms, None));
+    let timeline = timeline(&app, now_ms - 60 * MINUTE..now_ms, &current, Some(node.reader()), now_ms);
+    let minute = |at_ms: i64| (at_ms - EPOCH_MS) / MINUTE;
+    let mut levels: Vec<_> = (0..)
+        .map(|index| minute(timeline.from_ms + index * timeline.bucket_ms))
+        .zip(timeline.buckets.iter().map(|it| it.map(|it| (it.min_healthy, it.max_registered)).unwrap()))
+        .collect();
+    levels.dedup_by_key(|(_, level)| *level);
+    assert_eq!(
+        levels,
+        [(60, (2, 2)), (80, (2, 3)), (81, (1, 2)), (90, (1, 1)), (100, (2, 2)), (110, (1, 2))]
+    );
+    let versions: Vec<_> =
+        timeline.versions.iter().map(|it| (minute(it.at_ms), it.version.as_str())).collect();
+    assert_eq!(versions, [(80, "2"), (100, "1")]);
+    let marks: Vec<_> = timeline.marks.iter().map(|it| (minute(it.at_ms), it.reason.as_deref())).collect();
+    assert_eq!(marks, [(110, Some("leak"))]);
 }

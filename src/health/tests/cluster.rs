@@ -3,7 +3,6 @@
 use rs_registry_core::registry::Severity;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
-use crate::changes::event_log::EventKind;
 use crate::health::Alert;
 use crate::health::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
 
@@ -26,7 +25,7 @@ fn alerts_after(duration_ms: i64, change: impl FnOnce(&mut ClusterSnapshot)) -> 
     let (mut cluster, mut watch) = (healthy(), ClusterHealthTracker::default());
     change(&mut cluster);
     watch.observe(&cluster, 0);
-    watch.observe(&cluster, duration_ms).0
+    watch.observe(&cluster, duration_ms)
 }
 
 #[test]
@@ -120,17 +119,16 @@ fn next_step_uses_cluster_status_advice() {
 }
 
 #[test]
-fn transitions_emit_one_event_and_leader_flapping_raises_an_alert() {
+fn brief_disconnects_are_ignored_and_leader_flapping_raises_an_alert() {
     let (mut cluster, mut watch) = (healthy(), ClusterHealthTracker::default());
-    assert_eq!(watch.observe(&cluster, 0).1, [EventKind::LeaderChanged { node_id: Some(1) }]);
-    node(&mut cluster, 3).is_unreachable = true;
-    assert_eq!(watch.observe(&cluster, 1000).1, []);
-    assert_eq!(watch.observe(&cluster, 3000).1, [EventKind::NodeUnreachable { node_id: 3 }]);
-    assert_eq!(watch.observe(&cluster, 4000).1, []);
-    node(&mut cluster, 3).is_unreachable = false;
-    assert_eq!(watch.observe(&cluster, 5000).1, [EventKind::NodeRecovered { node_id: 3 }]);
+    for (now_ms, is_unreachable, reported) in
+        [(0, false, 0), (1000, true, 0), (3000, true, 1), (5000, false, 0)]
+    {
+        node(&mut cluster, 3).is_unreachable = is_unreachable;
+        assert_eq!((watch.observe(&cluster, now_ms).len(), watch.unreachable.len()), (reported, reported));
+    }
     for (leader, is_flapping) in [(2, false), (1, false), (3, false), (1, true)] {
         node(&mut cluster, 1).leader = Some(leader);
-        assert_eq!(watch.observe(&cluster, 6000).0.len(), usize::from(is_flapping));
+        assert_eq!(watch.observe(&cluster, 6000).len(), usize::from(is_flapping));
     }
 }

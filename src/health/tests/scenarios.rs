@@ -569,7 +569,7 @@ fn quorum_loss_is_never_recorded() {
         ClusterSnapshot { nodes: [(0, NodeSnapshot::default())].into(), ..ClusterSnapshot::default() };
     let mut world = World::new();
     for now_ms in [0, 60_000] {
-        let (alerts, _) = ClusterHealthTracker::default().observe(&cluster, now_ms);
+        let alerts = ClusterHealthTracker::default().observe(&cluster, now_ms);
         let Evaluation { instances, state, .. } = world.evaluate();
         let evaluation = Evaluation::new(instances, alerts, BTreeSet::new(), state, now_ms);
         assert_eq!(evaluation.list(None, 1).alerts[0].kind, "quorum_lost");

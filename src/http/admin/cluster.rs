@@ -12,7 +12,10 @@ use rs_registry_api::cluster::{
     MemberStatus, MembershipChanged, PreservationStatus, PromoteMemberRequest, SetMemberAddressRequest,
     TransferLeaderRequest, VoterChange,
 };
-use rs_registry_core::registry::{InstanceKey, PeerProgress, PreservationScope, Registry, SelfPreservation};
+use rs_registry_core::command::{ClusterEvent, Command};
+use rs_registry_core::registry::{
+    Author, InstanceKey, PeerProgress, PreservationScope, Registry, SelfPreservation,
+};
 use rs_registry_support::runtime::millis;
 
 use crate::auth::audit::Requester;
@@ -24,7 +27,7 @@ use crate::http::request_body;
 use crate::http::response::{HttpResponse, json as json_response, json_error};
 use crate::http::state::AppState;
 use crate::outgoing::eureka_peers::{PeerCounts, PeerStatus};
-use crate::raft::propose::ProposeError;
+use crate::raft::propose::{ClientConnection, ProposeError, Proposer, Submission, WriteMode};
 use crate::raft::{self, MembershipChange, MembershipError, Role};
 
 /// `GET /api/cluster`. Shows the last known peer statuses. With `?ask=members`, queries the peers first,
@@ -254,7 +257,7 @@ async fn change_membership(
     change: MembershipChange,
 ) -> HttpResponse {
     let (consensus, peers) = (state.consensus.clone(), state.cluster.peers.clone());
-    let (audit, requester) = (state.audit, requester.clone());
+    let (audit, requester, proposer) = (state.audit, requester.clone(), state.proposer.clone());
     // Spawned so that the audit line is written even if the client disconnects. Timeouts bound the task.
     let task = tokio::spawn(async move {
         let result = if requester.connection.is_disconnected() {
@@ -263,6 +266,9 @@ async fn change_membership(
             consensus.change_membership(&peers, &change).await
         };
         audit.log_membership_change(&requester, &change, &result);
+        if result.is_ok() {
+            tokio::spawn(record_member_action(proposer, change, requester.author()));
+        }
         result
     });
     let result = task.await;
@@ -276,6 +282,18 @@ async fn change_membership(
             };
             json_error(status, error)
         }
+    }
+}
+
+/// Raft's membership entries have no author. This adds one to the history, unless the storage format is too old or
+/// this node can no longer write.
+async fn record_member_action(proposer: Proposer, change: MembershipChange, author: Author) {
+    let (action, node_id) = change.action();
+    let commands = &[Command::RecordClusterEvent { event: ClusterEvent::MemberAction { action, node_id } }];
+    let (author, connection) = (&author, &ClientConnection::default());
+    let submission = Submission::Client { commands, author, connection, mode: WriteMode::Immediate };
+    if let Err(error) = proposer.propose(submission).await {
+        tracing::debug!(%error, "failed to record the author of a membership change");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Read-only listings: instances, applications, changes, lanes, overrides and readers.
+//! Read-only listings: instances, applications, lanes, overrides and readers.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,12 +17,11 @@ use rs_registry_support::runtime::{blocking, millis};
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
-use crate::dashboard::{
-    ChangesQuery, InstanceQuery, application_detail, changes, detail, events, list_instances, override_list,
-};
+use crate::dashboard::{InstanceQuery, application_detail, detail, list_instances, override_list};
 use crate::drain::DrainCallers;
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary, with_monitor};
 use crate::http::admin::dashboard::with_nosniff;
+use crate::http::admin::history;
 use crate::http::error::HttpError;
 use crate::http::eureka::read;
 use crate::http::rejection::with_reason;
@@ -34,8 +33,6 @@ use crate::readers::{Interest, ReaderInfo, ReaderQuery};
 
 /// Maximum time a request waits for a permit before it is rejected.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of recent events returned per instance.
-const MAX_EVENTS: usize = 16;
 
 /// Runs `work` on a blocking thread, within the limit on concurrent scans of the registry.
 pub(crate) async fn scan<T: Send + 'static>(
@@ -43,10 +40,14 @@ pub(crate) async fn scan<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, HttpResponse> {
     let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
-        let busy = with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), "too many concurrent listings");
-        return Err(with_header(busy, header::RETRY_AFTER, HeaderValue::from_static("1")));
+        return Err(busy("too many concurrent listings"));
     };
     blocking(work).await.map_err(|_| empty(StatusCode::INTERNAL_SERVER_ERROR))
+}
+
+pub(super) fn busy(reason: &'static str) -> HttpResponse {
+    let response = with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), reason);
+    with_header(response, header::RETRY_AFTER, HeaderValue::from_static("1"))
 }
 
 /// Builds a response on a blocking thread, subject to the [`scan`] concurrency limit.
@@ -76,12 +77,9 @@ pub(crate) async fn get_instance(
     id: &str,
 ) -> Result<HttpResponse, HttpError> {
     let key = request::key(app, id)?;
-    // This scans the entire event log.
+    let history = history::of_instance(state, key.clone()).await;
     let response = listing(state, move |state| {
-        let (log, machine) = (state.health.event_log(), &state.state_machine);
-        let (records, since_ms) = (log.for_instance(&key, usize::MAX), log.since_ms());
-        drop(log);
-        let history = events(&records, MAX_EVENTS, since_ms);
+        let machine = &state.state_machine;
         // Views do not track lease ownership.
         let owner =
             machine.with_registry(|registry| registry.get(&key).map(|registration| registration.lease.owner));
@@ -121,18 +119,6 @@ pub(crate) async fn get_application(state: &Arc<AppState>, app: &str) -> Result<
         }
     });
     Ok(response.await)
-}
-
-pub(crate) async fn list_changes(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
-    let query = match ChangesQuery::parse(QueryParameters::new(query).pairs()) {
-        Ok(query) => query,
-        Err(error) => return json_error(StatusCode::BAD_REQUEST, error),
-    };
-    listing(state, move |state| {
-        let events = state.health.event_log().snapshot();
-        as_json(&changes(&events, &query, state.health.now_ms()))
-    })
-    .await
 }
 
 pub(crate) fn as_json(value: &impl Serialize) -> HttpResponse {

@@ -4,6 +4,7 @@ pub(crate) mod alerts;
 mod backup;
 mod cluster;
 pub(crate) mod dashboard;
+mod history;
 mod listings;
 mod metrics;
 mod probes;
@@ -106,7 +107,10 @@ pub(crate) async fn handle(
                 .await
                 .unwrap_or_else(HttpResponse::from)
         }
-        NodeAction::Changes => listings::list_changes(state, head.uri.query()).await,
+        NodeAction::Changes => history::list_changes(state, head.uri.query()).await,
+        NodeAction::Timeline => {
+            history::get_timeline(state, &first, head.uri.query()).await.unwrap_or_else(HttpResponse::from)
+        }
         NodeAction::OpenApi => text(StatusCode::OK, "application/json", OPENAPI),
         NodeAction::Lanes => listings::list_lanes(state).await,
         NodeAction::Instances => listings::get_instances(state, head.uri.query()).await,

@@ -207,7 +207,6 @@ mod tests {
     use rs_registry_core::registry::{Instance, Origin, OverdueStats};
 
     use super::*;
-    use crate::changes::ChangeAuthors;
     use crate::config::WebhookEvents;
 
     fn resume(
@@ -246,8 +245,8 @@ mod tests {
                 );
             }
             let index = index.unsigned_abs();
-            old.record(index, &changes, &ChangeAuthors::default(), &registry);
-            new.record(index, &changes, &ChangeAuthors::default(), &registry);
+            old.record(index, &changes, &registry);
+            new.record(index, &changes, &registry);
             if index == 2 {
                 // Simulate a restart: the node has the state, but not the changes that produced it.
                 new = ChangeFeed::after_entry(index, &registry);
@@ -299,7 +298,7 @@ mod tests {
         changes.clear();
         registry.advance_time(START_MS + 2000, &mut changes);
         registry.cancel(&half[1], Origin::Client, &mut changes);
-        feed.record(2, &changes, &ChangeAuthors::default(), &registry);
+        feed.record(2, &changes, &registry);
 
         let (position, events) = resume(&registry, &feed, START_MS, WebhookEvents::Outages);
         assert_eq!(
@@ -334,7 +333,7 @@ mod tests {
         changes.clear();
         registry.advance_time(START_MS + 2000, &mut changes);
         registry.set_self_preservation(orders, silence, &mut changes);
-        feed.record(2, &changes, &ChangeAuthors::default(), &registry);
+        feed.record(2, &changes, &registry);
 
         let resume = |ms| resume(&registry, &feed, ms, WebhookEvents::Outages);
         let (position, events) = resume(START_MS);

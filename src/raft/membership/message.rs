@@ -1,5 +1,7 @@
 //! Membership change requests and results, and their forwarding to the leader.
 
+use rs_registry_core::command::MemberAction;
+
 use std::time::Duration;
 
 use tonic::Request;
@@ -25,6 +27,19 @@ pub enum MembershipChange {
         /// `None` selects the most up-to-date follower.
         to: Option<NodeId>,
     },
+}
+
+impl MembershipChange {
+    /// What is done, and to which node.
+    pub fn action(&self) -> (MemberAction, Option<NodeId>) {
+        match self {
+            Self::AddLearner { node_id, .. } => (MemberAction::AddLearner, Some(*node_id)),
+            Self::Promote { node_id } => (MemberAction::Promote, Some(*node_id)),
+            Self::Remove { node_id } => (MemberAction::Remove, Some(*node_id)),
+            Self::SetAddress { node_id, .. } => (MemberAction::SetAddress, Some(*node_id)),
+            Self::TransferLeader { to } => (MemberAction::TransferLeader, *to),
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

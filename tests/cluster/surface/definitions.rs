@@ -54,7 +54,7 @@ fn subcommands_flags_and_environment_variables() {
 
 #[test]
 fn grpc_paths_and_protobuf_field_numbers() {
-    let files = ["peer.proto", "registry.proto", "xds.proto"];
+    let files = ["history.proto", "peer.proto", "registry.proto", "xds.proto"];
     let descriptors = protox::compile(files, [Path::new(ROOT).join("proto")]).unwrap();
     let pool = DescriptorPool::from_file_descriptor_set(descriptors).unwrap();
     let mut names = Names::new();

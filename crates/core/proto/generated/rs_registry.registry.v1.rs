@@ -672,6 +672,75 @@ pub struct ClusterOutage {
     #[prost(uint64, tag = "2")]
     pub duration_ms: u64,
 }
+/// An event that only the history records; from format 8 on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterEvent {
+    #[prost(enumeration = "cluster_event::Kind", tag = "1")]
+    pub kind: i32,
+    /// absent only for a transfer to any node
+    #[prost(uint64, optional, tag = "2")]
+    pub node_id: ::core::option::Option<u64>,
+}
+/// Nested message and enum types in `ClusterEvent`.
+pub mod cluster_event {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        None = 0,
+        Elected = 1,
+        Unreachable = 2,
+        Reachable = 3,
+        AddLearner = 4,
+        Promote = 5,
+        Remove = 6,
+        SetAddress = 7,
+        TransferLeader = 8,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::None => "KIND_NONE",
+                Self::Elected => "KIND_ELECTED",
+                Self::Unreachable => "KIND_UNREACHABLE",
+                Self::Reachable => "KIND_REACHABLE",
+                Self::AddLearner => "KIND_ADD_LEARNER",
+                Self::Promote => "KIND_PROMOTE",
+                Self::Remove => "KIND_REMOVE",
+                Self::SetAddress => "KIND_SET_ADDRESS",
+                Self::TransferLeader => "KIND_TRANSFER_LEADER",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_NONE" => Some(Self::None),
+                "KIND_ELECTED" => Some(Self::Elected),
+                "KIND_UNREACHABLE" => Some(Self::Unreachable),
+                "KIND_REACHABLE" => Some(Self::Reachable),
+                "KIND_ADD_LEARNER" => Some(Self::AddLearner),
+                "KIND_PROMOTE" => Some(Self::Promote),
+                "KIND_REMOVE" => Some(Self::Remove),
+                "KIND_SET_ADDRESS" => Some(Self::SetAddress),
+                "KIND_TRANSFER_LEADER" => Some(Self::TransferLeader),
+                _ => None,
+            }
+        }
+    }
+}
 /// Registers an instance of initial_registry while its import is pending.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ImportInstance {
@@ -708,7 +777,7 @@ pub struct Command {
     pub reason: ::prost::alloc::string::String,
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -775,6 +844,9 @@ pub mod command {
         /// from format 8 on
         #[prost(message, tag = "25")]
         ImportInstance(super::ImportInstance),
+        /// from format 8 on
+        #[prost(message, tag = "26")]
+        RecordClusterEvent(super::ClusterEvent),
     }
 }
 /// Batches are merged by concatenating their bytes; the leader appends the timestamp last.

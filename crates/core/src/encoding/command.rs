@@ -12,7 +12,7 @@ use super::state::{
 };
 use super::{DecodeError, message, parse_key};
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat, StorageFormatRange};
-use crate::command::{Command, RequiredFormat};
+use crate::command::{ClusterEvent, Command, MemberAction, RequiredFormat};
 use crate::registry::instance_message::{
     optional_status, pairs, pairs_to_message, status, status_to_message,
 };
@@ -324,6 +324,9 @@ impl From<&Command> for message::Command {
                 })
             }
             Command::RecordOutage { outage } => Message::RecordOutage(encode_outage(outage)),
+            Command::RecordClusterEvent { event } => {
+                Message::RecordClusterEvent(encode_cluster_event(*event))
+            }
             Command::AdvanceInitialImport { to } => Message::AdvanceInitialImport(encode_initial_import(*to)),
             Command::ImportInstance { key, instance, last_dirty_ms } => {
                 let (app, id) = key_strings(key);
@@ -366,6 +369,40 @@ fn decode_cluster_id(bytes: &[u8]) -> Result<Option<ClusterId>, DecodeError> {
         return Ok(None);
     }
     ClusterId::from_bytes(bytes).map(Some).ok_or(DecodeError::Missing("a 16-byte cluster ID"))
+}
+
+fn encode_cluster_event(event: ClusterEvent) -> message::ClusterEvent {
+    use message::cluster_event::Kind;
+    let (kind, node_id) = match event {
+        ClusterEvent::Elected { node_id } => (Kind::Elected, Some(node_id)),
+        ClusterEvent::Reachability { node_id, is_reachable: false } => (Kind::Unreachable, Some(node_id)),
+        ClusterEvent::Reachability { node_id, is_reachable: true } => (Kind::Reachable, Some(node_id)),
+        ClusterEvent::MemberAction { action, node_id } => match action {
+            MemberAction::AddLearner => (Kind::AddLearner, node_id),
+            MemberAction::Promote => (Kind::Promote, node_id),
+            MemberAction::Remove => (Kind::Remove, node_id),
+            MemberAction::SetAddress => (Kind::SetAddress, node_id),
+            MemberAction::TransferLeader => (Kind::TransferLeader, node_id),
+        },
+    };
+    message::ClusterEvent { kind: kind.into(), node_id }
+}
+
+fn decode_cluster_event(event: message::ClusterEvent) -> Result<ClusterEvent, DecodeError> {
+    use message::cluster_event::Kind;
+    let node_id = event.node_id.ok_or(DecodeError::Missing("a node ID"));
+    let by_operator = |action| ClusterEvent::MemberAction { action, node_id: event.node_id };
+    Ok(match event.kind() {
+        Kind::None => return Err(DecodeError::UnknownEnumValue { what: "cluster event", value: event.kind }),
+        Kind::Elected => ClusterEvent::Elected { node_id: node_id? },
+        Kind::Unreachable => ClusterEvent::Reachability { node_id: node_id?, is_reachable: false },
+        Kind::Reachable => ClusterEvent::Reachability { node_id: node_id?, is_reachable: true },
+        Kind::AddLearner => by_operator(MemberAction::AddLearner),
+        Kind::Promote => by_operator(MemberAction::Promote),
+        Kind::Remove => by_operator(MemberAction::Remove),
+        Kind::SetAddress => by_operator(MemberAction::SetAddress),
+        Kind::TransferLeader => by_operator(MemberAction::TransferLeader),
+    })
 }
 
 fn origin_to_message(origin: Origin) -> i32 {
@@ -471,6 +508,9 @@ impl TryFrom<message::Command> for Command {
                 stats: set.silence.map(overdue_stats),
             },
             Message::RecordOutage(outage) => Command::RecordOutage { outage: decode_outage(&outage) },
+            Message::RecordClusterEvent(event) => {
+                Command::RecordClusterEvent { event: decode_cluster_event(event)? }
+            }
             Message::AdvanceInitialImport(to) => {
                 Command::AdvanceInitialImport { to: decode_initial_import(to)? }
             }

@@ -152,6 +152,18 @@ pub enum AlertTransition {
     Dropped,
 }
 
+impl AlertTransition {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Started => "started",
+            Self::Escalated => "escalated",
+            Self::Downgraded => "downgraded",
+            Self::Resolved => "resolved",
+            Self::Dropped => "dropped",
+        }
+    }
+}
+
 /// A transition that webhooks are notified of.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlertEvent {

@@ -8,6 +8,7 @@ mod file;
 mod names;
 mod quantity;
 mod text;
+mod time;
 mod toml_file;
 mod watched_file;
 
@@ -23,6 +24,7 @@ use flate2::read::MultiGzDecoder;
 pub use names::{NamePattern, closest_match};
 pub use quantity::{DURATION_UNITS, DurationError, parse_duration, parse_quantity};
 pub use text::{TextEncodingError, decode, escape_unprintable, printable, unquoted};
+pub use time::{PointInTime, TimeError, format_time};
 pub use toml_file::{TomlError, TomlFile, TomlLayout, without_input, word};
 pub use watched_file::{FileReadError, FileWatcher, Reloading, Watched};
 

@@ -14,6 +14,7 @@ pub enum WarningKind {
     Webhook,
     EurekaPeer,
     DeniedWrites,
+    History,
     /// An unrecognized kind from a node that runs a different version.
     Other,
 }
@@ -27,12 +28,20 @@ impl WarningKind {
             Self::Webhook => "webhook",
             Self::EurekaPeer => "eureka_peer",
             Self::DeniedWrites => "denied_writes",
+            Self::History => "history",
             Self::Other => "other",
         }
     }
 
     pub fn from_name(name: &str) -> Self {
-        let known = [Self::Disk, Self::Certificate, Self::Webhook, Self::EurekaPeer, Self::DeniedWrites];
+        let known = [
+            Self::Disk,
+            Self::Certificate,
+            Self::Webhook,
+            Self::EurekaPeer,
+            Self::DeniedWrites,
+            Self::History,
+        ];
         known.into_iter().find(|kind| kind.as_str() == name).unwrap_or(Self::Other)
     }
 }

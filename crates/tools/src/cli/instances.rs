@@ -1,5 +1,6 @@
 //! `get`, `put-status` and `delete`: list and modify instances through the Eureka API.
 
+mod changes;
 pub(super) mod listing;
 mod tables;
 
@@ -41,6 +42,9 @@ pub struct GetArgs {
     /// With alerts: exit with 3 if a warning is firing, and 4 if a critical alert is
     #[arg(long)]
     exit_code: bool,
+
+    #[command(flatten)]
+    changes: changes::ChangesArgs,
 }
 
 /// Override an instance's status until the override is removed, even across restarts and lease expiry
@@ -115,6 +119,10 @@ impl NewStatus {
 /// Returns the exit code.
 pub fn get(args: GetArgs) -> anyhow::Result<u8> {
     match args.app.as_deref() {
+        Some("changes") if !args.exit_code => changes::get(&args).map(|()| 0),
+        name if name != Some("changes") && args.changes != changes::ChangesArgs::default() => {
+            bail!("--since, --until, --id, --kind, --who and --limit apply only to `get changes`")
+        }
         Some("alerts") => get_alerts(&args),
         _ if args.exit_code => bail!("--exit-code applies only to `get alerts`"),
         Some("readers") => get_readers(&args).map(|()| 0),
@@ -183,9 +191,6 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
         (Some("troubles"), _) => {
             ("/api/troubles".to_owned(), |body| Ok(tables::legacy_alert_list(&parse(body)?)))
         }
-        (Some("changes"), _) => (format!("/api/changes?limit=200&{}", filter_param("app")), |body| {
-            Ok(tables::change_table(&parse(body)?))
-        }),
         (Some("overrides"), _) => (format!("/api/overrides?{}", filter_param("app")), |body| {
             Ok(tables::override_table(&parse(body)?))
         }),
@@ -195,9 +200,7 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
         (Some(app), Some(instance)) => (instance_path(app, instance), as_table),
     };
     let subject = match (app, instance) {
-        (Some("troubles" | "changes" | "overrides") | None, _) | (Some("lanes"), None) => {
-            RequestSubject::Nodes
-        }
+        (Some("troubles" | "overrides") | None, _) | (Some("lanes"), None) => RequestSubject::Nodes,
         (Some(app), None) => RequestSubject::Application(app),
         (Some(app), Some(instance)) => RequestSubject::Instance(app, instance),
     };

@@ -252,7 +252,6 @@ mod tests {
     use rs_registry_core::registry::{Origin, Registry};
 
     use super::*;
-    use crate::changes::ChangeAuthors;
 
     /// Changes an unrelated application every ten seconds.
     async fn change_others(changes: &ChangeFeed) {
@@ -268,7 +267,7 @@ mod tests {
                 Origin::Client,
                 &mut entry_changes,
             );
-            changes.record(u64::from(index), &entry_changes, &ChangeAuthors::default(), &registry);
+            changes.record(u64::from(index), &entry_changes, &registry);
         }
     }
 

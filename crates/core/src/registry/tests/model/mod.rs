@@ -185,6 +185,7 @@ impl RegistryModel {
             | Command::UpdateAlert { .. }
             | Command::ClearApplication { .. }
             | Command::RecordOutage { .. }
+            | Command::RecordClusterEvent { .. }
             | Command::AdvanceInitialImport { .. }
             | Command::ImportInstance { .. }
             | Command::ForgetLostInstance { .. }
