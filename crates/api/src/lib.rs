@@ -12,6 +12,7 @@
 
 pub mod alerts;
 pub mod applications;
+pub mod auth;
 pub mod changes;
 pub mod cluster;
 pub mod dashboard;
