@@ -1,4 +1,4 @@
-//! Parses and validates the auth file, which defines users and tokens.
+//! Parses and validates the auth file, which defines users, tokens, certificates and issuers.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -12,12 +12,15 @@ use toml::Spanned;
 use super::authenticator::{Account, Accounts};
 use super::authorizer::AllowedApplications;
 use super::credentials::{CredentialKind, SecretError, check_hash};
-use super::{Principal, Role, WriteScope};
+use super::identity_entries::{CertificateEntry, IssuerEntry};
+use super::jwt::{Issuer, Issuers};
+use super::{IdentitySource, Principal, Role, WriteScope};
 
 const MAX_NAME_LEN: usize = 64;
 /// The name recorded in the audit log for requests without credentials.
 pub const ANONYMOUS: &str = "anonymous";
-const LAYOUT: TomlLayout = TomlLayout { keys: &["anonymous", "rights"], table_arrays: &["user", "token"] };
+const LAYOUT: TomlLayout =
+    TomlLayout { keys: &["anonymous", "rights"], table_arrays: &["user", "token", "certificate", "issuer"] };
 
 /// Whether the file is being loaded at startup or reloaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +40,10 @@ struct AuthFile {
     user: Vec<Spanned<UserEntry>>,
     #[serde(default)]
     token: Vec<Spanned<TokenEntry>>,
+    #[serde(default)]
+    certificate: Vec<Spanned<CertificateEntry>>,
+    #[serde(default)]
+    issuer: Vec<Spanned<IssuerEntry>>,
 }
 
 /// The role granted to requests without credentials.
@@ -116,10 +123,11 @@ fn hash<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
 /// Parses the auth file. Errors are logged, so they give the line number and quote nothing: a password or token
 /// can be pasted into any field, including the name.
 pub(crate) fn accounts(file: &Path, contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
-    read(contents, phase).with_context(|| format!("auth_file {}", file.display()))
+    read(contents, file.parent().unwrap_or(file), phase)
+        .with_context(|| format!("auth_file {}", file.display()))
 }
 
-fn read(contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
+fn read(contents: &[u8], dir: &Path, phase: LoadPhase) -> anyhow::Result<Accounts> {
     let text = TomlFile::read(contents, LAYOUT)?;
     let file: AuthFile = text.parse()?;
     check_grants_access(&file, phase)?;
@@ -135,16 +143,32 @@ fn read(contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
         check_hash_without_quoting(&hash).with_context(|| format!("line {line}: the hash of {label}"))?;
         let scope = applications.map(|applications| {
             let line = text.line(applications.span().start);
-            check_role_can_be_restricted(role)
-                .with_context(|| format!("line {line}: the applications of {label}"))?;
-            anyhow::Ok(WriteScope { applications: applications.into_inner(), is_enforced })
+            WriteScope::new(role, applications.into_inner(), is_enforced)
+                .with_context(|| format!("line {line}: the applications of {label}"))
         });
         let scope = scope.transpose()?;
-        let principal = Arc::new(Principal { name: name.as_str().into(), role, kind: Some(kind), scope });
+        let source = if kind == CredentialKind::User { IdentitySource::User } else { IdentitySource::Token };
+        let principal = Arc::new(Principal { scope, ..Principal::new(&name, role, source) });
         if by_name.insert((kind, name), Account { principal, hash }).is_some() {
             bail!("line {line}: two {}s have the same name", kind.as_str());
         }
     }
+    let certificates = file.certificate.into_iter().map(|entry| {
+        let line = text.line(entry.span().start);
+        entry.into_inner().load(is_enforced).with_context(|| format!("line {line}: this certificate"))
+    });
+    let certificates: Vec<_> = certificates.collect::<anyhow::Result<_>>()?;
+    let mut issuers: Vec<Issuer> = Vec::new();
+    for entry in file.issuer {
+        let line = text.line(entry.span().start);
+        let issuer =
+            entry.into_inner().load(dir, is_enforced).with_context(|| format!("line {line}: this issuer"))?;
+        if issuers.iter().any(|other| other.url == issuer.url) {
+            bail!("line {line}: two issuers have the same url; list several audiences in one instead");
+        }
+        issuers.push(issuer);
+    }
+    let (certificate_count, issuer_count) = (certificates.len(), issuers.len());
     let anonymous = match file.anonymous {
         None | Some(AnonymousRole::None) => None,
         Some(AnonymousRole::Read) => Some(Role::Read),
@@ -152,12 +176,15 @@ fn read(contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
     };
     let anonymous_role = anonymous.map_or("none", Role::as_str);
     let anonymous =
-        anonymous.map(|role| Arc::new(Principal { name: ANONYMOUS.into(), role, kind: None, scope: None }));
-    let accounts = Accounts::new(by_name, anonymous).context("failed to hash the dummy password")?;
+        anonymous.map(|role| Arc::new(Principal::new(ANONYMOUS, role, IdentitySource::Anonymous)));
+    let accounts = Accounts::new(by_name, anonymous, certificates, Issuers::new(issuers))
+        .context("failed to hash the dummy password")?;
     tracing::info!(
         target: "rs_registry::access::auth_file",
         users = user_count,
         tokens = token_count,
+        certificates = certificate_count,
+        issuers = issuer_count,
         anonymous = anonymous_role,
         "auth file loaded"
     );
@@ -182,7 +209,7 @@ fn check_hash_without_quoting(hash: &str) -> anyhow::Result<()> {
 fn check_grants_access(file: &AuthFile, phase: LoadPhase) -> anyhow::Result<()> {
     const LOCKOUT_MESSAGE: &str = "it has no users, tokens or anonymous access, so every client would be locked out; add a \
                            [[user]] or [[token]], or set anonymous = \"read\"";
-    if !file.user.is_empty() || !file.token.is_empty() {
+    if file.user.len() + file.token.len() + file.certificate.len() + file.issuer.len() > 0 {
         return Ok(());
     }
     match (file.anonymous, phase) {
@@ -198,15 +225,6 @@ fn check_grants_access(file: &AuthFile, phase: LoadPhase) -> anyhow::Result<()> 
             bail!("{LOCKOUT_MESSAGE}. To deny all clients on purpose, set anonymous = \"none\"")
         }
         (None | Some(AnonymousRole::None), LoadPhase::Reload) => bail!(LOCKOUT_MESSAGE),
-    }
-}
-
-/// Only the `write` role can be restricted to specific applications.
-fn check_role_can_be_restricted(role: Role) -> anyhow::Result<()> {
-    match role {
-        Role::Write => Ok(()),
-        Role::Read => bail!("the read role cannot write; remove this line or use the write role"),
-        Role::Admin => bail!("the admin role cannot be restricted; remove this line or use the write role"),
     }
 }
 
@@ -237,7 +255,7 @@ mod tests {
     use crate::auth::credentials::hash;
 
     fn read(contents: &[u8]) -> anyhow::Result<Accounts> {
-        super::read(contents, LoadPhase::Startup)
+        super::read(contents, Path::new("."), LoadPhase::Startup)
     }
 
     #[test]
@@ -254,18 +272,21 @@ mod tests {
         ];
         for contents in blank {
             for phase in [LoadPhase::Startup, LoadPhase::Reload] {
-                let error = super::read(contents, phase).err().expect("file should be rejected").to_string();
+                let error = super::read(contents, Path::new("."), phase)
+                    .err()
+                    .expect("file should be rejected")
+                    .to_string();
                 assert!(error.contains("locked out"), "{contents:?} at {phase:?}: {error}");
             }
         }
-        assert!(super::read(b"anonymous = \"read\"", LoadPhase::Reload).is_ok());
+        assert!(super::read(b"anonymous = \"read\"", Path::new("."), LoadPhase::Reload).is_ok());
     }
 
     #[test]
     fn denying_all_clients_explicitly_is_accepted_only_at_startup() {
         let contents = b"anonymous = \"None\"\n";
-        assert!(super::read(contents, LoadPhase::Startup).is_ok());
-        assert!(super::read(contents, LoadPhase::Reload).is_err());
+        assert!(super::read(contents, Path::new("."), LoadPhase::Startup).is_ok());
+        assert!(super::read(contents, Path::new("."), LoadPhase::Reload).is_err());
     }
 
     fn error(text: &str) -> String {

@@ -1,6 +1,10 @@
 //! Authenticates requests.
 //!
-//! Wrong credentials must not keep valid ones out, even if all clients share a proxy's address. A request takes
+//! The `Authorization` header takes precedence, then a dashboard session, then the client certificate. A wrong header is
+//! an error. Browsers and TLS libraries send the other two unasked, so those fall back to the next, and finally to
+//! anonymous access.
+//!
+//! Wrong passwords must not keep valid ones out, even if all clients share a proxy's address. A password or token takes
 //! the first of these steps that applies:
 //!
 //! 1. Credentials that are [known to be valid](super::stored_secret) pass without any limit. A reload retains
@@ -15,21 +19,26 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rs_registry_support::input::{FileWatcher, Watched};
+use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::lock;
+use rs_registry_support::tls::{ClientTls, ClientTlsConfigs};
 
 use super::auth_file::LoadPhase;
-use super::credentials::{CredentialKind, Credentials, SecretError};
+use super::credentials::{CredentialKind, Credentials, SecretError, bearer_token};
+use super::grants::Grant;
+use super::identity_log::IdentityLog;
+use super::jwt::{self, Issuers};
 use super::reserve::{AccountQuota, Reserve};
 use super::stored_secret::StoredSecret;
 use super::verifier::Verifier;
-use super::{Principal, auth_file};
+use super::{ClientCertificate, IdentitySource, Principal, auth_file};
 
 /// Why authentication failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
     #[error("no credentials, and anonymous access is disabled")]
     MissingCredentials,
-    #[error("malformed Authorization header; expected Basic credentials or Bearer NAME.SECRET")]
+    #[error("malformed Authorization header; expected Basic credentials, Bearer NAME.SECRET or a JWT")]
     MalformedCredentials,
     #[error("unknown name or wrong secret")]
     InvalidCredentials,
@@ -38,17 +47,38 @@ pub enum AuthError {
     /// Contains the time to wait before retrying.
     #[error("too many different credentials from this address")]
     RateLimited(Duration),
+    /// A token or certificate is invalid.
+    #[error("{0}")]
+    Rejected(String),
+    /// A token or certificate is valid, but has no permissions.
+    #[error("{0}")]
+    NoGrant(String),
+    #[error("{0}")]
+    KeysUnavailable(String),
+}
+
+/// What a request presents. Deliberately not `Debug`.
+#[derive(Default)]
+pub struct PresentedCredentials<'r> {
+    pub authorization: Option<&'r [u8]>,
+    /// The ID token from the dashboard's cookies.
+    pub session: Option<String>,
+    pub certificate: Option<&'r ClientCertificate>,
 }
 
 pub struct Authenticator {
     accounts: Watched<Accounts>,
+    tls: Option<ClientTls>,
     verifier: Verifier,
     reserve: Reserve,
 }
 
 impl Authenticator {
     /// Loads the accounts from `auth_file`. Run the returned watcher to pick up changes to the file.
-    pub fn from_file(auth_file: PathBuf) -> anyhow::Result<(Self, FileWatcher<Accounts>)> {
+    pub fn from_file(
+        auth_file: PathBuf,
+        tls: Option<ClientTls>,
+    ) -> anyhow::Result<(Self, FileWatcher<Accounts>)> {
         let files = vec![auth_file.clone()];
         let last_loaded = Mutex::new(None);
         let (accounts, watcher) = FileWatcher::new("auth file", files, move |contents| {
@@ -62,19 +92,50 @@ impl Authenticator {
             *last_loaded = Some(accounts.clone());
             Ok(accounts)
         })?;
-        Ok((Self { accounts, verifier: Verifier::new(), reserve: Reserve::new() }, watcher))
+        Ok((Self { accounts, tls, verifier: Verifier::new(), reserve: Reserve::new() }, watcher))
     }
 
-    /// Resolves an `Authorization` header to a principal.
+    pub fn accounts(&self) -> Arc<Accounts> {
+        self.accounts.current()
+    }
+
+    /// Keeps the issuers' keys current, and caches them in `cache_dir`. Runs until dropped.
+    pub fn maintain_issuers(
+        &self,
+        cache_dir: PathBuf,
+        metrics: Arc<Metrics>,
+    ) -> impl Future<Output = ()> + use<> {
+        jwt::maintain(self.accounts.clone(), cache_dir, metrics)
+    }
+
     pub async fn authenticate(
         &self,
-        header: Option<&[u8]>,
+        presented: PresentedCredentials<'_>,
         from: IpAddr,
     ) -> Result<Arc<Principal>, AuthError> {
         let accounts = self.accounts.current();
-        let Some(header) = header else {
-            return accounts.anonymous.clone().ok_or(AuthError::MissingCredentials);
+        let Some(header) = presented.authorization else {
+            let mut session_error = None;
+            if let Some(session) = presented.session.as_deref().filter(|_| !accounts.issuers.all.is_empty()) {
+                match accounts.identify_token(session.as_bytes(), IdentitySource::Session, from).await {
+                    Ok(principal) => return Ok(principal),
+                    Err(error) => session_error = Some(error),
+                }
+            }
+            let result = self.identify_connection(&accounts, presented.certificate, from);
+            return result.map_err(|error| session_error.unwrap_or(error));
         };
+        // A JWT starts with base64-encoded JSON. So does a gRPC token from the auth file, but that names no issuer.
+        if let Some(token) =
+            bearer_token(header).filter(|token| token.starts_with(b"ey") || token.starts_with(b"ew"))
+        {
+            if let Some(principal) = accounts.issuers.cached(token, IdentitySource::Jwt) {
+                return Ok(principal);
+            }
+            if token.len() > jwt::MAX_TOKEN_BYTES || jwt::claimed_issuer(token).is_some() {
+                return accounts.identify_token(token, IdentitySource::Jwt, from).await;
+            }
+        }
         let credentials = Credentials::parse(header).ok_or(AuthError::MalformedCredentials)?;
         let account = accounts.get(&credentials);
         let secret = account.map_or(&accounts.dummy_secret, |account| &account.secret);
@@ -86,9 +147,31 @@ impl Authenticator {
         account.map(|account| account.principal.clone()).ok_or(AuthError::InvalidCredentials)
     }
 
+    fn identify_connection(
+        &self,
+        accounts: &Arc<Accounts>,
+        certificate: Option<&ClientCertificate>,
+        from: IpAddr,
+    ) -> Result<Arc<Principal>, AuthError> {
+        let Some((certificate, tls)) = certificate.zip(self.tls.as_ref()) else {
+            return accounts.anonymous.clone().ok_or(AuthError::MissingCredentials);
+        };
+        let result =
+            certificate.identify(accounts, &tls.current(), |result| accounts.log.record(result, from));
+        result.or_else(|error| {
+            let certificate_error = Some(error.to_string().into());
+            let anonymous = accounts.anonymous.as_deref().ok_or(error)?;
+            Ok(Arc::new(Principal { certificate_error, ..anonymous.clone() }))
+        })
+    }
+
     /// Captures the current version of the accounts. Call this before authenticating the request.
     pub fn auth_version(&self) -> AuthVersion {
-        AuthVersion { accounts: self.accounts.clone(), snapshot: self.accounts.current() }
+        AuthVersion {
+            accounts: (self.accounts.clone(), self.accounts.current()),
+            tls: self.tls.as_ref().map(|tls| (tls.clone(), tls.current())),
+            principal: None,
+        }
     }
 
     async fn verify(
@@ -107,22 +190,32 @@ impl Authenticator {
     }
 }
 
-/// Detects whether the auth file was reloaded after a request was authenticated. Streams are closed when that
-/// happens, which forces their clients to authenticate again.
+/// Detects whether a request's authentication still holds: the auth file or its certificate's CA may have changed, and
+/// its token or certificate may have expired. Streams are closed then, which forces their clients to authenticate again.
 #[derive(Clone)]
 pub struct AuthVersion {
-    accounts: Watched<Accounts>,
-    snapshot: Arc<Accounts>,
+    /// Each with the version that the request saw.
+    accounts: (Watched<Accounts>, Arc<Accounts>),
+    tls: Option<(ClientTls, Arc<ClientTlsConfigs>)>,
+    principal: Option<Arc<Principal>>,
 }
 
 impl AuthVersion {
+    #[must_use]
+    pub fn for_principal(self, principal: &Arc<Principal>) -> Self {
+        let tls = self.tls.filter(|_| principal.source == IdentitySource::Certificate);
+        Self { accounts: self.accounts, tls, principal: Some(principal.clone()) }
+    }
+
     pub fn is_current(&self) -> bool {
-        Arc::ptr_eq(&self.accounts.current(), &self.snapshot)
+        Arc::ptr_eq(&self.accounts.0.current(), &self.accounts.1)
+            && self.tls.as_ref().is_none_or(|(tls, seen)| Arc::ptr_eq(&tls.current(), seen))
+            && !self.principal.as_ref().is_some_and(|principal| principal.is_expired())
     }
 }
 
 /// An entry of the auth file. Deliberately not `Debug`: it holds the hash of a secret.
-pub struct Account {
+pub(super) struct Account {
     pub principal: Arc<Principal>,
     pub hash: String,
 }
@@ -142,29 +235,71 @@ pub struct Accounts {
     anonymous: Option<Arc<Principal>>,
     /// Verified in place of a real hash for unknown names, so that timing does not reveal which names exist.
     dummy_secret: Arc<StoredSecret>,
+    pub(super) certificates: Arc<[Grant]>,
+    pub(super) issuers: Arc<Issuers>,
+    log: Arc<IdentityLog>,
 }
 
 impl Accounts {
     /// Fails if the system's random number generator is unavailable.
-    pub fn new(
+    pub(super) fn new(
         entries: HashMap<(CredentialKind, String), Account>,
         anonymous: Option<Arc<Principal>>,
+        certificates: Vec<Grant>,
+        issuers: Issuers,
     ) -> Result<Self, SecretError> {
         let mut by_name: HashMap<_, HashMap<_, _>> = HashMap::new();
         for ((kind, name), Account { principal, hash }) in entries {
             let (secret, quota) = (Arc::new(StoredSecret::new(hash)?), Arc::new(AccountQuota::new()));
             by_name.entry(kind).or_default().insert(name, LoadedAccount { principal, secret, quota });
         }
-        Ok(Self { by_name, anonymous, dummy_secret: Arc::new(StoredSecret::random()?) })
+        Ok(Self {
+            by_name,
+            anonymous,
+            dummy_secret: Arc::new(StoredSecret::random()?),
+            certificates: certificates.into(),
+            issuers: issuers.into(),
+            log: IdentityLog::new().into(),
+        })
+    }
+
+    pub fn has_certificates(&self) -> bool {
+        !self.certificates.is_empty()
+    }
+
+    pub fn log_sign_in_failure(&self, reason: &str) {
+        self.log.record_sign_in_failure(reason);
+    }
+
+    async fn identify_token(
+        &self,
+        token: &[u8],
+        source: IdentitySource,
+        from: IpAddr,
+    ) -> Result<Arc<Principal>, AuthError> {
+        if let Some(principal) = self.issuers.cached(token, source) {
+            return Ok(principal);
+        }
+        // Boxed, because every connection holds this future and few requests get here.
+        let result = Box::pin(self.issuers.verify(token, source)).await;
+        self.log.record(&result, from);
+        result
     }
 
     fn get(&self, credentials: &Credentials) -> Option<&LoadedAccount> {
         self.by_name.get(&credentials.kind)?.get(&credentials.name)
     }
 
-    /// Takes over what is known about unchanged hashes. Roles and scopes always come from the new version.
+    /// Takes over what is known about unchanged hashes and issuers. Roles and scopes always come from the new version.
     fn retain_verifications(&mut self, previous: &Self) {
         self.dummy_secret = previous.dummy_secret.clone();
+        for provider in self.issuers.providers() {
+            previous
+                .issuers
+                .providers()
+                .filter(|old| old.url == provider.url)
+                .for_each(|old| provider.inherit(old));
+        }
         for (kind, accounts) in &mut self.by_name {
             for (name, account) in accounts {
                 let old = previous.by_name.get(kind).and_then(|accounts| accounts.get(name));

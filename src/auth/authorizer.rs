@@ -198,6 +198,14 @@ impl AllowedApplications {
         matches
     }
 
+    pub(super) fn union<'a>(all: impl Iterator<Item = &'a Self>) -> Self {
+        Self { patterns: all.flat_map(|it| it.patterns.iter().cloned()).collect(), cache: RwLock::default() }
+    }
+
+    pub(super) fn patterns(&self) -> Vec<String> {
+        self.patterns.iter().map(ToString::to_string).collect()
+    }
+
     fn from_patterns(texts: &[String]) -> Result<Self, String> {
         let names = texts.iter().flat_map(|text| text.split(',')).map(str::trim);
         let patterns: Box<[NamePattern]> =

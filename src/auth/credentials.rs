@@ -19,7 +19,7 @@ const BASE64_URL: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::URL_SA
 
 /// The supported authentication schemes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum CredentialKind {
+pub(super) enum CredentialKind {
     /// `Basic`, which is how clients send the user and password from their URL.
     User,
     /// `Bearer NAME.SECRET`, or the [JWT-shaped variant](super::grpc_token) that gRPC clients send.
@@ -27,7 +27,7 @@ pub enum CredentialKind {
 }
 
 impl CredentialKind {
-    pub fn as_str(self) -> &'static str {
+    pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::User => "user",
             Self::Token => "token",
@@ -48,17 +48,23 @@ pub(super) struct Credentials {
     pub secret: Vec<u8>,
 }
 
+fn value_of_scheme<'h>(header: &'h [u8], prefix: &[u8]) -> Option<&'h [u8]> {
+    let (scheme, value) = header.split_at_checked(prefix.len())?;
+    scheme.eq_ignore_ascii_case(prefix).then(|| value.trim_ascii())
+}
+
+pub(super) fn bearer_token(header: &[u8]) -> Option<&[u8]> {
+    value_of_scheme(header, b"bearer ")
+}
+
 impl Credentials {
     /// Returns `None` if the header is malformed or uses an unsupported scheme.
     pub(super) fn parse(header: &[u8]) -> Option<Self> {
-        let space = header.iter().position(|byte| *byte == b' ')?;
-        let (scheme, value) = (&header[..space], header[space..].trim_ascii());
-        let credentials = if scheme.eq_ignore_ascii_case(b"basic") {
-            Self::split(CredentialKind::User, &BASE64.decode(value).ok()?, b':')
-        } else if scheme.eq_ignore_ascii_case(b"bearer") {
-            Self::split(CredentialKind::Token, value, b'.').map(Self::resolve_jwt_name)
-        } else {
-            None
+        let credentials = match value_of_scheme(header, b"basic ") {
+            Some(value) => Self::split(CredentialKind::User, &BASE64.decode(value).ok()?, b':'),
+            None => {
+                Self::split(CredentialKind::Token, bearer_token(header)?, b'.').map(Self::resolve_jwt_name)
+            }
         };
         credentials.filter(|credentials| (1..=MAX_SECRET_BYTES).contains(&credentials.secret.len()))
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::ValueEnum;
-use rs_registry_support::tls::{CertKeyFiles, PeerTlsFiles};
+use rs_registry_support::tls::{CertKeyFiles, ClientTlsFiles, PeerTlsFiles};
 use serde::Deserialize;
 
 use super::{Config, ConfigViolation};
@@ -65,19 +65,35 @@ impl Config {
         )
     }
 
-    /// The certificate and key for the client port, or `None` if TLS is disabled.
-    pub fn client_tls(&self) -> Option<CertKeyFiles> {
-        pair_files(&self.tls_cert_file, &self.tls_key_file)
+    /// The files for the client port, or `None` if TLS is disabled.
+    pub fn client_tls(&self) -> Option<ClientTlsFiles> {
+        let (client_ca_file, peer_ca_file) = (self.tls_client_ca_file.clone(), self.peer_tls_ca_file.clone());
+        Some(ClientTlsFiles {
+            pair: pair_files(&self.tls_cert_file, &self.tls_key_file)?,
+            client_ca_file,
+            peer_ca_file,
+        })
     }
 
     /// The certificate, key and CA for peer connections, or `None` if peer TLS is disabled.
     pub fn peer_tls(&self) -> Option<PeerTlsFiles> {
         let pair = pair_files(&self.peer_tls_cert_file, &self.peer_tls_key_file)?;
-        Some(PeerTlsFiles { pair, ca_file: self.peer_tls_ca_file.clone()? })
+        Some(PeerTlsFiles {
+            pair,
+            ca_file: self.peer_tls_ca_file.clone()?,
+            client_ca_file: self.tls_client_ca_file.clone(),
+        })
     }
 
     pub(super) fn check_security(&self) -> Result<(), ConfigViolation> {
         check_all_or_none(&[("tls_cert_file", &self.tls_cert_file), ("tls_key_file", &self.tls_key_file)])?;
+        if self.tls_client_ca_file.is_some() {
+            check_all_or_none(&[
+                ("tls_client_ca_file", &self.tls_client_ca_file),
+                ("tls_cert_file", &self.tls_cert_file),
+                ("auth_file", &self.auth_file),
+            ])?;
+        }
         check_all_or_none(&[
             ("peer_tls_cert_file", &self.peer_tls_cert_file),
             ("peer_tls_key_file", &self.peer_tls_key_file),

@@ -130,6 +130,13 @@ pub struct Config {
     #[serde(default)]
     pub tls_key_file: Option<PathBuf>,
 
+    /// PEM CA certificates for client certificates, which the auth file maps to roles; clients may send none
+    ///
+    /// Use other CAs than in peer_tls_ca_file. The file is reloaded when it changes.
+    #[arg(long, help_heading = SECURITY, value_name = "FILE")]
+    #[serde(default)]
+    pub tls_client_ca_file: Option<PathBuf>,
+
     /// PEM certificate chain for peer traffic, leaf first; enables mutual TLS between nodes
     ///
     /// The certificate must cover the host of peer_addr and be valid for both server and client
@@ -148,7 +155,7 @@ pub struct Config {
     #[serde(default)]
     pub peer_tls_ca_file: Option<PathBuf>,
 
-    /// TOML file with users and tokens; enables authentication for everything except health checks
+    /// TOML file with users, tokens, certificates and issuers; enables authentication for everything except health checks
     ///
     /// The file can grant additional anonymous access. It is reloaded when it changes.
     #[arg(long, help_heading = SECURITY, value_name = "FILE")]

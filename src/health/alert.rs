@@ -48,6 +48,7 @@ alert_kinds! {
     CertificateExpiry = ("certificate_expiry", Cluster, 70),
     WebhookFailing = ("webhook_failing", Cluster, 80),
     EurekaPeerUnreachable = ("eureka_peer_unreachable", Cluster, 90),
+    IdentityProviderUnreachable = ("identity_provider_unreachable", Cluster, 95),
     /// An untyped warning from a node that runs an older version.
     NodeWarning = ("node_warning", Cluster, 100),
     VersionSkew = ("version_skew", Cluster, 110),

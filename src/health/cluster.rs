@@ -226,6 +226,12 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             "denied writes",
             "Correct the client's credentials, or its permissions in the auth file.",
         ),
+        WarningKind::IdentityProvider => (
+            AlertKind::IdentityProviderUnreachable,
+            Severity::Warning,
+            "cannot reach an identity provider",
+            "Check the provider, and the issuer's url, ca_file and proxy_url. Until then, sign in with a password.",
+        ),
         WarningKind::History => (
             AlertKind::NodeWarning,
             Severity::Warning,

@@ -24,6 +24,7 @@ mod route_table;
 mod routing;
 mod server;
 mod service;
+mod session;
 mod state;
 mod watch;
 mod write;

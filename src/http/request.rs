@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, HeaderName, header};
 use rs_registry_core::eureka::{WireFormat, check_dirty_time, response_format};
 use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, MAX_REASON_BYTES, Origin, Status};
 
+use crate::auth::ClientCertificate;
 use crate::http::error::HttpError;
 
 const REPLICATION: HeaderName = HeaderName::from_static("x-netflix-discovery-replication");
@@ -19,6 +20,7 @@ use crate::raft::propose::ClientConnection;
 pub struct ConnectedClient {
     pub from: SocketAddr,
     pub connection: ClientConnection,
+    pub certificate: Option<Arc<ClientCertificate>>,
 }
 
 /// Marks a request that follows an idle period on its connection. The first request is never marked, because

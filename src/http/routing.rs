@@ -116,6 +116,17 @@ impl RouteMatch {
         self.destination == Destination::Node(NodeAction::Watch)
     }
 
+    /// Whether the response continues for long enough that its credentials must be checked again.
+    pub fn is_stream(&self) -> bool {
+        matches!(self.destination, Destination::Node(NodeAction::Watch | NodeAction::DashboardEvents))
+    }
+
+    /// Whether the handler receives the auth file's single sign-on settings.
+    pub fn needs_sign_in_options(&self) -> bool {
+        use NodeAction::{DashboardEvents, SignIn, SignInCallback, SignOut};
+        matches!(self.destination, Destination::Node(SignIn | SignInCallback | SignOut | DashboardEvents))
+    }
+
     /// The role that the request requires, or `None` if it is public.
     pub fn role(&self) -> Option<Role> {
         self.access.role(self.verb)

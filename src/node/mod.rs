@@ -124,6 +124,10 @@ impl Node {
             webhooks: Webhooks::new(&config.webhook, &config.cluster_name, &metrics)?,
         };
         let DataDir { lock, log, state_machine } = data_dir::open(config, lessor.clone(), metrics.clone())?;
+        if let Some(authenticator) = guard.access_control.authenticator() {
+            file_tasks
+                .spawn(authenticator.maintain_issuers(config.data_dir.join("issuers"), metrics.clone()));
+        }
         let address_changes = data_dir::read_address_changes(&config.data_dir)?;
 
         let connector: Arc<dyn PeerConnector> = match &peer_tls {

@@ -221,7 +221,7 @@ mod tests {
             file
         };
         let pair = CertKeyFiles { cert_file: file("cert", &issued.cert), key_file: file("key", &issued.key) };
-        let files = PeerTlsFiles { pair, ca_file: file("ca", &ca.pem()) };
+        let files = PeerTlsFiles { pair, ca_file: file("ca", &ca.pem()), client_ca_file: None };
         let metrics = Arc::new(Metrics::with_traces(Traces::default()));
         let (tls, _watcher) = load_peer_tls(files, "127.0.0.1:9761".to_owned(), metrics).unwrap();
 

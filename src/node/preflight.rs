@@ -38,7 +38,7 @@ pub async fn preflight(config: &Config) -> PreflightReport {
         problems.extend(tls::load_client_tls(files, metrics.clone()).context("client TLS").err());
     }
     if let Some(file) = &config.auth_file {
-        problems.extend(Authenticator::from_file(file.clone()).err());
+        problems.extend(Authenticator::from_file(file.clone(), None).err());
     }
     problems.extend(peer_tls(config, &metrics, &mut watchers).err());
     // Expired certificates do not abort startup, but clients and peers reject them.

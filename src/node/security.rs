@@ -29,8 +29,11 @@ pub(crate) fn http_guard(
     let authenticator = match &config.auth_file {
         None => None,
         Some(file) => {
-            let (authenticator, watcher) = Authenticator::from_file(file.clone())?;
+            let (authenticator, watcher) = Authenticator::from_file(file.clone(), tls.clone())?;
             watchers.spawn(watcher.run());
+            if authenticator.accounts().has_certificates() && config.tls_client_ca_file.is_none() {
+                tracing::warn!("[[certificate]] in the auth file has no effect without tls_client_ca_file");
+            }
             Some(authenticator)
         }
     };

@@ -107,7 +107,7 @@ impl<P: XdsProtocol> XdsStream<P> {
         loop {
             if !self.caller.permissions.as_ref().is_none_or(AuthVersion::is_current) {
                 return Err(Status::unavailable(
-                    "the auth file on this node changed: reconnect to authenticate again",
+                    "the credentials expired, or the auth file on this node changed: reconnect to authenticate again",
                 ));
             }
             if let Some(response) = self.compute_response().await? {

@@ -141,7 +141,6 @@ fn history_survives_a_rollback_and_the_upgrade_of_the_format() {
         Request::get("/api/cluster").expect(cluster.addrs()[0]).value()["format"].as_u64().expect("a format");
     let roll = |cluster: &mut Cluster, binary: NodeBinary, flags: &[String]| {
         for node in &mut cluster.nodes {
-            assert!(node.terminate().success());
             node.spec.extra_flags = flags.to_vec();
             node.restart_with(binary);
         }

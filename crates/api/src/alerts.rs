@@ -60,6 +60,7 @@ pub struct Alert {
     ///   `zone_out_of_service`.
     /// - The cluster: `quorum_lost`, `disk_failure`, `state_diverged`, `node_not_ready`, `node_unreachable`,
     ///   `leader_flapping`, `certificate_expiry`, `webhook_failing`, `eureka_peer_unreachable`,
+    ///   `identity_provider_unreachable`,
     ///   `node_warning`, `version_skew`, `write_denied`.
     pub kind: String,
     pub severity: Severity,

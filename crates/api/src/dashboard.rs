@@ -55,6 +55,10 @@ pub struct Viewer {
     pub name: Option<String>,
     pub may_write: bool,
     pub is_limited: bool,
+    /// Whether the node offers single sign-on.
+    pub has_single_sign_on: bool,
+    /// Whether the viewer used it.
+    pub has_session: bool,
 }
 
 /// Per-second rates over one interval. Reads and commits are local to this node; the rest are cluster-wide.

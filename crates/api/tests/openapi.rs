@@ -16,6 +16,7 @@ use utoipa::OpenApi;
     applications::ApplicationDetail,
     applications::ApplicationList,
     applications::LaneList,
+    rs_registry_api::auth::Identity,
     changes::ChangeList,
     changes::Timeline,
     changes::WatchPoll,

@@ -14,6 +14,7 @@ pub mod normalize;
 mod process;
 mod registry;
 pub mod test_ca;
+pub mod test_issuer;
 pub mod users;
 
 pub use clients::{ClientResponse, FailoverClient, Operation, OperationLoad, ReaderPool, client_runtime};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
 use rustls::client::WantsClientCert;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -20,6 +20,17 @@ pub struct TestCa(CertifiedIssuer<'static, KeyPair>);
 pub struct IssuedCert {
     pub cert: String,
     pub key: String,
+}
+
+impl IssuedCert {
+    /// Builds a client configuration that presents this certificate and trusts `server_ca`.
+    pub fn client_config(&self, server_ca: &TestCa) -> Arc<ClientConfig> {
+        let chain =
+            CertificateDer::pem_slice_iter(self.cert.as_bytes()).map(|it| it.expect("parse certificate"));
+        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).expect("parse key");
+        let config = client_config_builder(&server_ca.pem()).with_client_auth_cert(chain.collect(), key);
+        Arc::new(config.expect("key matches certificate"))
+    }
 }
 
 impl Default for TestCa {
@@ -44,6 +55,15 @@ impl TestCa {
         Self(CertifiedIssuer::self_signed(params, key).expect("self-sign CA"))
     }
 
+    /// Creates a CA that this one has issued.
+    pub fn intermediate(&self) -> Self {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "intermediate test CA");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().expect("generate key");
+        Self(CertifiedIssuer::signed_by(params, key, &self.0).expect("sign CA"))
+    }
+
     pub fn pem(&self) -> String {
         self.0.pem()
     }
@@ -54,8 +74,28 @@ impl TestCa {
 
     /// Issues a certificate that expires at `not_after`.
     pub fn issue_until(&self, name: &str, not_after: SystemTime) -> IssuedCert {
+        self.issue_with(CertificateParams::new([name.to_owned()]).expect("valid subject name"), not_after)
+    }
+
+    /// Issues a client certificate with a CN, and with URI or DNS SANs.
+    pub fn issue_client(
+        &self,
+        common_name: &str,
+        names: &[&str],
+        not_after: Option<SystemTime>,
+    ) -> IssuedCert {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, common_name);
+        let name = |name: &&str| {
+            let text = (*name).try_into().expect("an ASCII name");
+            if name.contains("://") { SanType::URI(text) } else { SanType::DnsName(text) }
+        };
+        params.subject_alt_names = names.iter().map(name).collect();
+        self.issue_with(params, not_after.unwrap_or(SystemTime::now() + DEFAULT_VALIDITY))
+    }
+
+    fn issue_with(&self, mut params: CertificateParams, not_after: SystemTime) -> IssuedCert {
         let key = KeyPair::generate().expect("generate key");
-        let mut params = CertificateParams::new([name.to_owned()]).expect("valid subject name");
         params.not_after = not_after.into();
         let cert = params.signed_by(&key, &self.0).expect("sign certificate");
         IssuedCert { cert: cert.pem(), key: key.serialize_pem() }
@@ -95,10 +135,8 @@ impl CertFiles {
 
     /// Builds a client configuration that presents this certificate and trusts `ca`.
     pub fn mtls_client_config(&self, ca: &TestCa) -> Arc<ClientConfig> {
-        let cert = CertificateDer::from_pem_file(&self.cert).expect("read certificate");
-        let key = PrivateKeyDer::from_pem_file(&self.key).expect("read key");
-        let config = client_config_builder(&ca.pem()).with_client_auth_cert(vec![cert], key);
-        Arc::new(config.expect("key matches certificate"))
+        let read = |file| fs::read_to_string(file).expect("read certificate or key");
+        IssuedCert { cert: read(&self.cert), key: read(&self.key) }.client_config(ca)
     }
 }
 

@@ -35,7 +35,7 @@ impl Fixture {
         let token = format!("[[token]]\nname = \"ci\"\ntoken_hash = \"{hash}\"\nrole = \"read\"\n");
         let file = dir.path().join("auth.toml");
         std::fs::write(&file, format!("anonymous = \"{anonymous}\"\n{users}{token}")).unwrap();
-        let (authenticator, watcher) = Authenticator::from_file(file).unwrap();
+        let (authenticator, watcher) = Authenticator::from_file(file, None).unwrap();
         tokio::spawn(watcher.run());
         Self { authenticator, hash, dir }
     }
@@ -50,7 +50,10 @@ impl Fixture {
     }
 
     async fn role(&self, header: Vec<u8>) -> Result<Role, AuthError> {
-        self.authenticator.authenticate(Some(&header), FROM).await.map(|principal| principal.role)
+        self.authenticator
+            .authenticate(PresentedCredentials { authorization: Some(&header), ..Default::default() }, FROM)
+            .await
+            .map(|principal| principal.role)
     }
 
     /// `None` if the request has to wait.
@@ -174,10 +177,22 @@ async fn reload_retains_only_the_results_for_unchanged_hashes() {
 
 #[tokio::test(start_paused = true)]
 async fn only_requests_without_credentials_are_anonymous() {
-    let error = Fixture::new("none").authenticator.authenticate(None, FROM).await.err();
+    let error = Fixture::new("none")
+        .authenticator
+        .authenticate(PresentedCredentials { authorization: None, ..Default::default() }, FROM)
+        .await
+        .err();
     assert_eq!(error, Some(AuthError::MissingCredentials));
     let fixture = Fixture::new("read");
-    assert_eq!(fixture.authenticator.authenticate(None, FROM).await.unwrap().role, Role::Read);
+    assert_eq!(
+        fixture
+            .authenticator
+            .authenticate(PresentedCredentials { authorization: None, ..Default::default() }, FROM)
+            .await
+            .unwrap()
+            .role,
+        Role::Read
+    );
     assert_eq!(fixture.role(basic("eve", "wrong")).await, Err(AuthError::InvalidCredentials));
     assert_eq!(fixture.role(b"Digest x".to_vec()).await, Err(AuthError::MalformedCredentials));
 }

@@ -1,6 +1,6 @@
 //! Serves the dashboard's static assets, with headers that block third-party content and scripts.
 //!
-//! `GET /api/dashboard/sign-out?from=NAME`: makes the browser forget this user's password. Browsers discard
+//! `GET /api/dashboard/sign-out?from=NAME`: ends the session, or makes the browser forget the password. Browsers discard
 //! Basic credentials only after a 401, and then prompt for new ones.
 //!
 //! `GET /api/dashboard/events`: streams the node state once per second as server-sent events.
@@ -9,13 +9,14 @@
 //! buffering. Only `permissions` is per viewer: users limited to some applications get it on every change.
 
 use std::convert::Infallible;
+use std::future::ready;
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
-use axum::http::{Extensions, HeaderMap, HeaderName, HeaderValue, StatusCode, header};
-use futures_util::{Stream, stream};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use futures_util::{Stream, StreamExt, stream};
 use rs_registry_api::dashboard::{DashboardLink, Hello, NodeState, Permissions, Rates, Tick, Viewer};
 use rs_registry_core::eureka::accepts_gzip;
 use rs_registry_core::registry::{AppName, Registry, Status};
@@ -25,10 +26,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::auth::audit::Requester;
-use crate::auth::{Principal, Role};
+use crate::auth::{AuthVersion, IdentitySource, Principal, Role};
 use crate::dashboard::{Asset, CounterTotals, RateHistory, cluster_summary, inline_script_hash};
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary};
-use crate::http::admin::{cluster, probes};
+use crate::http::admin::{cluster, probes, sign_in};
 use crate::http::rejection::with_reason;
 use crate::http::request::{QueryParameters, joined_header};
 use crate::http::response::{
@@ -83,13 +84,16 @@ const SIGNED_OUT_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-regist
     <p><a href=\"../../\">Sign in again</a></p>";
 
 /// Returns 401 for the user who is signing out, and redirects any other user to the dashboard.
-pub(crate) fn sign_out(head: &Parts) -> HttpResponse {
+pub(crate) fn sign_out(state: &AppState, head: &Parts) -> HttpResponse {
     let from = QueryParameters::new(head.uri.query()).first("from");
     let principal = Requester::from_extensions(&head.extensions).principal;
-    if principal.is_some_and(|principal| from.as_deref() == Some(&*principal.name)) {
-        return unauthorized(&head.headers, SIGNED_OUT_PAGE);
+    match (principal.filter(|principal| from.as_deref() == Some(&*principal.name)), sign_in::accounts(head)) {
+        (Some(principal), Some(accounts)) if principal.source == IdentitySource::Session => {
+            sign_in::sign_out(state, accounts)
+        }
+        (Some(_), _) => unauthorized(&head.headers, SIGNED_OUT_PAGE),
+        (None, _) => redirect("../../"),
     }
-    redirect("../../")
 }
 
 /// Short enough that proxies do not treat the connection as idle.
@@ -120,7 +124,7 @@ pub async fn send_dashboard_events(state: Arc<AppState>) {
 }
 
 /// Responds with the current state, followed by one event per second.
-pub(crate) async fn stream_events(state: &Arc<AppState>, extensions: &Extensions) -> HttpResponse {
+pub(crate) async fn stream_events(state: &Arc<AppState>, head: &Parts) -> HttpResponse {
     let Ok(permit) = state.operators.dashboard_feed.permits.clone().try_acquire_owned() else {
         return with_header(
             with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), "too many open dashboards"),
@@ -129,13 +133,16 @@ pub(crate) async fn stream_events(state: &Arc<AppState>, extensions: &Extensions
         );
     };
     let latest = state.operators.dashboard_feed.latest.subscribe();
-    let requester = Requester::from_extensions(extensions);
-    let hello = hello(state, &requester, current_state(state).await);
+    let requester = Requester::from_extensions(&head.extensions);
+    let hello = hello(state, &requester, sign_in::accounts(head).is_some(), current_state(state).await);
     let limited = requester.principal.filter(|principal| principal.is_scoped());
     let permissions =
         limited.map(|principal| PermissionWatch { state: state.clone(), principal, last_sent: None });
     let mut response = text(StatusCode::OK, "text/event-stream", Bytes::new());
-    *response.body_mut() = Body::from_stream(events(Some(hello), latest, permissions, permit));
+    let version = head.extensions.get::<AuthVersion>().cloned();
+    let is_allowed = move |_: &_| ready(version.as_ref().is_none_or(AuthVersion::is_current));
+    *response.body_mut() =
+        Body::from_stream(events(Some(hello), latest, permissions, permit).take_while(is_allowed));
     let response =
         with_header(with_nosniff(response), header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     with_header(response, X_ACCEL_BUFFERING, HeaderValue::from_static("no"))
@@ -206,17 +213,23 @@ fn permissions(state: &AppState, principal: &Principal) -> Bytes {
     event("permissions", &Permissions { applications, shared_alerts: principal.may_write("*") })
 }
 
-fn hello(state: &AppState, requester: &Requester, node_state: Option<NodeState>) -> Bytes {
+fn hello(
+    state: &AppState,
+    requester: &Requester,
+    has_single_sign_on: bool,
+    node_state: Option<NodeState>,
+) -> Bytes {
     // With authentication disabled, every viewer is an admin.
     let role = requester.principal.as_ref().map_or(Role::Admin, |principal| principal.role);
     let name = requester.principal.as_ref().map(|principal| principal.name.to_string());
     let is_limited = requester.principal.as_ref().is_some_and(|principal| principal.is_scoped());
+    let has_session = requester.principal.as_ref().is_some_and(|it| it.source == IdentitySource::Session);
     let links = state.config.dashboard_links.iter();
     let hello = Hello {
         cluster_name: state.config.cluster_name.clone(),
         scheme: state.scheme().to_owned(),
         links: links.map(|link| DashboardLink { name: link.name.clone(), url: link.url.clone() }).collect(),
-        viewer: Viewer { name, may_write: role >= Role::Write, is_limited },
+        viewer: Viewer { name, may_write: role >= Role::Write, is_limited, has_single_sign_on, has_session },
         series: state.operators.dashboard_feed.series(),
         state: node_state,
     };

@@ -9,6 +9,7 @@ mod listings;
 mod metrics;
 mod probes;
 mod prometheus;
+mod sign_in;
 
 use std::borrow::Cow;
 use std::convert::identity;
@@ -76,8 +77,11 @@ pub(crate) async fn handle(
         }
         NodeAction::Watch => watchers::handle(state, &head).await,
         NodeAction::Prometheus => prometheus::handle(state, head.uri.query()).await,
-        NodeAction::DashboardEvents => dashboard::stream_events(state, &head.extensions).await,
-        NodeAction::SignOut => dashboard::sign_out(&head),
+        NodeAction::DashboardEvents => dashboard::stream_events(state, &head).await,
+        NodeAction::SignOut => dashboard::sign_out(state, &head),
+        NodeAction::SignIn => sign_in::sign_in(state, &head).await,
+        NodeAction::SignInCallback => sign_in::callback(state, &head).await,
+        NodeAction::WhoAmI => sign_in::whoami(&head),
         NodeAction::Drain => drain::drain_many(state, Request::from_parts(head, body)).await,
         NodeAction::Applications => {
             listings::list_applications(state, head.uri.query()).await.unwrap_or_else(identity)

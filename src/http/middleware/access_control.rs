@@ -1,23 +1,27 @@
 //! Admission checks that run before a handler: per-address rate limit, authentication, role and in-flight
 //! limit.
 
-use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
+use rs_registry_api::auth::AUTH_ERROR_HEADER;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::auth::audit::Requester;
-use crate::auth::{AuthError, AuthVersion, Authenticator, Principal, RateLimiter, Role, WriteAuthorizer};
-use crate::config::Config;
+use crate::auth::{
+    AuthError, AuthVersion, Authenticator, IdentitySource, PresentedCredentials, Principal, RateLimiter,
+    Role, WriteAuthorizer,
+};
+use crate::config::{BasePath, Config};
 use crate::http::rejection::{log_stream_rejection, with_reason};
 use crate::http::request::ConnectedClient;
-use crate::http::response::{HttpResponse, empty, text, unauthorized, with_header};
-use crate::http::route_table::EurekaAction;
+use crate::http::response::{HttpResponse, empty, redirect, text, unauthorized, with_header};
+use crate::http::route_table::{EurekaAction, NodeAction};
 use crate::http::routing::{Destination, RouteMatch};
+use crate::http::session::{PASSWORD_QUERY, SIGN_IN_PATH, session};
 
 /// Shown when the user cancels the browser's login prompt.
 const UNAUTHORIZED_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title>\
@@ -27,6 +31,7 @@ const UNAUTHORIZED_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-regi
 
 /// Fetch metadata header with which browsers mark a request as same-origin or cross-site.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 
 const RATE_LIMIT_REASON: &str = "client_requests_per_second is exceeded for this address";
 
@@ -36,6 +41,7 @@ pub struct AccessControl {
     authenticator: Option<Authenticator>,
     rate_limiter: Option<RateLimiter>,
     in_flight: Semaphore,
+    base_path: BasePath,
 }
 
 impl AccessControl {
@@ -43,7 +49,16 @@ impl AccessControl {
         let per_second = NonZeroU32::new(config.client_requests_per_second);
         let burst = NonZeroU32::new(config.client_burst);
         let rate_limiter = per_second.map(|rate| RateLimiter::new(rate, burst.unwrap_or(rate)));
-        Self { authenticator, rate_limiter, in_flight: Semaphore::new(config.max_requests_in_flight) }
+        Self {
+            authenticator,
+            rate_limiter,
+            in_flight: Semaphore::new(config.max_requests_in_flight),
+            base_path: config.http_base_path.clone(),
+        }
+    }
+
+    pub fn authenticator(&self) -> Option<&Authenticator> {
+        self.authenticator.as_ref()
     }
 
     /// Admits a request, or returns the rejection response. Hold the permit until the handler returns.
@@ -56,6 +71,9 @@ impl AccessControl {
         write_permissions: &WriteAuthorizer,
     ) -> Result<(Option<SemaphorePermit<'_>>, Requester), HttpResponse> {
         let from = client.from;
+        if let Some(authenticator) = self.authenticator.as_ref().filter(|_| target.needs_sign_in_options()) {
+            request.extensions_mut().insert(authenticator.accounts());
+        }
         let Some(required_role) = target.role() else {
             return Ok((None, Requester::default()));
         };
@@ -65,15 +83,23 @@ impl AccessControl {
         if required_role > Role::Read && is_cross_site(request.headers()) {
             return Err(with_reason(empty(StatusCode::FORBIDDEN), "cross-site write from a browser"));
         }
-        if target.is_watch()
-            && let Some(authenticator) = &self.authenticator
+        let version =
+            self.authenticator.as_ref().filter(|_| target.is_stream()).map(Authenticator::auth_version);
+        let principal = self.authenticate(request.headers(), client).await;
+        if target.destination == Destination::Node(NodeAction::Dashboard)
+            && request.uri().query() == Some(PASSWORD_QUERY)
         {
-            request.extensions_mut().insert(authenticator.auth_version());
+            return Err(match principal {
+                Ok(principal) if principal.as_ref().is_none_or(|it| it.source == IdentitySource::User) => {
+                    redirect("./")
+                }
+                _ => unauthorized(request.headers(), UNAUTHORIZED_PAGE),
+            });
         }
-        let principal = self
-            .authenticate(request.headers(), from)
-            .await
-            .map_err(|rejection| rejection_response(&rejection, request.headers()))?;
+        let principal = principal.map_err(|rejection| self.reject(&rejection, request.headers()))?;
+        if let Some((version, principal)) = version.zip(principal.as_ref()) {
+            request.extensions_mut().insert(version.for_principal(principal));
+        }
         if let Some(principal) = principal.as_ref().filter(|principal| principal.role < required_role) {
             let path = request.uri().path();
             let names = target.names(path).ok().filter(|_| target.application(path).is_some());
@@ -107,8 +133,9 @@ impl AccessControl {
     pub async fn admit_stream(
         &self,
         headers: &HeaderMap,
-        from: SocketAddr,
+        client: &ConnectedClient,
     ) -> Result<Option<AuthVersion>, AuthError> {
+        let from = client.from;
         if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
             log_stream_rejection(from, RATE_LIMIT_REASON);
             return Err(AuthError::RateLimited(wait));
@@ -116,8 +143,11 @@ impl AccessControl {
         // Subscribe before verifying credentials so that no later change is missed.
         let permissions = self.authenticator.as_ref().map(Authenticator::auth_version);
         // Every role has read access.
-        self.authenticate(headers, from).await.inspect_err(|error| log_stream_rejection(from, error))?;
-        Ok(permissions)
+        let principal = self
+            .authenticate(headers, client)
+            .await
+            .inspect_err(|error| log_stream_rejection(from, error))?;
+        Ok(permissions.zip(principal).map(|(version, principal)| version.for_principal(&principal)))
     }
 
     /// Reacquires an in-flight permit after a long poll. Waits instead of failing if the limit is reached.
@@ -128,13 +158,33 @@ impl AccessControl {
     async fn authenticate(
         &self,
         headers: &HeaderMap,
-        from: SocketAddr,
+        client: &ConnectedClient,
     ) -> Result<Option<Arc<Principal>>, AuthError> {
         let Some(authenticator) = &self.authenticator else {
             return Ok(None);
         };
-        let header = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
-        authenticator.authenticate(header, from.ip()).await.map(Some)
+        let authorization = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
+        let session = if authorization.is_none() { session(headers) } else { None };
+        let presented =
+            PresentedCredentials { authorization, session, certificate: client.certificate.as_deref() };
+        authenticator.authenticate(presented, client.from.ip()).await.map(Some)
+    }
+
+    /// With single sign-on, a browser is sent to the sign-in page instead of being prompted for a password.
+    fn reject(&self, rejection: &AuthError, headers: &HeaderMap) -> HttpResponse {
+        let mut response = rejection_response(rejection, headers);
+        let mode = headers.get(SEC_FETCH_MODE).filter(|_| !headers.contains_key(header::AUTHORIZATION));
+        let Some((mode, authenticator)) = mode.zip(self.authenticator.as_ref()) else { return response };
+        match authenticator.accounts().sign_in_options().next() {
+            Some(option) if mode == "navigate" => {
+                response = redirect(&(option.root_path(&self.base_path) + SIGN_IN_PATH))
+            }
+            Some(_) if response.status() == StatusCode::UNAUTHORIZED => {
+                response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            }
+            _ => {}
+        }
+        response
     }
 }
 
@@ -154,13 +204,27 @@ fn is_cross_site(headers: &HeaderMap) -> bool {
 }
 
 fn rejection_response(rejection: &AuthError, headers: &HeaderMap) -> HttpResponse {
-    let response = match rejection {
-        AuthError::MissingCredentials | AuthError::MalformedCredentials | AuthError::InvalidCredentials => {
-            unauthorized(headers, UNAUTHORIZED_PAGE)
+    let challenge = || unauthorized(headers, UNAUTHORIZED_PAGE);
+    let (mut response, code) = match rejection {
+        AuthError::MissingCredentials => (challenge(), "missing"),
+        AuthError::MalformedCredentials => (challenge(), "malformed"),
+        AuthError::InvalidCredentials | AuthError::Rejected(_) => (challenge(), "rejected"),
+        AuthError::NoGrant(_) => (empty(StatusCode::FORBIDDEN), "no_grant"),
+        AuthError::KeysUnavailable(_) => {
+            (retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO), "unavailable")
         }
-        AuthError::Busy => retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO),
-        AuthError::RateLimited(wait) => retry_after(StatusCode::TOO_MANY_REQUESTS, *wait),
+        AuthError::Busy => {
+            return with_reason(retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO), rejection);
+        }
+        AuthError::RateLimited(wait) => {
+            return with_reason(retry_after(StatusCode::TOO_MANY_REQUESTS, *wait), rejection);
+        }
     };
+    // The reason is a header, because clients parse the body of a renewal's response.
+    let reason = format!("{code}; {rejection}").replace(|it: char| it != ' ' && !it.is_ascii_graphic(), "?");
+    if let Ok(reason) = HeaderValue::try_from(reason) {
+        response.headers_mut().insert(AUTH_ERROR_HEADER, reason);
+    }
     with_reason(response, rejection)
 }
 

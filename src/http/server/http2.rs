@@ -103,7 +103,7 @@ pub(super) async fn serve(
     }
 
     let (input, flushes) = (InputTracker::new(client.connection), FlushTracker::default());
-    let client = ConnectedClient { from: client.from, connection: input.connection() };
+    let client = ConnectedClient { connection: input.connection(), ..client };
     let requests = Arc::new(Http2Requests::new(port.clone(), client, flushes.clone(), is_single_request));
     let stream = HookedStream { stream: lingering(stream), hook: flushes.clone() };
     let mut stream = HookedStream { stream, hook: input.clone() };

@@ -23,6 +23,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
+use crate::auth::ClientCertificate;
 use crate::config::{BasePath, Config};
 use crate::http::middleware::access_control::AccessControl;
 use crate::http::middleware::delivery::PendingDelivery;
@@ -162,12 +163,17 @@ impl ClientPort {
             }
         }
         let stream = ClientStream::new(stream);
-        let client = ConnectedClient { from, connection: stream.connection() };
+        let client = ConnectedClient { from, connection: stream.connection(), certificate: None };
         let Some(tls) = &self.tls else {
             return Some((with_write_timeout(stream), client));
         };
-        match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls.current()).accept(stream)).await {
-            Ok(Ok(stream)) => return Some((with_write_timeout(stream), client)),
+        match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls.current().server.clone()).accept(stream)).await
+        {
+            Ok(Ok(stream)) => {
+                let chain = stream.get_ref().1.peer_certificates();
+                let certificate = chain.map(|chain| Arc::new(ClientCertificate::new(chain.to_vec())));
+                return Some((with_write_timeout(stream), ConnectedClient { certificate, ..client }));
+            }
             Ok(Err(error)) if log_if_certificate_rejected(RemoteSide::Client, &error) => {}
             Ok(Err(error)) => {
                 tracing::debug!(

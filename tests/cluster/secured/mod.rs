@@ -6,6 +6,7 @@ mod certificate_warnings;
 mod client_tls;
 mod command_line;
 mod file_reads;
+mod identities;
 mod limits;
 mod peer_tls;
 mod permissions;

@@ -15,20 +15,21 @@ impl NamePattern {
 
     pub fn any_matches(patterns: &[Self], name: &str) -> bool {
         let name = name.to_uppercase();
-        patterns.iter().any(|pattern| pattern.matches_uppercase(&name))
+        patterns.iter().any(|pattern| matches_wildcard(&pattern.0, &name))
     }
+}
 
-    fn matches_uppercase(&self, name: &str) -> bool {
-        let Some((prefix, rest)) = self.0.split_once('*') else { return self.0 == name };
-        let Some(mut name) = name.strip_prefix(prefix) else { return false };
-        let (parts, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
-        for part in parts.split('*') {
-            // Taking the leftmost match leaves the most input for the remaining parts.
-            let Some((_, after)) = name.split_once(part) else { return false };
-            name = after;
-        }
-        name.ends_with(suffix)
+/// Whether `name` matches a case-sensitive pattern in which `*` matches any sequence of characters.
+pub fn matches_wildcard(pattern: &str, name: &str) -> bool {
+    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == name };
+    let Some(mut name) = name.strip_prefix(prefix) else { return false };
+    let (parts, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
+    for part in parts.split('*') {
+        // Taking the leftmost match leaves the most input for the remaining parts.
+        let Some((_, after)) = name.split_once(part) else { return false };
+        name = after;
     }
+    name.ends_with(suffix)
 }
 
 impl FromStr for NamePattern {

@@ -15,6 +15,7 @@ pub enum WarningKind {
     EurekaPeer,
     DeniedWrites,
     History,
+    IdentityProvider,
     /// An unrecognized kind from a node that runs a different version.
     Other,
 }
@@ -29,6 +30,7 @@ impl WarningKind {
             Self::EurekaPeer => "eureka_peer",
             Self::DeniedWrites => "denied_writes",
             Self::History => "history",
+            Self::IdentityProvider => "identity_provider",
             Self::Other => "other",
         }
     }
@@ -41,6 +43,7 @@ impl WarningKind {
             Self::EurekaPeer,
             Self::DeniedWrites,
             Self::History,
+            Self::IdentityProvider,
         ];
         known.into_iter().find(|kind| kind.as_str() == name).unwrap_or(Self::Other)
     }

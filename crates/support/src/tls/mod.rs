@@ -1,17 +1,18 @@
 //! TLS with hot-reloaded certificate and key files.
 //!
-//! A reload affects only new connections. If the new files are invalid, the previous certificates stay in
-//! use.
-//!
-//! The client port uses no client certificates: clients authenticate on each request.
+//! A reload affects only new connections, except that the client CA is checked with each request. If the new files are
+//! invalid, the previous certificates stay in use.
 
+mod clients;
 mod diagnosis;
 mod own_certificate;
 mod peers;
 mod pem;
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub use clients::{ClientCa, VerifiedCertificate};
 pub use diagnosis::{
     RemoteSide, describe_validity_error, is_plaintext_peer, is_tls, log_if_certificate_rejected, sniff,
     tls_error,
@@ -48,33 +49,65 @@ pub enum TlsError {
     KeyMismatch { cert_file: String, key_file: String, reason: String },
 }
 
-/// The hot-reloadable TLS configuration for client connections.
-pub type ClientTls = Watched<ServerConfig>;
+/// The client port's files.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientTlsFiles {
+    pub pair: CertKeyFiles,
+    pub client_ca_file: Option<PathBuf>,
+    /// Must trust none of the client CAs.
+    pub peer_ca_file: Option<PathBuf>,
+}
 
-/// Loads the certificate chain and key. Run the returned watcher to reload them when they change.
+#[derive(Debug)]
+pub struct ClientTlsConfigs {
+    pub server: Arc<ServerConfig>,
+    /// `None` if the node requests no client certificates.
+    pub client_ca: Option<Arc<ClientCa>>,
+}
+
+/// The hot-reloadable TLS configuration for client connections.
+pub type ClientTls = Watched<ClientTlsConfigs>;
+
+/// Loads the certificate chain, key and client CA. Run the returned watcher to reload them when they change.
 pub fn load_client_tls(
-    files: CertKeyFiles,
+    ClientTlsFiles { pair, client_ca_file, peer_ca_file }: ClientTlsFiles,
     metrics: Arc<Metrics>,
-) -> anyhow::Result<(ClientTls, FileWatcher<ServerConfig>)> {
-    let watched = vec![files.cert_file.clone(), files.key_file.clone()];
-    FileWatcher::new("client port certificates", watched, move |contents| match contents {
-        [certs, key] => {
-            let config = server_config(&files, certs, key)?;
-            let expires_at = chain_expiry(&certificates(&files.cert_file, certs)?);
-            metrics.certificates.set("clients", files.expiry(expires_at));
-            Ok(config)
+) -> anyhow::Result<(ClientTls, FileWatcher<ClientTlsConfigs>)> {
+    let ca_files: Vec<PathBuf> = [client_ca_file, peer_ca_file].into_iter().map_while(|file| file).collect();
+    let watched = [&[pair.cert_file.clone(), pair.key_file.clone()], &ca_files[..]].concat();
+    FileWatcher::new("client port certificates", watched, move |contents| {
+        let [certs, key, cas @ ..] = contents else {
+            anyhow::bail!("expected a certificate file and a key file")
+        };
+        let cas: Vec<(&Path, &[u8])> =
+            ca_files.iter().zip(cas).map(|(file, pem)| (&**file, &**pem)).collect();
+        if let [clients, peers] = cas[..] {
+            clients::check_separate_from_peers(clients, peers)?;
         }
-        _ => anyhow::bail!("expected a certificate file and a key file"),
+        let client_ca =
+            cas.first().map(|(file, pem)| ClientCa::parse(file, pem).map(Arc::new)).transpose()?;
+        let server = Arc::new(server_config(&pair, certs, key, client_ca.clone())?);
+        let expires_at = chain_expiry(&certificates(&pair.cert_file, certs)?);
+        metrics.certificates.set("clients", pair.expiry(expires_at));
+        Ok(ClientTlsConfigs { server, client_ca })
     })
 }
 
-fn server_config(files: &CertKeyFiles, certs: &[u8], key: &[u8]) -> anyhow::Result<ServerConfig> {
+fn server_config(
+    files: &CertKeyFiles,
+    certs: &[u8],
+    key: &[u8],
+    client_ca: Option<Arc<ClientCa>>,
+) -> anyhow::Result<ServerConfig> {
     let pair = files.parse(certs, key)?;
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_single_cert(pair.certs, pair.key)
-        .map_err(|error| files.mismatch(&error))?;
+    let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()?;
+    let builder = match client_ca {
+        Some(client_ca) => builder.with_client_cert_verifier(client_ca),
+        None => builder.with_no_client_auth(),
+    };
+    let mut config =
+        builder.with_single_cert(pair.certs, pair.key).map_err(|error| files.mismatch(&error))?;
     // ALPN follows server preference, so only HTTP/2-only clients, such as gRPC, negotiate HTTP/2.
     config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
     Ok(config)
@@ -95,8 +128,8 @@ mod tests {
         let authority = TestCa::new();
         let (one, other) = (authority.issue("localhost"), authority.issue("localhost"));
         let files = test_files();
-        assert!(server_config(&files, one.cert.as_bytes(), one.key.as_bytes()).is_ok());
-        let error = server_config(&files, one.cert.as_bytes(), other.key.as_bytes()).unwrap_err();
+        assert!(server_config(&files, one.cert.as_bytes(), one.key.as_bytes(), None).is_ok());
+        let error = server_config(&files, one.cert.as_bytes(), other.key.as_bytes(), None).unwrap_err();
         assert!(error.to_string().starts_with("cert.pem and key.pem do not match"), "{error}");
     }
 
@@ -104,9 +137,9 @@ mod tests {
     fn error_names_missing_certificate_or_key() {
         let issued = TestCa::new().issue("localhost");
         let files = test_files();
-        let error = server_config(&files, b"", issued.key.as_bytes()).unwrap_err();
+        let error = server_config(&files, b"", issued.key.as_bytes(), None).unwrap_err();
         assert!(error.to_string().starts_with("cert.pem has no certificate"), "{error}");
-        let error = server_config(&files, issued.cert.as_bytes(), b"").unwrap_err();
+        let error = server_config(&files, issued.cert.as_bytes(), b"", None).unwrap_err();
         assert!(error.to_string().starts_with("key.pem has no private key"), "{error}");
     }
 }

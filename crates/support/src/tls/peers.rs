@@ -8,6 +8,7 @@ use rustls::crypto::ring;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
+use super::clients::check_separate_from_peers;
 use super::diagnosis::describe_validity_error;
 use super::own_certificate::{ca_expiry, chain_expiry, verify_as_peer};
 use super::pem::{CertKeyFiles, certificates};
@@ -28,6 +29,8 @@ pub type PeerTls = Watched<PeerTlsConfigs>;
 pub struct PeerTlsFiles {
     pub pair: CertKeyFiles,
     pub ca_file: PathBuf,
+    /// `ca_file` must trust none of these CAs.
+    pub client_ca_file: Option<PathBuf>,
 }
 
 /// Loads the certificate chain, key and CA. Logs an error if peers connecting to `peer_addr` would reject the
@@ -37,9 +40,13 @@ pub fn load_peer_tls(
     peer_addr: String,
     metrics: Arc<Metrics>,
 ) -> anyhow::Result<(PeerTls, FileWatcher<PeerTlsConfigs>)> {
-    let watched = vec![files.pair.cert_file.clone(), files.pair.key_file.clone(), files.ca_file.clone()];
+    let mut watched = vec![files.pair.cert_file.clone(), files.pair.key_file.clone(), files.ca_file.clone()];
+    watched.extend(files.client_ca_file.clone());
     FileWatcher::new("peer certificates", watched, move |contents| match contents {
-        [certs, key, ca_certs] => {
+        [certs, key, ca_certs, client_cas @ ..] => {
+            if let Some((file, pem)) = files.client_ca_file.as_deref().zip(client_cas.first()) {
+                check_separate_from_peers((file, pem), (&files.ca_file, ca_certs))?;
+            }
             let configs = tls_configs(&files, certs, key, ca_certs)?;
             check_own_certificate(&files, certs, ca_certs, &peer_addr, &metrics)?;
             Ok(configs)
@@ -131,7 +138,7 @@ mod tests {
         let authority = TestCa::new();
         let issued = authority.issue("node");
         let pair = CertKeyFiles { cert_file: "cert.pem".into(), key_file: "key.pem".into() };
-        let files = PeerTlsFiles { pair, ca_file: "ca.pem".into() };
+        let files = PeerTlsFiles { pair, ca_file: "ca.pem".into(), client_ca_file: None };
         let (cert, key, ca) = (issued.cert.as_bytes(), issued.key.as_bytes(), authority.pem());
         assert!(tls_configs(&files, cert, key, ca.as_bytes()).is_ok());
         let error = tls_configs(&files, cert, key, b"").unwrap_err();

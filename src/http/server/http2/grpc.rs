@@ -1,6 +1,5 @@
 //! Admits the gRPC streams of applications and Envoy proxies, and passes them to [xDS](crate::xds).
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::http::{Request, Response, Uri, header};
@@ -12,6 +11,7 @@ use tower::Service;
 use crate::auth::AuthError;
 use crate::http::middleware::access_control::AccessControl;
 use crate::http::rejection::log_stream_rejection;
+use crate::http::request::ConnectedClient;
 use crate::xds::{XdsCaller, XdsServer, ads_method_for};
 
 pub(super) fn is_grpc(request: &Request<Incoming>) -> bool {
@@ -29,11 +29,11 @@ impl GrpcHandler {
     pub(super) async fn handle(
         &self,
         mut request: Request<Incoming>,
-        from: SocketAddr,
+        client: &ConnectedClient,
         on_stream_limit: impl FnOnce(),
     ) -> Response<Body> {
-        let wildcard_method = ads_method_for(request.uri().path());
-        let caller = match self.access_control.admit_stream(request.headers(), from).await {
+        let (wildcard_method, from) = (ads_method_for(request.uri().path()), client.from);
+        let caller = match self.access_control.admit_stream(request.headers(), client).await {
             Ok(permissions) => {
                 XdsCaller { address: from.ip(), permissions, is_non_ads: wildcard_method.is_some() }
             }
@@ -60,6 +60,9 @@ fn status(rejection: &AuthError) -> Status {
                 "send the credentials of a user or token with the read role in the authorization metadata",
             )
         }
+        AuthError::Rejected(reason) => Status::unauthenticated(reason),
+        AuthError::NoGrant(reason) => Status::permission_denied(reason),
+        AuthError::KeysUnavailable(reason) => Status::unavailable(reason),
         AuthError::Busy => Status::unavailable("too many concurrent authentication attempts; retry later"),
         AuthError::RateLimited(wait) => {
             Status::resource_exhausted(format!("too many requests from this address; retry in {wait:?}"))

@@ -106,7 +106,7 @@ impl Http2Requests {
             return Status::unavailable(reason).into_http();
         }
         lock(&self.state).usage.has_grpc = true;
-        self.port.http2.grpc.handle(request, self.client.from, go_away).await
+        self.port.http2.grpc.handle(request, &self.client, go_away).await
     }
 
     fn admit(&self) -> Result<Arc<OpenStream>, &'static str> {

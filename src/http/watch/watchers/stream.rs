@@ -77,11 +77,12 @@ pub(crate) fn events(state: &Arc<AppState>, request: WatchRequest) -> EventStrea
 impl StreamWatcher {
     async fn next(&mut self) -> Option<Bytes> {
         loop {
-            if let Some(event) = self.ready.pop_front() {
+            let is_allowed = self.request.is_allowed();
+            if let Some(event) = self.ready.pop_front().filter(|_| is_allowed) {
                 return Some(event);
             }
             let is_finished = matches!(self.phase, StreamPhase::Finished);
-            if !is_finished && (self.state.serving.is_stopping() || !self.request.is_allowed()) {
+            if !is_finished && (self.state.serving.is_stopping() || !is_allowed) {
                 self.phase = StreamPhase::Finished;
                 return Some(frames::retry(reconnect_jitter_ms()));
             }

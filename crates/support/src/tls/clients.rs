@@ -1,0 +1,235 @@
+//! Client certificates on the client port.
+//!
+//! The handshake only proves that the client holds the certificate's key. The chain is verified when a request relies
+//! on it, so that a changed CA applies to open connections, a bad certificate does not lock out a password user, and
+//! the client can be told why it was rejected.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::bail;
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::ring;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use yasna::models::TaggedDerValue;
+use yasna::{ASN1Result, Tag};
+
+use super::own_certificate::{chain_expiry, describe_expired};
+use super::parse_roots;
+use super::pem::certificates;
+
+/// The CAs of `tls_client_ca_file`.
+#[derive(Debug)]
+pub struct ClientCa(Arc<dyn ClientCertVerifier>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VerifiedCertificate {
+    /// The URI and DNS SANs, the latter in lowercase; or the CNs of a certificate without SANs.
+    pub names: Vec<String>,
+    /// Seconds since the Unix epoch.
+    pub expires_at: Option<u64>,
+}
+
+impl ClientCa {
+    pub(super) fn parse(file: &Path, contents: &[u8]) -> anyhow::Result<Self> {
+        let (roots, provider) = (parse_roots(file, contents)?, ring::default_provider());
+        Ok(Self(WebPkiClientVerifier::builder_with_provider(roots.into(), provider.into()).build()?))
+    }
+
+    /// The error completes the sentence "the client certificate …".
+    pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<VerifiedCertificate, String> {
+        let (leaf, intermediates) = chain.split_first().ok_or("is missing")?;
+        self.0.verify_client_cert(leaf, intermediates, UnixTime::now()).map_err(describe)?;
+        let names = CertificateFields::parse(leaf).and_then(|fields| fields.names());
+        let names = names.map_err(|_| "has names that cannot be parsed")?;
+        Ok(VerifiedCertificate { names, expires_at: chain_expiry(chain) })
+    }
+}
+
+fn describe(error: Error) -> String {
+    use CertificateError as Problem;
+    match error {
+        Error::InvalidCertificate(Problem::ExpiredContext { not_after, .. }) => {
+            describe_expired(std::time::Duration::from_secs(not_after.as_secs())) + "; renew it"
+        }
+        Error::InvalidCertificate(Problem::NotValidYetContext { .. }) => {
+            "is not valid yet; check the clocks".to_owned()
+        }
+        Error::InvalidCertificate(Problem::UnknownIssuer | Problem::BadSignature) => {
+            "is not from a CA in tls_client_ca_file; add its CA, or send its intermediates".to_owned()
+        }
+        Error::InvalidCertificate(Problem::InvalidPurposeContext { .. }) => {
+            "does not allow client authentication; issue it with the clientAuth key usage".to_owned()
+        }
+        other => format!("is invalid: {other}"),
+    }
+}
+
+/// Requests a certificate, and accepts any or none. See the module's description.
+impl ClientCertVerifier for ClientCa {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}
+
+/// Fails if the peer port would accept the certificates of a client CA: that is a peer CA, or was issued by one.
+pub(super) fn check_separate_from_peers(
+    clients: (&Path, &[u8]),
+    peers: (&Path, &[u8]),
+) -> anyhow::Result<()> {
+    let peer_roots = parse_roots(peers.0, peers.1)?;
+    let verifier = ClientCa::parse(peers.0, peers.1)?;
+    let client_roots = parse_roots(clients.0, clients.1)?;
+    let has_same_key = client_roots.roots.iter().any(|client| {
+        peer_roots.roots.iter().any(|peer| peer.subject_public_key_info == client.subject_public_key_info)
+    });
+    // Names suffice for a CA that is not self-signed. A self-signed one may merely have the same name.
+    let is_issued_by_peers = |ca: &CertificateDer<'_>| {
+        CertificateFields::parse(ca).is_ok_and(|CertificateFields { issuer, subject, .. }| {
+            issuer != subject && verifier.root_hint_subjects().iter().any(|peer| peer.as_ref() == issuer)
+        })
+    };
+    if has_same_key || certificates(clients.0, clients.1)?.iter().any(is_issued_by_peers) {
+        bail!(
+            "tls_client_ca_file {} has a CA that peer_tls_ca_file {} also trusts, so every client certificate would \
+             grant full access through the peer port; use a dedicated CA for peers",
+            clients.0.display(),
+            peers.0.display()
+        );
+    }
+    Ok(())
+}
+
+const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
+const SUBJECT_ALT_NAME: [u64; 4] = [2, 5, 29, 17];
+const DNS_NAME_TAG: u64 = 2;
+const URI_TAG: u64 = 6;
+const EXTENSIONS_TAG: u64 = 3;
+
+/// The DER encoding of the parts of a certificate that rustls does not expose; see RFC 5280, section 4.1.
+struct CertificateFields {
+    issuer: Vec<u8>,
+    subject: Vec<u8>,
+    extensions: Option<Vec<u8>>,
+}
+
+/// Splits a DER sequence into the encodings of its elements.
+fn elements(sequence: &[u8]) -> ASN1Result<Vec<Vec<u8>>> {
+    yasna::parse_der(sequence, |reader| reader.collect_sequence_of(|element| element.read_der()))
+}
+
+fn tagged(der: &[u8]) -> ASN1Result<TaggedDerValue> {
+    yasna::parse_der(der, |reader| reader.read_tagged_der())
+}
+
+fn is_oid(der: &[u8], expected: &[u64]) -> bool {
+    yasna::parse_der(der, |reader| reader.read_oid()).is_ok_and(|oid| oid.components() == expected)
+}
+
+impl CertificateFields {
+    fn parse(certificate: &[u8]) -> ASN1Result<Self> {
+        let fields = elements(elements(certificate)?.first().map_or(&[], Vec::as_slice))?;
+        let [_version, _serial, _algorithm, issuer, _validity, subject, _key, optional @ ..] = &fields[..]
+        else {
+            return Err(yasna::ASN1Error::new(yasna::ASN1ErrorKind::Invalid));
+        };
+        let extensions = optional.last().map(|der| tagged(der)).transpose()?;
+        let extensions = extensions.filter(|it| it.tag() == Tag::context(EXTENSIONS_TAG));
+        Ok(Self {
+            issuer: issuer.clone(),
+            subject: subject.clone(),
+            extensions: extensions.map(|it| it.value().to_vec()),
+        })
+    }
+
+    fn names(&self) -> ASN1Result<Vec<String>> {
+        let text = |value: &TaggedDerValue| String::from_utf8(value.value().to_vec()).ok();
+        // Only a URI may look like one, so that no other name matches a URI pattern.
+        let plain_text = |value: &TaggedDerValue| text(value).filter(|name| !name.contains("://"));
+        let mut names = Vec::new();
+        for extension in self.extensions.as_deref().map(elements).transpose()?.unwrap_or_default() {
+            if let [id, .., value] = &elements(&extension)?[..]
+                && is_oid(id, &SUBJECT_ALT_NAME)
+            {
+                for name in elements(tagged(value)?.value())? {
+                    let name = tagged(&name)?;
+                    names.extend(match name.tag().tag_number {
+                        DNS_NAME_TAG => plain_text(&name).map(|name| name.to_ascii_lowercase()),
+                        URI_TAG => text(&name).filter(|name| name.contains(':')),
+                        _ => None,
+                    });
+                }
+                return Ok(names);
+            }
+        }
+        for part in elements(&self.subject)? {
+            for attribute in yasna::parse_ber(&part, |reader| reader.collect_set_of(|it| it.read_der()))? {
+                if let [id, value] = &elements(&attribute)?[..]
+                    && is_oid(id, &COMMON_NAME)
+                {
+                    names.extend(plain_text(&tagged(value)?));
+                }
+            }
+        }
+        Ok(names)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rs_registry_testkit::test_ca::TestCa;
+
+    use super::*;
+
+    #[test]
+    fn a_client_ca_must_not_be_trusted_by_peers() {
+        let (peers, other) = (TestCa::new(), TestCa::new());
+        let check = |clients: String| {
+            check_separate_from_peers(
+                (Path::new("c"), clients.as_bytes()),
+                (Path::new("p"), peers.pem().as_bytes()),
+            )
+        };
+        assert!(check(other.pem()).is_ok());
+        assert!(check(other.pem() + &peers.pem()).is_err());
+        assert!(check(peers.intermediate().pem()).is_err());
+    }
+}

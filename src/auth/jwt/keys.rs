@@ -1,0 +1,106 @@
+//! An issuer's public keys, and the signature algorithms. jsonwebtoken's own backends would add a second cryptography
+//! library, so it verifies through ring. There is deliberately no HMAC.
+
+use anyhow::{Context, ensure};
+use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::jwk::{Jwk, KeyOperations, PublicKeyUse};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Header};
+use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
+use serde::Deserialize;
+
+/// A token without a key ID is tried with every key.
+const MAX_KEYS: usize = 100;
+
+#[derive(Debug)]
+pub(in crate::auth) struct KeySet(Vec<(Jwk, DecodingKey)>);
+
+impl KeySet {
+    /// Parses a JWKS document, and skips the keys that cannot verify signatures.
+    pub(in crate::auth) fn parse(json: &str) -> anyhow::Result<Self> {
+        #[derive(Deserialize)]
+        struct Document {
+            keys: Vec<serde_json::Value>,
+        }
+        // This fails only if it is already installed.
+        PROVIDER.install_default().ok();
+        // The parser's error could quote a private key.
+        let document: Document =
+            serde_json::from_str(json).ok().context("not a JWKS document with a list of keys")?;
+        let usable = |key| {
+            let jwk: Jwk = serde_json::from_value(key).ok()?;
+            let key = DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
+            let is_for_signatures = matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature))
+                && jwk.common.key_operations.as_ref().is_none_or(|it| it.contains(&KeyOperations::Verify));
+            is_for_signatures.then_some((jwk, key))
+        };
+        let keys: Vec<_> = document.keys.into_iter().filter_map(usable).collect();
+        ensure!(
+            (1..=MAX_KEYS).contains(&keys.len()),
+            "expected 1 to {MAX_KEYS} RSA, EC or Ed25519 signing keys"
+        );
+        Ok(Self(keys))
+    }
+
+    /// The keys that may have signed a token. A key that names its algorithm is used with no other.
+    pub(super) fn candidates(&self, header: &Header) -> Vec<&DecodingKey> {
+        let fits = |(jwk, key): &&(Jwk, DecodingKey)| {
+            key.family() == header.alg.family()
+                && jwk
+                    .common
+                    .key_algorithm
+                    .is_none_or(|own| Algorithm::try_from(own).is_ok_and(|it| it == header.alg))
+                && header
+                    .kid
+                    .as_ref()
+                    .zip(jwk.common.key_id.as_ref())
+                    .is_none_or(|(wanted, own)| wanted == own)
+        };
+        self.0.iter().filter(fits).map(|(_, key)| key).collect()
+    }
+}
+
+static PROVIDER: CryptoProvider = CryptoProvider {
+    signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
+    verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier(*algorithm, key.clone()))),
+    key_utils: KeyUtils::new_unimplemented(),
+};
+
+struct RingVerifier(Algorithm, DecodingKey);
+
+impl JwtVerifier for RingVerifier {
+    fn algorithm(&self) -> Algorithm {
+        self.0
+    }
+}
+
+impl signature::Verifier<Vec<u8>> for RingVerifier {
+    fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
+        let result = match self.1.kind() {
+            DecodingKeyKind::RsaModulusExponent { n, e } => {
+                let parameters = match self.0 {
+                    Algorithm::RS256 => &algorithms::RSA_PKCS1_2048_8192_SHA256,
+                    Algorithm::RS384 => &algorithms::RSA_PKCS1_2048_8192_SHA384,
+                    Algorithm::RS512 => &algorithms::RSA_PKCS1_2048_8192_SHA512,
+                    Algorithm::PS256 => &algorithms::RSA_PSS_2048_8192_SHA256,
+                    Algorithm::PS384 => &algorithms::RSA_PSS_2048_8192_SHA384,
+                    Algorithm::PS512 => &algorithms::RSA_PSS_2048_8192_SHA512,
+                    _ => return Err(signature::Error::new()),
+                };
+                // Some Java providers publish the modulus with a sign byte.
+                let n = n.strip_prefix(&[0]).unwrap_or(n);
+                RsaPublicKeyComponents { n, e: e.as_slice() }.verify(parameters, message, signature)
+            }
+            DecodingKeyKind::SecretOrDer(key) => {
+                let algorithm: &dyn algorithms::VerificationAlgorithm = match self.0 {
+                    Algorithm::ES256 => &algorithms::ECDSA_P256_SHA256_FIXED,
+                    Algorithm::ES384 => &algorithms::ECDSA_P384_SHA384_FIXED,
+                    Algorithm::EdDSA => &algorithms::ED25519,
+                    _ => return Err(signature::Error::new()),
+                };
+                UnparsedPublicKey::new(algorithm, key).verify(message, signature)
+            }
+        };
+        result.map_err(|_| signature::Error::new())
+    }
+}

@@ -1,0 +1,250 @@
+//! Client certificates and JWTs on real nodes. `tests/identity/` has single sign-on, with a real provider.
+
+use std::io::Write;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+use std::{fs, thread};
+
+use rs_registry_testkit::test_ca::{CertFiles, IssuedCert, TestCa, tls_client_config};
+use rs_registry_testkit::test_issuer::{TestIssuer, epoch_secs};
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
+use rs_registry_testkit::{Cluster, Connection, Credentials, Document, Request, Response, TestDir, until};
+use serde_json::{Value, json};
+
+use crate::webhooks::read_request;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const ORDERS: &str = "spiffe://example.org/ns/shop/sa/orders";
+const RULES: &str = "[[certificate]]\nmatch = \"spiffe://example.org/ns/shop/*\"\nrole = \"write\"\n\
+    applications = [\"ORDERS\"]\n[[certificate]]\nmatch = \"*.ops.example\"\nrole = \"read\"\n";
+
+/// The identity as one line, or the status and the reason.
+fn outcome(response: &Response) -> String {
+    if response.status != 200 {
+        return format!(
+            "{} {}",
+            response.status,
+            response.header("x-registry-auth-error").unwrap_or_default()
+        );
+    }
+    let identity = response.value();
+    ["source", "name", "role"].map(|name| identity[name].as_str().unwrap().to_owned()).join(" ")
+}
+
+fn whoami(addr: SocketAddr, credentials: &Credentials) -> String {
+    outcome(&Request::get("/api/whoami").with(credentials).expect(addr))
+}
+
+fn until_starts_with(expected: &str, mut probe: impl FnMut() -> String) {
+    until(expected, || {
+        let found = probe();
+        found.starts_with(expected).then_some(()).ok_or(found)
+    });
+}
+
+/// One unstarted node with the users of [`write_auth_file`], followed by `entries`.
+fn configure(entries: impl FnOnce(&Cluster) -> String) -> Cluster {
+    let mut cluster = Cluster::configure_in(TestDir::temporary(), 1, |_| {});
+    let file = cluster.scratch("auth.toml");
+    write_auth_file(&file, PASSWORD);
+    fs::write(&file, fs::read_to_string(&file).unwrap() + &entries(&cluster)).unwrap();
+    enable_auth(&mut cluster.nodes[0].spec, &file);
+    cluster
+}
+
+/// Returns the node with its own CA, which is also the peers' CA, and the clients' CA.
+fn start_with_client_ca() -> (Cluster, TestCa, TestCa) {
+    let (mut cluster, own_ca, client_ca) = (configure(|_| RULES.to_owned()), TestCa::new(), TestCa::new());
+    let files = CertFiles::issue(&own_ca, &cluster.scratch(""), "node");
+    let mut flags = [
+        files.flags("--tls-cert-file", "--tls-key-file"),
+        files.flags("--peer-tls-cert-file", "--peer-tls-key-file"),
+    ]
+    .concat();
+    for (flag, ca) in [("tls-client-ca-file", &client_ca), ("peer-tls-ca-file", &own_ca)] {
+        fs::write(cluster.scratch(flag), ca.pem()).unwrap();
+        flags.push(format!("--{flag}={}", cluster.scratch(flag).display()));
+    }
+    let spec = &mut cluster.nodes[0].spec;
+    spec.extra_flags.extend(flags);
+    spec.credentials.tls = Some(tls_client_config(&own_ca));
+    cluster.start_nodes();
+    (cluster, own_ca, client_ca)
+}
+
+#[test]
+fn certificates_are_identified_or_rejected_with_a_reason() {
+    let (cluster, own_ca, ca) = start_with_client_ca();
+    let addr = cluster.addrs()[0];
+    let presenting =
+        |cert: &IssuedCert| Credentials { authorization: None, tls: Some(cert.client_config(&own_ca)) };
+    let orders = ca.issue_client("x", &["other.example", ORDERS], None);
+    let expired = ca.issue_client("x", &[ORDERS], Some(SystemTime::now() - Duration::from_secs(60)));
+    let intermediate = ca.intermediate();
+    let mut chained = intermediate.issue_client("x", &["b.ops.example"], None);
+    chained.cert += &intermediate.pem();
+    for (cert, expected) in [
+        (&orders, format!("certificate {ORDERS} write").as_str()),
+        (&ca.issue_client("x", &["A.ops.example"], None), "certificate a.ops.example read"),
+        (&ca.issue_client("cn.ops.example", &[], None), "certificate cn.ops.example read"),
+        (&chained, "certificate b.ops.example read"),
+        (&ca.issue_client("cn.ops.example", &["other.example"], None), "403 no_grant; no [[certificate]]"),
+        (&ca.issue_client(ORDERS, &[], None), "403 no_grant"),
+        (&ca.issue_client("x", &["spiffe://example.org/ns/SHOP/a"], None), "403 no_grant"),
+        (&expired, "401 rejected; the client certificate expired on"),
+        (
+            &TestCa::new().issue_client("x", &[ORDERS], None),
+            "401 rejected; the client certificate is not from a CA",
+        ),
+        (&own_ca.issue_client("x", &[ORDERS], None), "401 rejected; the client certificate is not from a CA"),
+    ] {
+        let found = whoami(addr, &presenting(cert));
+        assert!(found.starts_with(expected), "{expected}: {found}");
+    }
+    let without = Credentials { authorization: None, tls: Some(tls_client_config(&own_ca)) };
+    assert!(whoami(addr, &without).starts_with("401 missing"));
+    assert_eq!(Request::get("/readyz").with(&without).expect(addr).status, 200);
+    // The header takes precedence, whether it or the certificate is wrong.
+    for (cert, password, expected) in
+        [(&expired, PASSWORD, "user reader read"), (&orders, "wrong", "401 rejected")]
+    {
+        let credentials = Credentials { tls: presenting(cert).tls, ..basic("reader", password) };
+        assert!(whoami(addr, &credentials).starts_with(expected), "{expected}");
+    }
+
+    Document::new("ORDERS", "1").register().with(&presenting(&orders)).expect_eventually(addr, 204);
+    assert_eq!(Document::new("BILLING", "1").register().with(&presenting(&orders)).expect(addr).status, 403);
+    let changes = Request::get("/api/changes?app=ORDERS").with(&presenting(&orders)).expect(addr).value();
+    assert_eq!(changes["changes"][0]["who"], ORDERS);
+    for line in
+        [&format!("\"message\":\"write\",\"who\":\"{ORDERS}\""), "identity accepted", "identity rejected"]
+    {
+        cluster.nodes[0].wait_for_log(line);
+    }
+    let peer = Connection::open_tls(cluster.nodes[0].spec.peer, TIMEOUT, &orders.client_config(&own_ca));
+    assert!(peer.and_then(|mut it| it.receive("GET")).is_err());
+    cluster.nodes[0].wait_for_log("rejected connection on the peer port");
+}
+
+#[test]
+fn auth_file_and_ca_changes_apply_to_open_connections() {
+    let (mut cluster, own_ca, ca) = start_with_client_ca();
+    let (addr, tls) = (cluster.addrs()[0], ca.issue_client("x", &[ORDERS], None).client_config(&own_ca));
+    let mut connection = Connection::open_tls(addr, TIMEOUT, &tls).unwrap();
+    let mut request = || {
+        connection.send(&Request::get("/api/whoami").bytes(addr)).unwrap();
+        outcome(&connection.receive("GET").unwrap())
+    };
+    assert_eq!(request(), format!("certificate {ORDERS} write"));
+    let auth_file = cluster.scratch("auth.toml");
+    let renamed = fs::read_to_string(&auth_file).unwrap().replace("ns/shop", "ns/other");
+    fs::write(&auth_file, renamed).unwrap();
+    until_starts_with("403 no_grant", &mut request);
+    fs::write(cluster.scratch("tls-client-ca-file"), TestCa::new().pem()).unwrap();
+    until_starts_with("401 rejected", &mut request);
+
+    // Neither a reload nor a restart accepts a CA that would open the peer port to clients.
+    fs::write(cluster.scratch("tls-client-ca-file"), own_ca.pem()).unwrap();
+    let node = &mut cluster.nodes[0];
+    node.wait_for_log("use a dedicated CA for peers");
+    node.kill();
+    let output = node.spec.command().output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("use a dedicated CA for peers"), "{output:?}");
+}
+
+#[test]
+fn streams_end_when_their_token_expires() {
+    let issuer = TestIssuer::new("kubernetes/serviceaccount");
+    let mut cluster = configure(|cluster| issuer.auth_entry(&cluster.scratch("")));
+    cluster.start_nodes();
+    let (addr, expires) = (cluster.addrs()[0], epoch_secs() + 5);
+    let token = bearer(&issuer.token(json!({"exp": expires})));
+    thread::scope(|scope| {
+        for path in ["/api/watch", "/api/dashboard/events"] {
+            let request =
+                Request::get(path).header("Accept", "text/event-stream").with(&token).read_timeout(TIMEOUT);
+            scope.spawn(move || {
+                assert_eq!(request.expect(addr).status, 200, "{path}");
+                assert!((expires..expires + 30).contains(&epoch_secs()), "{path}");
+            });
+        }
+    });
+    assert!(whoami(addr, &token).starts_with("401 rejected; the token expired"));
+}
+
+/// Serves a discovery document and keys, or a 503 while `jwks` is null.
+struct MockProvider {
+    url: String,
+    jwks: Arc<Mutex<Value>>,
+    requests: Arc<AtomicUsize>,
+}
+
+impl MockProvider {
+    fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let provider = Self { url: url.clone(), jwks: Arc::default(), requests: Arc::default() };
+        let (jwks, requests) = (provider.jwks.clone(), provider.requests.clone());
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let (head, _) = read_request(&stream);
+                let (jwks, is_for_keys) = (jwks.lock().unwrap().clone(), head.contains(" /keys "));
+                requests.fetch_add(usize::from(!is_for_keys), Ordering::Relaxed);
+                let status = if jwks.is_null() { 503 } else { 200 };
+                let body = if is_for_keys {
+                    jwks
+                } else {
+                    json!({"issuer": url, "jwks_uri": format!("{url}/keys")})
+                };
+                let length = body.to_string().len();
+                drop(write!(
+                    stream,
+                    "HTTP/1.1 {status} -\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+                ));
+            }
+        });
+        provider
+    }
+}
+
+#[test]
+fn keys_rotate_and_outlast_a_provider_outage() {
+    let provider = MockProvider::start();
+    let [old, new] = [(); 2].map(|()| TestIssuer::new(&provider.url));
+    *provider.jwks.lock().unwrap() = old.jwks();
+    let mut cluster = configure(|_| old.auth_entry_with(""));
+    cluster.start_nodes();
+    let (addr, admin) = (cluster.addrs()[0], cluster.nodes[0].spec.credentials.clone());
+    let signed_by = |issuer: &TestIssuer| whoami(addr, &bearer(&issuer.token(json!({}))));
+    until_starts_with("jwt ann@example.org write", || signed_by(&old));
+
+    let (started, before) = (epoch_secs(), provider.requests.load(Ordering::Relaxed));
+    (0..50)
+        .for_each(|_| assert!(signed_by(&new).starts_with("401 rejected; the token is signed with a key")));
+    *provider.jwks.lock().unwrap() = new.jwks();
+    until_starts_with("jwt", || signed_by(&new));
+    let refreshes = provider.requests.load(Ordering::Relaxed) - before;
+    assert!(refreshes as i64 <= 1 + (epoch_secs() - started + 1) / 10, "{refreshes}");
+    assert!(signed_by(&old).starts_with("401"));
+    until("the new key is cached", || {
+        let mut files = fs::read_dir(cluster.nodes[0].spec.data_dir.join("issuers")).unwrap().flatten();
+        let has_key = |path| fs::read_to_string(path).is_ok_and(|it| it.contains(&new.key_id));
+        files
+            .any(|it| it.path().extension().unwrap() == "json" && has_key(it.path()))
+            .then_some(())
+            .ok_or(String::new())
+    });
+
+    *provider.jwks.lock().unwrap() = Value::Null;
+    cluster.nodes[0].restart();
+    assert_eq!(signed_by(&new), "jwt ann@example.org write");
+    let has_alert = || {
+        let alerts = Request::get("/api/alerts").with(&admin).expect(addr).text();
+        alerts.contains("identity_provider_unreachable").to_string()
+    };
+    until_starts_with("true", has_alert);
+    *provider.jwks.lock().unwrap() = new.jwks();
+    until_starts_with("false", has_alert);
+}
