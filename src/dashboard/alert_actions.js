@@ -5,7 +5,7 @@ import { element } from "./elements.js";
 import { plural } from "./format.js";
 import { KeptTexts } from "./kept_texts.js";
 import { send } from "./override.js";
-import { alertDenial } from "./permissions.js";
+import { alertDenial, writeDenial } from "./permissions.js";
 import { Progress } from "./progress.js";
 import { DURATIONS, MAX_REASON_LENGTH, asCommand, choice, question } from "./question.js";
 
@@ -88,6 +88,43 @@ export function toggleSilence(alert) {
       return post(alert, "silence", { duration: duration.value, reason: reason.value.trim() });
     },
   });
+}
+
+/**
+ * Silences all alerts of an application, including those that are not firing yet.
+ * @param {string[]} applications The names to suggest.
+ * @param {() => void} onDone
+ */
+export function createSilence(applications, onDone) {
+  const application = input({ id: "confirm-application", autocomplete: "off", spellcheck: false });
+  const suggestions = element("datalist", { id: "confirm-applications" }, ...applications.toSorted().map((value) => element("option", { value })));
+  application.setAttribute("list", suggestions.id);
+  const duration = choice("confirm-duration", DURATIONS, DEFAULT_SILENCE);
+  const reason = input({ id: "confirm-reason", maxLength: MAX_REASON_LENGTH, autocomplete: "off", autofocus: false });
+  const app = () => application.value.trim().toUpperCase();
+  const equivalent = new Copyable();
+  const showCommand = () => equivalent.show(command("silence", `all ${app()}`, "--for", duration.value, "--reason", reason.value.trim()));
+  showCommand();
+  for (const field of [application, duration, reason]) field.addEventListener("input", showCommand);
+  question({
+    title: "New silence",
+    about: "Silence all alerts of an application, starting now",
+    text: "They are left out of webhooks, metrics and the headline for all users, including alerts that fire later.",
+    parts: [element("label", {}, "Application", application), suggestions, element("label", {}, "Duration", duration), element("label", {}, "Reason", reason), asCommand(equivalent)],
+    action: "Silence",
+    async act() {
+      if (app() === "") return "Enter an application.";
+      if (reason.value.trim() === "") return "Enter a reason.";
+      return writeDenial([{ app: app() }]) || send("POST", "api/alerts/silence", { key: `all ${app()}`, duration: duration.value, reason: reason.value.trim() });
+    },
+    onDone,
+  });
+}
+
+/** @param {string} key */
+export async function removeSilence(key) {
+  const error = await send("POST", "api/alerts/unsilence", { key });
+  if (error !== null) new Progress().finish(`Could not remove the silence “${key}”: ${error}`);
 }
 
 /**

@@ -1,17 +1,15 @@
-// The head of an application's page: what is wrong with it, version by zone, what clients get, what differs in the metadata, who
-// reads it, and its last changes.
+// The head of an application's page: what is wrong with it, version by zone, what clients get, what differs in the metadata, and
+// who reads it.
 
 import { linkTo, linkToInstance } from "./address.js";
 import { AlertList } from "./alerts.js";
 import { Question } from "./api.js";
-import { ChangeLines } from "./changes.js";
 import { KeyedChildren, byId, element, setText } from "./elements.js";
 import { FailureLine } from "./failure.js";
 import { count, momentNear } from "./format.js";
 import { linksFor, toolLinks } from "./links.js";
 import * as selection from "./selection.js";
 
-const MOST_CHANGES = 3;
 const MOST_READERS = 6;
 /** Readers are asked for at every node. */
 const READERS_MS = 30_000;
@@ -31,8 +29,6 @@ const alertsQuestion = new Question((answer) => {
 }, () => {});
 const lanes = new KeyedChildren(byId("lanes"), () => new Lane());
 const lanesQuestion = new Question(showLanes, () => {});
-const latest = new ChangeLines(byId("application-latest"));
-const latestQuestion = new Question(({ changes }) => latest.show(changes), () => {});
 const readersQuestion = new Question(showReaders, () => {});
 
 let app = "";
@@ -51,14 +47,12 @@ export function begin() {
 export function open(name) {
   if (app === name) return;
   app = name;
-  for (const asked of [question, alertsQuestion, lanesQuestion, latestQuestion, readersQuestion]) asked.forget();
+  for (const asked of [question, alertsQuestion, lanesQuestion, readersQuestion]) asked.forget();
   byId("application").hidden = app === "";
   if (app === "") return;
   setText(byId("application-title"), app);
   setText(byId("application-summary"), "");
-  byId("application-changes").href = linkTo({ changes: "", app });
   empty();
-  latest.show([]);
   setText(byId("application-readers"), "");
   health = null;
   showAlerts();
@@ -121,7 +115,6 @@ function refresh() {
   question.ask(`api/applications/${encodeURIComponent(app)}`, { mayBeMissing: true });
   alertsQuestion.ask(`api/alerts?${new URLSearchParams({ app })}`);
   lanesQuestion.ask("api/lanes");
-  latestQuestion.ask(`api/changes?${new URLSearchParams({ app, limit: MOST_CHANGES })}`);
 }
 
 function askForReaders() {

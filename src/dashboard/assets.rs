@@ -57,7 +57,7 @@ macro_rules! script {
     };
 }
 
-pub(crate) static ASSETS: [Asset; 47] = [
+pub(crate) static ASSETS: [Asset; 56] = [
     asset!("/", "text/html; charset=utf-8", "page.html"),
     asset!("/dashboard/style.css", "text/css; charset=utf-8", "style.css"),
     asset!("/favicon.svg", "image/svg+xml", "favicon.svg"),
@@ -68,22 +68,29 @@ pub(crate) static ASSETS: [Asset; 47] = [
     script!("address.js"),
     script!("alert_actions.js"),
     script!("alerts.js"),
+    script!("alerts_page.js"),
     script!("api.js"),
     script!("application.js"),
-    script!("card.js"),
-    script!("changes.js"),
     script!("clipboard.js"),
     script!("cluster.js"),
     script!("compare.js"),
     script!("connection.js"),
     script!("detail.js"),
     script!("dismissed.js"),
+    script!("dom.js"),
     script!("drains.js"),
     script!("elements.js"),
     script!("eureka_servers.js"),
+    script!("event_feed.js"),
+    script!("event_list.js"),
+    script!("event_text.js"),
+    script!("events_page.js"),
     script!("failure.js"),
     script!("first_steps.js"),
     script!("format.js"),
+    script!("history.js"),
+    script!("instance_row.js"),
+    script!("instance_table.js"),
     script!("instances.js"),
     script!("kept_texts.js"),
     script!("keys.js"),
@@ -104,6 +111,8 @@ pub(crate) static ASSETS: [Asset; 47] = [
     script!("selection.js"),
     script!("sheet.js"),
     script!("stream.js"),
+    script!("timeline.js"),
+    script!("timeline_chart.js"),
     script!("writes.js"),
 ];
 

@@ -63,6 +63,14 @@ export function dayAndTime(epochMs) {
   return `${isToday ? "" : `${day.format(epochMs)} `}${timeOfDay(epochMs)}`;
 }
 
+/** The same with seconds. */
+export function dayAndSeconds(epochMs) {
+  const day = dayOfMonth(epochMs);
+  return `${day === dayOfMonth(Date.now()) ? "" : `${day} `}${formats().time.format(epochMs)}`;
+}
+
+export const dayOfMonth = (epochMs) => formats().day.format(epochMs);
+
 export const moment = (epochMs) => formats().moment.format(epochMs);
 
 /** The time of day of a moment near `now`. */
@@ -79,9 +87,6 @@ export function shortened(text, most = 40) {
   const half = Math.floor((most - 1) / 2);
   return letters.length > most ? `${letters.slice(0, half).join("")}…${letters.slice(-half).join("")}` : text;
 }
-
-/** An id without its domain and its port, for places where others are beside it. */
-export const shortId = (id) => (/^\d+\./.test(id) ? id.split(":")[0] : (id.match(/^[^.:]+/)?.[0] ?? id));
 
 /** The statuses of Eureka, in the order in which they are shown. */
 export const STATUSES = ["UP", "OUT_OF_SERVICE", "DOWN", "STARTING", "UNKNOWN"];

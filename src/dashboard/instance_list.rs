@@ -1,17 +1,20 @@
 //! Instance search, filtering, sorting and pagination. Each request scans the whole view and decodes only the
 //! fields it needs. Matches are held by reference; their decoded fields are not retained.
 
+mod natural;
 mod query;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 pub(crate) use query::{InstanceQuery, QueryError};
 use rs_registry_api::instances::{ApplicationCounts, InstanceHealth, InstancePage, InstanceRow};
-use rs_registry_core::registry::{AppName, HealthState, InstanceId, Status};
+use rs_registry_core::registry::{HealthState, InstanceId, Status};
 use rs_registry_core::view::{AppView, View};
 
+use self::natural::NaturalKey;
 use super::changes::author_and_reason;
 use crate::health::scan::{LeaseClock, RecordedAlerts, ScannedInstance, scan};
 
@@ -23,6 +26,7 @@ enum SortColumn {
     Application,
     Instance,
     Host,
+    Address,
     Zone,
     Version,
     Status,
@@ -31,13 +35,15 @@ enum SortColumn {
 }
 
 impl SortColumn {
-    const VALID_VALUES: &str = "application, instance, host, zone, version, status, renewed or changed";
+    const VALID_VALUES: &str =
+        "application, instance, host, address, zone, version, status, renewed or changed";
 
     fn parse(text: &str) -> Option<Self> {
         Some(match text {
             "application" => SortColumn::Application,
             "instance" => SortColumn::Instance,
             "host" => SortColumn::Host,
+            "address" => SortColumn::Address,
             "zone" => SortColumn::Zone,
             "version" => SortColumn::Version,
             "status" => SortColumn::Status,
@@ -48,12 +54,22 @@ impl SortColumn {
     }
 
     fn sort_key(self, scanned: &ScannedInstance<'_>) -> SortKey {
+        let summary = &scanned.summary;
+        let text = |text: &str| SortKey::Text(NaturalKey::new(text));
         match self {
-            SortColumn::Application => SortKey::App(scanned.app.clone()),
-            SortColumn::Instance => SortKey::Id(scanned.id.clone()),
-            SortColumn::Host => SortKey::Text(scanned.summary.host_name.clone()),
-            SortColumn::Zone => SortKey::Text(scanned.summary.zone.clone().unwrap_or_default()),
-            SortColumn::Version => SortKey::Text(scanned.summary.version().unwrap_or_default().to_owned()),
+            SortColumn::Application => text(scanned.app.as_str()),
+            SortColumn::Instance => text(scanned.id.as_str()),
+            SortColumn::Host => text(&summary.host_name),
+            SortColumn::Address => {
+                let address = if summary.ip_addr.is_empty() { &summary.host_name } else { &summary.ip_addr };
+                let port = summary.port.or(summary.secure_port);
+                match address.parse() {
+                    Ok(ip) => SortKey::Ip(ip, port),
+                    Err(_) => SortKey::HostName(NaturalKey::new(address), port),
+                }
+            }
+            SortColumn::Zone => text(summary.zone.as_deref().unwrap_or_default()),
+            SortColumn::Version => text(summary.version().unwrap_or_default()),
             SortColumn::Status => SortKey::InstanceHealth(scanned.health),
             SortColumn::Renewed => SortKey::Time(scanned.instance.renewed_ms()),
             SortColumn::Changed => SortKey::Time(scanned.instance.registration().last_updated_ms),
@@ -61,12 +77,13 @@ impl SortColumn {
     }
 }
 
-/// The sort key of an instance. All keys in a list use the same variant.
+/// The sort key of an instance. All keys in a list use the same variant, except that addresses are IPs followed by
+/// host names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum SortKey {
-    App(AppName),
-    Id(InstanceId),
-    Text(String),
+    Ip(IpAddr, Option<i32>),
+    HostName(NaturalKey, Option<i32>),
+    Text(NaturalKey),
     InstanceHealth(InstanceHealth),
     Time(i64),
 }
@@ -95,20 +112,26 @@ pub(crate) fn list_instances<'v>(
         }
         *statuses.entry(scanned.health).or_default() += 1;
         if query.matches(&scanned) {
-            matches.push((query.sort.sort_key(&scanned), (scanned.app, scanned.id, scanned.instance)));
+            let tie_break = (NaturalKey::new(scanned.app.as_str()), NaturalKey::new(scanned.id.as_str()));
+            matches.push((
+                query.sort.sort_key(&scanned),
+                tie_break,
+                (scanned.app, scanned.id, scanned.instance),
+            ));
         }
     }
-    // The sort is stable, so ties stay ordered by application and ID.
-    matches.sort_by(|(left, _), (right, _)| {
+    // The sort is stable, so IDs that differ only in leading zeros keep the view's order on every page.
+    matches.sort_by(|(left, left_tie_break, _), (right, right_tie_break, _)| {
         let order = left.cmp(right);
-        if query.is_descending { order.reverse() } else { order }
+        let order = if query.is_descending { order.reverse() } else { order };
+        order.then_with(|| left_tie_break.cmp(right_tie_break))
     });
     let matched = matches.len();
     let page = matches.into_iter().skip(query.offset).take(query.limit);
     let mut labels: BTreeMap<&str, IdShortener> = BTreeMap::new();
     let mut applications = BTreeMap::new();
     let mut instances = Vec::new();
-    for scanned in page.map(|(_, named)| recorded.mark(ScannedInstance::new(named, clock))) {
+    for scanned in page.map(|(_, _, named)| recorded.mark(ScannedInstance::new(named, clock))) {
         let name = scanned.app.as_str();
         if let Some(app) = view.application(name).filter(|_| !labels.contains_key(name)) {
             labels.insert(name, IdShortener::for_app(app));

@@ -1,11 +1,11 @@
-// The list of instances, with search and filters. Only the part that is on the screen is in the page, so that a list can be
-// of any length.
+// The list of instances, with search and filters. It requests the part that the table needs, so that a list can be of any
+// length.
 
 import { Question } from "./api.js";
-import { Card } from "./card.js";
 import { KeyedChildren, announce, byId, element, setText } from "./elements.js";
 import { FailureLine } from "./failure.js";
 import { STATUSES, count, plural, shortened } from "./format.js";
+import { InstanceTable } from "./instance_table.js";
 import { standingWord } from "./marks.js";
 import { showNothing } from "./nothing_found.js";
 import * as selection from "./selection.js";
@@ -16,13 +16,10 @@ const TYPING_MS = 200;
 const LONGEST_SEARCH = 80;
 /** If an answer takes longer, the present rows are marked as those of an earlier search. */
 const SLOW_MS = 700;
-/** The size of a card in rem. */
-const CARD_WIDTH = 20;
-const CARD_HEIGHT = 3.7;
 
 const NOT_UP = "DOWN,SILENT,OUT_OF_SERVICE,STARTING,UNKNOWN";
 const STANDINGS = ["SILENT", ...STATUSES];
-const SORTS = ["application", "instance", "status", "host", "zone", "version", "renewed", "changed"];
+const SORTS = ["application", "instance", "status", "host", "address", "zone", "version", "renewed", "changed"];
 const START = { q: "", app: "", status: "", zone: "", host: "", version: "", overridden: "", lanes: "", sort: "", order: "asc" };
 /** The parameters that other pages of the dashboard do not have. */
 export const PARAMETERS = ["instances", "offset", ...Object.keys(START)];
@@ -30,13 +27,7 @@ export const PARAMETERS = ["instances", "offset", ...Object.keys(START)];
 const question = new Question(receive, showFailure);
 const failureLine = new FailureLine();
 const list = byId("rows");
-const cards = new KeyedChildren(list, () => new Card({
-  focused: (card) => {
-    place = keyOf(card.instance);
-    for (const other of cards.items()) other.isStop = other === card;
-  },
-  listed: () => listed.instances,
-}));
+const table = new InstanceTable((sort, order) => ask({ sort, order }, { isStep: false }));
 
 let query = null;
 let listed = null;
@@ -51,8 +42,8 @@ let isAwaited = false;
 let isShown = false;
 let onChange;
 let beginSearch;
-/** The key of the instance that the keyboard is at. */
-let place = null;
+/** The row to scroll to once the list has arrived. */
+let scrollTarget = 0;
 let isDrawDue = false;
 /** The first instance that is found is to be opened. */
 let isOpening = false;
@@ -88,7 +79,7 @@ export function begin(onQuery, onSearch) {
   byId("select-all").addEventListener("click", () => selection.selectMatching(apiFilters()));
   window.addEventListener("scroll", drawSoon, { passive: true });
   new ResizeObserver(drawSoon).observe(list);
-  selection.onChange(() => cards.items().forEach((card) => card.showSelection()));
+  selection.onChange(() => table.rows().forEach((row) => row.showSelection()));
 }
 
 const isMetadata = (name) => name.startsWith("meta.");
@@ -188,18 +179,18 @@ function ask(part, { isStep = true } = {}) {
 function update({ scrollsTo = 0 } = {}) {
   isAwaited = true;
   isOpening = false;
-  place = null;
+  scrollTarget = scrollsTo;
   clearTimeout(slowness);
   slowness = setTimeout(() => setOld(true), SLOW_MS);
   drawFilters();
-  if (scrollsTo > 0) requestAnimationFrame(() => scrollTo({ top: list.offsetTop + topOf(scrollsTo, layout()) }));
-  else if (isShown && list.getBoundingClientRect().top < 0) byId("instances").scrollIntoView();
+  if (isShown && list.getBoundingClientRect().top < 0) byId("instances").scrollIntoView();
   if (isShown) refresh();
 }
 
+const sortColumn = () => query.sort || (query.app === "" ? "application" : "status");
+
 export function refresh() {
-  const sort = query.sort || (query.app === "" ? "application" : "status");
-  return question.ask(`api/instances?${new URLSearchParams({ ...apiFilters(), sort, order: query.order, offset, limit: LIMIT })}`);
+  return question.ask(`api/instances?${new URLSearchParams({ ...apiFilters(), sort: sortColumn(), order: query.order, offset, limit: LIMIT })}`);
 }
 
 function showFailure(failure) {
@@ -222,6 +213,7 @@ function receive(received) {
     return;
   }
   listed = received;
+  if (isAwaited) table.reset();
   selection.renew(listed.instances);
   now = Math.max(now, received.now_ms);
   drawFilters();
@@ -230,17 +222,6 @@ function receive(received) {
   if (isOpening && listed.matched > 0) list.querySelector("[data-instance]")?.click();
   isOpening = false;
 }
-
-/** How many cards stand side by side, and how high one is. */
-function layout() {
-  const rem = parseFloat(getComputedStyle(document.documentElement).fontSize);
-  const height = CARD_HEIGHT * rem;
-  const lines = Math.ceil(innerHeight / height) + 1;
-  const columns = Math.floor(list.clientWidth / (CARD_WIDTH * rem));
-  return { height, lines, columns: Math.max(1, Math.min(columns, Math.floor(LIMIT / lines))) };
-}
-
-const topOf = (index, { columns, height }) => Math.floor(index / columns) * height;
 
 function drawSoon() {
   if (isDrawDue || !isShown || listed === null) return;
@@ -251,24 +232,17 @@ function drawSoon() {
   });
 }
 
-/** Draws the cards on the screen and some around it, and asks for those that are missing. */
+/** Draws the rows on the screen and some around it, and asks for those that are missing. */
 function draw() {
   if (!isShown) return;
-  const shape = layout();
-  const { columns, height, lines } = shape;
   const { matched, instances } = listed;
-  list.style.blockSize = `${Math.ceil(matched / columns) * height}px`;
-  const above = Math.max(0, -list.getBoundingClientRect().top);
-  const begin = Math.max(0, Math.floor(above / height) - 1) * columns;
-  const end = Math.min(matched, begin + (lines + 2) * columns);
-  const focused = instances.findIndex((instance) => keyOf(instance) === place);
-  const shown = instances
-    .map((instance, at) => ({ instance, index: listed.offset + at, isStop: at === focused }))
-    .filter(({ index, isStop }) => isStop || (index >= begin && index < end));
-  if (focused === -1 && shown.length > 0) shown[0].isStop = true;
-  const placed = (index) => ({ column: index % columns, columns, top: topOf(index, shape), height });
-  cards.show(shown.map((one) => [keyOf(one.instance), { ...one, place: placed(one.index), matched, showsApp: query.app === "" }]));
-  showTimes();
+  const show = () => table.show(listed, { sort: sortColumn(), order: query.order, showsApplication: query.app === "" }, LIMIT, showTimes);
+  if (scrollTarget > 0) {
+    show();
+    table.scrollToRow(scrollTarget);
+    scrollTarget = 0;
+  }
+  const { begin, end } = show();
   showNothing(listed.matched > 0 ? null : query, clear);
   const isMissing = begin < listed.offset || end > listed.offset + instances.length;
   // While somebody drags the scroll bar, most places are left before an answer comes. It is drawn, which asks for the next.
@@ -280,8 +254,6 @@ function draw() {
     }
   }
 }
-
-const keyOf = ({ app, id }) => JSON.stringify([app, id]);
 
 function drawFilters() {
   const standings = STANDINGS.map((standing) => [standing, `${standingWord(standing)}${listed ? ` (${count(listed.statuses[standing])})` : ""}`]);
@@ -352,11 +324,11 @@ function drawMatched() {
 }
 
 function showTimes() {
-  for (const card of cards.items()) card.showTimes(now, node);
+  for (const row of table.rows()) row.showTimes(now, node);
 }
 
 /** The instance that the keyboard is at, or null. */
-export const focused = () => cards.items().find((card) => card.element.contains(document.activeElement))?.instance ?? null;
+export const focused = () => table.focused();
 
 /** What the list on the screen says of an instance, if it has it. */
 export const standingOf = ({ app, id }) => (isShown ? listed?.instances.find((one) => one.app === app && one.id === id)?.standing : undefined);

@@ -4,17 +4,18 @@ import { byId, element } from "./elements.js";
 
 const LIST = [
   ["/", "Search; Enter opens the first result, ↓ moves to the list"],
-  ["g n, g i, g c, g k", "Go to Overview, Instances, Events, Cluster"],
+  ["g n, g a, g i, g c, g k", "Go to Overview, Alerts, Instances, Events, Cluster"],
   ["j, k", "Next or previous row"],
   ["Enter", "Open"],
   ["↑, ↓", "Previous or next instance, while one is open"],
+  ["←, →", "Move along the timeline; Shift or Enter selects, Esc clears"],
   ["x", "Select"],
   ["o, d, b", "Take out of service, drain, return to service"],
   ["c", "Copy a link to this page"],
   ["u", "Undo"],
   ["?", "Show keyboard shortcuts"],
 ];
-const VIEWS = { n: "#", i: "#instances", c: "#changes", k: "#cluster" };
+const VIEWS = { n: "#", a: "#alerts", i: "#instances", c: "#changes", k: "#cluster" };
 const CHORD_MS = 1200;
 
 let chordUntil = 0;
@@ -44,7 +45,7 @@ export function begin(actions) {
 }
 
 /** The lines of the present view that can be opened, in their order. Above the instances of an application there are none. */
-const stops = () => [...document.querySelectorAll(".view:not([hidden]) [data-stop]:not([hidden], #application *)")].filter((stop) => stop.offsetParent !== null);
+const stops = () => [...document.querySelectorAll(".view:not([hidden]) [data-stop]:not([hidden], #application *, #timeline *)")].filter((stop) => stop.offsetParent !== null);
 
 function move(step) {
   const all = stops();

@@ -3,15 +3,17 @@
 import { AlertList, headlineOf, needsAttention, showSeverity } from "./alerts.js";
 import { Question, valueIn } from "./api.js";
 import { linkTo } from "./address.js";
-import { ChangeLines } from "./changes.js";
 import { bringBack, dismiss, isDismissed } from "./dismissed.js";
 import { KeyedChildren, announce, byId, element, setText } from "./elements.js";
+import { EventFeed } from "./event_feed.js";
 import { FailureLine } from "./failure.js";
 import { firstSteps } from "./first_steps.js";
 import { count, plural, shortened } from "./format.js";
 import { STANDINGS, Strip, registered } from "./marks.js";
 
-const MAX_COLLAPSED_ALERTS = 8;
+/** More alerts would push the applications off the first screen. */
+const MAX_COLLAPSED_ALERTS = { desktop: 5, phone: 2 };
+const PHONE = matchMedia("(max-width: 46rem)");
 /** Applications are drawn as somebody scrolls to them. */
 const APPLICATIONS_AT_ONCE = 60;
 const LATEST = 12;
@@ -25,9 +27,8 @@ const OTHERS = "";
 const MOST_LETTERS = 16;
 
 const question = new Question(receive, showFailure);
-const latestQuestion = new Question(({ changes }) => latest.show(changes), () => {});
 const failureLine = new FailureLine();
-const latest = new ChangeLines(byId("latest"));
+const latest = new EventFeed(byId("latest"), { pageSize: LATEST, isPaged: false });
 const counts = new KeyedChildren(byId("counts"), (name) => new Count(name));
 const lines = new AlertList(byId("alerts"), (alert) => {
   dismiss(alert, health().alerts);
@@ -41,8 +42,9 @@ let zones = [];
 /** The node's last state. */
 let node = null;
 let askedIndex = null;
-let latestIndex = null;
 let showsAll = false;
+let showsInfo = false;
+let hasVersions = false;
 let rowsShown = APPLICATIONS_AT_ONCE;
 let known = new Map();
 let isShown = false;
@@ -55,6 +57,10 @@ export function begin(listener) {
   byId("more-alerts").addEventListener("click", () => {
     showsAll = !showsAll;
     draw();
+  });
+  byId("show-info").addEventListener("click", () => {
+    showsInfo = !showsInfo;
+    drawHealth();
   });
   byId("bring-back").addEventListener("click", () => {
     bringBack();
@@ -76,16 +82,18 @@ export const hasInstances = (app) => overview?.applications.some(({ name, counts
 export function setShown(is) {
   isShown = is;
   if (is && overview) draw();
+  showLatest();
 }
+
+/** A narrow screen has no room for the recent events. */
+const showLatest = () => latest.setQuery(isShown && byId("latest").offsetParent ? { filters: { causes: "yes" }, emptyText: "No events" } : null);
 
 /** Called every second with the node's state. */
 export function tick(state) {
   node = state;
   if (question.isDue(askedIndex !== state.view_index)) refresh();
-  if (isShown && latestQuestion.isDue(latestIndex !== state.view_index) && byId("latest").offsetParent) {
-    latestIndex = state.view_index;
-    latestQuestion.ask(`api/changes?causes=yes&limit=${LATEST}`);
-  }
+  showLatest();
+  latest.tick(state);
   if (overview) draw();
   else drawHealth();
 }
@@ -104,6 +112,7 @@ export function connectionLost() {
 function receive(received) {
   overview = received;
   zones = columnsOf(overview);
+  hasVersions = overview.applications.some(({ versions }) => versions.length > 0);
   askedIndex = received.view_index;
   if (document.hidden) node = null;
   draw();
@@ -144,13 +153,30 @@ function drawHealth() {
   if (!isShown) return;
   const names = [...STANDINGS.map(([, , name]) => name), "overridden"].filter((name) => instances[name] > 0 || name === "up");
   counts.show(names.map((name) => [name, instances[name]]));
-  const isCollapsed = !showsAll && alerts.length > MAX_COLLAPSED_ALERTS;
-  lines.show(isCollapsed ? alerts.slice(0, MAX_COLLAPSED_ALERTS) : alerts, now);
-  byId("more-alerts").hidden = alerts.length <= MAX_COLLAPSED_ALERTS;
-  setText(byId("more-alerts"), isCollapsed ? `and ${count(alerts.length - MAX_COLLAPSED_ALERTS + more)} more` : "Show fewer");
-  setText(byId("unlisted-alerts"), more > 0 && !isCollapsed ? `and ${count(more)} more. Open an application to see all of its alerts.` : "");
+  const urgent = alerts.filter(needsAttention);
+  const others = alerts.filter((alert) => !needsAttention(alert));
+  const limit = MAX_COLLAPSED_ALERTS[PHONE.matches ? "phone" : "desktop"];
+  const isCollapsed = !showsAll && urgent.length > limit;
+  lines.show([...(isCollapsed ? urgent.slice(0, limit) : urgent), ...(showsInfo ? others : [])], now);
+  byId("alerts").classList.toggle("compact", !showsAll && !showsInfo);
+  byId("more-alerts").hidden = urgent.length <= limit;
+  setText(byId("more-alerts"), isCollapsed ? `and ${count(headline.count - limit)} more` : "Show fewer");
+  showInfoToggle(others);
+  const isListEnd = !isCollapsed && (showsInfo || others.length === 0);
+  setText(byId("unlisted-alerts"), more > 0 && isListEnd ? `and ${count(more)} more on the Alerts page.` : "");
   byId("bring-back").hidden = dismissed === 0;
   setText(byId("bring-back"), `Show ${count(dismissed)} dismissed`);
+}
+
+/** Info and silenced alerts are collapsed into one line. */
+function showInfoToggle(alerts) {
+  const silenced = alerts.filter(({ silence }) => silence !== null).length;
+  const numbers = [[alerts.length - silenced, "info"], [silenced, "silenced"]].filter(([number]) => number > 0);
+  const toggle = byId("show-info");
+  toggle.hidden = alerts.length === 0;
+  toggle.setAttribute("aria-expanded", showsInfo);
+  setText(toggle, numbers.map(([number, word]) => `${count(number)} ${word}`).join(", "));
+  setText(byId("info-preview"), showsInfo ? "" : alerts.slice(0, 3).map(({ summary }) => summary).join(" · "));
 }
 
 /** Announces alerts that start or end, but not their changing numbers. A dismissed or silenced alert has not ended. */
@@ -191,7 +217,7 @@ function columnsOf({ zones: named, applications }) {
       elsewhere -= number;
     }
   }
-  const largest = [...sizes].sort(([, one], [, other]) => other - one);
+  const largest = [...sizes].filter(([, size]) => size > 0).sort(([, one], [, other]) => other - one);
   const isAll = largest.length + (elsewhere > 0 ? 1 : 0) <= MOST_ZONES;
   const wanted = isAll ? largest : largest.slice(0, MOST_ZONES - 1).filter(([, size]) => size >= largest[0][1] * LEAST_SHARE);
   const shown = wanted.map(([zone]) => zone).sort();
@@ -213,14 +239,14 @@ function drawApplications() {
   setText(byId("lane-instances"), `${plural(inLanes, "instance", "instances")} in lanes not shown`);
   byId("applications").hidden = applications.length === 0 && inLanes === 0;
   const head = byId("applications-head");
-  const signature = JSON.stringify(zones);
+  const signature = JSON.stringify([zones, hasVersions]);
   if (head.dataset.zones !== signature) {
     head.dataset.zones = signature;
     const cell = (text, className = "", more = {}) => element("th", { scope: "col", className, ...more }, text);
     const zoneCell = (zone) =>
       zone === OTHERS ? cell("Other", "num z", { title: "Other zones, or no zone" }) : cell(shortened(zone, MOST_LETTERS), "num z", { title: zone, "aria-label": zone });
     const strip = cell(element("span", { className: "hidden" }, "States"), "s");
-    head.replaceChildren(cell("Application"), cell("Healthy", "num"), strip, ...zones.map(zoneCell), cell("Versions", "v"));
+    head.replaceChildren(cell("Application"), cell("Healthy", "num"), strip, ...zones.map(zoneCell), cell("Versions", "v", { hidden: !hasVersions }));
   }
   setText(byId("more-applications"), more > 0 && rowsShown >= applications.length ? `and ${count(more)} more` : "");
   rows.show(applications.slice(0, rowsShown).map((application) => [application.name, { application, signature }]));
@@ -247,6 +273,7 @@ class ApplicationRow {
     this.#strip.show(application.counts, total);
     if (this.#signature !== signature) {
       this.#signature = signature;
+      this.#versions.hidden = !hasVersions;
       this.#zones.forEach((cell) => cell.remove());
       this.#zones = zones.map(() => element("td", { className: "num z" }));
       this.#versions.before(...this.#zones);

@@ -4,9 +4,9 @@ import * as actions from "./actions.js";
 import * as address from "./address.js";
 import { setUserName } from "./alert_actions.js";
 import * as alerts from "./alerts.js";
+import * as alertsPage from "./alerts_page.js";
 import { connected } from "./api.js";
 import * as application from "./application.js";
-import * as changes from "./changes.js";
 import { copyText } from "./clipboard.js";
 import * as cluster from "./cluster.js";
 import { compare } from "./compare.js";
@@ -14,6 +14,7 @@ import * as connection from "./connection.js";
 import * as detail from "./detail.js";
 import { byId, setText } from "./elements.js";
 import * as eurekaServers from "./eureka_servers.js";
+import * as eventsPage from "./events_page.js";
 import { switchTimeZone, timeZones } from "./format.js";
 import * as instances from "./instances.js";
 import * as keys from "./keys.js";
@@ -28,6 +29,7 @@ import * as remaining from "./remaining.js";
 import * as replacement from "./replacement.js";
 import * as selection from "./selection.js";
 import { Stream } from "./stream.js";
+import * as timeline from "./timeline.js";
 import { undo } from "./writes.js";
 
 /** How often the page polls for alerts while it is hidden, for its title. */
@@ -37,6 +39,8 @@ const ICONS = { warning: "dashboard/warn.svg", critical: "dashboard/bad.svg" };
 let view = "now";
 let clusterName = "rs-registry";
 let lastState = null;
+/** The view and application that were last opened; null until the page has loaded. */
+let opened = null;
 
 function receive(name, event) {
   if (name === "permissions") {
@@ -62,7 +66,9 @@ function receive(name, event) {
   now.tick(state);
   instances.tick(state);
   application.tick(state);
-  changes.tick(state);
+  timeline.tick(state);
+  alertsPage.tick(state);
+  eventsPage.tick(state);
   detail.tick(state);
   if (view !== "cluster") return;
   plots.showInstances(state);
@@ -116,7 +122,13 @@ function showHeadline({ severity, text, count: number }) {
 }
 
 function describe() {
-  const of = { now: () => ({}), instances: instances.described, changes: changes.described, cluster: () => ({ cluster: "" }) };
+  const of = {
+    now: () => ({}),
+    alerts: () => ({ alerts: "" }),
+    instances: () => ({ ...instances.described(), ...timeline.urlParameters() }),
+    changes: eventsPage.urlParameters,
+    cluster: () => ({ cluster: "" }),
+  };
   const shown = new URLSearchParams(of[view]());
   const instance = detail.current();
   if (instance) shown.set("instance", JSON.stringify(instance));
@@ -126,6 +138,7 @@ function describe() {
 /** The view that an address's parameters belong to. */
 function viewOf(given) {
   if ("changes" in given) return "changes";
+  if ("alerts" in given) return "alerts";
   if ("cluster" in given) return "cluster";
   const isList = Object.keys(given).some((name) => instances.PARAMETERS.includes(name) || name.startsWith("meta."));
   return isList ? "instances" : "now";
@@ -134,13 +147,24 @@ function viewOf(given) {
 function show({ instance, ...given }) {
   const wanted = viewOf(given);
   instances.open(wanted === "instances" ? given : {});
-  if (wanted === "changes") changes.open(given);
+  if (wanted === "changes") eventsPage.open(given);
+  timeline.open(wanted === "instances" ? instances.application() : "", given);
   choose(wanted);
   detail.open(instanceIn(instance));
+  enterView();
+}
+
+/** Moves the focus to the heading of a view that has just opened, as a page load would move it to the top. */
+function enterView({ keepsFocus = false } = {}) {
+  const previous = opened;
+  opened = `${view} ${timeline.application()}`;
+  if (previous === null || previous === opened) return;
+  scrollTo({ top: 0 });
+  if (keepsFocus || detail.current()) return;
+  document.querySelector(".view:not([hidden]) > section:not([hidden]) h2").focus({ preventScroll: true });
 }
 
 function choose(wanted) {
-  const isOther = view !== wanted;
   view = wanted;
   for (const part of document.querySelectorAll(".view")) part.hidden = part.dataset.view !== view;
   for (const link of byId("views").children) {
@@ -151,8 +175,8 @@ function choose(wanted) {
   now.setShown(view === "now");
   instances.setShown(view === "instances");
   selection.setShown(view === "instances");
-  changes.setShown(view === "changes");
-  if (isOther) scrollTo({ top: 0 });
+  alertsPage.setShown(view === "alerts");
+  eventsPage.setShown(view === "changes");
 }
 
 /** Reads the application and the id from an address. Somebody may have typed it. */
@@ -166,8 +190,11 @@ function instanceIn(text) {
 }
 
 function noteQuery(how) {
-  application.open(view === "instances" ? instances.application() : "");
+  const app = view === "instances" ? instances.application() : "";
+  application.open(app);
+  if (app !== timeline.application()) timeline.open(app, {});
   address.note(how);
+  enterView({ keepsFocus: document.activeElement === byId("search") });
 }
 
 /** Opens the list for a search; returns whether it was not open before. */
@@ -225,7 +252,9 @@ alerts.begin({
 });
 now.begin(showHeadline);
 application.begin();
-changes.begin(address.note, now.current);
+timeline.begin(address.note);
+alertsPage.begin(() => now.current()?.applications.map(({ name }) => name) ?? []);
+eventsPage.begin(address.note, now.current);
 instances.begin(noteQuery, beginSearch);
 
 /** An override alert covers neither finished drains nor zones that have their own alert. */

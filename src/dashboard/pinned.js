@@ -39,7 +39,7 @@ function nameOf(address) {
   const words = filters.map(([name, value]) => {
     if (name === "changes") return "Events";
     if (name === "lanes") return "including lanes";
-    if (name === "until") return `until ${dayAndTime(Number(value))}`;
+    if (name === "since" || name === "until") return `${name} ${dayAndTime(Number(value))}`;
     if (name === "status") return value.split(",").map(standingWord).join(" or ");
     return ["app", "q"].includes(name) ? value : `${name.replace("meta.", "")} ${value}`;
   });

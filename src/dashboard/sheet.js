@@ -3,7 +3,8 @@
 import { valueIn } from "./api.js";
 import { KeyedChildren, element, setText, webLink } from "./elements.js";
 import { FailureLine } from "./failure.js";
-import { fieldWords, historyExtent } from "./changes.js";
+import { describeFields } from "./event_text.js";
+import { describeGap, describeHistoryStart } from "./history.js";
 import { linksFor } from "./links.js";
 import { count, moment, momentNear, span, statusWord } from "./format.js";
 import { showStanding } from "./marks.js";
@@ -268,12 +269,13 @@ function changedAt({ status, lease, history }) {
   if (change) return change.at_ms;
   if (status === "UP" && lease.up_since_ms !== null) return lease.up_since_ms;
   // It may have had the status before it registered again.
-  const isFirst = history.since_ms <= lease.registered_ms && !history.events.some(({ what }) => what === "registered_again");
+  const hasGap = history.gaps?.some((gap) => gap.to_ms >= lease.registered_ms);
+  const isFirst = !hasGap && history.since_ms <= lease.registered_ms && !history.events.some(({ what }) => what === "registered_again");
   return isFirst ? lease.registered_ms : null;
 }
 
 /** The begin of the history, then the events, each with its own key. `lease` is null if the instance is gone. */
-function historyLines({ events, more, since_ms: since }, lease) {
+function historyLines({ events, more, since_ms: since, gaps = [] }, lease) {
   const lines = events.map((event) => [event.at_ms, words(event)]);
   if (more === 0 && lease !== null && lease.registered_ms >= since && !events.some((event) => event.what === "registered_again")) {
     lines.push([lease.registered_ms, "registered"]);
@@ -285,7 +287,7 @@ function historyLines({ events, more, since_ms: since }, lease) {
     times.set(line[0], place + 1);
     return [`${line[0]} ${place}`, line];
   });
-  const known = `${more > 0 ? `and ${count(more)} more. ` : ""}${historyExtent(since)}`;
+  const known = [more > 0 ? `and ${count(more)} more.` : "", ...gaps.map(describeGap), describeHistoryStart(since)].join(" ").trim();
   return [known, ...keyed.reverse()];
 }
 
@@ -302,7 +304,7 @@ function wordsOf(event) {
   if (before !== after) said.push(`${statusWord(before)} → ${statusWord(after)}`);
   const [formerOverride, override] = event.overridden;
   if (formerOverride !== override) said.push(override === null ? "override removed" : `override ${statusWord(override)}`);
-  if (event.fields.length > 0) said.push(fieldWords(event.fields));
+  if (event.fields.length > 0) said.push(describeFields(event.fields));
   else if (event.is_another_document) said.push("registration updated");
   return said.length > 0 ? said.join(", ") : "rewritten without changes";
 }

@@ -162,3 +162,40 @@ fn zones_beyond_the_limit_are_counted() {
         list_instances(&view, &InstanceQuery::default(), &HealthState::default(), LeaseClock::new(99, None));
     assert_eq!((listed.zones.len(), listed.more_zones), (MAX_ZONES, 3));
 }
+
+#[test]
+fn text_columns_sort_naturally_and_addresses_numerically() {
+    let mut registry = Registry::default();
+    for (app, id, ip, number) in [
+        ("APP-10", "i-1", "db.internal", 9),
+        ("APP-2", "i-10", "10.0.0.9", 10),
+        ("APP-2", "i-2", "fd00::a", 100),
+        ("APP-2", "i-9", "10.0.0.10", 10),
+        ("APP-2", "i-30", "fd00::10", 2),
+    ] {
+        let document = json!({"instance": {
+            "instanceId": id, "hostName": format!("host-{number}"), "app": app, "ipAddr": ip, "status": "UP",
+            "metadata": {"zone": format!("zone-{number}"), "version": format!("1.{number}.0")},
+            "dataCenterInfo": {
+                "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn",
+            },
+        }});
+        let decoded = decode_document(RequestFormat::Json, document.to_string().as_bytes());
+        let accepted = decoded.unwrap().into_registration(app).unwrap();
+        registry.register(key_of(app, id), accepted.instance.into(), None, Origin::Client, &mut Vec::new());
+    }
+    let view = View::from_registry(&registry, 1);
+    for (query, expected) in [
+        ("", ["i-2", "i-9", "i-10", "i-30", "i-1"]),
+        ("sort=status", ["i-2", "i-9", "i-10", "i-30", "i-1"]),
+        ("sort=instance", ["i-1", "i-2", "i-9", "i-10", "i-30"]),
+        ("sort=host", ["i-30", "i-1", "i-9", "i-10", "i-2"]),
+        ("sort=zone", ["i-30", "i-1", "i-9", "i-10", "i-2"]),
+        ("sort=version&order=desc", ["i-2", "i-9", "i-10", "i-1", "i-30"]),
+        ("sort=address", ["i-10", "i-9", "i-2", "i-30", "i-1"]),
+    ] {
+        let parsed = InstanceQuery::parse(form_urlencoded::parse(query.as_bytes()).into_owned()).unwrap();
+        let page = list_instances(&view, &parsed, &HealthState::default(), LeaseClock::new(99, None));
+        assert_eq!(page.instances.iter().map(|row| &*row.id).collect::<Vec<_>>(), expected, "{query}");
+    }
+}
