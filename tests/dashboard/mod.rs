@@ -4,7 +4,9 @@
 //! runs a script from `browser/` and fails if the script does.
 
 mod alerts;
+mod history;
 mod situations;
+mod views;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

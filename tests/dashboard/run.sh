@@ -28,5 +28,7 @@ fi
 run_suite dashboard "$@"
 
 if [ "${PICTURES:-}" = docs ]; then
-    for name in now application phone; do cp "$there/$name.png" "docs/dashboard-$name.png"; done
+    cp "$there/incident-overview-desktop-light.png" docs/dashboard-now.png
+    cp "$there/incident-application-desktop-light.png" docs/dashboard-application.png
+    cp "$there/incident-overview-phone-dark.png" docs/dashboard-phone.png
 fi

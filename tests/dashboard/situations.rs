@@ -38,6 +38,14 @@ fn wait_for_alert(addr: SocketAddr, kind: &str) {
     });
 }
 
+/// Instances that report `DOWN` raise only an `info` alert at first.
+fn wait_for_warning(addr: SocketAddr, app: &str) {
+    until("a warning", || {
+        let health = Request::get(&format!("/api/alerts?app={app}")).expect(addr).value();
+        (health["alerts"][0]["severity"] == "warning").then_some(()).ok_or_else(|| health.to_string())
+    });
+}
+
 /// Starts a single node, registers the standard services, and calls `inject_fault`.
 fn start_with_fault(flags: &[&str], inject_fault: impl FnOnce(SocketAddr)) -> Cluster {
     let cluster = Cluster::start_with(1, flags);
@@ -92,6 +100,9 @@ fn overview_reports_application_faults() {
             &["BILLING has 1 status override", "billing-1", age],
         ),
     ];
+    wait_for_warning(addr(&bad_version), "GEO");
+    scenarios[1]["isInfo"] = true.into();
+    scenarios[5]["isInfo"] = (age != FORGOTTEN_OVERRIDE_TEXT).into();
     scenarios[1]["asks"] =
         json!(["Clear expired instances", "PRICING. The cluster forgets its 1 expired instance"]);
     // Not the drained instance, which returns to service with its next registration.

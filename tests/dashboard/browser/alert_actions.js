@@ -1,7 +1,7 @@
 // Dismisses, acknowledges, silences and clears real alerts, and sets an override that expires.
 
 import assert from "node:assert/strict";
-import { accessible, browse, go, openInstance, picture, seen } from "./browse.js";
+import { accessible, browse, go, openInstance, picture, seen, showInfo } from "./browse.js";
 import { EXPIRED, alertButton, confirm, expectHeadline, pressOnAlert, request, start, startMany } from "./registry.js";
 
 const HOUR_MS = 3_600_000;
@@ -56,6 +56,7 @@ async function silence(page) {
   await picture(page, "silence");
   await confirm(page);
   await expectHeadline(page, "warning", DEGRADED, COUNTS);
+  await showInfo(page);
   await seen(page, "#alerts .silence", ": “<i>migration</i>”");
   const { since_ms: since, until_ms: until } = (await ordersAlert()).silence;
   assert.equal(until - since, 8 * HOUR_MS);

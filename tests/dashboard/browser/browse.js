@@ -9,7 +9,8 @@ export const given = JSON.parse(process.env.GIVEN);
 const DESKTOP = { width: 1440, height: 900 };
 export const PHONE = { width: 390, height: 844, deviceScaleFactor: 2, isMobile: true, hasTouch: true };
 const AXE = readFileSync(new URL("../node_modules/axe-core/axe.min.js", import.meta.url), "utf8");
-const PATIENCE_MS = 20_000;
+/** Covers the 15 s before instances that report DOWN raise a warning. */
+const PATIENCE_MS = 40_000;
 
 /** Opens a page and passes it to `work`. Afterwards there must be no unexpected errors. */
 export async function browse(work, { url = given.url, viewport = DESKTOP, dark = false, credentials, expected = [] } = {}) {
@@ -106,6 +107,12 @@ export async function listed(page, ids) {
 export async function openInstance(page, id) {
   const found = await page.evaluateHandle((id, rows) => [...document.querySelectorAll(rows)].find((link) => JSON.parse(link.dataset.instance)[1] === id), id, ROWS);
   await found.evaluate((link) => link.click());
+}
+
+/** Expands the info and silenced alerts of the overview. They stay expanded until the page is reloaded. */
+export async function showInfo(page) {
+  const toggle = await page.waitForSelector("#show-info:not([hidden])");
+  await toggle.evaluate((button) => button.getAttribute("aria-expanded") === "true" || button.click());
 }
 
 /** Goes to a view by its address. */

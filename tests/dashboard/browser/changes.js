@@ -24,12 +24,12 @@ await browse(async (page) => {
   await count(page, 1, AT_FIRST);
   // Nobody is gone without a cancellation.
   await go(page, "#changes&kind=expired");
-  await seen(page, "#no-changes:not([hidden])", "No events match these filters");
+  await seen(page, "#changes .coverage", "No events match these filters");
   await go(page, "#changes&app=ORDERS&kind=metadata");
   await seen(page, "#changes-lines li", `→ ${AT_FIRST}`);
 
   held = [];
-  await page.click("#older-changes");
+  await page.click("#changes .load-older");
   while (held.length === 0) await new Promise((ready) => setTimeout(ready, 20));
   await go(page, "#changes&app=ORDERS&kind=registered");
   await seen(page, "#changes-lines li", "registered");
@@ -41,7 +41,7 @@ await browse(async (page) => {
 
   await go(page, "#changes&app=ORDERS&kind=metadata");
   await seen(page, "#changes-lines li", `→ ${AT_FIRST}`);
-  await page.click("#older-changes");
+  await page.click("#changes .load-older");
   await seen(page, "#changes-lines li", "n: – → 1");
   await count(page, AT_FIRST + 1, AT_FIRST + LATER);
   await seen(page, "#changes-lines li", `→ ${AT_FIRST + LATER}`);

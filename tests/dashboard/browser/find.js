@@ -29,7 +29,6 @@ await browse(async (page) => {
   await seen(page, "#latest li", "registered");
   assert.equal(await page.title(), `⚠ ${told} – rs-registry`);
   await accessible(page);
-  await picture(page, "now");
   assert.deepEqual(await stops(page), [1, 1]);
   await page.keyboard.press("j");
   await page.keyboard.press("j");
@@ -77,12 +76,11 @@ await browse(async (page) => {
   await listed(page, billing);
   await seen(page, "#application-summary", "3 of 3 healthy");
   await seen(page, "#served li", "billing by VIP: 3");
-  await seen(page, "#application-latest li", "BILLING: 3 registered");
+  await seen(page, "#application-latest li", "BILLING: registered with version 4.3.0");
   await seen(page, "#application-readers", "No clients fetch it by name.");
   await page.click("#matrix button");
   await seen(page, "#selection", "1 selected");
   await accessible(page);
-  await picture(page, "application");
   await page.click("#filters [data-pin]");
   await seen(page, "#pinned a[aria-current]", "BILLING");
 
@@ -121,13 +119,12 @@ await browse(
     const ground = await page.evaluate(() => getComputedStyle(document.body).backgroundColor);
     assert.equal(ground, "rgb(18, 23, 21)");
     await accessible(page);
-    await picture(page, "phone");
     await go(page, "#instances");
     await seen(page, "#matched", "18 instances");
     await fits(page);
-    const whole = await page.$$eval("#rows li", (cards) => cards.filter((card) => card.getBoundingClientRect().bottom <= innerHeight).length);
+    const whole = await page.$$eval("#rows tr", (rows) => rows.filter((row) => row.getBoundingClientRect().bottom <= innerHeight).length);
     assert.ok(whole >= 8, `${whole} instances on a screen`);
-    await page.tap("#rows li a");
+    await page.tap("#rows tr a");
     await seen(page, "#detail dd", "4.1.0");
     await fits(page);
     await accessible(page);

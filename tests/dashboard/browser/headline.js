@@ -1,10 +1,11 @@
 // The headline, its severity and the counts beside it while applications deploy, crash and scale.
 
 import assert from "node:assert/strict";
-import { accessible, browse, given, go, listed, picture, seen } from "./browse.js";
+import { accessible, browse, given, go, listed, picture, seen, showInfo } from "./browse.js";
 import { EXPIRED, confirm, crashAll, expectHeadline, pressOnAlert, start, startMany, stopAll } from "./registry.js";
 
 const HEALTHY = "All instances healthy";
+const NO_ALERTS = "#now:has(#alerts:empty):has(#show-info[hidden])";
 const STAYS_QUIET = { never: ["critical", "warning"] };
 const STAYS_CRITICAL = { never: ["warning", "info", "ok"] };
 
@@ -35,6 +36,7 @@ const SCENARIOS = {
       await instance.crash();
       await expectHeadline(page, "ok", HEALTHY, { [EXPIRED]: index + 1, Up: 4 }, { never: ["critical"] });
     }
+    await showInfo(page);
     await seen(page, "#alerts li[data-severity=info]", "ORDERS lost 2 instances without deregistration");
     await seen(page, "#applications-rows tr", "ORDERS2/2");
     assert.equal(await page.title(), "rs-registry");
@@ -66,7 +68,7 @@ const SCENARIOS = {
     await expectHeadline(page, "ok", HEALTHY, { Up: 3 }, STAYS_QUIET);
     await declared.crash();
     await expectHeadline(page, "ok", HEALTHY, { Up: 2 }, STAYS_QUIET);
-    await page.waitForSelector("#alerts:empty");
+    await page.waitForSelector(NO_ALERTS);
   },
 
   async autoscaling(page) {
@@ -142,7 +144,7 @@ const SCENARIOS = {
     await laptop.crash();
     await page.waitForSelector("#lane-instances[hidden]");
     await expectHeadline(page, "ok", HEALTHY, { Up: 2 }, STAYS_QUIET);
-    await page.waitForSelector("#alerts:empty");
+    await page.waitForSelector(NO_ALERTS);
   },
 };
 

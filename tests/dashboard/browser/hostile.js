@@ -2,12 +2,27 @@
 
 import assert from "node:assert/strict";
 import { browse, fits, go, openInstance, picture, seen, shown } from "./browse.js";
+import { request, start } from "./registry.js";
 
 /** A character that turns the text around it, or that a terminal obeys, is written as its bytes. */
 async function theCommandShowsWhatItIs(page) {
   await page.click("#detail .actions button");
   await seen(page, "#confirm pre", "$'\\xe2\\x80\\xaetxet' out-of-service");
   await page.click("#confirm-no");
+}
+
+async function markupStaysTextInHistoryAndAlerts(page) {
+  const markup = "<img src=x onerror=window.ran=8>";
+  await start("<I>MARKUP", markup, { status: "DOWN", metadata: { version: markup } });
+  await request("POST", "api/alerts/silence", { key: "all <I>MARKUP", duration: "1h", reason: markup });
+  await go(page, `#${new URLSearchParams({ app: "<I>MARKUP" })}`);
+  for (const part of ["#application-latest", "#rows [data-column=instance]", "#rows [data-column=version]"]) await seen(page, part, markup);
+  await seen(page, ".version-label", "<img src");
+  await page.waitForSelector(`.marker[title*="${markup}"]`);
+  await go(page, "#alerts");
+  await seen(page, "#firing-alerts", "<I>MARKUP");
+  await seen(page, "#silence-rows", markup);
+  await fits(page);
 }
 
 await browse(async (page) => {
@@ -20,6 +35,7 @@ await browse(async (page) => {
   await seen(page, "#matched", "5 of 8 instances");
   await seen(page, "#application-title", "<B>HOSTILE</B>&AMP;");
   await fits(page);
+  await seen(page, "#application-latest", "<script>window.ran=1</script>");
   await picture(page, "hostile");
   await go(page, "#app=WIDE");
   await seen(page, "#matched", "1 of 8 instances");
@@ -45,6 +61,7 @@ await browse(async (page) => {
     await page.keyboard.press("Escape");
     await page.waitForSelector("#detail:not([open])");
   }
+  await markupStaysTextInHistoryAndAlerts(page);
   const found = await page.evaluate(() => [window.ran ?? null, document.querySelectorAll("main script, img, iframe, dialog svg").length]);
   assert.deepEqual(found, [null, 0]);
 });

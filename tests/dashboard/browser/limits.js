@@ -15,7 +15,7 @@ for (let number = 0; number < 20; number += 1) await request("PUT", `eureka/apps
 await browse(async (page) => {
   await seen(page, "#connection", "live");
   await expectHeadline(page, "critical", "103 applications down", COUNTS);
-  await seen(page, "#more-alerts", "and 95 more");
+  await seen(page, "#more-alerts", "and 98 more");
   assert.equal(await page.$eval("#badge", (badge) => badge.textContent), "103");
   await page.click("#more-alerts");
   await seen(page, "#unlisted-alerts", "and 3 more");

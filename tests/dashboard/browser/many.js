@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { browse, given, go, seen } from "./browse.js";
+import { start } from "./registry.js";
 
 const WATCHED_MS = 10_000;
 const MOST_BUSY = 0.05;
@@ -32,9 +33,19 @@ await browse(async (page) => {
   assert.ok(list < MOST_BUSY, `Instances: ${list}`);
   // The last instance is a scroll away.
   await page.evaluate(() => scrollTo(0, document.documentElement.scrollHeight));
-  await page.waitForFunction((last) => document.querySelector(`#rows li[aria-posinset="${last}"]`), {}, given.instances);
-  const drawn = await page.$$eval("#rows li", (cards) => cards.length);
+  await page.waitForFunction((last) => document.querySelector(`#rows tr[aria-rowindex="${last + 1}"]`), {}, given.instances);
+  const drawn = await page.$$eval("#rows tr", (rows) => rows.length);
   assert.ok(drawn < 250, `${drawn}`);
+  // A long ID near the end wraps, and the rows around it make room.
+  const longId = `z-${"long-".repeat(40)}id`;
+  await start("APP-399", longId);
+  await seen(page, "#matched", `${(given.instances + 1).toLocaleString("en")} instances`);
+  await page.waitForFunction((id) => {
+    scrollTo(0, document.documentElement.scrollHeight);
+    return document.querySelector("#rows tr:last-child a")?.textContent === id;
+  }, { polling: 200 }, longId);
+  const boxes = await page.$$eval("#rows tr", (rows) => rows.map((row) => row.getBoundingClientRect().toJSON()));
+  assert.ok(boxes.at(-1).height > 40 && boxes.slice(1).every(({ top }, index) => Math.abs(top - boxes[index].bottom) < 1), JSON.stringify(boxes));
   // More than the node answers with at once.
   await go(page, "#q=i-12");
   await seen(page, "#matched", "1,111 of");

@@ -25,7 +25,7 @@ await browse(
     await accessible(page);
     await picture(page, "no-quorum");
     await go(page, "#instances");
-    await seen(page, "#rows .renewed", "expiry paused: no quorum");
+    await seen(page, "#rows [data-column=renewed]", "expiry paused: no quorum");
     await seen(page, "#matched", "18 instances");
     await page.click("#rows input");
     await seen(page, "#selection", "1 selected");

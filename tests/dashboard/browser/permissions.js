@@ -37,9 +37,9 @@ await browse(async (page) => {
   await go(page, "#q=-1");
   await listed(page, ["BILLING-1", "SHOP-CART-1"]);
   const writeButtons = "#selection button:nth-of-type(-n+3)";
-  await page.click("#rows li:nth-child(2) input");
+  await page.click("#rows tr:nth-child(2) input");
   assert.deepEqual(await statesOf(page, writeButtons), [ENABLED, ENABLED, ENABLED]);
-  await page.click("#rows li:nth-child(1) input");
+  await page.click("#rows tr:nth-child(1) input");
   assert.deepEqual(await statesOf(page, writeButtons), [DENIED, DENIED, DENIED]);
   await seen(page, "#selection-denial", DENIED[1]);
   await page.keyboard.press("o");
@@ -54,6 +54,17 @@ await browse(async (page) => {
   await page.click("#detail .actions button");
   await confirm(page);
   await seen(page, "#detail .standing", "Out of service set by team");
+
+  await page.keyboard.press("Escape");
+  for (const app of ["BILLING", "SHOP-CART"]) await request("POST", "api/alerts/silence", { key: `all ${app}`, duration: "1h", reason: "test" });
+  await go(page, "#alerts");
+  await seen(page, "#silence-rows", "SHOP-CART");
+  assert.deepEqual(await statesOf(page, "#silence-rows button"), [DENIED, ENABLED]);
+  await page.click("#new-silence");
+  await page.type("#confirm-application", "billing");
+  await page.type("#confirm-reason", "not mine");
+  await page.click("#confirm-yes");
+  await seen(page, "#confirm [role=alert]", DENIED[1]);
 
   // Looking up permissions does not count as a denied write.
   assert.deepEqual((await request("GET", "api/alerts")).alerts.filter(({ kind }) => kind === "write_denied"), []);

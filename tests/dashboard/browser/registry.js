@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { given } from "./browse.js";
 
-const TIMEOUT_MS = 30_000;
+const TIMEOUT_MS = 45_000;
 
 const headers = { "Content-Type": "application/json" };
 let addresses = 0;
@@ -21,7 +21,7 @@ export async function request(method, path, body) {
 }
 
 /** Registers an instance whose lease outlasts the test, unless it crashes. */
-export async function start(app, id, { status = "UP", metadata = {}, lane } = {}) {
+export async function start(app, id, { status = "UP", metadata = {}, lane, fields = {} } = {}) {
   addresses += 1;
   const path = `eureka/${lane ? `lane-${lane}/` : ""}apps/${app}`;
   const document = {
@@ -29,8 +29,8 @@ export async function start(app, id, { status = "UP", metadata = {}, lane } = {}
     port: { $: 8080, "@enabled": "true" }, leaseInfo: { renewalIntervalInSecs: 1, durationInSecs: 600 },
     dataCenterInfo: { "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", name: "MyOwn" },
   };
-  const update = (fields) => request("POST", path, { instance: Object.assign(document, fields) });
-  await update({});
+  const update = (changes) => request("POST", path, { instance: Object.assign(document, changes) });
+  await update(fields);
   return {
     report: (status) => update({ status }),
     stop: () => request("DELETE", `${path}/${id}`),

@@ -25,7 +25,7 @@ await browse(async (page) => {
   async function confirmAfter(change) {
     held = [];
     await change();
-    await page.focus(`#rows a[title="${id(3)}"]`);
+    await page.focus(`#rows a[data-instance*="${id(3)}"]`);
     await page.keyboard.press("o");
     await page.click("#confirm-yes");
     for (const request of held.splice(0)) request.continue();

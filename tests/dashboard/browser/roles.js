@@ -1,13 +1,16 @@
 // A user with the role read sees what others may do, and a write that is sent anyway is refused. Changes have their names.
 
 import assert from "node:assert/strict";
-import { browse, given, go, openInstance, seen } from "./browse.js";
+import { browse, given, go, openInstance, seen, showInfo } from "./browse.js";
 import { confirm, pressOnAlert } from "./registry.js";
 
 const as = (username) => ({ credentials: { username, password: given.password }, expected: ["status of 403"] });
 
 await browse(async (page) => {
   await seen(page, "#viewer", "writer");
+  await go(page, "#alerts");
+  await seen(page, "#silence-rows", "maintenance");
+  assert.deepEqual(await page.$$eval("#silences button", (all) => all.map(({ disabled, title }) => disabled && title)), Array(2).fill("Requires the write role."));
   await go(page, "#instances");
   await seen(page, "#matched", "1 instance");
   const status = await page.evaluate(async () => {
@@ -23,6 +26,7 @@ await browse(async (page) => {
   await seen(page, "#application-links", "Metrics");
   assert.equal(await page.$$eval("#application-links a", (links) => links.length), 1);
   await go(page, "#");
+  await showInfo(page);
   await seen(page, "#alerts li", "ROLES is out of service 0 of 1 UP; 1 OUT_OF_SERVICE.");
   await seen(page, "#alerts li", "by writer: “ticket 4711”");
   await seen(page, "#latest li", "ROLES: taken out of service by writer “ticket 4711”");
@@ -37,6 +41,7 @@ await browse(async (page) => {
 
 await browse(async (page) => {
   await seen(page, "#viewer", "reader, read-only");
+  await showInfo(page);
   await seen(page, "#alerts li", "by writer: “maintenance”");
   assert.ok(await page.$("#alerts .plain[disabled][title='Requires the write role.']"));
   assert.equal(await page.$("#alerts button:enabled:not(.close)"), null);

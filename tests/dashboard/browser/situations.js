@@ -1,7 +1,7 @@
 // The first screen names what is wrong and why, within seconds, on a desktop and on a phone.
 
 import assert from "node:assert/strict";
-import { PHONE, accessible, browse, given, picture, seen } from "./browse.js";
+import { PHONE, accessible, browse, given, picture, seen, showInfo } from "./browse.js";
 
 const DESKTOP = { width: 1440, height: 900 };
 /** From the first request until the words are on the screen. */
@@ -16,11 +16,12 @@ const isOnScreen = (words) =>
     return height > 0 && bottom <= innerHeight && words.every((word) => line.textContent.includes(word));
   });
 
-async function timed(page, url, words) {
+async function timed(page, url, words, isInfo) {
   await page.goto("about:blank");
   const begin = performance.now();
   await page.goto(url, { waitUntil: "domcontentloaded" });
   try {
+    if (isInfo) await showInfo(page);
     await page.waitForFunction(isOnScreen, { polling: 50 }, words);
   } catch {
     assert.fail(`no line with ${words}: ${await page.$eval("#now", (part) => part.innerText)}`);
@@ -37,9 +38,9 @@ async function question(page, button, text) {
 for (const [name, viewport] of [["desktop", DESKTOP], ["phone", PHONE]]) {
   await browse(
     async (page) => {
-      for (const { situation, url, words, notice = "", asks } of given.situations) {
+      for (const { situation, url, words, isInfo, notice = "", asks } of given.situations) {
         const times = [];
-        while (times.length < TRIES && !(Math.min(...times) <= LIMIT_MS)) times.push(await timed(page, url, words));
+        while (times.length < TRIES && !(Math.min(...times) <= LIMIT_MS)) times.push(await timed(page, url, words, isInfo));
         assert.ok(Math.min(...times) <= LIMIT_MS, `${situation}, ${name}: ${times} ms`);
         await seen(page, "#notices", notice);
         await accessible(page);

@@ -138,7 +138,7 @@ await browse(async (page) => {
   await aPlotHasNoValueWhereNoneIs(page);
   await go(page, "#instances");
   await seen(page, "#matched", "18 instances");
-  await nothingMovesUnderTheReader(page, "#rows a", "#rows .where");
+  await nothingMovesUnderTheReader(page, "#rows a", "#rows [data-column=address]");
   await aClickInTheSheetLeavesItOpen(page);
   await theSheetStaysWhereItIsRead(page);
   await whoIsGoneIsNamed(page);

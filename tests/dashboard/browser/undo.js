@@ -26,7 +26,7 @@ const click = (page, place, text) =>
 const toggle = (page, ids) =>
   page.evaluate((ids) => {
     for (const link of document.querySelectorAll("#rows a[data-instance]")) {
-      if (ids.includes(JSON.parse(link.dataset.instance)[1])) link.closest("li").querySelector("input").click();
+      if (ids.includes(JSON.parse(link.dataset.instance)[1])) link.closest("tr").querySelector("input").click();
     }
   }, ids);
 

@@ -1,0 +1,56 @@
+//! The timeline and the event lists.
+
+use std::fs;
+use std::path::PathBuf;
+
+use rs_registry_testkit::Cluster;
+
+use super::{STABLE_LEADER_FLAGS, register_services, run_browser_script, script_params};
+
+/// Runs a script that produces hours of history in seconds, by stepping the nodes' wall clock through a file.
+fn run_with_stepped_clock(nodes: u64, script: &str) {
+    let library = ["x86_64", "aarch64"]
+        .map(|arch| PathBuf::from(format!("/usr/lib/{arch}-linux-gnu/faketime/libfaketimeMT.so.1")))
+        .into_iter()
+        .find(|library| library.exists())
+        .expect("libfaketime not found; install it with tests/dashboard/run.sh");
+    let dir = tempfile::tempdir().expect("failed to create temp dir");
+    let clock = dir.path().join("clock");
+    fs::write(&clock, "-26h").expect("failed to write the clock file");
+    let environment = [
+        ("LD_PRELOAD", library.display().to_string()),
+        ("FAKETIME_TIMESTAMP_FILE", clock.display().to_string()),
+        ("FAKETIME_NO_CACHE", "1".to_owned()),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
+    ];
+    let cluster = Cluster::start_prepared(nodes, |specs| {
+        for spec in specs {
+            spec.extra_flags = STABLE_LEADER_FLAGS.map(str::to_owned).to_vec();
+            spec.environment.extend(environment.clone().map(|(name, value)| (name.to_owned(), value)));
+        }
+    });
+    let mut params = script_params(&cluster);
+    params["clock"] = clock.display().to_string().into();
+    run_browser_script(script, &params);
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn timeline_selection_filters_events_and_is_in_the_url() {
+    run_with_stepped_clock(1, "timeline.js");
+}
+
+/// Also takes the manual's screenshots.
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn a_realistic_fleet_is_accessible_at_every_size_and_theme() {
+    run_with_stepped_clock(3, "fleet.js");
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn missing_history_is_shown_wherever_events_are() {
+    let cluster = Cluster::start(1);
+    register_services(cluster.addrs()[0]);
+    run_browser_script("gaps.js", &script_params(&cluster));
+}

@@ -1,0 +1,28 @@
+//! The instance table, the Alerts page and the layout of the overview. The scripts register their own instances.
+
+use rs_registry_testkit::Cluster;
+
+use super::{run_browser_script, script_params};
+
+fn run_on_empty_registry(script: &str) {
+    let cluster = Cluster::start(1);
+    run_browser_script(script, &script_params(&cluster));
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn instance_table_sorts_naturally_and_shows_complete_values() {
+    run_on_empty_registry("instance_table.js");
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn alerts_page_lists_firing_silenced_and_resolved_alerts() {
+    run_on_empty_registry("alerts_page.js");
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn overview_stays_compact_and_views_take_the_focus() {
+    run_on_empty_registry("overview.js");
+}
