@@ -18,7 +18,7 @@ import { alertDenial, writeDenial } from "./permissions.js";
  */
 
 const MAX_ALERTS = 500;
-const RESOLVED_QUERY = { filters: { kind: "alert_ended" }, lastMs: 24 * 3_600_000, emptyText: "No alerts were resolved in the last 24 hours" };
+const RESOLVED_QUERY = { filters: { kind: "alert_ended" }, lastMs: 24 * 3_600_000, emptyText: "No resolved alerts found in the last 24 hours" };
 
 const failureLine = new FailureLine();
 const request = new Question(receive, (/** @type {object | null} */ failure) => {
@@ -119,7 +119,7 @@ class SilenceRow {
     setText(this.#application, application ?? "");
     setText(this.#scope, `${application ? ": " : ""}${scope}${maxSeverity && maxSeverity !== "critical" ? ` (up to ${maxSeverity})` : ""}`);
     setText(this.#expiry, `${dayAndTime(until)} (in ${span(until - now)})`);
-    setText(this.#user, who);
+    setText(this.#user, who || "anonymous");
     setText(this.#reason, reason);
     // Only the node knows which application any other key belongs to.
     const denial = alert || application ? alertDenial({ labels: { application } }) : writeDenial([]);

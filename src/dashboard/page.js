@@ -161,7 +161,10 @@ function enterView({ keepsFocus = false } = {}) {
   if (previous === null || previous === opened) return;
   scrollTo({ top: 0 });
   if (keepsFocus || detail.current()) return;
-  document.querySelector(".view:not([hidden]) > section:not([hidden]) h2").focus({ preventScroll: true });
+  const focus = () => document.querySelector(".view:not([hidden]) > section:not([hidden]) h2").focus({ preventScroll: true });
+  focus();
+  // After popstate, the browser clears the focus if the fragment is also an element's ID.
+  setTimeout(() => document.activeElement === document.body && focus());
 }
 
 function choose(wanted) {

@@ -219,10 +219,12 @@ function drawCounts(buckets, max) {
     const steps = buckets.map((bucket, index) => `V${max - (bucket ? valueOf(bucket) : 0)}H${index + 1}`);
     return svg("path", { class: name, d: `M0 ${max}${steps.join("")}V${max}Z` });
   };
+  const outline = buckets.map((bucket, index) => (bucket ? `${buckets[index - 1] ? "V" : `M${index} `}${max - bucket.min_healthy}H${index + 1}` : ""));
   return svg("svg", { viewBox: `0 0 ${buckets.length} ${max}`, preserveAspectRatio: "none", "aria-hidden": "true" },
     area("registered", (bucket) => bucket.max_registered),
     area("partly-healthy", (bucket) => bucket.max_healthy),
-    area("healthy", (bucket) => bucket.min_healthy));
+    area("healthy", (bucket) => bucket.min_healthy),
+    svg("path", { class: "outline", d: outline.join("") }));
 }
 
 /**

@@ -13,7 +13,7 @@ const [orders, cart] = [await start("ORDERS", "orders-1"), await start("CART", "
 await browse(async (page) => {
   await seen(page, "#firing-note", "No alerts are firing.");
   await seen(page, "#silences-note", "No active silences.");
-  await seen(page, "#resolved .coverage", "No alerts were resolved in the last 24 hours");
+  await seen(page, "#resolved .coverage", "No resolved alerts found in the last 24 hours");
   await orders.report("DOWN");
   await seen(page, "#firing-alerts", "ORDERS has no healthy instances");
   await seen(page, "#firing-summary", "1 critical");

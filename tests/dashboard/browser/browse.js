@@ -55,7 +55,8 @@ async function watched(page, origin) {
   page.on("pageerror", (error) => wrong.push(`error: ${error}`));
   page.on("console", (message) => message.type() === "error" && wrong.push(`console: ${message.text()}`));
   page.on("dialog", (dialog) => wrong.push(`dialog: ${dialog.message()}`));
-  page.on("request", (request) => new URL(request.url()).origin !== origin && wrong.push(`request: ${request.url()}`));
+  // Chromium loads its own date picker icon from a data URL. One from the page would violate the policy.
+  page.on("request", (request) => !request.url().startsWith("data:") && new URL(request.url()).origin !== origin && wrong.push(`request: ${request.url()}`));
   return wrong;
 }
 

@@ -43,6 +43,7 @@ async function rollOut(app, version, batches, minutesAgo) {
 }
 
 async function photograph(state) {
+  for (const instance of running.get("CHECKOUT")) await instance.renew();
   for (const [size, viewport] of [["desktop", undefined], ["phone", PHONE]]) {
     await browse(async (page) => {
       await seen(page, "#connection", "live");

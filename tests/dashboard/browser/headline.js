@@ -104,8 +104,10 @@ const SCENARIOS = {
   async minInstances(page) {
     const [first, ...others] = await startMany("ORDERS", ["a", "b", "c"], { metadata: { "min-instances": "3" } });
     await expectHeadline(page, "ok", HEALTHY, { Up: 5 });
+    await first.report("DOWN");
+    await expectHeadline(page, "warning", "ORDERS has 2 of 3 required instances UP", { Down: 1, Up: 4 });
     await first.stop();
-    await expectHeadline(page, "warning", "ORDERS has 2 of 3 required instances UP", { Up: 4 });
+    await page.waitForFunction(() => !document.querySelector("#counts").textContent.includes("Down"));
     await seen(page, "#applications-rows tr:first-child", "ORDERS2/3");
     await stopAll(others);
     await expectHeadline(page, "critical", "ORDERS has no instances", { Up: 2 });

@@ -33,6 +33,7 @@ export async function start(app, id, { status = "UP", metadata = {}, lane, field
   await update(fields);
   return {
     report: (status) => update({ status }),
+    renew: () => request("PUT", `${path}/${id}`),
     stop: () => request("DELETE", `${path}/${id}`),
     /** Lets the lease expire within 3 s. */
     crash: () => update({ leaseInfo: { renewalIntervalInSecs: 1, durationInSecs: 3 } }),
