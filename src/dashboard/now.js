@@ -12,7 +12,7 @@ import { count, plural, shortened } from "./format.js";
 import { STANDINGS, Strip, registered } from "./marks.js";
 
 /** More alerts would push the applications off the first screen. */
-const MAX_COLLAPSED_ALERTS = { desktop: 5, phone: 2 };
+const MAX_COLLAPSED_ALERTS = { desktop: 5, phone: 3 };
 const PHONE = matchMedia("(max-width: 46rem)");
 /** Applications are drawn as somebody scrolls to them. */
 const APPLICATIONS_AT_ONCE = 60;

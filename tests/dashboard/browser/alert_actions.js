@@ -68,14 +68,13 @@ async function silence(page) {
   await go(page, "#");
   await expectHeadline(page, "critical", "1 application down, 1 degraded", COUNTS);
 
-  // The alert resolves while the dialog is open.
+  // The alert resolves while the dialog is open. The silence applies if it fires again.
   await pressOnAlert(page, OUTAGE, "Silence");
   await page.type("#confirm-reason", "too late");
   await orders.report("UP");
   await expectHeadline(page, "warning", DEGRADED, { Down: 1, Up: 2 });
-  await page.click("#confirm-yes");
-  await seen(page, "#confirm [role=alert]", "Rejected: no alert has the key");
-  await page.click("#confirm-no");
+  await confirm(page);
+  assert.deepEqual((await request("GET", "api/alerts")).silences.map(({ reason }) => reason), ["too late"]);
 }
 
 async function clearing(page) {

@@ -21,7 +21,7 @@ async function expectCompact(page, alerts) {
   assert.ok(await third.evaluate((row) => row.getBoundingClientRect().bottom <= innerHeight), "three applications are on the first screen");
 }
 
-await browse((page) => expectCompact(page, 2), { viewport: PHONE });
+await browse((page) => expectCompact(page, 3), { viewport: PHONE });
 
 await browse(async (page) => {
   await expectCompact(page, 5);

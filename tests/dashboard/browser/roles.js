@@ -8,9 +8,6 @@ const as = (username) => ({ credentials: { username, password: given.password },
 
 await browse(async (page) => {
   await seen(page, "#viewer", "writer");
-  await go(page, "#alerts");
-  await seen(page, "#silence-rows", "maintenance");
-  assert.deepEqual(await page.$$eval("#silences button", (all) => all.map(({ disabled, title }) => disabled && title)), Array(2).fill("Requires the write role."));
   await go(page, "#instances");
   await seen(page, "#matched", "1 instance");
   const status = await page.evaluate(async () => {
@@ -45,6 +42,9 @@ await browse(async (page) => {
   await seen(page, "#alerts li", "by writer: “maintenance”");
   assert.ok(await page.$("#alerts .plain[disabled][title='Requires the write role.']"));
   assert.equal(await page.$("#alerts button:enabled:not(.close)"), null);
+  await go(page, "#alerts");
+  await seen(page, "#silence-rows", "maintenance");
+  assert.deepEqual(await page.$$eval("#silences button", (all) => all.map(({ disabled, title }) => disabled && title)), Array(2).fill("Requires the write role."));
   await go(page, "#instances");
   await seen(page, "#matched", "1 instance");
   await openInstance(page, "i-1");

@@ -131,6 +131,7 @@ await browse(async (page) => {
   await seen(page, "#connection", "live");
   await seen(page, "#applications-rows", "ORDERS");
   await nothingIsDueThatIsNot(page);
+  await seen(page, "#alerts li", "INVENTORY");
   await nothingMovesUnderTheReader(page, "#applications-rows a", "#alerts .description");
   await go(page, "#cluster");
   await seen(page, "#nodes", "Leader");

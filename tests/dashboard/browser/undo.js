@@ -1,7 +1,7 @@
 // Undo takes back what an action has changed, and nothing else. Cancel stops what was not sent yet.
 
 import assert from "node:assert/strict";
-import { alert, browse, given, go, hear, openInstance, picture, seen } from "./browse.js";
+import { alert, browse, given, go, hear, openInstance, picture, seen, showInfo } from "./browse.js";
 
 const id = (app, number) => `${app}-${number}.shop.internal:8080`;
 const MANY = 20;
@@ -230,6 +230,7 @@ async function tabsLeaveEachOtherRoom(page, browser) {
   const other = await browser.newPage();
   await other.goto(given.url);
   await seen(other, "#alerts li", "INVENTORY");
+  await showInfo(other);
   // The browser does not draw this tab now, so that nobody can click there.
   await page.$eval("#alerts [aria-label^='Dismiss: INVENTORY']", (button) => button.click());
   await other.waitForFunction(() => document.querySelector("#bring-back").textContent === "Show 1 dismissed");
