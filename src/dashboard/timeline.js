@@ -22,7 +22,7 @@ const RANGES = [
   { name: "7d", label: "Week", period: "the last 7 days", ms: 168 * HOUR_MS },
 ];
 const PAGE_SIZE = 50;
-/** A held arrow key changes the selection many times a second. */
+/** A held arrow key changes the selection many times a second, and browsers rate-limit URL updates. */
 const DEBOUNCE_MS = 150;
 const MAX_LISTED_GAPS = 3;
 
@@ -109,12 +109,16 @@ function select(selected) {
   } else {
     drawSelection();
     clearTimeout(debounce);
-    debounce = setTimeout(updateFeed, DEBOUNCE_MS);
+    debounce = setTimeout(() => {
+      updateFeed();
+      onChange({ isStep: false });
+    }, DEBOUNCE_MS);
   }
-  onChange({ isStep });
+  if (isStep) onChange({ isStep });
 }
 
 function reload() {
+  clearTimeout(debounce);
   const now = Date.now() + clockOffsetMs;
   // Center the chart on a selection that is older than the range, as in a link from last night's incident.
   const centeredEnd = selection && selection.since < now - range.ms ? Math.round((selection.since + selection.until + range.ms) / 2) : now;
