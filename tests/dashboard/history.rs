@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use rs_registry_testkit::Cluster;
+use rs_registry_testkit::{Cluster, night};
 
 use super::{STABLE_LEADER_FLAGS, register_services, run_browser_script, script_params};
 
@@ -53,4 +53,16 @@ fn missing_history_is_shown_wherever_events_are() {
     let cluster = Cluster::start(1);
     register_services(cluster.addrs()[0]);
     run_browser_script("gaps.js", &script_params(&cluster));
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn every_node_shows_the_same_night_after_a_restart() {
+    let mut cluster = Cluster::start_with(3, &STABLE_LEADER_FLAGS);
+    night::play(cluster.addrs()[0]);
+    for node in &mut cluster.nodes {
+        node.restart();
+    }
+    cluster.addrs().into_iter().for_each(night::wait_for_story);
+    run_browser_script("night.js", &script_params(&cluster));
 }
