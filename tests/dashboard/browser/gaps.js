@@ -20,6 +20,7 @@ await browse(async (page) => {
   await seen(page, "#latest .gap", GAP_TEXT);
   await go(page, "#app=ORDERS");
   for (const part of ["#application-latest .gap", "#timeline-notes"]) await seen(page, part, GAP_TEXT);
+  await page.waitForSelector(".plot .missing");
   await accessible(page);
   await picture(page, "gap");
   await seen(page, "#rows", "orders-1");
@@ -43,8 +44,9 @@ await browse(async (page) => {
   await go(page, "#changes");
   for (const text of ["A new leader was elected", "LOOP: expired, 40 times since "]) await seen(page, "#changes-lines", text);
 
-  overrides = { changes: [], is_disabled: true };
+  overrides = { changes: [], buckets: Array(181).fill(null), is_disabled: true };
   await go(page, "#app=BILLING");
   for (const part of ["#timeline-events .coverage", "#timeline-notes"]) await seen(page, part, "Event history is disabled on this node.");
+  await seen(page, ".plot .missing", "No history");
   assert.doesNotMatch(await page.$eval("#timeline", (panel) => panel.innerText), /No events/);
 });

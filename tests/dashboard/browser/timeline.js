@@ -81,7 +81,7 @@ async function ranges(page) {
   await seen(page, ".version-label", "2.0");
   assert.deepEqual(await urlParameters(page), { app: "ORDERS", range: "24h" });
   await page.click("#timeline-ranges [value='7d']");
-  await seen(page, ".missing", "No history");
+  await page.waitForFunction(() => [...document.querySelectorAll(".axis span")].filter((tick) => /^\d+ [A-Z]/.test(tick.textContent)).length >= 6);
 
   // A link to a selection that is older than the range.
   await go(page, `#app=ORDERS&since=${Date.now() - 310 * MINUTE_MS}&until=${Date.now() - 290 * MINUTE_MS}`);
