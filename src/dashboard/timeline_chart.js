@@ -263,6 +263,7 @@ function drawVersions(timeline, width) {
     freeUntil = left;
     const label = create("span", { className: "version-label", title: `Version ${version}` }, text);
     label.style.left = `${left}px`;
+    label.style.maxWidth = `${labelWidth}px`;
     return [line, label];
   });
 }
