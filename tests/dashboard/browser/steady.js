@@ -131,6 +131,7 @@ await browse(async (page) => {
   await seen(page, "#connection", "live");
   await seen(page, "#applications-rows", "ORDERS");
   await nothingIsDueThatIsNot(page);
+  await seen(page, "#alerts li", "INVENTORY");
   await nothingMovesUnderTheReader(page, "#applications-rows a", "#alerts .description");
   await go(page, "#cluster");
   await seen(page, "#nodes", "Leader");
@@ -138,7 +139,7 @@ await browse(async (page) => {
   await aPlotHasNoValueWhereNoneIs(page);
   await go(page, "#instances");
   await seen(page, "#matched", "18 instances");
-  await nothingMovesUnderTheReader(page, "#rows a", "#rows .where");
+  await nothingMovesUnderTheReader(page, "#rows a", "#rows [data-column=address]");
   await aClickInTheSheetLeavesItOpen(page);
   await theSheetStaysWhereItIsRead(page);
   await whoIsGoneIsNamed(page);
