@@ -268,7 +268,8 @@ mod tests {
     }
 
     fn developers(is_enforced: bool) -> Principal {
-        let scope = WriteScope { applications: AllowedApplications::named(&["DEV-*", "TEST"]), is_enforced };
+        let scope =
+            WriteScope { applications: AllowedApplications::named(&["DEV-*", "TEST"]).into(), is_enforced };
         Principal { scope: Some(scope), ..Principal::for_user("developers", Role::Write) }
     }
 

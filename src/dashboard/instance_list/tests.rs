@@ -24,7 +24,10 @@ fn view() -> View {
         }});
         let decoded = decode_document(RequestFormat::Json, document.to_string().as_bytes());
         let accepted = decoded.unwrap().into_registration(app).unwrap();
-        let key = InstanceKey::new(AppName::parse(app).unwrap(), InstanceId::parse(id).unwrap());
+        let key = InstanceKey::new(
+            rs_registry_core::registry::AppName::parse(app).unwrap(),
+            InstanceId::parse(id).unwrap(),
+        );
         registry.register(key, accepted.instance.into(), None, Origin::Client, &mut Vec::new());
     }
     View::from_registry(&registry, 7)

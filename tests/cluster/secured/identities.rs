@@ -1,6 +1,6 @@
 //! Client certificates and JWTs on real nodes. `tests/identity/` has single sign-on, with a real provider.
 
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,8 +12,6 @@ use rs_registry_testkit::test_issuer::{TestIssuer, epoch_secs};
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
 use rs_registry_testkit::{Cluster, Connection, Credentials, Document, Request, Response, TestDir, until};
 use serde_json::{Value, json};
-
-use crate::webhooks::read_request;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ORDERS: &str = "spiffe://example.org/ns/shop/sa/orders";
@@ -189,7 +187,8 @@ impl MockProvider {
         let (jwks, requests) = (provider.jwks.clone(), provider.requests.clone());
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
-                let (head, _) = read_request(&stream);
+                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                let head: String = lines.take_while(|line| !line.is_empty()).collect();
                 let (jwks, is_for_keys) = (jwks.lock().unwrap().clone(), head.contains(" /keys "));
                 requests.fetch_add(usize::from(!is_for_keys), Ordering::Relaxed);
                 let status = if jwks.is_null() { 503 } else { 200 };
