@@ -238,6 +238,12 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             "cannot store all of its event history",
             "Check that node's disk. The registry is unaffected, and other nodes have their own history.",
         ),
+        WarningKind::Overload => (
+            AlertKind::NodeWarning,
+            Severity::Warning,
+            "is overloaded",
+            "Give the nodes more CPU, or make clients fetch less often or fewer applications.",
+        ),
         WarningKind::Other => {
             (AlertKind::NodeWarning, Severity::Warning, "reports a warning", "Check that node's log.")
         }

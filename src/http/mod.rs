@@ -16,6 +16,7 @@ mod base_options;
 mod error;
 mod eureka;
 mod middleware;
+mod overload;
 mod rejection;
 mod request;
 mod request_body;

@@ -7,11 +7,15 @@ use std::time::{Duration, Instant};
 use axum::BoxError;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Method, Request, StatusCode, header};
+use rs_registry_core::view::{AppView, View};
+use tokio::sync::SemaphorePermit;
 
 use crate::auth::WriteAuthorizer;
 use crate::auth::audit::Requester;
+use crate::http::overload::{LoadShedder, Work};
 use crate::http::rejection::with_reason;
 use crate::http::response::{HttpResponse, bad_request, empty, not_utf8, redirect, with_header};
+use crate::http::route_table::{EurekaAction, NodeAction};
 use crate::http::routing::{Destination, RouteMatch, is_eureka, is_prefix};
 use crate::http::state::AppState;
 use crate::http::watch::long_poll::{LastSentIndex, LongPoll};
@@ -20,6 +24,9 @@ use crate::http::{admin, eureka, request};
 use crate::readers::{InFlightRead, ReaderTracker};
 use crate::serving::ClientKind;
 use crate::xds::XdsService;
+
+/// A response with up to this many instances is cheap, and is never shed.
+const MAX_CHEAP_INSTANCES: usize = 100;
 
 /// Serves all routes of a node. Clones share their state.
 #[derive(Clone)]
@@ -43,6 +50,10 @@ impl HttpService {
 
     pub fn write_permissions(&self) -> &WriteAuthorizer {
         &self.state.write_permissions
+    }
+
+    pub(crate) fn load_shedder(&self) -> &LoadShedder {
+        &self.state.load_shedder
     }
 
     pub fn xds(&self) -> &XdsService {
@@ -112,6 +123,55 @@ impl HttpService {
             }
             start.elapsed()
         }))
+    }
+
+    /// Whether the response is built from many instances, so that the request must wait for a turn.
+    pub(crate) fn is_expensive(&self, target: &RouteMatch, path: &str) -> bool {
+        use EurekaAction::{Application, Applications, Delta, SecureVip, Vip};
+        let view = || self.state.state_machine.view();
+        let name = || target.names(path).map(|[name, _]| name).unwrap_or_default();
+        let count = |view: &View, app: &str| view.application(app).map_or(0, AppView::instance_count);
+        let instances = match target.destination {
+            Destination::Eureka(action @ (Applications | Delta)) => {
+                let view = view();
+                let all = if action == Delta { view.delta_count() } else { view.instance_count() };
+                let selected = target.options.applications(path);
+                selected.map_or(all, |apps| all.min(apps.iter().map(|app| count(&view, app.as_str())).sum()))
+            }
+            Destination::Eureka(Application) => count(&view(), &name().to_uppercase()),
+            Destination::Eureka(Vip | SecureVip) => {
+                let view = view();
+                view.applications_with_vip(&name()).map(|app| count(&view, app.as_str())).sum()
+            }
+            Destination::Node(
+                NodeAction::Instances
+                | NodeAction::Applications
+                | NodeAction::Application
+                | NodeAction::Overrides
+                | NodeAction::Prometheus,
+            ) => view().instance_count(),
+            _ => 0,
+        };
+        instances > MAX_CHEAP_INSTANCES
+    }
+
+    /// Waits for the request's turn, and selects the view that it reads. Returns `None` if the request is shed.
+    pub(crate) async fn wait_for_turn<B>(
+        &self,
+        work: Work,
+        request: &mut Request<B>,
+    ) -> Option<SemaphorePermit<'_>> {
+        let state = &*self.state;
+        // A view from the time of arrival suffices only if this node could have served the request then.
+        let is_servable = state.serving.current().serves(ClientKind::Polling)
+            && reader_cookie::unapplied_index(state, request.headers()).is_none();
+        let index = state.state_machine.last_applied();
+        let slot = state.load_shedder.admit(work).await?;
+        if is_servable {
+            let snapshot = state.load_shedder.snapshot(index, || eureka::read::current_snapshot(state));
+            request.extensions_mut().insert(snapshot);
+        }
+        Some(slot)
     }
 
     /// Handles a request that has already been routed.

@@ -14,6 +14,7 @@ use crate::drain::{DrainContext, MAX_CONCURRENT_DRAINS};
 use crate::health::HealthMonitor;
 use crate::http::admin::dashboard::DashboardFeed;
 use crate::http::eureka::rejection_log::MisconfigurationLog;
+use crate::http::overload::LoadShedder;
 use crate::http::watch::long_poll::LongPolls;
 use crate::http::watch::watchers::snapshot::WatchSnapshots;
 use crate::outgoing::eureka_peers::EurekaPeers;
@@ -44,6 +45,7 @@ pub struct AppState {
     pub serving: Arc<ServingMonitor>,
     pub readers: Arc<ReaderTracker>,
     pub health: Arc<HealthMonitor>,
+    pub load_shedder: LoadShedder,
     pub misconfigurations: MisconfigurationLog,
     pub cluster: ClusterInfo,
     /// Not comparable with the registry's timestamps, which are log time.
@@ -128,12 +130,13 @@ impl AppState {
             wall_clock.clone(),
             config.self_preservation_settings().max_hold,
         );
+        let metrics = state_machine.metrics().clone();
         Self {
             health: Arc::new(health),
             config: shared_config,
             linearizer: Linearizer::new(consensus.clone(), cluster.peers.clone(), read_timeout),
-            metrics: state_machine.metrics().clone(),
-            write_permissions: WriteAuthorizer::new(state_machine.metrics().clone(), wall_clock.clone()),
+            metrics: metrics.clone(),
+            write_permissions: WriteAuthorizer::new(metrics.clone(), wall_clock.clone()),
             consensus,
             state_machine,
             proposer,
@@ -141,6 +144,7 @@ impl AppState {
             audit,
             serving,
             readers,
+            load_shedder: LoadShedder::new(config.threads, metrics),
             misconfigurations: MisconfigurationLog::default(),
             cluster,
             wall_clock,

@@ -279,13 +279,19 @@ impl LessorState {
     }
 }
 
-/// Advances the lease clock as long as renewals can be committed: this node can reach a quorum and its writes
-/// complete promptly. Must run while this node is the leader; runs until dropped.
-pub async fn run(lessor: &Lessor, proposer: &Proposer, has_quorum: impl Fn() -> bool) {
+/// Advances the lease clock as long as renewals can be committed: this node can reach a quorum, its writes
+/// complete promptly, and no node turns clients away. Must run while this node is the leader; runs until dropped.
+pub async fn run(
+    lessor: &Lessor,
+    proposer: &Proposer,
+    has_quorum: impl Fn() -> bool,
+    is_overloaded: impl Fn() -> bool,
+) {
     let mut pulses = interval(PULSE_INTERVAL);
     loop {
         pulses.tick().await;
-        lessor.pulse(PauseReason::detect(has_quorum(), proposer.stalled_for()));
+        let reason = PauseReason::detect(has_quorum(), proposer.stalled_for());
+        lessor.pulse(reason.or_else(|| is_overloaded().then_some(PauseReason::Overload)));
     }
 }
 

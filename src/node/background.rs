@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_core::registry::ClusterOutage;
-use rs_registry_support::metrics::WarningKind;
+use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
 use rs_registry_support::runtime::blocking;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -157,8 +157,12 @@ impl BackgroundTasks {
         // After this long without contact with a quorum, the node rejects writes, including renewals.
         let quorum_timeout = Duration::from_millis(config.election_timeout_max_ms);
         let has_quorum_contact = || consensus.last_contact() < quorum_timeout;
+        let is_overloaded = || {
+            state_machine.metrics().warnings.contains(WarningKind::Overload, RENEWALS_AT_RISK)
+                || peers.any_warns(WarningKind::Overload, RENEWALS_AT_RISK)
+        };
         let work = || async {
-            let clock_task = lessor::run(&lessor, &proposer, &has_quorum_contact);
+            let clock_task = lessor::run(&lessor, &proposer, &has_quorum_contact, &is_overloaded);
             let take_over = || state_machine.with_registry(|registry| lessor.take_over(registry));
             let expiry_task = async {
                 if state_machine.import_gate().awaits_import() {
@@ -204,9 +208,10 @@ async fn flush_state_periodically(state_machine: StateMachine, interval: Duratio
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Publishes denied writes and unreachable Eureka peers as node warnings, so that every node can raise their
-/// alerts. Runs until dropped.
+/// alerts, and clears overload warnings. Runs until dropped.
 pub(crate) async fn publish_warnings(state: Arc<AppState>) {
     loop {
+        state.load_shedder.tick();
         let warnings = &state.metrics.warnings;
         warnings.set(WarningKind::DeniedWrites, "", denied_writes(&state.write_permissions));
         for peer in state.cluster.eureka_peers.statuses() {

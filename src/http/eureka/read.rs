@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use rs_registry_core::eureka::WireFormat;
 use rs_registry_core::registry::AppName;
@@ -10,6 +11,7 @@ use rs_registry_support::runtime::{MAX_INLINE_INSTANCES, blocking};
 use serde_json::json;
 
 use crate::http::error::HttpError;
+use crate::http::overload::ViewSnapshot;
 use crate::http::request::QueryParameters;
 use crate::http::response::{
     HttpResponse, INDEX_HEADER, empty, json as json_response, matches_if_none_match, not_modified, page, text,
@@ -18,6 +20,7 @@ use crate::http::state::AppState;
 use crate::raft::Freshness;
 use crate::serving::ClientKind;
 
+const CONSISTENCY: &str = "consistency";
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-registry-known-leader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-registry-last-contact");
 
@@ -28,8 +31,7 @@ pub(crate) async fn ensure_consistency(
     state: &AppState,
     parameters: &QueryParameters<'_>,
 ) -> Result<(), HttpError> {
-    const NAME: &str = "consistency";
-    match parameters.first(NAME).as_deref() {
+    match parameters.first(CONSISTENCY).as_deref() {
         None | Some("local") if !state.serving.current().serves(ClientKind::Polling) => {
             Err(HttpError::NoData)
         }
@@ -38,21 +40,31 @@ pub(crate) async fn ensure_consistency(
             Box::pin(state.linearizer.wait()).await?;
             if state.state_machine.import_gate().is_open() { Ok(()) } else { Err(HttpError::NoData) }
         }
-        Some(_) => Err(HttpError::BadParameter(NAME)),
+        Some(_) => Err(HttpError::BadParameter(CONSISTENCY)),
     }
+}
+
+pub(crate) fn current_snapshot(state: &AppState) -> ViewSnapshot {
+    // Load the index before the view, so that the header is never ahead of the body.
+    let index = state.state_machine.last_applied();
+    ViewSnapshot { index, view: state.state_machine.view() }
+}
+
+/// The snapshot that was selected while the request queued, unless the request must be linearizable.
+pub(crate) fn snapshot_for(state: &AppState, head: &Parts, parameters: &QueryParameters<'_>) -> ViewSnapshot {
+    let shared = head.extensions.get::<ViewSnapshot>().filter(|_| parameters.first(CONSISTENCY).is_none());
+    shared.cloned().unwrap_or_else(|| current_snapshot(state))
 }
 
 /// Serves a page. `registered_names` are the names that the applications of a filtered bulk read may be
 /// registered under; only their changes invalidate the ETag.
 pub(crate) async fn read(
     state: &AppState,
+    ViewSnapshot { index, view }: ViewSnapshot,
     query: PageQuery<'_>,
     registered_names: Option<&[AppName]>,
     headers: &HeaderMap,
 ) -> HttpResponse {
-    // Load the index before the view, so that the header is never ahead of the body.
-    let index = state.state_machine.last_applied();
-    let view = state.state_machine.view();
     let mut response = match load_page(state, &view, &query).await {
         None => empty(StatusCode::NOT_FOUND),
         Some(found) => {

@@ -16,6 +16,7 @@ use crate::auth::{
     Role, WriteAuthorizer,
 };
 use crate::config::{BasePath, Config};
+use crate::http::overload::InFlightLimitReached;
 use crate::http::rejection::{log_stream_rejection, with_reason};
 use crate::http::request::ConnectedClient;
 use crate::http::response::{HttpResponse, empty, redirect, text, unauthorized, with_header};
@@ -116,7 +117,8 @@ impl AccessControl {
         }
         // Acquired last, so that requests that wait for a password verification cannot use up the permits.
         let Ok(permit) = self.in_flight.try_acquire() else {
-            let response = retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO);
+            let mut response = retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO);
+            response.extensions_mut().insert(InFlightLimitReached);
             return Err(with_reason(response, "max_requests_in_flight is reached"));
         };
         let requester = target.needs_requester().then(|| Requester {
@@ -150,7 +152,7 @@ impl AccessControl {
         Ok(permissions.zip(principal).map(|(version, principal)| version.for_principal(&principal)))
     }
 
-    /// Reacquires an in-flight permit after a long poll. Waits instead of failing if the limit is reached.
+    /// Reacquires an in-flight permit after a long poll or a queue. Waits instead of failing if the limit is reached.
     pub async fn readmit(&self) -> Option<SemaphorePermit<'_>> {
         self.in_flight.acquire().await.ok()
     }

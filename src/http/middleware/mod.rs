@@ -11,20 +11,23 @@ mod wrong_url;
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use access_control::AccessControl;
+use access_control::{AccessControl, retry_after};
 use cors::Cors;
 use delivery::{PendingDelivery, TrackedBody};
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderValue};
-use hyper::{Request, Response};
+use hyper::{Request, Response, StatusCode};
 use tokio::sync::SemaphorePermit;
 
 use crate::config::Config;
-use crate::http::rejection::RequestSummary;
+use crate::http::overload::{InFlightLimitReached, Work};
+use crate::http::rejection::{RequestSummary, with_reason};
 use crate::http::request::{ConnectedClient, SingleRequestSlot};
 use crate::http::response::LongPollDuration;
-use crate::http::routing::RouteMatch;
+use crate::http::route_table::EurekaAction;
+use crate::http::routing::{Destination, RouteMatch};
 use crate::http::service::HttpService;
 use crate::http::watch::long_poll::LastSentIndex;
 use crate::http::watch::reading::{self, ReaderIdentity};
@@ -84,7 +87,14 @@ impl Pipeline {
         let (mut permit, requester) =
             match access_control.admit(&target, &mut request, client, service.write_permissions()).await {
                 Ok(admitted) => admitted,
-                Err(rejection) => return finish(rejection, None),
+                Err(rejection) => {
+                    if target.destination == Destination::Eureka(EurekaAction::Renew)
+                        && rejection.extensions().get::<InFlightLimitReached>().is_some()
+                    {
+                        service.load_shedder().record_shed_renewal();
+                    }
+                    return finish(rejection, None);
+                }
             };
         wrong_url::log_if_wrong(&target, request.uri().path(), client.from, &self.api_url);
 
@@ -105,9 +115,23 @@ impl Pipeline {
             permit = access_control.readmit().await;
         }
 
-        // 5. Handler
+        // 5. Load shedding. A queued request does not count as in flight, or it could keep renewals out.
+        let mut slot = None;
+        if service.is_expensive(&target, request.uri().path()) {
+            drop(permit);
+            let work = if waited.is_some() { Work::LongPoll } else { Work::Fetch };
+            let Some(admitted) = Box::pin(service.wait_for_turn(work, &mut request)).await else {
+                let response = retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO);
+                return finish(with_reason(response, "this node is overloaded"), reading);
+            };
+            // Listings have their own concurrency limit.
+            slot = matches!(target.destination, Destination::Eureka(_)).then_some(admitted);
+            permit = access_control.readmit().await;
+        }
+
+        // 6. Handler
         let mut response = service.handle_routed(&target, request, requester).await;
-        drop(permit);
+        drop((permit, slot));
         if let Some(last_sent) = last_sent.as_ref().filter(|_| target.options.hold.is_some()) {
             last_sent.record(&target, response.headers());
         }

@@ -31,6 +31,7 @@ use crate::http::middleware::idle_marker::IdleMarker;
 use crate::http::middleware::instrumented::InstrumentedService;
 use crate::http::middleware::normalize_path::NormalizePath;
 use crate::http::middleware::{ConnectionState, Pipeline};
+use crate::http::overload::Work;
 use crate::http::request::ConnectedClient;
 use crate::http::routing::RouteMatch;
 use crate::http::server::client_stream::{ClientIo, ClientStream, lingering, with_write_timeout};
@@ -146,7 +147,7 @@ impl ClientPort {
         }
     }
 
-    /// Completes the TLS handshake if the port requires one. Returns `None` if that fails.
+    /// Completes the TLS handshake if the port requires one. Returns `None` if it fails or is shed.
     async fn handshake(&self, stream: TcpStream, from: SocketAddr) -> Option<(ClientIo, ConnectedClient)> {
         if self.tls.is_some() {
             let Ok(is_tls) = timeout(HANDSHAKE_TIMEOUT, protocol_mismatch::starts_with_tls(&stream)).await
@@ -167,6 +168,11 @@ impl ClientPort {
         let Some(tls) = &self.tls else {
             return Some((with_write_timeout(stream), client));
         };
+        // The first step does the expensive part. Later ones wait for the client, so they must not hold the slot.
+        drop(self.service.load_shedder().admit(Work::Handshake).await?);
+        if client.connection.is_disconnected() {
+            return None;
+        }
         match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls.current().server.clone()).accept(stream)).await
         {
             Ok(Ok(stream)) => {

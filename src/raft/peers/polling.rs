@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rs_registry_api::cluster::NodeReport;
 use rs_registry_core::cluster::{StorageFormat, StorageFormatRange};
+use rs_registry_support::metrics::WarningKind;
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 
@@ -153,6 +154,17 @@ impl Peers {
             Some((id, (connection.addr().to_owned(), poll_results.get(&id)?.clone())))
         };
         self.connections().into_iter().filter_map(result).collect()
+    }
+
+    /// Whether any peer had this warning when it was last polled.
+    pub fn any_warns(&self, kind: WarningKind, subject: &str) -> bool {
+        let warns = |report: &NodeReport| {
+            report.warning_sources.iter().any(|source| source.0 == kind.as_str() && source.1 == subject)
+        };
+        let poll_results = lock(&self.poll_results);
+        poll_results
+            .iter()
+            .any(|(id, result)| result.report().is_some_and(warns) && self.connection(*id).is_some())
     }
 
     /// The delay before the peers should be polled again.

@@ -28,6 +28,7 @@ metric_group! {
         pub applied: AppliedCommands,
         pub pages: PageCacheMetrics,
         pub http: HttpMetrics,
+        pub overload: OverloadMetrics,
         pub long_polls: LongPollMetrics,
         pub watch: WatchMetrics,
         pub xds: Arc<XdsMetrics>,
@@ -53,6 +54,23 @@ metric_group! {
         pub commit_seconds: Histogram as "commit_seconds",
         /// Latency from forwarding a batch to the leader until it is applied on this follower
         pub forward_seconds: Histogram as "forward_seconds",
+    }
+}
+
+metric_group! {
+    pub struct OverloadMetrics {
+        /// TLS handshakes and large responses that are waiting for CPU time
+        pub queued: Gauge as "overload_queued",
+        /// Work that was rejected because this node was overloaded, by kind
+        pub shed: ShedWork as "overload_shed",
+    }
+}
+
+counter_family! {
+    pub struct ShedWork by "kind" {
+        fetch = "fetch",
+        handshake = "handshake",
+        renewal = "renewal",
     }
 }
 
@@ -200,6 +218,7 @@ impl Metrics {
         self.applied.register(&mut to);
         self.pages.register(&mut to);
         self.http.register(&mut to);
+        self.overload.register(&mut to);
         self.long_polls.register(&mut to);
         self.dns.register(&mut to);
         self.watch.register(&mut to);

@@ -20,4 +20,6 @@ pub use histogram::Histogram;
 pub use process::ProcessStats;
 pub use requests::{DnsQueryCounters, DnsQueryType, DnsResult, HttpMetrics, RouteLabel};
 pub use scrape::{ExpositionFormat, LabeledFamily, Scrape};
-pub use warnings::{CertificateExpiries, CertificateExpiry, Warning, WarningKind, Warnings};
+pub use warnings::{
+    CertificateExpiries, CertificateExpiry, RENEWALS_AT_RISK, Warning, WarningKind, Warnings,
+};

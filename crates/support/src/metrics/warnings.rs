@@ -7,6 +7,9 @@ use std::sync::Mutex;
 use super::Scrape;
 use crate::runtime::lock;
 
+/// The subject of a [`WarningKind::Overload`] warning from a node that may be keeping clients from renewing.
+pub const RENEWALS_AT_RISK: &str = "renewals";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WarningKind {
     Disk,
@@ -16,6 +19,7 @@ pub enum WarningKind {
     DeniedWrites,
     History,
     IdentityProvider,
+    Overload,
     /// An unrecognized kind from a node that runs a different version.
     Other,
 }
@@ -31,6 +35,7 @@ impl WarningKind {
             Self::DeniedWrites => "denied_writes",
             Self::History => "history",
             Self::IdentityProvider => "identity_provider",
+            Self::Overload => "overload",
             Self::Other => "other",
         }
     }
@@ -44,6 +49,7 @@ impl WarningKind {
             Self::DeniedWrites,
             Self::History,
             Self::IdentityProvider,
+            Self::Overload,
         ];
         known.into_iter().find(|kind| kind.as_str() == name).unwrap_or(Self::Other)
     }
@@ -68,6 +74,10 @@ impl Warnings {
             Some(text) => drop(warnings.insert(key, text)),
             None => drop(warnings.remove(&key)),
         }
+    }
+
+    pub fn contains(&self, kind: WarningKind, subject: &str) -> bool {
+        lock(&self.0).keys().any(|key| key.0 == kind && key.1 == subject)
     }
 
     pub fn all(&self) -> Vec<Warning> {

@@ -1,0 +1,255 @@
+//! Paces expensive client work, and sheds what has queued for too long.
+//!
+//! The async runtime runs ready tasks in arrival order, so a burst of TLS handshakes and large responses would
+//! delay Raft messages and renewals until they time out. Expensive work therefore takes turns: before each turn,
+//! the runtime polls its sockets and runs the tasks that are ready. Everything else never queues here.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use rs_registry_core::view::View;
+use rs_registry_support::metrics::{GaugeGuard, Metrics, RENEWALS_AT_RISK, WarningKind};
+use rs_registry_support::runtime::lock;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::Instant;
+
+/// Work that has queued for longer is shed, which leaves a client time to try another node.
+const MAX_QUEUE_DELAY: Duration = Duration::from_secs(1);
+/// One turn adds at most this much to the queueing delay. A single slow turn, such as the first encoding of a
+/// large registry, or a pause of the process, is not overload.
+const MAX_DELAY_PER_TURN: Duration = Duration::from_millis(100);
+/// Turns for fetches per turn for a handshake. Most clients reconnect after a failed fetch, so favoring handshakes
+/// would create more of them.
+const FETCHES_PER_HANDSHAKE: usize = 3;
+/// How long a node counts as overloaded after it has shed work. Must exceed the interval at which the leader polls
+/// its peers.
+const OVERLOAD_HOLD: Duration = Duration::from_secs(10);
+
+/// Work that waits for a turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Work {
+    Handshake,
+    /// A response that is built from many instances.
+    Fetch,
+    /// A large response to a long poll. One change releases all long polls at once, so they are never shed.
+    LongPoll,
+}
+
+/// Response extension for a request that was rejected because `max_requests_in_flight` is reached.
+#[derive(Clone, Copy)]
+pub(crate) struct InFlightLimitReached;
+
+/// A view, and the log index that was applied when it was loaded.
+#[derive(Clone)]
+pub(crate) struct ViewSnapshot {
+    pub index: u64,
+    pub view: Arc<View>,
+}
+
+/// Shared by all connections.
+pub struct LoadShedder {
+    turns: Semaphore,
+    handshakes: Queue,
+    fetches: Queue,
+    long_polls: Queue,
+    last_snapshot: Mutex<Option<ViewSnapshot>>,
+    shed_fetches: Episode,
+    shed_renewals: Episode,
+    metrics: Arc<Metrics>,
+}
+
+/// A FIFO queue. Its slots limit concurrency, and determine its share of the turns.
+struct Queue {
+    slots: Semaphore,
+    /// When work last left the queue, and the reading of the queue's clock at that time.
+    clock: Mutex<(Instant, Duration)>,
+}
+
+/// A period during which one kind of work is shed. It is published as a node warning.
+struct Episode {
+    subject: &'static str,
+    warning: &'static str,
+    last_shed: Mutex<Option<Instant>>,
+}
+
+impl LoadShedder {
+    /// `threads` is the number of the runtime's worker threads.
+    pub(crate) fn new(threads: usize, metrics: Arc<Metrics>) -> Self {
+        let episode = |subject, warning| Episode { subject, warning, last_shed: Mutex::default() };
+        Self {
+            turns: Semaphore::new(threads),
+            handshakes: Queue::new(threads),
+            fetches: Queue::new(threads * FETCHES_PER_HANDSHAKE),
+            long_polls: Queue::new(threads * FETCHES_PER_HANDSHAKE),
+            last_snapshot: Mutex::default(),
+            shed_fetches: episode("fetches", "overloaded: rejecting large fetches with 503"),
+            shed_renewals: episode(
+                RENEWALS_AT_RISK,
+                "overloaded: rejecting new connections or renewals, so lease expiration is paused",
+            ),
+            metrics,
+        }
+    }
+
+    /// Waits for a turn, or returns `None` if the work is shed. The caller must start the work without yielding,
+    /// and must not hold the permit while it waits for the client.
+    pub(crate) async fn admit(&self, work: Work) -> Option<SemaphorePermit<'_>> {
+        let metrics = &self.metrics.overload;
+        let (queue, shed) = match work {
+            Work::Handshake => (&self.handshakes, Some((&self.shed_renewals, &metrics.shed.handshake))),
+            Work::Fetch => (&self.fetches, Some((&self.shed_fetches, &metrics.shed.fetch))),
+            Work::LongPoll => (&self.long_polls, None),
+        };
+        let _queued = GaugeGuard::new(&metrics.queued);
+        let (slot, delay) = queue.wait().await?;
+        if let Some((episode, counter)) = shed.filter(|_| delay > MAX_QUEUE_DELAY) {
+            counter.inc();
+            episode.extend(&self.metrics);
+            return None;
+        }
+        let _turn = self.turns.acquire().await.ok()?;
+        tokio::task::yield_now().await;
+        Some(slot)
+    }
+
+    /// Records that a renewal was rejected for lack of capacity.
+    pub(crate) fn record_shed_renewal(&self) {
+        self.metrics.overload.shed.renewal.inc();
+        self.shed_renewals.extend(&self.metrics);
+    }
+
+    /// Returns a snapshot that includes log index `min_index`, and calls `load` only if the last one does not.
+    /// Fetches that queued together thus share one encoding, however fast the registry changes.
+    pub(crate) fn snapshot(&self, min_index: u64, load: impl FnOnce() -> ViewSnapshot) -> ViewSnapshot {
+        let mut last = lock(&self.last_snapshot);
+        let snapshot = last.take().filter(|it| it.index >= min_index).unwrap_or_else(load);
+        last.insert(snapshot).clone()
+    }
+
+    /// Ends the episodes that are over, and releases the last snapshot. Must be called periodically.
+    pub fn tick(&self) {
+        self.shed_fetches.end_if_over(&self.metrics);
+        self.shed_renewals.end_if_over(&self.metrics);
+        lock(&self.last_snapshot).take();
+    }
+}
+
+impl Queue {
+    fn new(slots: usize) -> Self {
+        Self { slots: Semaphore::new(slots), clock: Mutex::new((Instant::now(), Duration::ZERO)) }
+    }
+
+    /// Returns a slot and the queueing delay. Never returns `None`, because the semaphore is never closed.
+    async fn wait(&self) -> Option<(SemaphorePermit<'_>, Duration)> {
+        let read = |(at, reading): (Instant, Duration)| reading + at.elapsed().min(MAX_DELAY_PER_TURN);
+        let entered = read(*lock(&self.clock));
+        let slot = self.slots.acquire().await.ok()?;
+        let mut clock = lock(&self.clock);
+        *clock = (Instant::now(), read(*clock));
+        Some((slot, clock.1.saturating_sub(entered)))
+    }
+}
+
+impl Episode {
+    fn extend(&self, metrics: &Metrics) {
+        let mut last_shed = lock(&self.last_shed);
+        if last_shed.replace(Instant::now()).is_none() {
+            metrics.warnings.set(WarningKind::Overload, self.subject, Some(self.warning.to_owned()));
+            tracing::warn!(affects = self.subject, "node is overloaded and sheds load; add CPU or nodes");
+        }
+    }
+
+    fn end_if_over(&self, metrics: &Metrics) {
+        let mut last_shed = lock(&self.last_shed);
+        if last_shed.take_if(|at| at.elapsed() >= OVERLOAD_HOLD).is_some() {
+            metrics.warnings.set(WarningKind::Overload, self.subject, None);
+            tracing::warn!(affects = self.subject, "node has stopped shedding load");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use tokio::time::{advance, sleep};
+
+    use super::*;
+
+    fn shedder() -> Arc<LoadShedder> {
+        Arc::new(LoadShedder::new(1, Arc::default()))
+    }
+
+    fn warnings(shedder: &LoadShedder) -> Vec<String> {
+        shedder.metrics.warnings.all().into_iter().map(|it| it.subject).collect()
+    }
+
+    /// Submits one piece of work per duration at once, and returns which of them were admitted.
+    async fn burst(shedder: &LoadShedder, work: Work, durations_ms: &[u64]) -> Vec<bool> {
+        let run = async |ms: &u64| {
+            let Some(_slot) = shedder.admit(work).await else { return false };
+            sleep(Duration::from_millis(*ms)).await;
+            true
+        };
+        join_all(durations_ms.iter().map(run)).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn backlog_beyond_one_second_is_shed_in_arrival_order() {
+        let shedder = shedder();
+        let admitted = burst(&shedder, Work::Handshake, &[50; 30]).await;
+        assert_eq!(admitted, [&[true; 21][..], &[false; 9]].concat());
+        assert_eq!(shedder.metrics.overload.shed.handshake.get(), 9);
+        assert_eq!(shedder.metrics.overload.queued.get(), 0);
+        assert_eq!(burst(&shedder, Work::Handshake, &[50]).await, [true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_turn_and_long_polls_shed_nothing() {
+        let shedder = shedder();
+        let behind_slow_encoding = [&[5000; FETCHES_PER_HANDSHAKE][..], &[1; 100]].concat();
+        assert!(!burst(&shedder, Work::Fetch, &behind_slow_encoding).await.contains(&false));
+        assert!(!burst(&shedder, Work::LongPoll, &[50; 200]).await.contains(&false));
+        assert!(warnings(&shedder).is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_shed_connections_and_renewals_put_leases_at_risk() {
+        let shedder = shedder();
+        burst(&shedder, Work::Fetch, &[50; 100]).await;
+        assert_eq!(warnings(&shedder), ["fetches"]);
+        advance(OVERLOAD_HOLD).await;
+        burst(&shedder, Work::Handshake, &[50; 30]).await;
+        shedder.tick();
+        assert_eq!(warnings(&shedder), [RENEWALS_AT_RISK]);
+        advance(OVERLOAD_HOLD).await;
+        shedder.tick();
+        assert!(warnings(&shedder).is_empty());
+    }
+
+    #[tokio::test]
+    async fn other_tasks_run_between_turns_and_no_queue_starves() {
+        let (shedder, order) = (shedder(), Arc::new(Mutex::new(String::new())));
+        let mut tasks = Vec::new();
+        for (work, letter) in [[(Work::Fetch, 'f'); 40], [(Work::Handshake, 'h'); 40]].concat() {
+            let (shedder, order) = (shedder.clone(), order.clone());
+            tasks.push(tokio::spawn(async move {
+                let _slot = shedder.admit(work).await.unwrap();
+                lock(&order).push(letter);
+                tokio::spawn(async move { lock(&order).push('.') });
+            }));
+        }
+        join_all(tasks).await;
+        let order = lock(&order).clone();
+        assert!(order.split('.').all(|turns| turns.len() <= 1), "{order}");
+        assert!(order.replace('.', "").contains(&"fffh".repeat(8)), "{order}");
+    }
+
+    #[test]
+    fn snapshot_is_shared_only_if_it_is_recent_enough() {
+        let shedder = shedder();
+        let index = |min_index, index| {
+            shedder.snapshot(min_index, || ViewSnapshot { index, view: Arc::default() }).index
+        };
+        assert_eq!([index(3, 5), index(4, 6), index(5, 7), index(6, 8)], [5, 5, 5, 8]);
+    }
+}
