@@ -1,7 +1,7 @@
 //! `/api/applications/{app}`: instance counts by version and zone, client reachability, and metadata
 //! differences for one application.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rs_registry_api::applications::{
     ApplicationDetail, ExpiredInstanceRow, MetadataDistribution, VersionZoneCell,
@@ -35,11 +35,14 @@ pub(crate) fn application_detail(
         app_instances.map(|named| recorded.mark(ScannedInstance::new(named, clock))).collect();
     let group = ScannedApplication::new(app, &scanned, health, clock.now_ms)?;
     let app = app.as_str();
-    let (mut names, mut is_distributed) = (LookupNameCounter::of(app, &scanned), false);
-    for other in scan(view, clock) {
-        names.count(&other);
-        is_distributed |= !is_local(&other.summary);
+    let mut names = LookupNameCounter::of(app, &scanned);
+    let mut sharing: BTreeSet<&str> = BTreeSet::from([app]);
+    sharing.extend(names.vips().flat_map(|vip| view.applications_with_vip(vip)).map(AppName::as_str));
+    let sharing: Vec<&AppView> = sharing.into_iter().filter_map(|name| view.application(name)).collect();
+    for named in sharing.into_iter().flat_map(AppView::named_instances) {
+        names.count(&ScannedInstance::new(named, clock));
     }
+    let is_distributed = scan(view, clock).any(|other| !is_local(&other.summary));
     let (served, more_served) = names.finish();
     let (cells, more_cells) = truncate_with_count(cells(group.instances), MAX_CELLS);
     let (metadata, more_metadata) = truncate_with_count(compared(group.instances), MAX_METADATA_KEYS);

@@ -1,5 +1,6 @@
-//! Instance search, filtering, sorting and pagination. Each request scans the whole view and decodes only the
-//! fields it needs. Matches are held by reference; their decoded fields are not retained.
+//! Instance search, filtering, sorting and pagination. A request decodes only the fields that it needs, and
+//! skips the steady applications that it excludes.
+//! Matches are held by reference; their decoded fields are not retained.
 
 mod natural;
 mod query;
@@ -16,7 +17,8 @@ use rs_registry_core::view::{AppView, View};
 
 use self::natural::NaturalKey;
 use super::changes::author_and_reason;
-use crate::health::scan::{LeaseClock, RecordedAlerts, ScannedInstance, scan};
+use crate::health::DigestCache;
+use crate::health::scan::{LeaseClock, RecordedAlerts, ScannedInstance};
 
 /// Maximum number of zones in a response. Most registries have only a few.
 const MAX_ZONES: usize = 100;
@@ -93,6 +95,7 @@ pub(crate) fn list_instances<'v>(
     view: &'v View,
     query: &InstanceQuery,
     health: &HealthState,
+    digests: &DigestCache,
     clock: LeaseClock,
 ) -> InstancePage<'v> {
     let recorded = RecordedAlerts::new(health, clock.now_ms);
@@ -100,7 +103,18 @@ pub(crate) fn list_instances<'v>(
     let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|health| (health, 0)));
     let mut matches = Vec::new();
     let mut hidden_in_lanes = 0;
-    for scanned in scan(view, clock).map(|it| recorded.mark(it)) {
+    let mut to_decode = Vec::new();
+    for app in view.shared_applications() {
+        let is_excluded = query.app.as_deref().is_some_and(|name| name != app.name().as_str());
+        let Some(digest) = is_excluded.then(|| digests.get(app, clock)).flatten() else {
+            to_decode.push(app);
+            continue;
+        };
+        *statuses.entry(InstanceHealth::Up).or_default() += digest.row.counts.up;
+        digest.row.zones.iter().for_each(|(zone, (_, total))| count_zone(&mut zones, zone, *total));
+    }
+    for named in to_decode.into_iter().flat_map(|app| app.named_instances()) {
+        let scanned = recorded.mark(ScannedInstance::new(named, clock));
         if query.hides_lane(scanned.app)
             && view.application(scanned.app.as_str()).is_some_and(|app| app.lane().is_some())
         {
@@ -108,7 +122,7 @@ pub(crate) fn list_instances<'v>(
             continue;
         }
         if let Some(zone) = &scanned.summary.zone {
-            count_zone(&mut zones, zone);
+            count_zone(&mut zones, zone, 1);
         }
         *statuses.entry(scanned.health).or_default() += 1;
         if query.matches(&scanned) {
@@ -156,11 +170,11 @@ pub(crate) fn list_instances<'v>(
 }
 
 /// Allocates only for a new zone.
-fn count_zone(zones: &mut BTreeMap<String, usize>, zone: &str) {
+fn count_zone(zones: &mut BTreeMap<String, usize>, zone: &str, instances: usize) {
     if let Some(number) = zones.get_mut(zone) {
-        *number += 1;
+        *number += instances;
     } else {
-        zones.insert(zone.to_owned(), 1);
+        zones.insert(zone.to_owned(), instances);
     }
 }
 

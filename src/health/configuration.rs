@@ -116,9 +116,14 @@ fn override_alert(app: &str, overrides: &[Override<'_>], now_ms: i64) -> Option<
     })
 }
 
-pub(crate) fn client_misconfigurations(applications: &[ScannedApplication<'_>]) -> Vec<Alert> {
+/// `has_remote_instances` says whether any other application has an instance that is not [local](is_local).
+pub(crate) fn client_misconfigurations(
+    applications: &[ScannedApplication<'_>],
+    has_remote_instances: bool,
+) -> Vec<Alert> {
     let applications = || applications.iter().filter(|app| !app.is_lane);
-    let is_distributed = applications().flat_map(|app| app.instances).any(|it| !is_local(&it.summary));
+    let is_distributed =
+        has_remote_instances || applications().flat_map(|app| app.instances).any(|it| !is_local(&it.summary));
     applications()
         .flat_map(|app| [undiscoverable(app, is_distributed), misconfigured(app)])
         .flatten()

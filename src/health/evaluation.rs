@@ -11,11 +11,13 @@ use rs_registry_core::registry::{
     APPLICATION_LABEL, Acknowledgment, AlertRecord, AlertSilence, HealthState, InstanceKey, Notification,
     OperatorOverride, Registry, Severity,
 };
-use rs_registry_core::view::View;
+use rs_registry_core::view::{AppView, View};
 
-use super::alert::{Alert, AlertKind, Scope, application_silence_key, plural, scope};
+use super::alert::{ALL_INSTANCES, Alert, AlertKind, Scope, application_silence_key, plural, scope};
 use super::failure_domains::{FailureDomains, Preservation};
-use super::scan::{LeaseClock, applications, overview, scan_all};
+use super::overview::{overview, row, with_history};
+use super::scan::{LeaseClock, applications, history};
+use super::steady::{Digest, Selection, select};
 use super::{availability, configuration};
 use crate::raft::NodeId;
 use crate::state_machine::DuplicateId;
@@ -26,7 +28,7 @@ const MAX_METRIC_SERIES: usize = 500;
 const OTHER_LABEL: &str = "(other)";
 
 /// Evaluation inputs that are not in the view. Cheap to copy, so the registry lock is held only briefly.
-pub struct RegistryFacts {
+pub(super) struct RegistryFacts {
     pub health: HealthState,
     pub unregistered_overrides: Vec<(InstanceKey, OperatorOverride)>,
     pub preservation: Preservation,
@@ -36,7 +38,7 @@ pub struct RegistryFacts {
 }
 
 impl RegistryFacts {
-    pub fn of(registry: &Registry, max_hold_ms: u64) -> Self {
+    pub(super) fn of(registry: &Registry, max_hold_ms: u64) -> Self {
         let scopes = registry.self_preservation().map(|(scope, active)| (scope.clone(), *active)).collect();
         Self {
             health: registry.health(),
@@ -49,6 +51,7 @@ impl RegistryFacts {
 }
 
 /// The result of scanning all instances. This is the expensive part of an evaluation, so it is shared.
+#[derive(Debug, PartialEq)]
 pub struct InstanceReport {
     alerts: Vec<Arc<Alert>>,
     pub overview: Overview,
@@ -56,7 +59,7 @@ pub struct InstanceReport {
     tallies: BTreeMap<(&'static str, String), Tally>,
 }
 
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Tally {
     pub registered: usize,
     pub healthy: usize,
@@ -66,17 +69,24 @@ pub(super) struct Tally {
 }
 
 impl InstanceReport {
-    pub fn new(view: &View, facts: &RegistryFacts, clock: LeaseClock) -> Self {
-        let instances = scan_all(view, &facts.health, clock);
-        let applications = applications(&instances, &facts.health, clock.now_ms);
-        let domains = FailureDomains::find(&applications, &facts.preservation, clock);
+    /// `digest` returns the digest of a steady application.
+    pub(super) fn new(
+        view: &View,
+        facts: &RegistryFacts,
+        clock: LeaseClock,
+        digest: impl Fn(&Arc<AppView>) -> Option<Arc<Digest>>,
+    ) -> Self {
+        let Selection { instances, steady } = select(view, &facts.health, clock, digest);
+        let applications = applications(view, &instances, &facts.health, clock.now_ms);
+        let domains = FailureDomains::find(&applications, &steady, &facts.preservation, clock);
         let mut alerts: Vec<Alert> = applications
             .iter()
             .flat_map(|app| availability::alerts(app, &domains, &facts.health, clock))
             .collect();
         let unregistered = &facts.unregistered_overrides;
         alerts.extend(configuration::overrides(&instances, unregistered, &domains, clock.now_ms));
-        alerts.extend(configuration::client_misconfigurations(&applications));
+        let has_remote_instances = steady.iter().any(|it| it.has_remote_instances);
+        alerts.extend(configuration::client_misconfigurations(&applications, has_remote_instances));
         alerts.extend(configuration::duplicates(&instances, &facts.duplicate_ids));
         alerts.extend(domains.alerts);
 
@@ -96,9 +106,22 @@ impl InstanceReport {
             tally.has_overdue |= instance.health == InstanceHealth::Overdue;
             tally.is_unconfirmed |= is_healthy && instance.due_ms() < clock.now_ms;
         }
+        for Digest { row, .. } in steady.iter().map(Arc::as_ref) {
+            let zones = row.zones.iter().map(|(zone, (up, _))| (("zone", zone.as_str()), *up));
+            let whole = [(APPLICATION_LABEL, row.name.as_str()), ALL_INSTANCES].map(|it| (it, row.counts.up));
+            for (scope, up) in zones.chain(whole) {
+                let Some(tally) = tallies.get_mut(&scope) else { continue };
+                tally.registered += up;
+                tally.healthy += up;
+            }
+        }
+        let steady_rows = steady
+            .iter()
+            .map(|it| with_history(it.row.clone(), history(&it.name, &facts.health, clock.now_ms)));
+        let rows = applications.iter().filter(|app| !app.is_lane).map(row).chain(steady_rows).collect();
         Self {
             alerts: alerts.into_iter().map(Arc::new).collect(),
-            overview: overview(view, &applications, facts.events_since_ms, clock),
+            overview: overview(view, rows, facts.events_since_ms, clock),
             tallies: tallies.into_iter().map(|((name, value), it)| ((name, value.to_owned()), it)).collect(),
         }
     }

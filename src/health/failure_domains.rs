@@ -2,6 +2,7 @@
 //! alert, which inhibits the alerts of the affected applications.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use rs_registry_api::applications::Counts;
 use rs_registry_api::instances::InstanceHealth;
@@ -9,6 +10,7 @@ use rs_registry_core::registry::{APPLICATION_LABEL, PreservationScope, SelfPrese
 
 use super::alert::{Alert, AlertKind, key, plural};
 use super::scan::{LeaseClock, ScannedApplication, ScannedInstance};
+use super::steady::Digest;
 
 /// Minimum number of failed instances for a correlated failure. Fewer could be a coincidence.
 const MIN_FAILED_INSTANCES: usize = 3;
@@ -16,7 +18,7 @@ const HOST_KEY_PREFIX: &str = "host_lost";
 
 /// The scopes in which self-preservation is active, and the maximum time it holds a lease.
 #[derive(Debug, Clone, Default)]
-pub struct Preservation {
+pub(crate) struct Preservation {
     pub scopes: Vec<(PreservationScope, SelfPreservation)>,
     pub max_hold_ms: u64,
 }
@@ -35,6 +37,7 @@ pub(crate) struct FailureDomains<'s> {
 /// The instances of a zone or host.
 #[derive(Default)]
 struct Domain<'s> {
+    /// Excludes those of steady applications, which are only counted.
     instances: Vec<&'s ScannedInstance<'s>>,
     counts: Counts,
     first_app: &'s str,
@@ -78,6 +81,7 @@ impl<'s> Domain<'s> {
 impl<'s> FailureDomains<'s> {
     pub(crate) fn find(
         applications: &'s [ScannedApplication<'s>],
+        steady: &'s [Arc<Digest>],
         preservation: &'s Preservation,
         clock: LeaseClock,
     ) -> Self {
@@ -103,6 +107,12 @@ impl<'s> FailureDomains<'s> {
                 let domain = zones.entry(zone).or_default();
                 domain.counts.expired += 1;
                 domain.add_failure(app.name, at_ms);
+            }
+        }
+        for digest in steady {
+            all.counts.up += digest.row.counts.up;
+            for (zone, (up, _)) in &digest.row.zones {
+                zones.entry(zone).or_default().counts.up += up;
             }
         }
         if all.counts.overdue >= MIN_FAILED_INSTANCES
@@ -156,7 +166,7 @@ impl<'s> FailureDomains<'s> {
         Alert {
             until_ms,
             expired: domain.counts.expired,
-            affected: domain.instances.len() - domain.counts.out_of_service,
+            affected: domain.counts.registered() - domain.counts.out_of_service,
             ..alert.explain(description, next_step).since(domain.last_failure_ms)
         }
     }
@@ -177,9 +187,10 @@ impl<'s> FailureDomains<'s> {
         let alert = |kind, severity, predicate| {
             Alert::new(kind, severity, format!("Zone {zone}"), predicate).label("zone", zone)
         };
-        let size = domain.instances.len();
+        let size = domain.counts.registered();
         if size >= MIN_FAILED_INSTANCES
             && all.counts.up > 0
+            && domain.counts.up == 0
             && domain.instances.iter().all(|it| it.is_overridden_out_of_service())
         {
             let first = domain.instances.iter().min_by_key(|it| it.changed_ms());

@@ -1,9 +1,10 @@
 //! Evaluates the health of the cluster and its applications. The API, dashboard, CLI, metrics and webhooks all present this one
 //! evaluation.
 //!
-//! Everything except [`HealthMonitor`] is a pure function of typed input. `scan` classifies instances; `availability`,
-//! `failure_domains`, `configuration` and `cluster` turn conditions into alerts; `evaluation` joins those with the replicated
-//! acknowledgments and silences; and `notifier` reconciles the records with the result.
+//! Everything except [`HealthMonitor`] is a pure function of typed input. `steady` selects the instances to
+//! decode; `scan` classifies them; `availability`, `failure_domains`, `configuration` and `cluster` turn conditions into
+//! alerts; `evaluation` joins those with the replicated acknowledgments and silences; and `notifier` reconciles the records
+//! with the result.
 //!
 //! Limits apply only when alerts are displayed, never while they are evaluated.
 
@@ -15,11 +16,14 @@ mod evaluation;
 mod failure_domains;
 mod monitor;
 mod notifier;
+mod overview;
 pub(crate) mod reachability;
 pub(crate) mod scan;
+mod steady;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use alert::{Alert, AlertKind, MAX_KEY_BYTES, application_silence_key};
 pub(crate) use evaluation::Evaluation;
 pub(crate) use monitor::{HealthMonitor, update_command};
+pub(crate) use steady::DigestCache;

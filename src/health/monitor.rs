@@ -21,6 +21,7 @@ use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::scan::LeaseClock;
+use super::steady::DigestCache;
 use crate::raft::propose::{Proposer, Submission};
 use crate::raft::{Consensus, Peers, Role, StateComparison, readiness_blockers};
 use crate::state_machine::StateMachine;
@@ -57,6 +58,7 @@ pub struct HealthMonitor {
     cluster_watch: Mutex<ClusterHealthTracker>,
     /// Locked during a scan, so that concurrent callers share one.
     cached: Mutex<Option<CachedReport>>,
+    pub(crate) digests: DigestCache,
 }
 
 impl HealthMonitor {
@@ -69,8 +71,19 @@ impl HealthMonitor {
         wall_clock: WallClock,
         max_hold: Duration,
     ) -> Self {
-        let (lease_run, cluster_watch, cached) = Default::default();
-        Self { consensus, machine, peers, comparison, wall_clock, max_hold, lease_run, cluster_watch, cached }
+        let (lease_run, cluster_watch, cached, digests) = Default::default();
+        Self {
+            consensus,
+            machine,
+            peers,
+            comparison,
+            wall_clock,
+            max_hold,
+            lease_run,
+            cluster_watch,
+            cached,
+            digests,
+        }
     }
 
     /// The current log time. Compute ages from this, because it can differ from the wall clock.
@@ -133,7 +146,7 @@ impl HealthMonitor {
             self.machine.history().extent(clock.now_ms).0,
         );
         let facts = RegistryFacts { duplicate_ids, events_since_ms, ..facts };
-        let report = Arc::new(InstanceReport::new(&view, &facts, clock));
+        let report = Arc::new(InstanceReport::new(&view, &facts, clock, |app| self.digests.get(app, clock)));
         CachedReport {
             report,
             started,
@@ -212,6 +225,7 @@ impl HealthMonitor {
         loop {
             ticks.tick().await;
             self.lease_clock();
+            self.digests.prune();
             let monitor = self.clone();
             // This fails only during shutdown.
             drop(blocking(move || monitor.observe_cluster()).await);

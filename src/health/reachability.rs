@@ -158,7 +158,12 @@ impl<'a> LookupNameCounter<'a> {
         Self { app, by_name: new("application", app), vips, secure_vips }
     }
 
-    /// Adds an instance to the counts. Call this for every instance in the registry.
+    /// The plain and secure VIPs.
+    pub(crate) fn vips(&self) -> impl Iterator<Item = &str> {
+        self.vips.keys().chain(self.secure_vips.keys()).map(String::as_str)
+    }
+
+    /// Adds an instance to the counts. Call this for every instance of the application or with one of its VIPs.
     pub(crate) fn count(&mut self, scanned: &ScannedInstance<'_>) {
         if !scanned.health.is_called() {
             return;

@@ -27,6 +27,21 @@ pub struct Counts {
     pub overridden: usize,
 }
 
+impl std::iter::Sum for Counts {
+    fn sum<I: Iterator<Item = Self>>(counts: I) -> Self {
+        counts.fold(Self::default(), |sum, it| Self {
+            up: sum.up + it.up,
+            overdue: sum.overdue + it.overdue,
+            down: sum.down + it.down,
+            out_of_service: sum.out_of_service + it.out_of_service,
+            starting: sum.starting + it.starting,
+            unknown: sum.unknown + it.unknown,
+            expired: sum.expired + it.expired,
+            overridden: sum.overridden + it.overridden,
+        })
+    }
+}
+
 impl Counts {
     pub fn registered(&self) -> usize {
         self.up + self.overdue + self.down + self.out_of_service + self.starting + self.unknown

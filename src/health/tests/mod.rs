@@ -15,6 +15,7 @@ use rs_registry_core::view::View;
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::scan::LeaseClock;
+use super::steady::DigestCache;
 
 const MINUTE: i64 = 60;
 const HOUR: i64 = 3600;
@@ -183,7 +184,9 @@ impl World {
     fn evaluate(&self) -> Evaluation {
         let clock = self.clock;
         let facts = RegistryFacts::of(&self.registry, 600_000);
-        let report = InstanceReport::new(&View::from_registry(&self.registry, 1), &facts, clock);
+        let (view, digests) = (View::from_registry(&self.registry, 1), DigestCache::default());
+        let report = InstanceReport::new(&view, &facts, clock, |app| digests.get(app, clock));
+        assert_eq!(report, InstanceReport::new(&view, &facts, clock, |_| None), "digests change the result");
         Evaluation::new(Arc::new(report), Vec::new(), BTreeSet::new(), facts.health, clock.now_ms)
     }
 

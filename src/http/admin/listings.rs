@@ -66,7 +66,8 @@ pub(crate) async fn get_instances(state: &Arc<AppState>, query: Option<&str>) ->
     };
     listing(state, move |state| {
         let health = state.state_machine.with_registry(Registry::health);
-        as_json(&list_instances(&state.state_machine.view(), &query, &health, state.health.lease_clock()))
+        let (view, clock) = (state.state_machine.view(), state.health.lease_clock());
+        as_json(&list_instances(&view, &query, &health, &state.health.digests, clock))
     })
     .await
 }

@@ -80,19 +80,29 @@ impl fmt::Display for Misconfiguration {
     }
 }
 
-/// Groups instances by endpoint (IP address and port) and returns the groups with more than one member.
-///
-/// Ignores loopback addresses, which are not unique across hosts. Also ignores the secure port if the plain
-/// port is enabled, because it is often left at the default of 443.
+impl InstanceSummary {
+    /// The IP address and port that no other instance should have.
+    ///
+    /// Ignores loopback addresses, which are not unique across hosts. Also ignores the secure port if the plain
+    /// port is enabled, because it is often left at the default of 443.
+    pub fn exclusive_address(&self) -> Option<SocketAddr> {
+        match self.endpoint() {
+            Endpoint { host: Host::Address(ip), port: Some(port), .. } if !ip.is_loopback() => {
+                Some(SocketAddr::new(ip, port))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Groups instances by [address](InstanceSummary::exclusive_address) and returns the groups with more than one member.
 pub fn duplicate_addresses<'s, T>(
     instances: impl IntoIterator<Item = (T, &'s InstanceSummary)>,
 ) -> BTreeMap<SocketAddr, Vec<T>> {
     let mut by_address: BTreeMap<SocketAddr, Vec<T>> = BTreeMap::new();
     for (instance, summary) in instances {
-        if let Endpoint { host: Host::Address(ip), port: Some(port), .. } = summary.endpoint()
-            && !ip.is_loopback()
-        {
-            by_address.entry(SocketAddr::new(ip, port)).or_default().push(instance);
+        if let Some(address) = summary.exclusive_address() {
+            by_address.entry(address).or_default().push(instance);
         }
     }
     by_address.retain(|_, instances| instances.len() > 1);

@@ -210,6 +210,11 @@ impl View {
         self.apps.values().map(|app| &**app)
     }
 
+    /// Like [`View::applications`]. A change to an application replaces its `Arc`, so the address is a cache key.
+    pub fn shared_applications(&self) -> impl Iterator<Item = &Arc<AppView>> {
+        self.apps.values()
+    }
+
     /// The instances that sort after `key`, which need not exist. `None` starts from the beginning.
     pub fn instances_after<'v>(
         &'v self,
