@@ -87,7 +87,7 @@ fn examples(examples: &[Example]) -> Roff {
 /// A description and a command line.
 pub(crate) type Example = (&'static str, &'static str);
 
-const EXAMPLES: [(&str, &[Example]); 39] = [
+const EXAMPLES: [(&str, &[Example]); 40] = [
     (
         "",
         &[
@@ -203,6 +203,16 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
             "register a service that has no Eureka client",
             "rs-registry run --app BILLING --port 8000 --check /health -- ./billing",
         )],
+    ),
+    (
+        "whoami",
+        &[
+            ("check a token or JWT", "rs-registry whoami --urls https://node1:8761 --token-file token"),
+            (
+                "check a client certificate",
+                "rs-registry whoami --urls https://node1:8761 \\\n    --cert-file client.pem --key-file client.key",
+            ),
+        ],
     ),
     ("health", &[("use as a container health check", "rs-registry health --urls http://127.0.0.1:8761")]),
     (

@@ -21,7 +21,7 @@ use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::input::PathParser;
 use rs_registry_support::logging::{self, FlushGuard, print_to_stderr};
 use rs_registry_tools::cli::{
-    alerts, bench, cluster, dev, drain, health, import, instances, nodes, one_line, print, run,
+    alerts, bench, cluster, dev, drain, health, import, instances, nodes, one_line, print, run, whoami,
 };
 
 use self::cluster::ClusterCommandOutcome;
@@ -58,6 +58,7 @@ enum CliCommand {
     Drain(drain::DrainArgs),
     Config(config::ConfigArgs),
     Hash(hash::HashArgs),
+    Whoami(whoami::WhoamiArgs),
     Bench(bench::BenchArgs),
     Completions(manual::CompletionsArgs),
     Man(manual::ManArgs),
@@ -123,6 +124,7 @@ pub fn run_with(argv: impl IntoIterator<Item = OsString>, formats: StorageFormat
         CliCommand::Drain(args) => drain::run(args),
         CliCommand::Config(args) => config::run(args),
         CliCommand::Hash(args) => hash::run(args),
+        CliCommand::Whoami(args) => whoami::run(&args),
         CliCommand::Bench(args) => bench::run(args),
         CliCommand::Completions(args) => manual::completions(args, command()),
         CliCommand::Man(args) => manual::man(args, command()),

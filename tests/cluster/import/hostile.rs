@@ -106,7 +106,7 @@ fn invalid_target_response_is_reported_in_one_line() {
             raw_response(200, "", format!(r#"{{"responseList":[{list}]}}"#)),
             "returned 300 results for 1 items",
         ),
-        (raw_response(401, "", ""), "returned 401; check the credentials"),
+        (raw_response(401, "", ""), "returned 401: no credentials; pass a token"),
         (raw_response(403, "", ""), "needs the write role"),
         (raw_response(404, "", ""), "check that it is an rs-registry node"),
         (raw_response(400, "", ""), "may be running an older version"),

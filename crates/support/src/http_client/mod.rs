@@ -31,7 +31,7 @@ use self::connector::{Connector, ProxyFailure};
 pub use self::connector::{ProxyUrl, ProxyUrlError};
 pub use self::server_url::{ServerUrl, ServerUrlError};
 use crate::input::{FileReadError, MAX_FILE_BYTES, Reloading, gunzip};
-use crate::tls;
+use crate::tls::{self, CertKeyFiles};
 
 /// How long [`HttpClient::status`] keeps draining the body after the response headers arrive.
 const BODY_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,6 +46,7 @@ pub struct HttpClient {
     /// Initialized on the first HTTPS request, because loading the system's root certificates is slow.
     https: Arc<OnceLock<Reloading<HyperClient>>>,
     connector: Connector,
+    has_certificate: bool,
 }
 
 type HyperClient = Client<HttpsConnector<Connector>, Full<Bytes>>;
@@ -86,6 +87,10 @@ impl<'u> ClientRequest<'u> {
             headers.insert(header::AUTHORIZATION, authorization.clone());
         }
         Self { method, url, path: path.into(), headers, body: Bytes::new() }
+    }
+
+    pub fn url(&self) -> &'u ServerUrl {
+        self.url
     }
 
     #[must_use]
@@ -130,10 +135,25 @@ impl HttpClient {
         let connector = Connector::new(connect_timeout, proxy);
         let plain = hyper_client(without_roots()?, &connector);
         let https = match ca_file {
-            Some(ca_file) => OnceLock::from(trusting_ca_file(ca_file, connector.clone())?),
+            Some(ca_file) => OnceLock::from(from_files(Some(ca_file), None, connector.clone())?),
             None => OnceLock::new(),
         };
-        Ok(Self { plain, https: Arc::new(https), connector })
+        Ok(Self { plain, https: Arc::new(https), connector, has_certificate: false })
+    }
+
+    /// Like [`Self::new`], but presents `certificate` to servers that request one, and reloads it too.
+    pub fn with_certificate(
+        ca_file: Option<&Path>,
+        certificate: CertKeyFiles,
+        connect_timeout: Duration,
+    ) -> Result<Self, HttpClientError> {
+        let client = Self::new(None, connect_timeout)?;
+        let https = OnceLock::from(from_files(ca_file, Some(certificate), client.connector.clone())?);
+        Ok(Self { https: Arc::new(https), has_certificate: true, ..client })
+    }
+
+    pub fn has_certificate(&self) -> bool {
+        self.has_certificate
     }
 
     /// Creates a client that skips certificate verification. Meant for servers on this host, whose
@@ -142,7 +162,7 @@ impl HttpClient {
         let connector = Connector::new(connect_timeout, None);
         let client = hyper_client(insecure_skip_verify()?, &connector);
         let https = OnceLock::from(Reloading::fixed(client.clone()));
-        Ok(Self { plain: client, https: Arc::new(https), connector })
+        Ok(Self { plain: client, https: Arc::new(https), connector, has_certificate: false })
     }
 
     /// Eagerly loads the system's root certificates if any of `urls` needs them, so that the cost and any
@@ -313,23 +333,47 @@ pub enum HttpClientError {
     CaFile { file: PathBuf, source: io::Error },
     #[error("invalid CA file")]
     InvalidCaFile(#[source] anyhow::Error),
+    #[error("cannot load the client certificate")]
+    ClientCertificate(#[source] anyhow::Error),
     #[error("no trusted root certificates found on this system; provide the server's CA certificate")]
     NoRoots(#[source] io::Error),
     #[error("TLS setup failed")]
     Tls(#[from] rustls::Error),
 }
 
-/// Trusts the CA certificates in `ca_file`. A reload replaces the connection pool too, so that no connection
-/// outlives the CA that it was verified with.
-fn trusting_ca_file(ca_file: &Path, connector: Connector) -> Result<Reloading<HyperClient>, HttpClientError> {
-    let file = ca_file.to_owned();
-    let client = Reloading::new("CA file", vec![file.clone()], MAX_FILE_BYTES, move |contents| {
-        let roots = tls::parse_roots(&file, &contents.concat())?;
-        Ok(hyper_client(without_client_cert(builder()?.with_root_certificates(roots)), &connector))
+/// Trusts the CA certificates in `ca_file`, or else the system's, and presents `certificate`. A reload replaces the
+/// connection pool and the TLS session cache too, so that no connection outlives the files that it was made with.
+fn from_files(
+    ca_file: Option<&Path>,
+    certificate: Option<CertKeyFiles>,
+    connector: Connector,
+) -> Result<Reloading<HyperClient>, HttpClientError> {
+    let name = if certificate.is_some() { "TLS files" } else { "CA file" };
+    let pair = certificate.iter().flat_map(|files| [files.cert_file.clone(), files.key_file.clone()]);
+    let trusted = ca_file.map(Path::to_owned);
+    let files = pair.chain(trusted.clone()).collect();
+    let client = Reloading::new(name, files, MAX_FILE_BYTES, move |contents| {
+        let builder = match trusted.as_ref().zip(contents.last()) {
+            Some((file, roots)) => builder()?.with_root_certificates(
+                tls::parse_roots(file, roots).map_err(HttpClientError::InvalidCaFile)?,
+            ),
+            None => builder()?.with_native_roots().map_err(HttpClientError::NoRoots)?,
+        };
+        let config = match (&certificate, contents) {
+            (Some(files), [certs, key, ..]) => {
+                let pair = files.parse(certs, key)?;
+                builder.with_client_auth_cert(pair.certs, pair.key).map_err(|error| files.mismatch(&error))?
+            }
+            _ => without_client_cert(builder),
+        };
+        Ok(hyper_client(config, &connector))
     });
     client.map_err(|error| match error.downcast() {
-        Ok(FileReadError { file, source }) => HttpClientError::CaFile { file, source },
-        Err(error) => HttpClientError::InvalidCaFile(error),
+        Ok(FileReadError { file, source }) if Some(&*file) == ca_file => {
+            HttpClientError::CaFile { file, source }
+        }
+        Ok(error) => HttpClientError::ClientCertificate(error.into()),
+        Err(error) => error.downcast().unwrap_or_else(HttpClientError::ClientCertificate),
     })
 }
 
@@ -392,7 +436,6 @@ fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, HttpClientErr
     Ok(builder.with_safe_default_protocol_versions()?)
 }
 
-/// Sends no client certificate: this client authenticates with HTTP credentials.
 fn without_client_cert(builder: ConfigBuilder<ClientConfig, WantsClientCert>) -> ClientConfig {
     builder.with_no_client_auth()
 }

@@ -162,14 +162,13 @@ pub enum BenchError {
 }
 
 impl BenchError {
-    /// Whether a server responded with 401.
-    pub fn is_unauthorized(&self) -> bool {
+    /// The URL of the server that responded with 401, if any.
+    pub fn unauthorized_url(&self) -> Option<&str> {
         match self {
-            Self::Register { failure, .. } | Self::Read { failure, .. } => {
-                matches!(failure, RequestFailure::Status(401))
-            }
-            Self::CleanupIncomplete { error, .. } => error.is_unauthorized(),
-            _ => false,
+            Self::Register { url, failure: RequestFailure::Status(401) }
+            | Self::Read { url, failure: RequestFailure::Status(401) } => Some(url),
+            Self::CleanupIncomplete { error, .. } => error.unauthorized_url(),
+            _ => None,
         }
     }
 }

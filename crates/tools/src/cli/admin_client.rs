@@ -2,27 +2,24 @@
 
 use std::fs::File;
 use std::io::{Seek, Write};
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use bytes::Bytes;
 use futures_util::future::join_all;
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode, header};
 use rs_registry_api::ErrorResponse;
 use rs_registry_api::cluster::ClusterStatus;
-use rs_registry_support::http_client::{
-    ClientRequest, HttpClient, HttpClientError, ServerUrl, read_response,
-};
+use rs_registry_support::http_client::{ClientRequest, ClientResponse, HttpClient, ServerUrl, read_response};
 use rs_registry_support::input::Reloading;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use super::auth_failure::AuthFailure;
 use super::nodes;
-use super::nodes::{CREDENTIALS_HINT, Credentials};
+use super::nodes::{Credentials, TlsArgs};
 
 /// Longer than a node's commit timeout.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
@@ -40,12 +37,18 @@ const USER_AGENT: &str = concat!("rs-registry/", env!("CARGO_PKG_VERSION"));
 pub struct AdminResponse {
     pub status: StatusCode,
     pub body: Value,
+    pub(super) auth_failure: Option<AuthFailure>,
 }
 
 impl AdminResponse {
-    pub(super) fn new(status: StatusCode, body: &Bytes) -> Self {
+    pub(super) fn new(client: &AdminClient, url: &ServerUrl, response: &ClientResponse) -> Self {
+        let ClientResponse { status, headers, body } = response;
         let text = || Value::String(String::from_utf8_lossy(body).into_owned());
-        Self { status, body: serde_json::from_slice(body).unwrap_or_else(|_| text()) }
+        Self {
+            status: *status,
+            body: serde_json::from_slice(body).unwrap_or_else(|_| text()),
+            auth_failure: AuthFailure::detect(url, client.client.has_certificate(), *status, headers),
+        }
     }
 
     /// Whether this is a 503 with an empty body. Nodes omit the reason because Eureka clients would parse it.
@@ -63,8 +66,8 @@ impl AdminResponse {
         if self.status == StatusCode::OK {
             return Ok(self.body);
         }
-        if self.status == StatusCode::UNAUTHORIZED {
-            bail!("authentication failed: {CREDENTIALS_HINT}");
+        if let Some(failure) = &self.auth_failure {
+            bail!("authentication failed: {failure}");
         }
         match (self.error(), self.body.as_str()) {
             (Some(error), _) => bail!("{error}"),
@@ -86,19 +89,9 @@ pub struct AdminClient {
 }
 
 impl AdminClient {
-    /// Creates a client that trusts the CAs in `ca_file`, or the system trust store if there is none.
-    /// Fails early if a credential file is invalid.
-    pub fn new(
-        urls: Vec<ServerUrl>,
-        ca_file: Option<&Path>,
-        credentials: &Credentials,
-    ) -> anyhow::Result<Self> {
-        let client = HttpClient::new(ca_file, CONNECT_TIMEOUT)?;
-        client.preload_roots(&urls).map_err(|error| match error {
-            HttpClientError::NoRoots(source) => anyhow::Error::new(source)
-                .context("the system trust store has no CA certificates; pass --ca-file"),
-            error => error.into(),
-        })?;
+    /// Fails early if a certificate or credential file is invalid.
+    pub fn new(urls: Vec<ServerUrl>, tls: &TlsArgs, credentials: &Credentials) -> anyhow::Result<Self> {
+        let client = tls.client(&urls, CONNECT_TIMEOUT)?;
         Ok(Self { client, urls: credentials.apply_to(urls.into_iter().map(nodes::root).collect())? })
     }
 
@@ -155,7 +148,7 @@ impl AdminClient {
         let Some(mut response) = unavailable else {
             return Err(last_error.context("no URL specified")?);
         };
-        if response.is_empty_503() {
+        if response.is_empty_503() && response.auth_failure.is_none() {
             response.body = json!(ErrorResponse { error: diagnose_unavailability(self).await });
         }
         Ok(response)
@@ -176,7 +169,7 @@ impl AdminClient {
             request = request.body("application/json", body.to_string());
         }
         let response = self.client.send(request, timeout, MAX_RESPONSE_BYTES).await?;
-        Ok(AdminResponse::new(response.status, &response.body))
+        Ok(AdminResponse::new(self, url, &response))
     }
 }
 
@@ -229,8 +222,9 @@ impl AdminClient {
         if response.status() != StatusCode::OK {
             let rejection = timeout(REQUEST_TIMEOUT, read_response(url, response, MAX_RESPONSE_BYTES)).await;
             let rejection = rejection.with_context(timeout_message)??;
-            let rejection = AdminResponse::new(rejection.status, &rejection.body);
-            let is_unavailable = rejection.status == StatusCode::SERVICE_UNAVAILABLE;
+            let rejection = AdminResponse::new(self, url, &rejection);
+            let is_unavailable =
+                rejection.status == StatusCode::SERVICE_UNAVAILABLE && rejection.auth_failure.is_none();
             let rejection = rejection.into_body().map(drop).context(authority.to_owned());
             return rejection.map_err(|error| {
                 if is_unavailable { NodeUnavailable(format!("{error:#}")).into() } else { error }
@@ -316,7 +310,8 @@ mod tests {
             ("/eureka", "/api/cluster"),
         ] {
             let url = format!("http://{proxy}{url}").parse().expect("a URL");
-            let client = AdminClient::new(vec![url], None, &Credentials::default()).expect("a client");
+            let client =
+                AdminClient::new(vec![url], &TlsArgs::default(), &Credentials::default()).expect("a client");
             let response = client.request(Method::GET, "/api/cluster", None).await.expect("a response");
             assert_eq!(response.body, expected);
             let elsewhere = client.for_node(&proxy.to_string()).request(Method::GET, "/readyz", None).await;
@@ -326,7 +321,7 @@ mod tests {
 
     #[test]
     fn node_error_message_is_propagated() {
-        let response = |status, body| AdminResponse { status, body }.into_body();
+        let response = |status, body| AdminResponse { status, body, auth_failure: None }.into_body();
         assert_eq!(response(StatusCode::OK, Value::from(1)).unwrap(), Value::from(1));
         let rejected = response(StatusCode::CONFLICT, serde_json::json!({"error": "it leads"}));
         assert_eq!(rejected.unwrap_err().to_string(), "it leads");

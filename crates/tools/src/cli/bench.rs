@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 use super::StopSignals;
 use crate::bench::plan::{BenchPlan, DocumentKind, Resource, Workload};
 use crate::bench::report::BenchReport;
-use crate::cli::nodes::{CREDENTIALS_HINT, Credentials};
+use crate::cli::auth_failure::AuthFailure;
+use crate::cli::nodes::Credentials;
 use crate::cli::{print, print_to_stderr};
 
 /// Benchmark any Eureka-compatible server or cluster
@@ -187,7 +188,12 @@ async fn measure(plan: &BenchPlan) -> anyhow::Result<BenchReport> {
         }
     };
     crate::bench::run(plan, stopped).await.map_err(|error| {
-        if error.is_unauthorized() { anyhow!("{error}; {CREDENTIALS_HINT}") } else { error.into() }
+        // The failed URL may have gained the Eureka API path.
+        let failed_url = format!("{}/", error.unauthorized_url().unwrap_or_default());
+        match plan.urls.iter().find(|url| failed_url.starts_with(&format!("{url}/"))) {
+            Some(url) => anyhow!("{error}; {}", AuthFailure::unexplained(url)),
+            None => error.into(),
+        }
     })
 }
 

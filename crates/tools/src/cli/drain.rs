@@ -11,6 +11,7 @@ use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
 use progress::PeerWait;
 use rs_registry_api::InstanceRef;
+use rs_registry_api::auth::AUTH_ERROR_HEADER;
 use rs_registry_api::readers::{DrainRequest, DrainState, DrainStatus};
 use rs_registry_support::http_client::{ClientRequest, ServerUrl, read_response};
 use rs_registry_support::input::parse_duration;
@@ -226,20 +227,27 @@ async fn drain_on_node(
     let response = response.map_err(|error| DrainFailure::Node(error.into()))?;
     match response.status() {
         StatusCode::OK => {}
-        StatusCode::SERVICE_UNAVAILABLE => return Err(DrainFailure::Unavailable),
+        StatusCode::SERVICE_UNAVAILABLE if !response.headers().contains_key(AUTH_ERROR_HEADER) => {
+            return Err(DrainFailure::Unavailable);
+        }
         StatusCode::NOT_FOUND => {
             let older =
                 anyhow::anyhow!("{authority} runs an older version that does not support drain; upgrade it");
             return Err(DrainFailure::Node(older));
         }
-        _ => {
+        status => {
             let error_response =
                 timeout(REQUEST_TIMEOUT, read_response(url, response, MAX_RESPONSE_BYTES)).await;
             let error_response =
                 error_response.map_err(|_| lost())?.map_err(|error| DrainFailure::Node(error.into()))?;
-            let rejected =
-                AdminResponse::new(error_response.status, &error_response.body).into_body().map(drop);
-            return rejected.context(authority.to_owned()).map_err(DrainFailure::Fatal);
+            let rejected = AdminResponse::new(client, url, &error_response).into_body().map(drop);
+            // Another node may have the identity provider's keys.
+            let failure = if status == StatusCode::SERVICE_UNAVAILABLE {
+                DrainFailure::Node
+            } else {
+                DrainFailure::Fatal
+            };
+            return rejected.context(authority.to_owned()).map_err(failure);
         }
     }
     state.has_started = true;

@@ -11,7 +11,7 @@ use rs_registry_support::http_client::{HttpClient, ServerUrl};
 use rs_registry_support::input::{CommaList, SecretParser, integer_in_range, printable};
 
 use super::admin_client::{AdminClient, diagnose_unavailability};
-use super::nodes::Credentials;
+use super::nodes::{Credentials, TlsArgs};
 use super::{StopSignals, nodes, print, print_to_stderr};
 use crate::import::{
     BatchWriter, CONNECT_TIMEOUT, ContinuousImport, Dump, Import, ImportError, ImportSource, NodeError,
@@ -62,9 +62,8 @@ pub struct ImportArgs {
     )]
     to: Vec<CommaList<ServerUrl>>,
 
-    /// CA certificates (PEM) for the nodes [default: the system trust store]
-    #[arg(long, value_name = "FILE", env = "RS_REGISTRY_CA_FILE")]
-    ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    tls: TlsArgs,
 
     #[command(flatten)]
     credentials: Credentials,
@@ -144,8 +143,7 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
         imported = work => match imported {
             Ok(imported) => imported,
             Err(error) if is_unavailable(&error) => {
-                let (to, ca_file) = (args.targets()?, args.ca_file.as_deref());
-                let nodes = AdminClient::new(to, ca_file, &args.credentials)?;
+                let nodes = AdminClient::new(args.targets()?, &args.tls, &args.credentials)?;
                 return Err(error.context(diagnose_unavailability(&nodes).await));
             }
             Err(error) => return Err(error),
@@ -173,17 +171,14 @@ fn is_unavailable(error: &anyhow::Error) -> bool {
 
 /// Creates the source clients and the cluster writer.
 fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<ImportSource>, BatchWriter)> {
-    let client = |ca_file: &Option<PathBuf>, urls: &[ServerUrl], flag: &str| {
-        let client = HttpClient::new(ca_file.as_deref(), CONNECT_TIMEOUT).context(flag.to_owned())?;
-        client.preload_roots(urls).context(flag.to_owned())?;
-        anyhow::Ok(client)
-    };
     let (from, to) = (CommaList::concat(&args.from), args.targets()?);
     if let Some(both) = from.iter().find(|from| to.iter().any(|to| to.authority() == from.authority())) {
         bail!("{both} is in both --from and --to; its leases would never expire");
     }
-    let source_client = client(&args.from_ca_file, &from, "--from-ca-file")?;
-    let target_client = client(&args.ca_file, &to, "--ca-file")?;
+    let source_client =
+        HttpClient::new(args.from_ca_file.as_deref(), CONNECT_TIMEOUT).context("--from-ca-file")?;
+    source_client.preload_roots(&from).context("--from-ca-file")?;
+    let target_client = args.tls.client(&to, CONNECT_TIMEOUT)?;
     let service = |url: ServerUrl| url.or_path(SERVICE_PATH);
     let sources = from.into_iter().map(|url| ImportSource::new(source_client.clone(), service(url)));
     let nodes =

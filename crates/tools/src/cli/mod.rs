@@ -2,6 +2,7 @@
 
 pub mod admin_client;
 pub mod alerts;
+pub(crate) mod auth_failure;
 pub mod bench;
 pub mod cluster;
 pub mod dev;
@@ -12,6 +13,7 @@ pub mod import;
 pub mod instances;
 pub mod nodes;
 pub mod run;
+pub mod whoami;
 
 use std::io::{self, Write};
 

@@ -4,15 +4,21 @@
 //! and URL options: `http://node1:8761/eureka/hold-900ms/`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use rs_registry_core::eureka::negotiate::{LANE, is_option};
 use rs_registry_core::registry::{LaneName, LaneNameError};
-use rs_registry_support::http_client::ServerUrl;
+use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl};
 use rs_registry_support::input::{CommaList, MAX_SECRET_FILE_BYTES, Reloading, SecretParser, decode};
+use rs_registry_support::tls::CertKeyFiles;
 
 use super::admin_client::AdminClient;
+use super::auth_failure::TOKEN_FORMAT_HINT;
+
+/// The largest JWT that nodes accept.
+const MAX_TOKEN_BYTES: usize = 12 * 1024;
 
 #[derive(Debug, Args)]
 pub struct NodesArgs {
@@ -31,9 +37,8 @@ pub struct NodesArgs {
     )]
     urls: Vec<CommaList<ServerUrl>>,
 
-    /// CA certificates (PEM) for the nodes [default: the system trust store]
-    #[arg(long, global = true, value_name = "FILE", env = "RS_REGISTRY_CA_FILE")]
-    ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    tls: TlsArgs,
 
     #[command(flatten)]
     credentials: Credentials,
@@ -46,7 +51,7 @@ impl NodesArgs {
         if self.credentials.has_token() {
             urls = urls.into_iter().map(ServerUrl::without_user).collect();
         }
-        AdminClient::new(urls, self.ca_file.as_deref(), &self.credentials)
+        AdminClient::new(urls, &self.tls, &self.credentials)
     }
 
     /// The lane specified in the URLs, for `run`. All URLs must agree.
@@ -63,22 +68,54 @@ impl NodesArgs {
 
     /// A client that does not read the credential files.
     pub fn anonymous_client(&self) -> anyhow::Result<AdminClient> {
-        AdminClient::new(CommaList::concat(&self.urls), self.ca_file.as_deref(), &Credentials::default())
+        let tls = TlsArgs { ca_file: self.tls.ca_file.clone(), ..TlsArgs::default() };
+        AdminClient::new(CommaList::concat(&self.urls), &tls, &Credentials::default())
     }
 
     /// A client with the configured credentials.
     pub fn client(&self) -> anyhow::Result<AdminClient> {
-        AdminClient::new(CommaList::concat(&self.urls), self.ca_file.as_deref(), &self.credentials)
+        AdminClient::new(CommaList::concat(&self.urls), &self.tls, &self.credentials)
     }
 }
 
-/// Hint appended to the error for a 401 response.
-pub const CREDENTIALS_HINT: &str = "pass a token with --token-file, or put the user and password in the URL \
- (https://USER:PASSWORD@HOST:PORT); use --password-file to keep the password out of the URL";
+#[derive(Debug, Default, Args)]
+pub struct TlsArgs {
+    /// CA certificates (PEM) for the nodes [default: the system trust store]
+    #[arg(long, global = true, value_name = "FILE", env = "RS_REGISTRY_CA_FILE")]
+    ca_file: Option<PathBuf>,
+
+    /// Client certificate chain (PEM) to authenticate with at https:// nodes; requires --key-file
+    #[arg(long, global = true, value_name = "FILE", env = "RS_REGISTRY_CERT_FILE")]
+    cert_file: Option<PathBuf>,
+
+    /// Unencrypted private key (PEM) for --cert-file
+    #[arg(long, global = true, value_name = "FILE", env = "RS_REGISTRY_KEY_FILE")]
+    key_file: Option<PathBuf>,
+}
+
+impl TlsArgs {
+    /// A client for `urls` that reloads the files when they change. The certificate is read only if a URL uses TLS.
+    pub(crate) fn client(&self, urls: &[ServerUrl], connect_timeout: Duration) -> anyhow::Result<HttpClient> {
+        // clap's `requires` rejects a pair of global options that is split between a command and its subcommand.
+        ensure!(self.cert_file.is_some() == self.key_file.is_some(), "pass both --cert-file and --key-file");
+        let ca_file = self.ca_file.as_deref();
+        let client = match self.cert_file.clone().zip(self.key_file.clone()) {
+            Some((cert_file, key_file)) if urls.iter().any(ServerUrl::is_https) => {
+                HttpClient::with_certificate(ca_file, CertKeyFiles { cert_file, key_file }, connect_timeout)
+            }
+            _ => HttpClient::new(ca_file, connect_timeout),
+        };
+        client.and_then(|client| client.preload_roots(urls).map(|()| client)).map_err(|error| match error {
+            HttpClientError::NoRoots(source) => anyhow::Error::new(source)
+                .context("the system trust store has no CA certificates; pass --ca-file"),
+            error => error.into(),
+        })
+    }
+}
 
 #[derive(Debug, Clone, Default, Args)]
 pub struct Credentials {
-    /// File containing an API token (NAME.SECRET), used for URLs without a user
+    /// File containing an API token (NAME.SECRET) or a JWT, used for URLs without a user
     #[arg(long, global = true, value_name = "FILE", env = "RS_REGISTRY_TOKEN_FILE")]
     token_file: Option<PathBuf>,
 
@@ -125,14 +162,18 @@ impl Credentials {
 fn with_secret(url: ServerUrl, contents: &[u8]) -> anyhow::Result<ServerUrl> {
     let text = decode(contents)?;
     let secret = text.trim();
-    if !url.has_user() {
-        return Ok(url.with_token(secret)?);
+    // A file is briefly empty while it is rewritten, and that must not replace a working secret.
+    ensure!(!secret.is_empty(), "it is empty; check the command or volume that writes it");
+    if url.has_user() {
+        return Ok(url.with_password(secret)?);
     }
-    // A file is briefly empty while it is rewritten, and that must not replace a working password.
-    if secret.is_empty() {
-        bail!("it is empty");
-    }
-    Ok(url.with_password(secret)?)
+    ensure!(
+        secret.len() <= MAX_TOKEN_BYTES,
+        "the token exceeds the limit of 12 KiB; request one with fewer claims"
+    );
+    url.with_token(secret).ok().with_context(|| {
+        format!("the token is malformed (it has line breaks or control characters); {TOKEN_FORMAT_HINT}")
+    })
 }
 
 /// The paths under which nodes serve the Eureka API, longest first.
@@ -206,7 +247,7 @@ mod tests {
 
         let empty = Credentials { token_file: file("empty", b"\n"), password_file: None };
         let error = format!("{:#}", apply(&empty, &url("http://a")).expect_err("no token"));
-        assert!(error.contains("invalid credentials file") && error.contains("empty token"), "{error}");
+        assert!(error.contains("invalid credentials file") && error.contains("it is empty"), "{error}");
     }
 
     #[test]

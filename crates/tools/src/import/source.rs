@@ -23,6 +23,8 @@ use rs_registry_support::http_client::{
 use rs_registry_support::input::gunzip;
 use rs_registry_support::runtime::blocking;
 
+use crate::cli::auth_failure::AuthFailure;
+
 /// Long enough to download a full registry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -67,6 +69,8 @@ pub(crate) enum SourceError {
         "{0} returned 401; check the user and password in the URL: http://USER:PASSWORD@HOST:PORT/eureka/"
     )]
     Unauthorized(ServerUrl),
+    #[error("{0} returned {status}: {1}", status = .1.status.as_u16())]
+    TargetAuth(String, AuthFailure),
     #[error(
         "{0} returned 403; a standalone Netflix server does this for five minutes after startup; otherwise \
          check the user's permissions"
@@ -99,7 +103,24 @@ impl ImportSource {
 
     /// Reads the full registry.
     pub(crate) async fn read(&self) -> Result<SourceListing, SourceError> {
+        self.full_listing(self.get("/apps/").await?).await
+    }
+
+    /// Reads the full registry of the target cluster, whose credentials come from other options than a source's.
+    pub(crate) async fn read_target(&self) -> Result<SourceListing, SourceError> {
         let response = self.get("/apps/").await?;
+        match AuthFailure::detect(
+            &self.url,
+            self.client.has_certificate(),
+            response.status,
+            &response.headers,
+        ) {
+            Some(failure) => Err(SourceError::TargetAuth(self.url.to_string(), failure)),
+            None => self.full_listing(response).await,
+        }
+    }
+
+    async fn full_listing(&self, response: ClientResponse) -> Result<SourceListing, SourceError> {
         match response.status {
             StatusCode::OK => {}
             status => return Err(self.status_error(status)),

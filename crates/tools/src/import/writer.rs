@@ -18,6 +18,7 @@ use rs_registry_support::input::Reloading;
 use tokio::time::{Instant, sleep};
 
 use super::source::{ImportSource, SourceError, SourceInstance, SourceListing};
+use crate::cli::auth_failure::AuthFailure;
 
 /// Marks the batch as an import, which never overwrites a client's own writes.
 const IMPORT_HEADER: HeaderName = HeaderName::from_static("x-registry-import");
@@ -70,11 +71,8 @@ pub(crate) enum NodeError {
     Http(#[from] HttpClientError),
     #[error("{0} returned {1}")]
     Status(String, StatusCode),
-    #[error(
-        "{0} returned 401; check the credentials in the URL (http://USER:PASSWORD@HOST:PORT) or in \
-         --token-file"
-    )]
-    Unauthorized(String),
+    #[error("{0} returned {status}: {1}", status = .1.status.as_u16())]
+    Auth(String, AuthFailure),
     #[error("{0} returned 403: {1}")]
     Forbidden(String, String),
     #[error("{0} does not accept replication; check that it is an rs-registry node")]
@@ -101,7 +99,7 @@ impl NodeError {
                     | HttpClientError::Timeout { .. }
                     | HttpClientError::ConnectionClosed { .. }
             ),
-            NodeError::Status(_, status) => {
+            NodeError::Status(_, status) | NodeError::Auth(_, AuthFailure { status, .. }) => {
                 status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
             }
             _ => false,
@@ -124,7 +122,7 @@ impl BatchWriter {
     pub(crate) async fn read(&self) -> Result<SourceListing, WriteError> {
         let mut last_error = WriteError::NoNode;
         for node in self.nodes.current().iter() {
-            match ImportSource::new(self.client.clone(), node.clone()).read().await {
+            match ImportSource::new(self.client.clone(), node.clone()).read_target().await {
                 Ok(reading) => return Ok(reading),
                 Err(error) => last_error = WriteError::Unreadable(error),
             }
@@ -193,7 +191,10 @@ impl BatchWriter {
             .header(IMPORT_HEADER, "true")
             .body("application/json", body);
         let reply = self.client.send(request, REQUEST_TIMEOUT, MAX_BATCH_BYTES).await?;
-        responses(node, &reply, items)
+        match AuthFailure::detect(node, self.client.has_certificate(), reply.status, &reply.headers) {
+            Some(failure) => Err(NodeError::Auth(node.to_string(), failure)),
+            None => responses(node, &reply, items),
+        }
     }
 }
 
@@ -206,7 +207,6 @@ fn responses(
     match reply.status {
         StatusCode::OK => {}
         StatusCode::PAYLOAD_TOO_LARGE => return Ok(None),
-        StatusCode::UNAUTHORIZED => return Err(NodeError::Unauthorized(node.to_string())),
         StatusCode::FORBIDDEN => {
             let message = String::from_utf8_lossy(&reply.body);
             // Older nodes send no reason.

@@ -23,7 +23,6 @@ use super::registration::{LeaseWrite, WriteOutcome};
 use crate::cli::admin_client::{AdminClient, AdminResponse, MAX_RESPONSE_BYTES, parse};
 use crate::cli::drain::progress::describe_pending_callers;
 use crate::cli::instances::{encode_segment, instance_path, listing};
-use crate::cli::nodes::CREDENTIALS_HINT;
 use crate::cli::{one_line, plain};
 
 /// A node completes a write, or reports that it has no quorum, within 2 seconds.
@@ -186,9 +185,10 @@ impl RegistryClient {
     }
 
     async fn send(&self, request: ClientRequest<'_>, timeout: Duration) -> anyhow::Result<AdminResponse> {
+        let url = request.url();
         let request = request.header(header::ACCEPT, "application/json");
         let response = self.client.client.send(request, timeout, MAX_RESPONSE_BYTES).await?;
-        Ok(AdminResponse::new(response.status, &response.body))
+        Ok(AdminResponse::new(&self.client, url, &response))
     }
 
     fn node(&self, index: usize) -> anyhow::Result<ServerUrl> {
@@ -222,10 +222,10 @@ fn drain_outcome(response: &AdminResponse) -> Option<DrainOutcome> {
 
 fn status_error(node: &ServerUrl, response: &AdminResponse) -> anyhow::Error {
     let authority = node.authority();
+    if let Some(failure) = &response.auth_failure {
+        return anyhow::anyhow!("{authority} returned {}: {failure}", failure.status.as_u16());
+    }
     match response.status {
-        StatusCode::UNAUTHORIZED => {
-            anyhow::anyhow!("{authority} returned 401: {CREDENTIALS_HINT}")
-        }
         StatusCode::NOT_FOUND => {
             anyhow::anyhow!("{authority} returned 404; check that the URL points to a node")
         }
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn drain_response_lists_pending_callers() {
-        let outcome = |status, body| drain_outcome(&AdminResponse { status, body });
+        let outcome = |status, body| drain_outcome(&AdminResponse { status, body, auth_failure: None });
         let drained = json!({"state": "drained", "index": 7});
         assert_eq!(outcome(StatusCode::OK, drained), Some(DrainOutcome::Complete));
         let timed_out =

@@ -1,0 +1,65 @@
+//! `whoami`: shows the identity and permissions that a node derives from the command's credentials.
+
+use anyhow::{bail, ensure};
+use clap::Args;
+use hyper::{Method, StatusCode};
+use rs_registry_api::auth::Identity;
+use rs_registry_support::input::format_time;
+
+use super::admin_client::{UNEXPECTED_RESPONSE, parse};
+use super::auth_failure::UNUSED_CERTIFICATE_HINT;
+use super::nodes::NodesArgs;
+use super::{plain, print, table};
+
+/// Show which identity and permissions your credentials have, or why they are not accepted
+///
+/// Queries the first node that responds. A password or token takes precedence over a client certificate.
+#[derive(Debug, Args)]
+pub struct WhoamiArgs {
+    /// Print the JSON response
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    nodes: NodesArgs,
+}
+
+/// Fails with the reason if the node does not accept the credentials.
+pub fn run(args: &WhoamiArgs) -> anyhow::Result<()> {
+    let client = args.nodes.client()?;
+    let response = crate::cli::runtime()?.block_on(client.request(Method::GET, "/api/whoami", None))?;
+    if response.status == StatusCode::NOT_FOUND {
+        bail!("the node runs an older version that does not support whoami; upgrade it, or check --urls");
+    }
+    let body = response.into_body()?;
+    let identity: Identity = parse(&body)?;
+    ensure!(!identity.source.is_empty(), UNEXPECTED_RESPONSE);
+    print(&if args.json { format!("{body:#}\n") } else { text(identity, client.client.has_certificate()) })
+}
+
+fn text(identity: Identity, has_certificate: bool) -> String {
+    let is_certificate_unused = has_certificate && identity.source == "anonymous";
+    let certificate = match identity.certificate_error {
+        Some(error) => Some(format!("not accepted: {error}")),
+        None => is_certificate_unused.then(|| format!("not used; {UNUSED_CERTIFICATE_HINT}")),
+    };
+    let source = match identity.source.as_str() {
+        "none" => "none (the node has no auth file)".to_owned(),
+        _ => identity.source,
+    };
+    let applications = identity.applications.map(|patterns| {
+        let list = if patterns.is_empty() { "none".to_owned() } else { patterns.join(", ") };
+        if identity.is_log_only { format!("{list} (other writes are only logged)") } else { list }
+    });
+    let rows = [
+        ("Name:", Some(identity.name).filter(|name| !name.is_empty())),
+        ("Source:", Some(source)),
+        ("Issuer:", identity.issuer),
+        ("Role:", Some(identity.role)),
+        ("Applications:", applications),
+        ("Expires:", identity.expires_ms.map(format_time)),
+        ("Certificate:", certificate),
+    ];
+    let rows = rows.into_iter().filter_map(|(label, value)| Some([label.to_owned(), plain(&value?)]));
+    table(&rows.collect::<Vec<_>>(), "")
+}
