@@ -89,6 +89,14 @@ impl Translation {
         assert!(!self.settings.contains_key(key), "{key} in\n{}", self.text);
     }
 
+    /// The auth file that the comments describe.
+    fn auth_file(&self) -> String {
+        let lines =
+            self.text.lines().skip_while(|line| !line.starts_with("# TODO: create /etc/rs-registry/auth"));
+        let lines = lines.take_while(|line| !line.starts_with("auth_file"));
+        lines.filter_map(|line| line.strip_prefix("#   ")).collect::<Vec<_>>().join("\n")
+    }
+
     /// The keys that are listed as not carried over, each with a reason.
     fn unused_keys(&self) -> Vec<&str> {
         let lines = self.text.lines().skip_while(|line| *line != "# Not carried over:").skip(1);
@@ -158,7 +166,8 @@ fn new_nodes_replicate_to_every_eureka_server() {
     );
     node.assert_lacks("insecure");
     node.assert_reports("RS_REGISTRY_FROM_URLS=https://operator:PASSWORD@registry-1:8761/eureka,");
-    assert!(node.stderr.contains("client certificates are not verified"), "{}", node.stderr);
+    node.assert_has("tls_client_ca_file = '/etc/rs-registry/clients-ca.pem'");
+    node.assert_reports("import and eureka_peer send no client certificate");
 }
 
 #[test]
@@ -378,7 +387,8 @@ fn a_server_that_cannot_be_identified_gets_no_node_id() {
 #[test]
 fn authentication_that_cannot_be_translated_does_not_become_an_open_node() {
     for key in [
-        "spring.security.oauth2.resourceserver.jwt.issuer-uri",
+        "spring.security.oauth2.resourceserver.opaquetoken.introspection-uri",
+        "spring.security.oauth2.resourceserver.jwt.audiences",
         "spring.security.user.roles",
         "keycloak.realm",
         "registry.login.password",
@@ -397,6 +407,76 @@ fn authentication_that_cannot_be_translated_does_not_become_an_open_node() {
         let node = Translation::of_yaml(&format!("server.port: 8761\n{line}"));
         node.assert_lacks("auth_file");
         node.assert_reports("the files do not show whether Java code or a proxy");
+    }
+}
+
+const SSL: &str = "server.ssl: {certificate: /tls/a.crt, certificate-private-key: /tls/a.key}\n";
+const JWT: &str = "spring.security.oauth2.resourceserver.jwt";
+const BOTH_REQUIRED: &str = "required a client certificate in addition to a password or token";
+
+#[test]
+fn client_auth_becomes_a_client_ca_and_an_entry_that_admits_no_client() {
+    let bundle = "server.ssl.bundle: web\nspring.ssl.bundle.pem.web.truststore.certificate: /tls/ca.crt";
+    let exported = "/etc/rs-registry/clients-ca.pem";
+    for (mode, trust, ca_file) in [
+        ("need", "server.ssl.trust-certificate: 'file:/tls/ca.crt'", "/tls/ca.crt"),
+        ("WANT", bundle, "/tls/ca.crt"),
+        ("need", "server.ssl.trust-store: /tls/a.jks\nserver.ssl.trust-store-password: hunter2", exported),
+        ("need", "server.ssl.bundle: web\nserver.ssl.trust-certificate: /tls/ignored.crt", exported),
+        ("${UNSET}", "", exported),
+    ] {
+        let node = Translation::of_yaml(&format!("{SSL}server.ssl.client-auth: {mode}\n{trust}"));
+        node.assert_has(&format!(
+            "tls_client_ca_file = '{ca_file}'\nauth_file = '/etc/rs-registry/auth.toml'"
+        ));
+        node.assert_lacks("insecure");
+        node.assert_reports("decide which client certificates get access");
+        assert_eq!(node.auth_file(), "[[certificate]]\nmatch = \"CLIENT_NAME\"\nrole = \"write\"");
+        assert_eq!(node.stderr.contains("export the CA"), ca_file == exported, "{}", node.stderr);
+        assert_eq!(node.stderr.contains("client-auth is `want`"), mode == "WANT", "{}", node.stderr);
+        assert!(!node.stderr.contains(BOTH_REQUIRED), "{}", node.stderr);
+    }
+    // The key store may come from a config server.
+    Translation::of_yaml("server.ssl.client-auth: need")
+        .assert_has(&format!("tls_client_ca_file = '{exported}'"));
+    for off in ["server.ssl.client-auth: none", "server.ssl.client-auth: need\nserver.ssl.enabled: false"] {
+        Translation::of_yaml(&format!("{SSL}{off}")).assert_lacks("tls_client_ca_file");
+    }
+    for other in
+        ["spring.security.user.password: hunter2".to_owned(), format!("{JWT}.issuer-uri: https://sso")]
+    {
+        Translation::of_yaml(&format!("{SSL}server.ssl.client-auth: need\n{other}"))
+            .assert_reports(BOTH_REQUIRED);
+    }
+}
+
+#[test]
+fn a_jwt_resource_server_becomes_an_issuer_that_admits_no_client() {
+    let translate = |keys: &str| Translation::of_yaml(&format!("{SSL}{JWT}: {{{keys}}}"));
+    let node = translate(
+        "issuer-uri: 'https://sso.example/main/', audiences: [registry, 'api://eureka'], \
+         principal-claim-name: email, authorities-claim-name: groups, public-key-location: /ignored.pem",
+    );
+    node.assert_has("auth_file = '/etc/rs-registry/auth.toml'");
+    node.assert_reports("decide which tokens get access");
+    assert!(!node.stderr.contains("cannot be translated"), "{}", node.stderr);
+    let expected = "[[issuer]]\nurl = 'https://sso.example/main/'\naudience = ['registry', 'api://eureka']\n\
+                    name_claim = 'email'\n[[issuer.grant]]\nclaim = 'groups'\nvalue = 'CLAIM_VALUE'\nrole = 'write'";
+    assert_eq!(node.auth_file(), expected.replace('\'', "\""));
+
+    for (keys, todo, has_keys_file) in [
+        ("issuer-uri: 'https://sso'", "replace AUDIENCE", false),
+        ("issuer-uri: 'https://sso', audiences: '${UNSET}'", "replace AUDIENCE", false),
+        ("issuer-uri: 'https://u:hunter2@sso'", "replace ISSUER_URL", false),
+        ("issuer-uri: 'https://sso', jws-algorithms: ES256", "every asymmetric algorithm", false),
+        ("issuer-uri: 'http://sso:8080'", "only over HTTPS", true),
+        ("jwk-set-uri: 'https://sso/keys?key=hunter2'", "is not your jwk-set-uri", false),
+        ("public-key-location: 'classpath:key.pub'", "convert the key in public-key-location", true),
+    ] {
+        let node = translate(keys);
+        node.assert_has("auth_file = '/etc/rs-registry/auth.toml'");
+        node.assert_reports(todo);
+        assert_eq!(node.auth_file().contains("keys_file"), has_keys_file, "{keys}");
     }
 }
 

@@ -12,9 +12,9 @@ use crate::translate::{NodeAddress, Options, translate};
 
 /// Translate a Eureka server's application.yml or .properties into a config file
 ///
-/// Carries over the port, context path, peers, basic auth, TLS and self-preservation, and lists every other Eureka key
-/// with a reason. Placeholders are resolved from the files and from environment variables. Passwords are never printed.
-/// The config file goes to stdout, and the remaining manual steps to stderr.
+/// Carries over the port, context path, peers, basic auth, TLS, client certificates, JWT validation and
+/// self-preservation, and lists every other Eureka key with a reason. Placeholders are resolved from the files and from
+/// environment variables. Passwords are never printed. The config file goes to stdout, and the remaining manual steps to stderr.
 #[derive(Debug, Args)]
 pub struct FromEurekaArgs {
     /// Spring configuration files; later files override earlier ones

@@ -158,7 +158,7 @@ pub(crate) fn parse_name(text: &str) -> Result<String, &'static str> {
 pub(crate) const NEEDS_ATTENTION: [&str; 6] = [
     "spring.config.import",
     "spring.cloud.config.uri",
-    "server.ssl.client-auth",
+    "spring.security.oauth2.resourceserver.jwt.jws-algorithms",
     "eureka.client.use-dns-for-fetching-service-urls",
     "eureka.shouldUseDns",
     "eureka.server.rate-limiter-enabled",
@@ -192,20 +192,25 @@ const REASONS: &[(&[&str], &str)] = &[
         "roles are read, write or admin, and are set in auth_file",
     ),
     (
+        &["spring.security.oauth2.resourceserver.jwt.jws-algorithm"],
+        "nodes accept every asymmetric algorithm that fits a key of the issuer; to restrict that, use keys_file",
+    ),
+    (
+        &["spring.security.oauth2.resourceserver.jwt"],
+        "an [[issuer]] in auth_file takes keys from discovery or keys_file, and permissions from its grants",
+    ),
+    (
         &["spring.security.oauth2", "security.oauth2", "jhipster.security"],
-        "OAuth2 and JWT are not supported; use basic auth or tokens in auth_file",
+        "JWTs and single sign-on need an [[issuer]] in auth_file; opaque and HMAC-signed tokens are not supported",
     ),
     (&["spring.security", "security."], "authentication is enabled by auth_file, which lists all users"),
-    (
-        &["server.ssl.client-auth"],
-        "client certificates are not verified; use auth_file, or terminate mutual TLS at a proxy",
-    ),
-    (&["server.ssl.trust"], "client certificates are not verified, so there is no trust store"),
+    (&["server.ssl.client-auth"], "has no effect without TLS"),
+    (&["server.ssl.trust"], "client certificates are verified with tls_client_ca_file, which must be PEM"),
     (
         &["server.ssl.ciphers", "server.ssl.protocol", "server.ssl.enabled-protocols"],
         "TLS 1.2 and 1.3 are always enabled, with fixed cipher suites",
     ),
-    (&["server.ssl", "spring.ssl"], "TLS needs only tls_cert_file and tls_key_file, both unencrypted PEM"),
+    (&["server.ssl", "spring.ssl"], "nodes read certificates and keys only from unencrypted PEM files"),
     (&["server.address"], "applies only to the Eureka server's own host"),
     (&["server.compression"], "registry responses are compressed whenever the client accepts gzip"),
     (&["server.shutdown", "spring.lifecycle"], "shutdown is always graceful; see stop_timeout_ms"),

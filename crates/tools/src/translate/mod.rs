@@ -4,6 +4,7 @@
 //! user name, and keys that are not carried over are listed without their values.
 
 mod cluster;
+mod identities;
 mod key_reader;
 mod security;
 mod steps;

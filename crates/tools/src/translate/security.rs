@@ -1,4 +1,4 @@
-//! Translates basic auth and TLS.
+//! Translates authentication and TLS.
 //!
 //! Java code or a proxy can protect a server without any key, so the output never claims that a server was open. If
 //! keys suggest authentication that cannot be translated, the node requires credentials until an operator decides.
@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::Output;
+use super::identities::{ClientAuth, JWT_PREFIX, JwtIssuer};
 use super::key_reader::{KeyReader, Sourced, abbreviate, parse_bool, parse_name};
 use super::topology::{EurekaServers, Topology};
 use crate::spring::is_secret;
@@ -26,7 +27,8 @@ const PEER_TLS_SETTINGS: [(&str, &str); 3] = [
 
 pub(crate) struct Security {
     auth: Option<Auth>,
-    /// Keys that suggest authentication other than `auth`.
+    issuer: Option<JwtIssuer>,
+    /// Keys that suggest authentication with no equivalent.
     untranslated_auth_keys: Vec<String>,
     tls: Option<Tls>,
 }
@@ -41,25 +43,36 @@ struct Tls {
     source_keys: Vec<String>,
     /// The certificate and private key, if they are PEM files that a node can use as they are.
     pem_files: Option<(String, String)>,
+    client_auth: Option<ClientAuth>,
 }
 
 impl Security {
     pub(crate) fn read(keys: &mut KeyReader<'_>, servers: &EurekaServers) -> Self {
         let auth = read_auth(keys, servers);
-        // With basic auth, custom keys most likely just supply its user and password.
-        let mut untranslated_auth_keys = keys
-            .enabled_keys(|key| is_single_sign_on_key(key) || (auth.is_none() && is_custom_auth_key(key)));
-        if untranslated_auth_keys.is_empty() {
-            let from_environment = ["jwt.issuer-uri", "jwt.jwk-set-uri", "opaquetoken.introspection-uri"]
-                .map(|key| format!("spring.security.oauth2.resourceserver.{key}"));
-            untranslated_auth_keys.extend(from_environment.into_iter().filter(|key| keys.is_set(key)));
+        let issuer = JwtIssuer::read(keys);
+        let mut untranslated_auth_keys = keys.enabled_keys(|key| {
+            // With basic auth, custom keys most likely just supply its user and password.
+            let is_auth_key = is_single_sign_on_key(key) || (auth.is_none() && is_custom_auth_key(key));
+            is_auth_key && (issuer.is_none() || !key.starts_with(JWT_PREFIX))
+        });
+        let from_environment = "spring.security.oauth2.resourceserver.opaquetoken.introspection-uri";
+        if untranslated_auth_keys.is_empty() && keys.is_set(from_environment) {
+            untranslated_auth_keys.push(from_environment.to_owned());
         }
-        Self { auth, untranslated_auth_keys, tls: read_tls(keys) }
+        Self { auth, issuer, untranslated_auth_keys, tls: read_tls(keys) }
+    }
+
+    fn client_auth(&self) -> Option<&ClientAuth> {
+        self.tls.as_ref()?.client_auth.as_ref()
+    }
+
+    fn has_header_auth(&self) -> bool {
+        self.requires_auth() || self.issuer.is_some() || !self.untranslated_auth_keys.is_empty()
     }
 
     /// Whether the node gets an `auth_file`.
     pub(crate) fn may_require_auth(&self) -> bool {
-        self.requires_auth() || !self.untranslated_auth_keys.is_empty()
+        self.has_header_auth() || self.client_auth().is_some()
     }
 
     pub(crate) fn requires_auth(&self) -> bool {
@@ -74,20 +87,50 @@ impl Security {
         self.auth.as_ref().and_then(|auth| auth.users.first()).map_or(UNKNOWN_USER, String::as_str)
     }
 
+    fn write_auth_file(&self, topology: &Topology, output: &mut Output) {
+        output.blank_line();
+        let requires_certificate = self.client_auth().is_some_and(|it| it.is_required);
+        if requires_certificate && self.has_header_auth() {
+            output.todo(
+                "the server required a client certificate in addition to a password or token, but on a node each \
+                 entry below grants access alone; keep only those that you trust alone, or require the certificate \
+                 at a proxy",
+            );
+        }
+        if requires_certificate || self.issuer.is_some() {
+            output.todo(if topology.is_in_place {
+                "add a client certificate or token to the curl command that saves the registry"
+            } else {
+                "import and eureka_peer send no client certificate or JWT to the Eureka servers; let them in with \
+                 a password, or through a proxy"
+            });
+        }
+        match &self.auth {
+            Some(auth) => auth.write(output),
+            None if self.untranslated_auth_keys.is_empty() => output.todo(&format!("create {AUTH_FILE}")),
+            None => Auth { source_keys: Vec::new(), users: vec![UNKNOWN_USER.to_owned()] }.write(output),
+        }
+        if let Some(client_auth) = self.client_auth() {
+            client_auth.write_entry(output);
+        }
+        if let Some(issuer) = &self.issuer {
+            issuer.write_entry(output);
+        }
+        output.setting("auth_file", AUTH_FILE);
+    }
+
     pub(crate) fn write(&self, is_http_local: bool, topology: &Topology, output: &mut Output) {
         if !self.untranslated_auth_keys.is_empty() {
             output.blank_line();
             output.todo(&format!(
-                "the server may use authentication that cannot be translated ({}); nodes accept only the users \
-                 and tokens in auth_file, not OAuth2, so list every client there, or remove auth_file if \
+                "the server may use authentication that cannot be translated ({}); nodes accept only the \
+                 identities in auth_file, so list every client there, or remove auth_file if \
                  /eureka/** needs no credentials",
                 abbreviate(&self.untranslated_auth_keys)
             ));
         }
-        if let Some(auth) = &self.auth {
-            auth.write(output);
-        } else if self.may_require_auth() {
-            Auth { source_keys: Vec::new(), users: vec![UNKNOWN_USER.to_owned()] }.write(output);
+        if self.may_require_auth() {
+            self.write_auth_file(topology, output);
         }
         if let Some(tls) = &self.tls {
             tls.write(output);
@@ -218,7 +261,6 @@ fn read_auth(keys: &mut KeyReader<'_>, servers: &EurekaServers) -> Option<Auth> 
 
 impl Auth {
     fn write(&self, output: &mut Output) {
-        output.blank_line();
         output.origin(&self.source_keys);
         output.todo(&format!(
             "create {AUTH_FILE}; `rs-registry hash --file PASSWORD_FILE` prints the password hash"
@@ -229,7 +271,6 @@ impl Auth {
             output.comment("  password_hash = \"HASH\"");
             output.comment("  role = \"write\"");
         }
-        output.setting("auth_file", AUTH_FILE);
     }
 }
 
@@ -237,10 +278,11 @@ fn read_tls(keys: &mut KeyReader<'_>) -> Option<Tls> {
     let enabled = keys.take(&["server.ssl.enabled"], parse_bool);
     let has_identity =
         ["key-store", "certificate", "bundle"].iter().any(|key| keys.is_set(&format!("server.ssl.{key}")));
-    if !enabled.as_ref().map_or(has_identity, |enabled| enabled.value) {
+    if !enabled.as_ref().map_or(has_identity || ClientAuth::is_enabled(keys), |enabled| enabled.value) {
         return None;
     }
     let bundle = keys.take(&["server.ssl.bundle"], parse_name);
+    let client_auth = ClientAuth::read(keys, bundle.as_ref().map(|name| name.value.as_str()));
     let [certificate, private_key, key_password] = match &bundle {
         Some(Sourced { value: name, .. }) => ["certificate", "private-key", "private-key-password"]
             .map(|key| format!("spring.ssl.bundle.pem.{name}.keystore.{key}")),
@@ -263,17 +305,17 @@ fn read_tls(keys: &mut KeyReader<'_>) -> Option<Tls> {
             private_key.map_or(KEY_FILE.to_owned(), |file| file.value),
         )),
     };
-    Some(Tls { source_keys, pem_files })
+    Some(Tls { source_keys, pem_files, client_auth })
 }
 
 /// Accepts only a file system path. Spring also allows classpath resources and inline keys, which must not be printed.
-fn parse_file(text: &str) -> Result<String, &'static str> {
+pub(super) fn parse_file(text: &str) -> Result<String, &'static str> {
     let path = text.strip_prefix("file://").or(text.strip_prefix("file:")).unwrap_or(text);
     let is_path =
         !path.contains("-----") && path.chars().all(|c| c.is_alphanumeric() || "/._-@ ".contains(c));
-    is_path
-        .then(|| path.to_owned())
-        .ok_or("not a file path; save the PEM data at the path in tls_cert_file or tls_key_file")
+    is_path.then(|| path.to_owned()).ok_or(
+        "not a file path; save the PEM data at the path in tls_cert_file, tls_key_file or tls_client_ca_file",
+    )
 }
 
 impl Tls {
@@ -294,5 +336,8 @@ impl Tls {
         }
         output.setting("tls_cert_file", certificate);
         output.setting("tls_key_file", private_key);
+        if let Some(client_auth) = &self.client_auth {
+            client_auth.write_setting(output);
+        }
     }
 }
