@@ -20,6 +20,7 @@ Object = dict[str, Any]
 DEPLOY = pathlib.Path(__file__).parent.parent
 NAME = "reg-rs-registry"
 INSECURE = {"insecure": True}
+SECURED = {"tls": {"clientSecret": "client", "peerSecret": "peer"}, "auth": {"secret": "users"}}
 DNS = {**INSECURE, "dns": {"enabled": True}}
 CLIENTS = [{"podSelector": {"matchLabels": {"role": "client"}}}]
 KUBE_DNS = {
@@ -104,6 +105,52 @@ def container(resources: Any) -> Any:
     return resources["StatefulSet", NAME]["spec"]["template"]["spec"]["containers"][0]
 
 
+def with_identities(client_ca: Object, files: list[Object]) -> Object:
+    return {"tls": {**SECURED["tls"], "clientCA": client_ca}, "auth": {**SECURED["auth"], "files": files}}
+
+
+def mounted_sources(resources: Any, file: str) -> Any:
+    """Returns the sources of the projected volume that contains `file`."""
+    directory = str(pathlib.PurePosixPath(file).parent)
+    (name,) = (mount["name"] for mount in container(resources)["volumeMounts"] if mount["mountPath"] == directory)
+    volumes = resources["StatefulSet", NAME]["spec"]["template"]["spec"]["volumes"]
+    return next(volume for volume in volumes if volume["name"] == name)["projected"]["sources"]
+
+
+def check_identities(chart: Chart, rs_registry: str) -> None:
+    def source(kind: str, name: str, key: str, path: str) -> Object:
+        return {kind: {"name": name, "items": [{"key": key, "path": path}]}}
+
+    files = [{"secret": "sso", "key": "secret"}, {"configMap": "roots", "key": "ca.crt", "path": "sso-ca.pem"}]
+    auth_sources = [
+        {"secret": {"name": "users"}},
+        source("secret", "sso", "secret", "secret"),
+        source("configMap", "roots", "ca.crt", "sso-ca.pem"),
+    ]
+    for client_ca, ca_source in [
+        ({"secret": "clients"}, source("secret", "clients", "ca.crt", "ca.crt")),
+        ({"configMap": "bundle", "key": "roots.pem"}, source("configMap", "bundle", "roots.pem", "ca.crt")),
+    ]:
+        values = with_identities(client_ca, files)
+        config, resources = parsed_config(chart, rs_registry, values), chart.render(values)
+        same("client CA file", pathlib.PurePosixPath(config["tls_client_ca_file"]).name, "ca.crt")
+        same("client CA", mounted_sources(resources, config["tls_client_ca_file"]), [ca_source])
+        same("files next to the auth file", mounted_sources(resources, config["auth_file"]), auth_sources)
+    same("client CA by default", parsed_config(chart, rs_registry, SECURED).get("tls_client_ca_file"), None)
+
+    for values, reason in [
+        (with_identities({"secret": "a", "configMap": "b"}, []), "both secret and configMap"),
+        (with_identities({"secret": "peer"}, []), "separate CA"),
+        ({**with_identities({"secret": "a"}, []), "settings": {"tls_client_ca_file": "/a"}}, "use tls.clientCA"),
+        ({**INSECURE, "tls": {"clientCA": {"secret": "a"}}}, "requires tls.clientSecret"),
+        ({**INSECURE, "auth": {"files": files}}, "requires auth.secret"),
+        (with_identities({}, [{"secret": "a", "key": "auth.toml"}]), "already in use"),
+        (with_identities({}, files + files), "already in use"),
+        (with_identities({}, [{"key": "a"}]), "configMap"),
+    ]:
+        chart.check_refused(values, reason)
+
+
 def allowed_sources(resources: Any) -> dict[str, list[Any]]:
     """Maps each container port to the sources that the NetworkPolicy allows, where "all" is unrestricted."""
     return {
@@ -151,7 +198,8 @@ def check_reused_values(chart: Chart) -> None:
     with tempfile.TemporaryDirectory() as directory:
         copy = pathlib.Path(shutil.copytree(chart.path, f"{directory}/chart"))
         shutil.copy(DEPLOY / "check" / "values-0.3.0.yaml", copy / "values.yaml")
-        same("resources with the defaults of 0.3.0", Chart(chart.binary, copy).render(values), chart.render(values))
+        for case in (values, SECURED, with_identities({"secret": "clients"}, [{"secret": "sso", "key": "secret"}])):
+            same("resources with the defaults of 0.3.0", Chart(chart.binary, copy).render(case), chart.render(case))
 
 
 def check_sample_env(sample: Chart) -> None:
@@ -165,6 +213,7 @@ def main(helm: str, rs_registry: str) -> None:
     chart = Chart(helm, DEPLOY / "helm" / "rs-registry")
     check_server_options(chart, rs_registry)
     check_secrets(chart)
+    check_identities(chart, rs_registry)
     check_network_policy(chart)
     check_dns_upgrade(chart)
     check_reused_values(chart)

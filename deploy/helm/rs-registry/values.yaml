@@ -47,9 +47,16 @@ tls:
   # Secret with tls.crt, tls.key and ca.crt for mTLS between nodes. The certificate needs server and client usages, and
   # must cover *.FULLNAME-peers.NAMESPACE.svc.CLUSTERDOMAIN.
   peerSecret: ""
+  # Accept client certificates from the CAs in a Secret or a ConfigMap, such as {configMap: clients-ca, key: ca.crt}. The
+  # key defaults to ca.crt. Requires clientSecret, [[certificate]] entries in auth.toml, and a CA other than the peers'.
+  clientCA: {}
 auth:
-  # Secret with auth.toml, which defines users and tokens.
+  # Secret with auth.toml, which defines users, tokens, client certificates and JWT issuers. See docs/security.md. Its
+  # other keys become files next to auth.toml, for an issuer's keys_file, ca_file or client_secret_file.
   secret: ""
+  # More such files from other Secrets and ConfigMaps, such as {secret: sso, key: client-secret} or
+  # {configMap: kube-root-ca.crt, key: ca.crt, path: kubernetes-ca.pem}. The path defaults to the key.
+  files: []
 
 persistence:
   size: 4Gi

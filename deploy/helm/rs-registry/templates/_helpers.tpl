@@ -52,6 +52,9 @@ insecure: insecure
 tls_cert_file: tls.clientSecret
 tls_key_file: tls.clientSecret
 {{- end }}
+{{- if include "rs-registry.clientCA" . }}
+tls_client_ca_file: tls.clientCA
+{{- end }}
 {{- if .Values.tls.peerSecret }}
 peer_tls_cert_file: tls.peerSecret
 peer_tls_key_file: tls.peerSecret
@@ -79,6 +82,29 @@ dns_addr: dns.enabled
 {{- $secured := and .Values.tls.clientSecret .Values.tls.peerSecret .Values.auth.secret -}}
 {{- if not (or .Values.insecure $secured) -}}
 {{- fail "set tls.clientSecret, tls.peerSecret and auth.secret, or set insecure=true to let any client read and write without TLS" -}}
+{{- end -}}
+{{- if include "rs-registry.clientCA" . -}}
+{{- $ca := .Values.tls.clientCA -}}
+{{- if and $ca.secret $ca.configMap -}}
+{{- fail "tls.clientCA has both secret and configMap; remove one" -}}
+{{- end -}}
+{{- if not (and .Values.tls.clientSecret .Values.auth.secret) -}}
+{{- fail "tls.clientCA requires tls.clientSecret and auth.secret" -}}
+{{- end -}}
+{{- if and $ca.secret (eq $ca.secret .Values.tls.peerSecret) (eq ($ca.key | default "ca.crt") "ca.crt") -}}
+{{- fail "tls.clientCA is the CA of tls.peerSecret, so any client could act as a node; use a separate CA for clients" -}}
+{{- end -}}
+{{- end -}}
+{{- $paths := list "auth.toml" -}}
+{{- range .Values.auth.files -}}
+{{- if not $.Values.auth.secret -}}
+{{- fail "auth.files requires auth.secret" -}}
+{{- end -}}
+{{- $path := .path | default .key -}}
+{{- if has $path $paths -}}
+{{- fail (printf "auth.files: %s is already in use; set another path" $path) -}}
+{{- end -}}
+{{- $paths = append $paths $path -}}
 {{- end -}}
 {{- $ids := list -}}
 {{- range $number := untilStep 1 (int .Values.replicas | add1 | int) 1 -}}
@@ -115,6 +141,9 @@ insecure = true
 {{- if .Values.tls.clientSecret }}
 tls_cert_file = "/etc/rs-registry/client/tls.crt"
 tls_key_file = "/etc/rs-registry/client/tls.key"
+{{- end }}
+{{- if include "rs-registry.clientCA" . }}
+tls_client_ca_file = "/etc/rs-registry/client-ca/ca.crt"
 {{- end }}
 {{- if .Values.tls.peerSecret }}
 peer_tls_cert_file = "/etc/rs-registry/peer/tls.crt"
@@ -197,6 +226,21 @@ caSecret: ca.crt
 {{- end }}
 {{- end }}
 {{- end }}
+{{- end -}}
+
+{{/* One key of a Secret or ConfigMap, as a source of a projected volume. Takes {secret or configMap, key, path}. */}}
+{{- define "rs-registry.fileSource" -}}
+- {{ if .secret }}secret{{ else }}configMap{{ end }}:
+    name: {{ .secret | default .configMap | quote }}
+    items: [{key: {{ .key | quote }}, path: {{ .path | default .key | quote }}}]
+{{- end -}}
+
+{{/* The source of the client CA, or nothing. The defaults are here because --reuse-values ignores new ones in values.yaml. */}}
+{{- define "rs-registry.clientCA" -}}
+{{- $ca := .Values.tls.clientCA | default dict -}}
+{{- if or $ca.secret $ca.configMap -}}
+{{- include "rs-registry.fileSource" (dict "secret" $ca.secret "configMap" $ca.configMap "key" ($ca.key | default "ca.crt") "path" "ca.crt") -}}
+{{- end -}}
 {{- end -}}
 
 {{/* The configuration file of one pod. Takes (list $ NUMBER). */}}

@@ -114,13 +114,18 @@ spec:
               mountPath: /etc/rs-registry/client
               readOnly: true
             {{- end }}
+            {{- if include "rs-registry.clientCA" . }}
+            - name: client-ca
+              mountPath: /etc/rs-registry/client-ca
+              readOnly: true
+            {{- end }}
             {{- if .Values.tls.peerSecret }}
             - name: peer-tls
               mountPath: /etc/rs-registry/peer
               readOnly: true
             {{- end }}
             {{- if .Values.auth.secret }}
-            - name: auth
+            - name: auth{{ if .Values.auth.files }}-files{{ end }}
               mountPath: /etc/rs-registry/auth
               readOnly: true
             {{- end }}
@@ -148,7 +153,24 @@ spec:
         - name: peer-tls
           secret: {secretName: {{ .Values.tls.peerSecret }}, defaultMode: 0440}
         {{- end }}
-        {{- if .Values.auth.secret }}
+        {{- with include "rs-registry.clientCA" . }}
+        - name: client-ca
+          projected:
+            defaultMode: 0440
+            sources:
+              {{- . | nindent 14 }}
+        {{- end }}
+        {{- /* The names differ so that an upgrade replaces the volume instead of merging two volume types. */}}
+        {{- if .Values.auth.files }}
+        - name: auth-files
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret: {name: {{ .Values.auth.secret | quote }}}
+              {{- range .Values.auth.files }}
+              {{- include "rs-registry.fileSource" . | nindent 14 }}
+              {{- end }}
+        {{- else if .Values.auth.secret }}
         - name: auth
           secret: {secretName: {{ .Values.auth.secret }}, defaultMode: 0440}
         {{- end }}
