@@ -387,7 +387,7 @@ fn a_server_that_cannot_be_identified_gets_no_node_id() {
 #[test]
 fn authentication_that_cannot_be_translated_does_not_become_an_open_node() {
     for key in [
-        "spring.security.oauth2.resourceserver.opaquetoken.introspection-uri",
+        "spring.security.oauth2.client.provider.sso.issuer-uri",
         "spring.security.oauth2.resourceserver.jwt.audiences",
         "spring.security.user.roles",
         "keycloak.realm",

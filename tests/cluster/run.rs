@@ -17,7 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// Environment variable holding the path of the file through which a test controls the service.
-const CONTROL_FILE_ENV: &str = "TEST_SERVICE_CONTROL";
+pub const CONTROL_FILE_ENV: &str = "TEST_SERVICE_CONTROL";
 
 /// The service that these tests wrap. It responds to every request with the status in its control file, or
 /// exits if the file contains `exit CODE`.
@@ -138,7 +138,7 @@ impl Drop for RunProcess {
 }
 
 /// Returns the command line that runs [`service_entry_point`].
-fn service() -> Vec<String> {
+pub fn service() -> Vec<String> {
     let service = env::current_exe().expect("test executable path");
     let service = service.to_str().expect("UTF-8 path");
     [service, "--exact", "run::service_entry_point", "--ignored", "--nocapture"].map(str::to_owned).into()

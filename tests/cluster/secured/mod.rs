@@ -3,6 +3,7 @@
 mod access;
 mod ca_rotation;
 mod certificate_warnings;
+mod cli_identity;
 mod client_tls;
 mod command_line;
 mod file_reads;
