@@ -63,6 +63,7 @@ def check_server_options(chart: Chart, rs_registry: str) -> None:
         "format": "text",
         "applications": ["ORDERS"],
         "includeSecrets": True,
+        "proxyUrl": "http://proxy.example:3128",
         "signingSecret": "s",
         "tokenSecret": "t",
         "caSecret": "c",

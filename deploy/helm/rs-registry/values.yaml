@@ -29,8 +29,8 @@ settings: {}
 # the nodes of one remote site. An entry can name Secrets, which nodes read at startup: passwordSecret (key "password")
 # and caSecret (key "ca.crt").
 eurekaPeers: []
-# Webhooks, as in the configuration file: {url, events, format, applications, includeSecrets}. An entry can name Secrets:
-# signingSecret (key "secret"), tokenSecret (key "token") and caSecret (key "ca.crt").
+# Webhooks, as in the configuration file: {url, events, format, applications, includeSecrets, proxyUrl}. An entry can
+# name Secrets: signingSecret (key "secret"), tokenSecret (key "token") and caSecret (key "ca.crt").
 webhooks: []
 # Additional env, volumes and volumeMounts entries for the pods. Do not repeat a variable, such as the chart's POD_NAME:
 # upgrades merge them by name.

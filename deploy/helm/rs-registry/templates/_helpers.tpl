@@ -180,6 +180,9 @@ ca_file = "/etc/rs-registry/eureka-peers/{{ $index }}/ca.crt"
 {{- range $key, $value := pick $webhook "url" "events" "format" "applications" }}
 {{ $key }} = {{ $value | toJson }}
 {{- end }}
+{{- with $webhook.proxyUrl }}
+proxy_url = {{ . | toJson }}
+{{- end }}
 {{- if $webhook.includeSecrets }}
 include_secrets = true
 {{- end }}
