@@ -341,17 +341,21 @@ mod tests {
 
     /// Returns the completions that bash offers for the last of `words`.
     fn completed(words: &[&str]) -> String {
-        let script = script(Shell::Bash, &mut crate::cli::command());
+        // The script exceeds Linux's limit of 128 KiB for one argument.
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), script(Shell::Bash, &mut crate::cli::command())).expect("a written file");
         let (current, before) = words.split_last().expect("a word");
         let driver = r#"
-            eval "$1"; current=$2; shift 2
+            source "$1"; current=$2; shift 2
             function=$(complete -p rs-registry | sed 's/.*-F \([^ ]*\) .*/\1/')
             COMP_WORDS=("$@" "$current") COMP_CWORD=$#
             "$function" rs-registry "$current" "${@: -1}"
             echo "${COMPREPLY[@]}"
         "#;
         let output = std::process::Command::new("bash")
-            .args(["-c", driver, "bash", &script, current])
+            .args(["-c", driver, "bash"])
+            .arg(file.path())
+            .arg(current)
             .args(before)
             .output();
         let output = output.expect("bash runs");

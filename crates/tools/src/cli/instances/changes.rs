@@ -3,7 +3,7 @@
 use clap::Args;
 use hyper::Method;
 use rs_registry_api::changes::{ChangeDetails, ChangeKind, ChangeList, ChangeRow, FieldDiff, HistoryGap};
-use rs_registry_support::input::{PointInTime, TimeError, format_time};
+use rs_registry_support::input::{PointInTime, TimeError, format_time, integer_in_range};
 use serde_json::Value;
 
 use super::tables::{describe_author, format_duration};
@@ -40,7 +40,7 @@ pub(super) struct ChangesArgs {
     who: Option<String>,
 
     /// Maximum number of rows [default: 200, or 10000 with --since]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, value_name = "N", value_parser = integer_in_range::<u32>(1..=1_000_000))]
     limit: Option<u32>,
 }
 
