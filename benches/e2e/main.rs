@@ -27,9 +27,10 @@ fn main() -> anyhow::Result<()> {
         eprintln!("skipping the e2e benchmarks: run them with `cargo bench`");
         return Ok(());
     }
-    let names = format!("compare, growth, {}", scenarios::ALL.map(|(name, _)| name).join(", "));
+    let names = format!("compare, growth, production, {}", scenarios::ALL.map(|(name, _)| name).join(", "));
     match args.iter().find(|arg| !arg.starts_with('-')).map(String::as_str) {
         Some("compare") => compare::run(),
+        Some("production") => compare::production::run(),
         Some("growth") => growth::run(),
         Some(name) => {
             scenarios::run(name).with_context(|| format!("unknown benchmark {name:?}: use one of {names}"))

@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 use std::process::{Command, Output};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
-use rs_registry_testkit::{Applications, Cluster, applications, until};
+use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
+use rs_registry_testkit::{Applications, Cluster, applications, free_addr, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -146,4 +147,29 @@ fn wait_until_empty(addrs: &[SocketAddr]) {
             if remaining.is_empty() { Ok(()) } else { Err(format!("{:?}", remaining.keys())) }
         });
     }
+}
+
+#[test]
+fn paced_clients_use_tls_and_fail_over() {
+    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (files, ca_file) = (CertFiles::issue(&ca, dir.path(), "node"), dir.path().join("ca.pem"));
+    fs::write(&ca_file, ca.pem()).expect("write the CA");
+    let cluster = Cluster::start_prepared(1, |specs| {
+        specs[0].extra_flags = files.flags("--tls-cert-file", "--tls-key-file");
+        specs[0].credentials.tls = Some(tls_client_config(&ca));
+    });
+    // Half of the clients start with a server that is down.
+    let urls = format!("https://{}/eureka,https://{}/eureka", cluster.addrs()[0], free_addr());
+    let options = "--connection-per-client --instances 10 --renew-secs 1 --fetch-secs 2 --timeout-secs 30 \
+                   --warm-up-secs 0 --duration-secs 8";
+    let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+    command.args(["bench", "paced", "--json", "--urls", &urls]).args(options.split_whitespace());
+    let report = report("paced", &command.arg("--ca-file").arg(ca_file).output().expect("run bench"));
+    let count = |name: &str| {
+        let mut results = report["results"].as_array().expect("results").iter();
+        results.find(|it| it["name"] == name).and_then(|it| it["count"].as_u64()).expect("a count")
+    };
+    assert_eq!([count("register"), count("fetch")], [10, 10], "{report}");
+    assert!(count("renew") > count("delta") && count("delta") > 0, "{report}");
+    assert_eq!([&report["reconnects"], &report["cleanup"]["cancelled"]], [5, 10], "{report}");
 }

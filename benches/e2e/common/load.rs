@@ -1,5 +1,6 @@
 //! Generates load by running `rs-registry bench` on the same machine, and samples CPU time meanwhile.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -20,7 +21,10 @@ pub struct LoadCommand {
 #[derive(Debug, Clone, Deserialize)]
 pub struct LoadResult {
     pub name: String,
+    pub count: u64,
+    pub errors: BTreeMap<String, u64>,
     pub per_second: f64,
+    pub bytes_per_second: Option<f64>,
     pub p50_ms: f64,
     pub p99_ms: f64,
 }
@@ -32,7 +36,11 @@ struct LoadReport {
 
 impl LoadCommand {
     pub fn new(workload: &'static str, addrs: &[SocketAddr]) -> Self {
-        let urls: Vec<String> = addrs.iter().map(|addr| format!("http://{addr}/eureka")).collect();
+        Self::with_urls(workload, addrs.iter().map(|addr| format!("http://{addr}/eureka")))
+    }
+
+    pub fn with_urls(workload: &'static str, urls: impl Iterator<Item = String>) -> Self {
+        let urls: Vec<String> = urls.collect();
         let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
         command.args(["bench", workload, "--json", "--urls", &urls.join(",")]).stderr(Stdio::piped());
         Self { workload, command }

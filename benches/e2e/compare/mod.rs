@@ -20,6 +20,7 @@ mod config;
 mod etcd;
 mod ours;
 mod plot;
+pub mod production;
 pub mod replay;
 mod results;
 mod spring;

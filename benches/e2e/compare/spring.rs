@@ -1,19 +1,21 @@
 //! Benchmarks Spring Cloud's Eureka server, standalone or as three peers. Uses the server from
 //! `tests/differential`, but with default server and JVM settings.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
-use rs_registry_testkit::{ChildProcess, free_addr};
+use anyhow::{Context, bail, ensure};
+use rs_registry_testkit::{ChildProcess, Request, free_addr, until_within};
 
 use super::config::{BenchMetric, MetricGroup};
 use super::ours::{
     CONNECTIONS, READ_INSTANCES, StartupTimer, WRITE_INSTANCES, max_rss_with_instances, measure_paced_cpu,
     measure_reads, measure_writes, probe_instance,
 };
+use super::production::Tls;
 use super::results::BenchRound;
 use crate::common::{LoadCommand, OutputDir};
 
@@ -114,7 +116,7 @@ impl<'a> Spring<'a> {
         let mut processes = Vec::new();
         for addr in &addrs {
             let log = self.output.path().join(format!("spring-{}.log", processes.len()));
-            processes.push(ChildProcess::spawn(&mut self.command(*addr, &addrs), log)?);
+            processes.push(ChildProcess::spawn(&mut self.command("http", *addr, &addrs), log)?);
         }
         for (process, addr) in processes.iter_mut().zip(&addrs) {
             process.wait_ready(*addr, "/eureka/status", STARTUP_TIMEOUT)?;
@@ -125,8 +127,40 @@ impl<'a> Spring<'a> {
         Ok(EurekaCluster { addrs, pids, start_ms, _processes: processes })
     }
 
-    fn command(&self, addr: SocketAddr, all: &[SocketAddr]) -> Command {
-        let url = |addr: &SocketAddr| format!("http://{addr}/eureka/");
+    /// Starts three peers that use TLS with clients and with each other.
+    pub fn start_with_tls(&self, tls: &Tls) -> anyhow::Result<Vec<(SocketAddr, ChildProcess)>> {
+        let dir = tempfile::tempdir()?;
+        let (created, store) = (dir.path().join("trust.jks"), self.output.path().join("trust.jks"));
+        let mut keytool = Command::new("keytool");
+        keytool.args(["-importcert", "-noprompt", "-storetype", "JKS", "-storepass", "unused"]);
+        let imported = keytool.arg("-file").arg(&tls.ca_file).arg("-keystore").arg(&created).output()?;
+        ensure!(imported.status.success(), "keytool failed: {imported:?}");
+        fs::copy(created, &store)?;
+        let addrs: Vec<SocketAddr> = (0..3).map(|_| free_addr()).collect();
+        let mut servers = Vec::new();
+        for addr in &addrs {
+            let mut command = self.command("https", *addr, &addrs);
+            command.env("JDK_JAVA_OPTIONS", format!("-Djavax.net.ssl.trustStore={}", store.display())).args(
+                [
+                    format!("--server.ssl.certificate=file:{}", tls.files.cert.display()),
+                    format!("--server.ssl.certificate-private-key=file:{}", tls.files.key.display()),
+                ],
+            );
+            let log = self.output.path().join(format!("spring-{}.log", servers.len()));
+            servers.push((*addr, ChildProcess::spawn(&mut command, log)?));
+        }
+        for addr in addrs {
+            until_within(STARTUP_TIMEOUT, "the Eureka server is ready", || {
+                let response = Request::get("/eureka/apps").with(&tls.credentials).send(addr);
+                let status = response.map_err(|error| error.to_string())?.status;
+                if status == 200 { Ok(()) } else { Err(status.to_string()) }
+            });
+        }
+        Ok(servers)
+    }
+
+    fn command(&self, scheme: &str, addr: SocketAddr, all: &[SocketAddr]) -> Command {
+        let url = |addr: &SocketAddr| format!("{scheme}://{addr}/eureka/");
         let others: Vec<String> = all.iter().filter(|peer| **peer != addr).map(url).collect();
         // A standalone server lists only itself as a peer, and ignores that URL.
         let peers = if others.is_empty() { url(&addr) } else { others.join(",") };

@@ -30,7 +30,7 @@ use tokio::time::timeout;
 use self::connector::{Connector, ProxyFailure};
 pub use self::connector::{ProxyUrl, ProxyUrlError};
 pub use self::server_url::{ServerUrl, ServerUrlError};
-use crate::input::{FileReadError, MAX_FILE_BYTES, Reloading, gunzip};
+use crate::input::{FileReadError, MAX_FILE_BYTES, Reloading, gunzip, read_file};
 use crate::tls::{self, CertKeyFiles};
 
 /// How long [`HttpClient::status`] keeps draining the body after the response headers arrive.
@@ -375,6 +375,15 @@ fn from_files(
         Ok(error) => HttpClientError::ClientCertificate(error.into()),
         Err(error) => error.downcast().unwrap_or_else(HttpClientError::ClientCertificate),
     })
+}
+
+/// The TLS settings for callers that make their own connections. Trusts the CA certificates in `ca_file`, or else
+/// the system's.
+pub fn tls_config(ca_file: Option<&Path>) -> Result<ClientConfig, HttpClientError> {
+    let Some(file) = ca_file else { return from_system_roots() };
+    let unreadable = |source| HttpClientError::CaFile { file: file.to_owned(), source };
+    let roots = tls::parse_roots(file, &read_file(file, MAX_FILE_BYTES).map_err(unreadable)?);
+    Ok(without_client_cert(builder()?.with_root_certificates(roots.map_err(HttpClientError::InvalidCaFile)?)))
 }
 
 /// Trusts the system's root certificates.

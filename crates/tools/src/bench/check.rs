@@ -39,7 +39,9 @@ pub(crate) async fn verify_responses(fleet: &Fleet, workload: Workload) -> Resul
                 Box::new(|response| instance(response, &documents.id(last))),
             ),
             Workload::Delta { gzip } => (connection::delta(target, gzip), Box::new(delta)),
-            Workload::Paced { .. } => (connection::delta(target, true), Box::new(delta)),
+            Workload::Paced { .. } | Workload::Clients(_) => {
+                (connection::delta(target, true), Box::new(delta))
+            }
         };
         poll_until_valid(fleet, BenchConnection::new(Arc::clone(target)), &request, &expected).await?;
     }

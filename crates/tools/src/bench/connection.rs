@@ -6,11 +6,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use rs_registry_support::http_client::ServerUrl;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use thiserror::Error;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
 use super::documents::InstanceGenerator;
 use super::framing::{BodyDecoder, FramingError, HEAD_MAX_BYTES, Head, head};
@@ -23,10 +27,17 @@ const MAX_CAPTURED_BODY_BYTES: usize = 512 * 1024 * 1024;
 const INITIAL_BUFFER_BYTES: usize = 8 * 1024;
 const MAX_BUFFER_BYTES: usize = 4 * HEAD_MAX_BYTES;
 
+/// A plaintext or TLS stream.
+type Stream = Box<dyn Duplex>;
+
+trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for S {}
+
 /// Connects lazily, and reconnects after a failure or close.
 pub(crate) struct BenchConnection {
     target: Arc<BenchTarget>,
-    open: Option<TcpStream>,
+    open: Option<Stream>,
     buffer: Vec<u8>,
     connect_count: u64,
 }
@@ -50,8 +61,10 @@ pub enum RequestFailure {
     Io(io::Error),
     #[error("connection closed before the end of the answer")]
     Closed,
-    #[error("no answer within {} s", REQUEST_TIMEOUT.as_secs())]
-    Timeout,
+    #[error("no answer within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("TLS handshake failed: {0}")]
+    Tls(io::Error),
     #[error(transparent)]
     Framing(#[from] FramingError),
     #[error("the server sent more than one answer")]
@@ -82,14 +95,19 @@ impl BenchConnection {
 
     /// Connects unless already connected.
     pub(crate) async fn connect(&mut self) -> Result<(), RequestFailure> {
-        self.open =
-            Some(timeout(REQUEST_TIMEOUT, self.stream()).await.unwrap_or(Err(RequestFailure::Timeout))?);
+        self.open = Some(
+            timeout(REQUEST_TIMEOUT, self.stream())
+                .await
+                .unwrap_or(Err(RequestFailure::Timeout(REQUEST_TIMEOUT)))?,
+        );
         Ok(())
     }
 
     /// Sends a request and reads the full response, discarding the body.
     pub(crate) async fn exchange(&mut self, request: &[u8]) -> Result<ResponseSummary, RequestFailure> {
-        timeout(REQUEST_TIMEOUT, self.attempt(request, None)).await.unwrap_or(Err(RequestFailure::Timeout))
+        timeout(REQUEST_TIMEOUT, self.attempt(request, None))
+            .await
+            .unwrap_or(Err(RequestFailure::Timeout(REQUEST_TIMEOUT)))
     }
 
     /// Like [`BenchConnection::exchange`], but also returns the body.
@@ -99,7 +117,9 @@ impl BenchConnection {
     ) -> Result<(ResponseSummary, Vec<u8>), RequestFailure> {
         let mut body = Vec::new();
         let attempt = self.attempt(request, Some(&mut body));
-        let response = timeout(REQUEST_TIMEOUT, attempt).await.unwrap_or(Err(RequestFailure::Timeout))?;
+        let response = timeout(REQUEST_TIMEOUT, attempt)
+            .await
+            .unwrap_or(Err(RequestFailure::Timeout(REQUEST_TIMEOUT)))?;
         Ok((response, body))
     }
 
@@ -111,6 +131,7 @@ impl BenchConnection {
     ) -> Result<ResponseSummary, RequestFailure> {
         let mut stream = self.stream().await?;
         stream.write_all(request).await.map_err(RequestFailure::Io)?;
+        stream.flush().await.map_err(RequestFailure::Io)?;
         let (head, filled) = self.read_head(&mut stream).await?;
         let body_bytes = self.read_body(&mut stream, &head, filled, captured).await?;
         if head.keep_alive {
@@ -121,22 +142,23 @@ impl BenchConnection {
 
     /// Returns the open stream, or reconnects if the server has closed it. Checking before the request keeps
     /// an idle close from counting as a failure, and costs no system call unless the socket is readable.
-    async fn stream(&mut self) -> Result<TcpStream, RequestFailure> {
-        if let Some(stream) = self.open.take() {
-            match stream.try_read(&mut [0]) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(stream),
-                Ok(1..) => return Err(RequestFailure::TrailingData),
-                Ok(0) | Err(_) => {}
+    async fn stream(&mut self) -> Result<Stream, RequestFailure> {
+        if let Some(mut stream) = self.open.take() {
+            match stream.read(&mut [0]).now_or_never() {
+                None => return Ok(stream),
+                Some(Ok(1..)) => return Err(RequestFailure::TrailingData),
+                Some(Ok(0) | Err(_)) => {}
             }
         }
         let stream = TcpStream::connect(self.target.addrs()).await.map_err(RequestFailure::Connect)?;
         stream.set_nodelay(true).map_err(RequestFailure::Connect)?;
         self.connect_count += 1;
-        Ok(stream)
+        let Some((config, name)) = self.target.tls.clone() else { return Ok(Box::new(stream)) };
+        Ok(Box::new(TlsConnector::from(config).connect(name, stream).await.map_err(RequestFailure::Tls)?))
     }
 
     /// Reads the final response head into the start of the buffer. Also returns the number of bytes buffered.
-    async fn read_head(&mut self, stream: &mut TcpStream) -> Result<(Head, usize), RequestFailure> {
+    async fn read_head(&mut self, stream: &mut Stream) -> Result<(Head, usize), RequestFailure> {
         let mut filled = 0;
         loop {
             if filled == self.buffer.len() {
@@ -159,7 +181,7 @@ impl BenchConnection {
 
     async fn read_body(
         &mut self,
-        stream: &mut TcpStream,
+        stream: &mut Stream,
         head: &Head,
         filled: usize,
         mut captured: Option<&mut Vec<u8>>,
@@ -196,11 +218,17 @@ impl BenchConnection {
     }
 
     /// Reads available bytes into the buffer, starting at offset `from`.
-    async fn fill(&mut self, stream: &mut TcpStream, from: usize) -> Result<usize, RequestFailure> {
+    async fn fill(&mut self, stream: &mut Stream, from: usize) -> Result<usize, RequestFailure> {
         match stream.read(&mut self.buffer[from..]).await.map_err(RequestFailure::Io)? {
             0 => Err(RequestFailure::Closed),
             read => Ok(read),
         }
+    }
+
+    /// Shrinks the buffer of a connection that is about to be idle.
+    pub(crate) fn release_buffer(&mut self) {
+        self.buffer.truncate(INITIAL_BUFFER_BYTES);
+        self.buffer.shrink_to_fit();
     }
 
     fn grow(&mut self) {
@@ -215,6 +243,7 @@ pub(crate) struct BenchTarget {
     url: ServerUrl,
     /// Tried in this order.
     addrs: Vec<SocketAddr>,
+    tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
 }
 
 /// The usual base path of the Eureka API.
@@ -223,19 +252,22 @@ const API_PATH: &str = "/eureka";
 impl BenchTarget {
     /// Resolves the host name. If the URL has no path, probes whether the Eureka API is at the root or under
     /// `/eureka`.
-    pub(crate) async fn resolve(url: ServerUrl) -> io::Result<Self> {
+    pub(crate) async fn resolve(url: ServerUrl, tls: Option<Arc<ClientConfig>>) -> io::Result<Self> {
         let addrs: Vec<SocketAddr> = tokio::net::lookup_host(url.host_and_port()).await?.collect();
         if addrs.is_empty() {
             return Err(io::Error::other("the host name resolved to no addresses"));
         }
-        let target = Self { url, addrs };
+        let name = || ServerName::try_from(url.host_and_port().0.to_owned()).map_err(io::Error::other);
+        let tls =
+            tls.filter(|_| url.is_https()).map(|config| name().map(|name| (config, name))).transpose()?;
+        let target = Self { url, addrs, tls };
         if !target.prefix().is_empty() {
             return Ok(target);
         }
         let mut connection = BenchConnection::new(Arc::new(target.clone()));
         match connection.exchange(&delta(&target, true)).await {
             Ok(ResponseSummary { status: 404, .. }) => {
-                Ok(Self { url: target.url.with_path(API_PATH), addrs: target.addrs })
+                Ok(Self { url: target.url.with_path(API_PATH), ..target })
             }
             // If the server is unreachable, registration reports the error.
             Ok(_) | Err(_) => Ok(target),
@@ -352,7 +384,7 @@ mod tests {
             let response = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
             stream.write_all(response.as_bytes()).await.expect("write response");
         });
-        let target = BenchTarget::resolve(url.parse().expect("a URL")).await.expect("an address");
+        let target = BenchTarget::resolve(url.parse().expect("a URL"), None).await.expect("an address");
         server.abort();
         target.prefix().to_owned()
     }
@@ -367,7 +399,7 @@ mod tests {
     #[tokio::test]
     async fn ip_literal_resolves_without_dns() {
         let url = "http://[::1]:8761/eureka".parse().expect("a URL");
-        let target = BenchTarget::resolve(url).await.expect("an address");
+        let target = BenchTarget::resolve(url, None).await.expect("an address");
         assert_eq!(target.addrs(), ["[::1]:8761".parse().expect("an address")]);
         assert_eq!(target.authority(), "[::1]:8761");
     }

@@ -6,6 +6,7 @@
 //! Only the Eureka protocol is used, so any compatible server can be benchmarked.
 
 mod check;
+mod clients;
 mod connection;
 pub mod documents;
 mod drive;
@@ -45,7 +46,7 @@ pub async fn run(
     let mut targets = Vec::new();
     for url in &plan.urls {
         let lookup = |source| BenchError::Lookup { url: url.to_string(), source };
-        targets.push(Arc::new(BenchTarget::resolve(url.clone()).await.map_err(lookup)?));
+        targets.push(Arc::new(BenchTarget::resolve(url.clone(), plan.tls.clone()).await.map_err(lookup)?));
     }
     let stop_flag = StopFlag::default();
     let fleet = Arc::new(Fleet::new(plan, targets, stop_flag.clone()));
@@ -79,8 +80,11 @@ async fn clean_up(plan: &BenchPlan, fleet: &Arc<Fleet>) -> Result<Option<Cleanup
 }
 
 async fn measure(plan: &BenchPlan, fleet: &Arc<Fleet>) -> Result<Vec<ReportRow>, BenchError> {
-    fleet.register().await?;
-    check::verify_responses(fleet, plan.workload).await?;
+    // Simulated clients register themselves, as part of the measurement.
+    if !matches!(plan.workload, Workload::Clients(_)) {
+        fleet.register().await?;
+        check::verify_responses(fleet, plan.workload).await?;
+    }
     // Build the requests before the measurement window starts.
     match plan.workload {
         Workload::Register => drive(plan, fleet, drive::instance_workers(fleet, connection::register)).await,
@@ -92,6 +96,10 @@ async fn measure(plan: &BenchPlan, fleet: &Arc<Fleet>) -> Result<Vec<ReportRow>,
         Workload::Visible => {
             let window = window(plan, fleet);
             with_progress(visible::run(fleet, plan.rate, &window), &window).await
+        }
+        Workload::Clients(timing) => {
+            let window = window(plan, fleet);
+            with_progress(clients::run(fleet, timing, &window), &window).await
         }
         Workload::Paced { renew, fetch } => {
             let workers = paced::workers(fleet);
@@ -181,6 +189,7 @@ fn hint(failure: &RequestFailure) -> &'static str {
         RequestFailure::Status(404 | 405) => {
             "; --urls must point to the Eureka API, usually http://HOST:PORT/eureka"
         }
+        RequestFailure::Tls(_) => "; check --ca-file, and that the server speaks HTTPS under this name",
         _ => "; check the server URLs in --urls",
     }
 }

@@ -1,14 +1,18 @@
 //! Validated benchmark options.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_support::http_client::ServerUrl;
+use rustls::ClientConfig;
 
 #[derive(Debug, Clone)]
 pub struct BenchPlan {
     pub workload: Workload,
     /// Never empty.
     pub urls: Vec<ServerUrl>,
+    /// `None` if no URL uses TLS.
+    pub tls: Option<Arc<ClientConfig>>,
     pub connections: usize,
     pub warm_up: Duration,
     pub duration: Duration,
@@ -29,10 +33,28 @@ pub struct BenchPlan {
 pub enum Workload {
     Register,
     Renew,
-    Fetch { resource: Resource, gzip: bool },
-    Delta { gzip: bool },
+    Fetch {
+        resource: Resource,
+        gzip: bool,
+    },
+    Delta {
+        gzip: bool,
+    },
     Visible,
-    Paced { renew: Duration, fetch: Duration },
+    Paced {
+        renew: Duration,
+        fetch: Duration,
+    },
+    /// `Paced` with a connection per client.
+    Clients(ClientTiming),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClientTiming {
+    pub renew: Duration,
+    pub fetch: Duration,
+    /// For one attempt, including connecting.
+    pub timeout: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -61,7 +83,7 @@ impl Workload {
     pub fn rate(self, requested: Option<u32>) -> Option<f64> {
         let rate = match self {
             // The simulated clients follow their own schedule.
-            Self::Paced { .. } => None,
+            Self::Paced { .. } | Self::Clients(_) => None,
             Self::Visible => Some(requested.unwrap_or(DEFAULT_VISIBLE_RATE)),
             _ => requested,
         };
@@ -75,7 +97,7 @@ impl Workload {
             Self::Fetch { .. } => "fetch",
             Self::Delta { .. } => "delta",
             Self::Visible => "visible",
-            Self::Paced { .. } => "paced",
+            Self::Paced { .. } | Self::Clients(_) => "paced",
         }
     }
 }

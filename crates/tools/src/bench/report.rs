@@ -310,6 +310,7 @@ mod tests {
         BenchPlan {
             workload: Workload::Renew,
             urls: vec!["http://user:secret@127.0.0.1:8761/eureka".parse().expect("a URL")],
+            tls: None,
             connections: 2,
             warm_up: Duration::ZERO,
             duration: Duration::from_secs(2),

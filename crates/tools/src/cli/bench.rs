@@ -1,17 +1,19 @@
 //! `bench`: load tests any server that implements the Eureka protocol.
 
-use std::str::FromStr;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use clap::{Args, Subcommand};
-use rs_registry_support::http_client::{ServerUrl, ServerUrlError};
+use rs_registry_support::http_client::{ServerUrl, tls_config};
 use rs_registry_support::input::{CommaList, SecretParser, integer_in_range};
+use rustls::client::Resumption;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::StopSignals;
-use crate::bench::plan::{BenchPlan, DocumentKind, Resource, Workload};
+use crate::bench::plan::{BenchPlan, ClientTiming, DocumentKind, Resource, Workload};
 use crate::bench::report::BenchReport;
 use crate::cli::auth_failure::AuthFailure;
 use crate::cli::nodes::Credentials;
@@ -61,17 +63,27 @@ enum WorkloadCommand {
         /// Fetch interval of each client, in seconds
         #[arg(long, value_name = "N", default_value_t = 30, value_parser = integer_in_range::<u32>(1..=86_400))]
         fetch_secs: u32,
+        /// Give each client its own connection, on which it also registers and fetches the registry; ignores --connections
+        #[arg(long)]
+        connection_per_client: bool,
+        /// Time after which a client with its own connection tries the next server, in seconds
+        #[arg(long, value_name = "N", default_value_t = 2, value_parser = integer_in_range::<u32>(1..=30), requires = "connection_per_client")]
+        timeout_secs: u32,
     },
 }
 
 #[derive(Debug, Args)]
 struct Common {
-    /// Server URLs: http://HOST:PORT, optionally with the Eureka API path, such as /eureka/v2
+    /// Server URLs: http://HOST:PORT or https://HOST:PORT, optionally with the Eureka API path, such as /eureka/v2
     ///
     /// Connections are spread across the servers. For basic authentication, use
     /// http://USER:PASSWORD@HOST:PORT.
-    #[arg(long, value_name = "URL,…", value_parser = SecretParser::<CommaList<PlainUrl>>::new(), required = true)]
-    urls: Vec<CommaList<PlainUrl>>,
+    #[arg(long, value_name = "URL,…", value_parser = SecretParser::<CommaList<ServerUrl>>::new(), required = true)]
+    urls: Vec<CommaList<ServerUrl>>,
+
+    /// CA certificates (PEM) for https:// servers [default: the system trust store]
+    #[arg(long, value_name = "FILE", env = "RS_REGISTRY_CA_FILE")]
+    ca_file: Option<PathBuf>,
 
     #[command(flatten)]
     credentials: Credentials,
@@ -129,27 +141,6 @@ struct Common {
     /// Exit with status 0 even if requests failed
     #[arg(long)]
     allow_errors: bool,
-}
-
-/// A plain HTTP server URL.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct PlainUrl(ServerUrl);
-
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-enum PlainUrlError {
-    #[error(transparent)]
-    Server(#[from] ServerUrlError),
-    #[error("{0} needs TLS, which bench does not support; use the http:// URL of the server or of a proxy")]
-    Tls(ServerUrl),
-}
-
-impl FromStr for PlainUrl {
-    type Err = PlainUrlError;
-
-    fn from_str(text: &str) -> Result<Self, PlainUrlError> {
-        let url: ServerUrl = text.parse()?;
-        if url.is_https() { Err(PlainUrlError::Tls(url)) } else { Ok(Self(url)) }
-    }
 }
 
 const MAX_APP_PREFIX_BYTES: usize = 64;
@@ -219,8 +210,12 @@ impl WorkloadCommand {
             }
             Self::Delta { common, no_gzip } => (Workload::Delta { gzip: !no_gzip }, common),
             Self::Visible(common) => (Workload::Visible, common),
-            Self::Paced { common, renew_secs, fetch_secs } => {
+            Self::Paced { common, renew_secs, fetch_secs, connection_per_client, timeout_secs } => {
                 let (renew, fetch) = (seconds(renew_secs), seconds(fetch_secs));
+                if connection_per_client {
+                    let timing = ClientTiming { renew, fetch, timeout: seconds(timeout_secs) };
+                    return (Workload::Clients(timing), Common { connections: common.instances, ..common });
+                }
                 (Workload::Paced { renew, fetch }, common)
             }
         }
@@ -231,13 +226,16 @@ impl Common {
     /// Builds the plan, reading any credential files.
     fn plan(&self, workload: Workload) -> anyhow::Result<BenchPlan> {
         let urls = CommaList::concat(&self.urls);
+        let mut tls =
+            urls.iter().any(ServerUrl::is_https).then(|| tls_config(self.ca_file.as_deref())).transpose()?;
+        if let Some(tls) = &mut tls {
+            // Real clients are separate processes, so they cannot resume each other's sessions.
+            tls.resumption = Resumption::disabled();
+        }
         Ok(BenchPlan {
             workload,
-            urls: self
-                .credentials
-                .apply_to(urls.iter().map(|url| url.0.clone()).collect())?
-                .current()
-                .to_vec(),
+            urls: self.credentials.apply_to(urls)?.current().to_vec(),
+            tls: tls.map(Arc::new),
             connections: self.connections as usize,
             warm_up: seconds(self.warm_up_secs),
             duration: seconds(self.duration_secs),
@@ -268,16 +266,6 @@ fn app_prefix(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn https_url_is_rejected_without_leaking_the_password() {
-        assert!("http://user:secret@registry:8761".parse::<PlainUrl>().is_ok());
-        let error = "https://user:secret@registry/eureka".parse::<PlainUrl>().expect_err("TLS").to_string();
-        assert!(
-            error.starts_with("https://registry/eureka needs TLS") && !error.contains("secret"),
-            "{error}"
-        );
-    }
 
     #[test]
     fn app_prefix_is_validated_and_uppercased() {
