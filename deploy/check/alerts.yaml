@@ -67,6 +67,24 @@ tests:
         eval_time: 20m
         exp_alerts: []
 
+  - name: overload fires once per node, and not for a brief burst
+    interval: 15s
+    input_series:
+      - series: rs_registry_overload_shed_total{namespace="production", job="registry-peers", instance="10.0.0.1:8761", kind="fetch"}
+        values: 0+100x40
+      - series: rs_registry_overload_shed_total{namespace="production", job="registry-peers", instance="10.0.0.1:8761", kind="handshake"}
+        values: 0+10x40
+      - series: rs_registry_overload_shed_total{namespace="production", job="registry-peers", instance="10.0.0.2:8761", kind="fetch"}
+        values: 0x2 900x40
+    alert_rule_test:
+      - alertname: RsRegistryOverloaded
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: production, job: registry-peers, instance: "10.0.0.1:8761"}
+            exp_annotations:
+              summary: 10.0.0.1:8761 is overloaded
+              description: The node rejects fetches or connections, so clients may have stale registries. Add CPU or learners.
+
   - name: follower lag is measured within each cluster
     interval: 15s
     input_series:

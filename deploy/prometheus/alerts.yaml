@@ -170,6 +170,15 @@ groups:
           description: >-
             The node keeps serving, but its audit log is incomplete. Check the log collector that reads its stderr.
 
+      - alert: RsRegistryOverloaded
+        expr: sum without (kind) (rate(rs_registry_overload_shed_total[2m])) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded"
+          description: The node rejects fetches or connections, so clients may have stale registries. Add CPU or learners.
+
       - alert: RsRegistryDiskFailed
         expr: rs_registry_disk_failed == 1
         labels:

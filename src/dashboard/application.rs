@@ -141,6 +141,11 @@ mod tests {
             };
             registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
         }
+        for (app, vip) in [("SHARING", "other, B"), ("UNRELATED", "other")] {
+            let key = key_of(app, "a");
+            let instance = Instance { vip_address: Some(vip.into()), ..plain_instance(&key) };
+            registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
+        }
         let view = View::from_registry(&registry, 1);
         let clock = LeaseClock::new(0, None);
         let detail_for =
@@ -161,7 +166,7 @@ mod tests {
         assert_eq!(detail.metadata[0].values, [(Some("2".to_owned()), 3), (Some("1".to_owned()), 1)]);
         let served: Vec<_> =
             detail.served.iter().map(|served| (&*served.by, served.name.as_str(), served.called)).collect();
-        assert_eq!(served, [("application", "A", 3), ("vip", "a", 2), ("vip", "b", 1)]);
+        assert_eq!(served, [("application", "A", 3), ("vip", "a", 2), ("vip", "b", 2)]);
         assert!(detail.findings.iter().any(|finding| finding.ids == ["d"]), "{:?}", detail.findings);
         assert!(detail_for("B").is_none());
     }

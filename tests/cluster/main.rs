@@ -34,6 +34,7 @@ mod many_readers;
 mod membership;
 mod metrics;
 mod no_quorum;
+mod overload;
 mod probes;
 mod read_your_writes;
 mod readers;

@@ -669,3 +669,23 @@ fn headline_matches_counts() {
     let row = json!(world.evaluate().instances.overview)["applications"][0].clone();
     assert_eq!(json!([row["name"], row["counts"]["up"], row["total"]]), json!(["B", 0, 3]));
 }
+
+#[test]
+fn digest_is_reused_only_while_its_application_is_unchanged_and_renewing() {
+    let mut world = World::new();
+    world.start("ORDERS", "ab", Status::Up);
+    world.start("PAY", "ab", Status::Up);
+    let (before, cache) = (View::from_registry(&world.registry, 1), DigestCache::default());
+    let digests = |view: &View, now_ms| -> Vec<_> {
+        view.shared_applications().map(|app| cache.get(app, LeaseClock::new(now_ms, Some(0)))).collect()
+    };
+    let old = digests(&before, START_MS);
+    let (key, mut changes) = (key_of("ORDERS", "c"), Vec::new());
+    let instance = Instance { vip_address: Some("orders".into()), ..plain_instance(&key) };
+    world.registry.register(key, instance.into(), None, Origin::Client, &mut changes);
+    let after = before.update(&changes, 2);
+    let [Some(orders), Some(pay)] = &digests(&after, START_MS)[..] else { panic!("both are steady") };
+    assert_eq!(orders.row.counts.up, 3);
+    assert!(old[1].as_ref().is_some_and(|old| Arc::ptr_eq(old, pay)));
+    assert!(digests(&after, START_MS + 61_000).iter().all(Option::is_none));
+}
