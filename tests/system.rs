@@ -6,6 +6,7 @@ mod clients;
 mod dashboard;
 mod differential;
 mod dns;
+mod identity;
 mod linearizability;
 mod migration;
 mod rolling;

@@ -4,6 +4,7 @@
 //! The Jersey transport is not tested because only the server starter configures it.
 
 mod calls;
+mod client_certificate;
 
 use super::client::{ClientLibrary, ReadOperation, unchanged_key};
 use super::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};

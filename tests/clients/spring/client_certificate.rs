@@ -1,0 +1,121 @@
+//! Spring Cloud's client authenticates with only the certificate in `eureka.client.tls.*`.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
+use rs_registry_testkit::{Cluster, Credentials, Document, Node, Request, until, users};
+use serde_json::Value;
+
+use super::REST_CLIENT;
+use crate::clients::application::ClientProcess;
+use crate::clients::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};
+
+const CLIENT_NAME: &str = "orders.shop.internal";
+const STORE_PASSWORD: &str = "changeit";
+const CERTIFICATE_RULE: &str = r#"
+[[certificate]]
+match = "*.shop.internal"
+role = "write"
+applications = ["ORDERS"]
+"#;
+
+#[test]
+#[ignore = "needs a client: tests/clients/run.sh"]
+fn spring_boot_3_authenticates_with_a_certificate() {
+    assert_authenticates("boot-3", BOOT_3_DEFAULT_TRANSPORT);
+}
+
+#[test]
+#[ignore = "needs a client: tests/clients/run.sh"]
+fn spring_boot_3_with_rest_client_authenticates_with_a_certificate() {
+    assert_authenticates("boot-3", REST_CLIENT);
+}
+
+#[test]
+#[ignore = "needs a client: tests/clients/run.sh"]
+fn spring_boot_4_authenticates_with_a_certificate() {
+    assert_authenticates("boot-4", BOOT_4_DEFAULT_TRANSPORT);
+}
+
+fn assert_authenticates(line: &str, transport: Transport) {
+    let temp_dir = tempfile::tempdir().expect("create temp dir");
+    let (dir, server_ca, client_ca) = (temp_dir.path(), TestCa::new(), TestCa::new());
+    let cluster = start_node(dir, &server_ca, &client_ca);
+    let (node, addr) = (&cluster.nodes[0], cluster.addrs()[0]);
+    let anonymous = Credentials { authorization: None, tls: Some(tls_client_config(&server_ca)) };
+    assert_eq!(Request::get("/eureka/apps").with(&anonymous).expect(addr).status, 401);
+
+    let settings = tls_settings(dir, &server_ca, &client_ca);
+    let mut command = java(line, transport, &settings.each_ref().map(String::as_str));
+    command.args(["orders", "orders-1", "orders", &format!("https://{addr}/eureka/"), "{}"]);
+    let mut client = ClientProcess::start(&mut command, cluster.scratch("client.log"));
+    wait_for_audit_record(node, "register");
+    wait_for_audit_record(node, "renew");
+
+    let billing = Document::new("BILLING", "billing-1").set("vipAddress", "billing".into()).lease_secs(600);
+    assert_eq!(billing.register().with(&node.spec.credentials).expect(addr).status, 204);
+    until("the client fetches another application", || {
+        let ids: Vec<String> = client.query("see", &["billing"])?;
+        (ids == ["billing-1"]).then_some(()).ok_or_else(|| format!("{ids:?}"))
+    });
+
+    client.stop();
+    wait_for_audit_record(node, "cancel");
+}
+
+fn start_node(dir: &Path, server_ca: &TestCa, client_ca: &TestCa) -> Cluster {
+    let (auth_file, ca_file) = (dir.join("auth.toml"), dir.join("client-ca.pem"));
+    users::write_auth_file(&auth_file, users::PASSWORD);
+    let accounts = fs::read_to_string(&auth_file).expect("read auth file");
+    fs::write(&auth_file, accounts + CERTIFICATE_RULE).expect("write auth file");
+    fs::write(&ca_file, client_ca.pem()).expect("write CA certificate");
+    Cluster::start_prepared(1, |specs| {
+        let spec = &mut specs[0];
+        spec.extra_flags =
+            CertFiles::issue(server_ca, dir, "node").flags("--tls-cert-file", "--tls-key-file");
+        spec.extra_flags.push(format!("--tls-client-ca-file={}", ca_file.display()));
+        spec.extra_flags.push("--audit=all".to_owned());
+        spec.credentials.tls = Some(tls_client_config(server_ca));
+        users::enable_auth(spec, &auth_file);
+    })
+}
+
+/// Writes the client's key store and trust store, and returns the system properties that select them.
+fn tls_settings(dir: &Path, server_ca: &TestCa, client_ca: &TestCa) -> [String; 6] {
+    let issued = client_ca.issue(CLIENT_NAME);
+    fs::write(dir.join("client.pem"), issued.key + &issued.cert).expect("write client certificate");
+    fs::write(dir.join("server-ca.pem"), server_ca.pem()).expect("write CA certificate");
+    let run = |program: &str, arguments: &str| {
+        let output = Command::new(program).args(arguments.split(' ')).current_dir(dir).output();
+        let output = output.unwrap_or_else(|error| panic!("cannot run {program}: {error}"));
+        assert!(output.status.success(), "{program}: {output:?}");
+    };
+    run("openssl", &format!("pkcs12 -export -in client.pem -out key.p12 -passout pass:{STORE_PASSWORD}"));
+    run(
+        "keytool",
+        &format!("-importcert -noprompt -file server-ca.pem -keystore trust.p12 -storepass {STORE_PASSWORD}"),
+    );
+    [
+        "enabled=true".to_owned(),
+        format!("key-store=file:{}", dir.join("key.p12").display()),
+        format!("key-store-password={STORE_PASSWORD}"),
+        format!("key-password={STORE_PASSWORD}"),
+        format!("trust-store=file:{}", dir.join("trust.p12").display()),
+        format!("trust-store-password={STORE_PASSWORD}"),
+    ]
+    .map(|setting| format!("-Deureka.client.tls.{setting}"))
+}
+
+fn wait_for_audit_record(node: &Node, action: &str) {
+    let record = until(&format!("the audit log records {action}"), || {
+        let log = node.log();
+        let mut records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let record = records.find(|record| {
+            record["what"] == action && record["instance"] == "orders-1" && record["outcome"] == "done"
+        });
+        record.ok_or_else(|| "not logged yet".to_owned())
+    });
+    assert_eq!(record["who"], CLIENT_NAME, "{record}");
+}
