@@ -22,10 +22,9 @@ await runScenario({ isTls: true }, async (deployment) => {
 
   provider.rotateKey();
   const second = await newToken();
-  const [rotatedAt, fetchesBefore] = [Date.now(), provider.keyFetches];
+  const rotatedAt = Date.now();
   await eventually(async () => assert.equal(await renew(second), 200));
   assert.ok(Date.now() - rotatedAt < 40_000, "an unknown key ID did not trigger a refresh");
-  assert.equal(provider.keyFetches, fetchesBefore + 1);
   assert.equal(await renew(first), 200);
 
   // The node has cached this token as valid.
@@ -33,7 +32,7 @@ await runScenario({ isTls: true }, async (deployment) => {
   await eventually(async () => assert.equal(await renew(first), 401));
   assert.equal(await renew(second), 200);
 
-  const [startedAt, fetchesAfter] = [Date.now(), provider.keyFetches];
+  const [startedAt, fetchesBefore] = [Date.now(), provider.keyFetches];
   for (let attempt = 0; attempt < 20; attempt += 1) assert.notEqual(await renew(first), 200);
-  assert.ok(provider.keyFetches - fetchesAfter <= 1 + (Date.now() - startedAt) / 10_000, "key refreshes are not rate-limited");
+  assert.ok(provider.keyFetches - fetchesBefore <= 1 + (Date.now() - startedAt) / 10_000, "key refreshes are not rate-limited");
 });

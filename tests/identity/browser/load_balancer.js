@@ -43,6 +43,11 @@ await runScenario({ isTls: true, clientId: "confidential", nameClaim: "email" },
   await page.goto(url);
   await page.waitForSelector(PROVIDER_LINK);
 
+  // A sign-in that starts at a node's own address continues at `dashboard_url`.
+  const direct = await openPage(`http://localhost:${params.nodes[0].addr.split(":")[1]}/#cluster`);
+  await signIn(direct);
+  assert.equal(direct.url(), `${url}#cluster`);
+
   await deployment.killNode(1);
   await deployment.killNode(2);
   const withoutQuorum = await openPage(url);

@@ -39,7 +39,7 @@ await runScenario({ clientId: "public", nameClaim: "email" }, async (deployment)
   await waitForText(page, "body", "bob@example.org");
   await saveScreenshots(page, "no-grant");
 
-  for (const [name, explanation] of [["state", /state/], ["nonce", /nonce/], ["code_challenge", /invalid_grant/]]) {
+  for (const [name, explanation] of [["state", /another browser/], ["nonce", /does not belong to this sign-in/], ["code_challenge", /invalid_grant/]]) {
     page = await openPage(url);
     await assertRejected(page, await signInWithChanged(page, provider, name, "x".repeat(43)), explanation);
   }
@@ -47,7 +47,7 @@ await runScenario({ clientId: "public", nameClaim: "email" }, async (deployment)
   // A callback is valid only in the browser that started the sign-in.
   const { path: callback } = deployment.proxied.findLast(({ path }) => path.includes("/callback"));
   page = await openPage("about:blank");
-  await assertRejected(page, await page.goto(new URL(callback, url).href), /state/);
+  await assertRejected(page, await page.goto(new URL(callback, url).href), /another browser/);
 
   const markup = new URLSearchParams({ error: "<b id=injected>", error_description: "<b id=injected>", state: "x" });
   await page.goto(`${url}api/dashboard/callback?${markup}`);

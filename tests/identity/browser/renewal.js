@@ -1,7 +1,7 @@
 // A session ends with its ID token. The open dashboard renews it without user input and stays on the same view.
 
 import assert from "node:assert/strict";
-import { ALICE, openPage, sessionCookies, signIn, waitForText, whoami } from "./browser.js";
+import { ALICE, PASSWORD_LINK, openPage, sessionCookies, signIn, waitForText, whoami } from "./browser.js";
 import { eventually, runScenario } from "./deployment.js";
 
 await runScenario({ clientId: "public", nameClaim: "email" }, async ({ url, provider }) => {
@@ -22,4 +22,13 @@ await runScenario({ clientId: "public", nameClaim: "email" }, async ({ url, prov
   const response = await fetch(`${url}api/whoami`, { headers: { Cookie: `${expiring.name}=${expiring.value}` } });
   assert.equal(response.status, 401);
   assert.match(response.headers.get("x-registry-auth-error"), /expired/);
+
+  // If a renewal fails, opening the dashboard again offers the password instead of redirecting again.
+  const stranded = await openPage("about:blank");
+  await stranded.browserContext().setCookie(expiring);
+  await stranded.goto(url);
+  await stranded.waitForSelector("#login");
+  await stranded.goto(url);
+  await stranded.waitForSelector(PASSWORD_LINK);
+  assert.equal(provider.authorizations.length, 3);
 });
