@@ -85,6 +85,10 @@ impl<'a> SignInOption<'a> {
         self.provider.discovery().is_some()
     }
 
+    pub fn dashboard_url(self) -> Option<String> {
+        self.client.dashboard_url.as_ref().map(Uri::to_string)
+    }
+
     /// The path of the dashboard as browsers see it, ending with a slash.
     pub fn root_path(self, base_path: &str) -> String {
         self.client
@@ -98,10 +102,7 @@ impl<'a> SignInOption<'a> {
     pub fn root_url(self, host: &str, has_tls: bool, base_path: &str) -> String {
         let is_local = host.parse::<Uri>().is_ok_and(|it| it.host().is_some_and(is_loopback));
         let scheme = if is_local && !has_tls { "http" } else { "https" };
-        self.client
-            .dashboard_url
-            .as_ref()
-            .map_or_else(|| format!("{scheme}://{host}{base_path}/"), Uri::to_string)
+        self.dashboard_url().unwrap_or_else(|| format!("{scheme}://{host}{base_path}/"))
     }
 
     async fn discovery(self) -> anyhow::Result<Discovery> {
@@ -146,7 +147,8 @@ impl<'a> SignInOption<'a> {
         );
         let (claims, _) = self.issuer.verify(token.as_bytes(), IdentitySource::Session).await?;
         let has_nonce = claims.get("nonce").is_some_and(|nonce| *nonce == pending.derive("nonce "));
-        ensure!(has_nonce && claims.contains_key("iat"), "the ID token does not belong to this sign-in");
+        ensure!(has_nonce, "the ID token does not belong to this sign-in");
+        ensure!(claims.contains_key("sub") && claims.contains_key("iat"), "the ID token lacks sub or iat");
         self.issuer.principal(&claims, IdentitySource::Session)?;
         Ok(token)
     }
@@ -160,6 +162,8 @@ impl<'a> SignInOption<'a> {
         let discovery = self.discovery().await?;
         let url = discovery.token_endpoint.context("the provider offers no sign-in")?;
         let (server, path) = endpoint(&url).context("the provider's token_endpoint")?;
+        let is_downgrade = self.url().starts_with("https:") && !url.starts_with("https:");
+        ensure!(!is_downgrade, "the provider's token_endpoint must use https://");
         let (client_id, secret) =
             (self.client.client_id.as_str(), self.client.secret.as_ref().map(Reloading::current));
         let mut form = vec![

@@ -29,6 +29,15 @@ export function connected() {
   connections += 1;
 }
 
+let isReloading = false;
+
+/** A node with single sign-on sends this challenge when the session has expired, and renews the session when the page loads. */
+export function renewExpiredSession({ status, headers }) {
+  if (status !== 401 || headers.get("WWW-Authenticate") !== "Bearer" || isReloading) return;
+  isReloading = true;
+  location.reload();
+}
+
 /** A resource that is polled. Only the answer to the latest request counts. */
 export class Question {
   #onAnswer;
@@ -105,6 +114,7 @@ async function request(path, mayBeMissing) {
   try {
     const answer = await fetch(path, { signal: AbortSignal.timeout(PATIENCE_MS) });
     if (answer.ok) return { received: await answer.json() };
+    renewExpiredSession(answer);
     const body = await answer.json().catch(() => null);
     if (answer.status === 404 && mayBeMissing && body !== null) return { received: body };
     return { failure: failureOf(answer.status, body) };

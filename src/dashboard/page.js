@@ -5,7 +5,7 @@ import * as address from "./address.js";
 import { setUserName } from "./alert_actions.js";
 import * as alerts from "./alerts.js";
 import * as alertsPage from "./alerts_page.js";
-import { connected } from "./api.js";
+import { connected, renewExpiredSession } from "./api.js";
 import * as application from "./application.js";
 import { copyText } from "./clipboard.js";
 import * as cluster from "./cluster.js";
@@ -34,9 +34,12 @@ import { undo } from "./writes.js";
 
 /** How often the page polls for alerts while it is hidden, for its title. */
 const HIDDEN_MS = 30_000;
+const SIGN_IN_PATH = "api/dashboard/sign-in";
 const ICONS = { warning: "dashboard/warn.svg", critical: "dashboard/bad.svg" };
 
 let view = "now";
+/** Whether the viewer used single sign-on. Null until the first event. */
+let hasSession = null;
 let clusterName = "rs-registry";
 let lastState = null;
 /** The view and application that were last opened; null until the page has loaded. */
@@ -96,14 +99,18 @@ function greet({ cluster_name: name, scheme, viewer, links = [] }) {
 }
 
 /** Browsers forget a password only if it is refused, which this link does. Who has sent none is asked for one. */
-function greetViewer({ name, may_write: may, is_limited: isLimited }) {
+function greetViewer({ name, may_write: may, is_limited: isLimited, has_single_sign_on: canSignIn, has_session: isSession }) {
   const isAnonymous = name === "anonymous";
+  // With anonymous access, an expired session causes no 401. The sign-in page renews it.
+  if (hasSession && isAnonymous) location.replace(SIGN_IN_PATH + location.hash);
+  hasSession = isSession;
   const who = name === null || isAnonymous ? "" : name;
   setUserName(who);
   setText(byId("viewer"), [who, !may ? "read-only" : isLimited ? "limited access" : ""].filter((part) => part !== "").join(", "));
   const signOut = byId("sign-out");
   signOut.hidden = name === null;
-  signOut.href = `api/dashboard/sign-out?${new URLSearchParams({ from: name ?? "" })}`;
+  signOut.href = isAnonymous && canSignIn ? SIGN_IN_PATH : `api/dashboard/sign-out?${new URLSearchParams({ from: name ?? "" })}`;
+  signOut.onclick = isAnonymous && canSignIn ? () => { signOut.hash = location.hash; } : null;
   setText(signOut, isAnonymous ? "Sign in" : "Sign out");
 }
 
@@ -306,4 +313,7 @@ new Stream(receive, () => {
   now.connectionLost();
   instances.connectionLost();
   detail.connectionLost();
+}, () => {
+  // An EventSource does not expose the status of its response.
+  if (hasSession !== false) fetch("api/whoami").then(renewExpiredSession, () => {});
 });

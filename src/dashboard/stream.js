@@ -7,13 +7,15 @@ export class Stream {
   #source = null;
   #received;
   #lost;
+  #rejected;
   #silence = 0;
   #again = 0;
 
-  /** `received` is called with the name and the data of each event, `lost` when none came for a while. */
-  constructor(received, lost) {
+  /** `received` is called with the name and the data of each event, `lost` when none came for a while, `rejected` on an error response. */
+  constructor(received, lost, rejected) {
     this.#received = received;
     this.#lost = lost;
+    this.#rejected = rejected;
     document.addEventListener("visibilitychange", () => (document.hidden ? this.#close() : this.#open()));
     // A browser may keep a page that was left, with its streams closed, and show it again.
     window.addEventListener("pageshow", (event) => event.persisted && this.#open());
@@ -29,7 +31,9 @@ export class Stream {
     }
     // The browser does not try again by itself after an answer that is not an event stream.
     this.#source.onerror = () => {
-      if (this.#source?.readyState === EventSource.CLOSED) this.#openLater();
+      if (this.#source?.readyState !== EventSource.CLOSED) return;
+      this.#rejected();
+      this.#openLater();
     };
     this.#listen();
   }

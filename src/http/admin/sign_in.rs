@@ -31,14 +31,23 @@ const MAX_FRAGMENT_BYTES: usize = 2000;
 /// The callback is public and calls the provider.
 static REDEMPTIONS: Semaphore = Semaphore::const_new(16);
 
-/// Only the browser knows the fragment of the link that was opened. A link with `data-renew` continues an expired session.
+/// Only the browser knows the fragment of the link that was opened. A link with `data-renew` continues an expired
+/// session, at most once in 30 s: a node that rejects the new session would otherwise cause a redirect loop, and a
+/// broken provider would hide the password link.
 const SCRIPT: &str = "for (const link of document.links) {\
-    link.href += 'issuer' in link.dataset ? '&to=' + encodeURIComponent(location.hash) : location.hash;\
-    if ('renew' in link.dataset) location.replace(link.href); }";
-const STYLE: &str = ":root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif }\
+    link.href += 'issuer' in link.dataset ? '&to=' + encodeURIComponent(location.hash) : location.hash; }\
+    const renew = document.querySelector('[data-renew]');\
+    if (renew && !(Date.now() - sessionStorage.renewedAt < 30000)) {\
+    sessionStorage.renewedAt = Date.now(); location.replace(renew.href); }";
+/// The dashboard's stylesheet requires authentication, so its colors are repeated here.
+const STYLE: &str = ":root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif; \
+    --ground: #f6f7f6; --ink: #1b2421; --accent: #1f6f60; background: var(--ground); color: var(--ink) }\
+    @media (prefers-color-scheme: dark) { :root { --ground: #121715; --ink: #e4ebe8; --accent: #6cc9b3 } }\
     main { max-width: 26rem; margin: 15vh auto; padding: 0 1rem; overflow-wrap: anywhere }\
-    a { display: block; margin: .75rem 0; padding: .75rem; border: 1px solid; border-radius: .5rem; \
-    text-align: center; text-decoration: none }";
+    h1 { font-size: 1.5rem }\
+    a { display: block; margin: .75rem 0; padding: .75rem; border: 1px solid var(--accent); border-radius: .5rem; \
+    color: var(--accent); text-align: center; text-decoration: none }\
+    a[data-issuer] { background: var(--accent); color: var(--ground) }";
 
 pub(super) fn whoami(head: &Parts) -> HttpResponse {
     let identity =
@@ -177,8 +186,10 @@ fn page(
             (true, true) => (" data-renew", ""),
             (true, false) => ("", ""),
         };
+        // The provider redirects to `dashboard_url`, so the pending cookie must be set on that host.
+        let root = escape(option.dashboard_url().unwrap_or_else(|| "../../".to_owned()));
         format!(
-            "<a href=\"../../{SIGN_IN_PATH}?issuer={url}\" data-issuer{renew}>Sign in with {name}{note}</a>"
+            "<a href=\"{root}{SIGN_IN_PATH}?issuer={url}\" data-issuer{renew}>Sign in with {name}{note}</a>"
         )
     };
     let html = format!(

@@ -14,11 +14,12 @@ use crate::clients::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT
 
 const CLIENT_NAME: &str = "orders.shop.internal";
 const STORE_PASSWORD: &str = "changeit";
+/// A registration also needs permission for its secure VIP.
 const CERTIFICATE_RULE: &str = r#"
 [[certificate]]
 match = "*.shop.internal"
 role = "write"
-applications = ["ORDERS"]
+applications = ["ORDERS", "ORDERS-SECURE"]
 "#;
 
 #[test]

@@ -64,4 +64,5 @@ export async function sessionCookies(page) {
   return (await page.browserContext().cookies()).filter(({ value }) => /eyJ[\w-]+\.eyJ/.test(value));
 }
 
-export const whoami = (page) => page.evaluate(async () => (await fetch("api/whoami")).json());
+/** Fails unless the page shows the dashboard. */
+export const whoami = (page) => page.$eval("#viewer", async () => (await fetch("api/whoami")).json());

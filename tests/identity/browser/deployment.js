@@ -123,7 +123,7 @@ function writeAuthFile({ url, provider }, { isTls, clientId, nameClaim, anonymou
     client_secret_file: clientId === "confidential" ? secretFile : undefined,
     ca_file: isTls ? params.caFile : undefined,
     // The nodes cannot know that the load balancer terminates TLS.
-    dashboard_url: isTls ? url : undefined,
+    dashboard_url: isTls && clientId ? url : undefined,
   };
   const lines = Object.entries(settings).filter(([, value]) => value !== undefined).map(([key, value]) => `${key} = ${JSON.stringify(value)}`);
   const grant = (claim, value) => `[[issuer.grant]]\nclaim = "${claim}"\nvalue = "${value}"\nrole = "write"\napplications = ["ORDERS"]`;

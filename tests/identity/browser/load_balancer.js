@@ -15,7 +15,7 @@ await runScenario({ isTls: true, clientId: "confidential", nameClaim: "email" },
   const { url, provider } = deployment;
   for (const id of ["orders-1", "orders-2"]) assert.equal(await deployment.register(ADMIN, "ORDERS", id), 204);
 
-  const link = `${url}#instances&q=orders-1`;
+  const link = `${url}#q=orders-1`;
   const page = await openPage(link);
   await signIn(page);
   assert.equal(page.url(), link);
@@ -37,6 +37,9 @@ await runScenario({ isTls: true, clientId: "confidential", nameClaim: "email" },
     assert.deepEqual(changes.filter(({ reason }) => reason === "maintenance").map(({ who }) => who), [ALICE]);
   });
 
+  // The instance panel covers the link.
+  await page.goto(url);
+  await waitForText(page, "#viewer", ALICE);
   await follow(page, "#sign-out");
   assert.deepEqual(await sessionCookies(page), []);
   // The provider's session is still valid, so an automatic renewal would undo the sign-out.
