@@ -10,7 +10,7 @@ use rs_registry_core::command::{AuditEntry, Command};
 use rs_registry_core::registry::{AlertUpdate, Author, CommandOutcome, Severity};
 use rs_registry_support::logging::AUDIT_TARGET;
 
-use crate::auth::{ANONYMOUS, Principal};
+use crate::auth::{ANONYMOUS, IdentitySource, Principal};
 use crate::config::AuditLevel;
 use crate::raft::propose::{ClientConnection, ProposeError};
 use crate::raft::{MembershipChange, MembershipError};
@@ -53,6 +53,17 @@ impl Requester {
 
     fn name(&self) -> &str {
         self.principal.as_ref().map_or(ANONYMOUS, |principal| &principal.name)
+    }
+
+    /// Names from certificates and issuers are not unique, so their records say where the name came from.
+    fn external_source(&self) -> Option<&'static str> {
+        use IdentitySource::{Certificate, Jwt, Session};
+        let source = self.principal.as_ref()?.source;
+        matches!(source, Certificate | Jwt | Session).then(|| source.as_str())
+    }
+
+    fn issuer(&self) -> Option<&str> {
+        self.principal.as_ref()?.issuer.as_deref()
     }
 }
 
@@ -146,6 +157,8 @@ impl AuditLog {
         tracing::info!(
             target: AUDIT_TARGET,
             who = requester.name(),
+            source = requester.external_source(),
+            issuer = requester.issuer(),
             from = requester.from.map(tracing::field::display),
             what = write.action,
             app = write.app,
@@ -182,6 +195,8 @@ impl AuditLog {
         tracing::info!(
             target: AUDIT_TARGET,
             who = requester.name(),
+            source = requester.external_source(),
+            issuer = requester.issuer(),
             from = requester.from.map(tracing::field::display),
             what,
             node,
@@ -199,6 +214,8 @@ impl AuditLog {
         tracing::info!(
             target: AUDIT_TARGET,
             who = requester.name(),
+            source = requester.external_source(),
+            issuer = requester.issuer(),
             from = requester.from.map(tracing::field::display),
             what = "backup",
             index,

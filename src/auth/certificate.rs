@@ -71,8 +71,8 @@ impl ClientCertificate {
             verified.map_err(|problem| AuthError::Rejected(format!("the client certificate {problem}")))?;
         let names = &verified.names;
         let rules: Vec<&Grant> =
-            rules.iter().filter(|rule| names.iter().any(|name| rule.matches(name))).collect();
-        let name = names.iter().find(|name| rules.iter().any(|rule| rule.matches(name)));
+            rules.iter().filter(|rule| names.iter().any(|name| matches(rule, name))).collect();
+        let name = names.iter().find(|name| rules.iter().any(|rule| matches(rule, name)));
         let principal = name.map(|name| grants::principal(name, IdentitySource::Certificate, &rules));
         let principal = principal.transpose()?.flatten().ok_or_else(|| {
             let names = printable(&join_truncated(names));
@@ -81,5 +81,32 @@ impl ClientCertificate {
             ))
         })?;
         Ok(Principal { expires_at: verified.expires_at, ..principal })
+    }
+}
+
+/// A DNS pattern such as `*.shop.internal` must not match a URI whose path ends that way.
+fn matches(rule: &Grant, name: &str) -> bool {
+    let allows_uri = rule.pattern == "*" || rule.pattern.contains(':');
+    (allows_uri || !name.contains("://")) && rule.matches(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::Role;
+
+    #[test]
+    fn dns_pattern_does_not_match_a_uri() {
+        let uri = "spiffe://example.org/ns/other/sa/x.shop.internal";
+        let matched = [
+            ("*.shop.internal", "x.shop.internal"),
+            ("*.shop.internal", uri),
+            ("spiffe://*", uri),
+            ("*", uri),
+        ]
+        .map(|(pattern, name)| {
+            matches(&Grant { pattern: pattern.into(), role: Role::Read, scope: None }, name)
+        });
+        assert_eq!(matched, [true, false, true, true]);
     }
 }

@@ -1,7 +1,7 @@
 //! Identifies requests by JWTs from the issuers in the auth file, following RFC 8725.
 //!
 //! A token's `iss` selects the issuer, and only that issuer's keys and grants apply. Keys and key URLs in the token are
-//! ignored. Bearer tokens and dashboard sessions have different audiences, so one is not valid as the other.
+//! ignored. A bearer token must be for an `audience`, and a dashboard session for the `client_id`.
 
 mod keys;
 pub(super) mod provider;
@@ -191,7 +191,7 @@ impl Issuer {
         let result = keys.candidates(&header).into_iter().map(decode).find(is_signed_by_key);
         let result = result.ok_or_else(|| rejected("has an invalid signature"))?;
         let claims = result.map_err(|error| explain(error.kind(), token, audiences))?.claims;
-        // OpenID Connect Core 3.1.3.7: an ID token must be for this client alone.
+        // OpenID Connect Core 3.1.3.7: an ID token with several audiences must name this client in `azp`.
         if source == IdentitySource::Session {
             let is_own = |value: &Value| audiences.iter().any(|own| value == own);
             let has_others = claims["aud"].as_array().is_some_and(|all| !all.iter().all(is_own));

@@ -75,12 +75,15 @@ impl AccessControl {
         if let Some(authenticator) = self.authenticator.as_ref().filter(|_| target.needs_sign_in_options()) {
             request.extensions_mut().insert(authenticator.accounts());
         }
+        // Sign-in is public, but makes this node call the provider.
+        let limiter =
+            self.rate_limiter.as_ref().filter(|_| target.role().is_some() || target.needs_sign_in_options());
+        if let Some(Err(wait)) = limiter.map(|limiter| limiter.check(from.ip())) {
+            return Err(with_reason(retry_after(StatusCode::TOO_MANY_REQUESTS, wait), RATE_LIMIT_REASON));
+        }
         let Some(required_role) = target.role() else {
             return Ok((None, Requester::default()));
         };
-        if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
-            return Err(with_reason(retry_after(StatusCode::TOO_MANY_REQUESTS, wait), RATE_LIMIT_REASON));
-        }
         if required_role > Role::Read && is_cross_site(request.headers()) {
             return Err(with_reason(empty(StatusCode::FORBIDDEN), "cross-site write from a browser"));
         }
@@ -97,7 +100,7 @@ impl AccessControl {
                 _ => unauthorized(request.headers(), UNAUTHORIZED_PAGE),
             });
         }
-        let principal = principal.map_err(|rejection| self.reject(&rejection, request.headers()))?;
+        let principal = principal.map_err(|rejection| self.reject(&rejection, request))?;
         if let Some((version, principal)) = version.zip(principal.as_ref()) {
             request.extensions_mut().insert(version.for_principal(principal));
         }
@@ -173,11 +176,14 @@ impl AccessControl {
     }
 
     /// With single sign-on, a browser is sent to the sign-in page instead of being prompted for a password.
-    fn reject(&self, rejection: &AuthError, headers: &HeaderMap) -> HttpResponse {
+    fn reject<B>(&self, rejection: &AuthError, request: &Request<B>) -> HttpResponse {
+        let headers = request.headers();
         let mut response = rejection_response(rejection, headers);
         let mode = headers.get(SEC_FETCH_MODE).filter(|_| !headers.contains_key(header::AUTHORIZATION));
         let Some((mode, authenticator)) = mode.zip(self.authenticator.as_ref()) else { return response };
         match authenticator.accounts().sign_in_options().next() {
+            // A relative link also works behind a proxy that strips a prefix.
+            Some(_) if mode == "navigate" && request.uri().path() == "/" => response = redirect(SIGN_IN_PATH),
             Some(option) if mode == "navigate" => {
                 response = redirect(&(option.root_path(&self.base_path) + SIGN_IN_PATH))
             }

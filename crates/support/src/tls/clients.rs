@@ -42,10 +42,13 @@ impl ClientCa {
     /// The error completes the sentence "the client certificate …".
     pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<VerifiedCertificate, String> {
         let (leaf, intermediates) = chain.split_first().ok_or("is missing")?;
-        self.0.verify_client_cert(leaf, intermediates, UnixTime::now()).map_err(describe)?;
+        let now = UnixTime::now();
+        self.0.verify_client_cert(leaf, intermediates, now).map_err(describe)?;
         let names = CertificateFields::parse(leaf).and_then(|fields| fields.names());
         let names = names.map_err(|_| "has names that cannot be parsed")?;
-        Ok(VerifiedCertificate { names, expires_at: chain_expiry(chain) })
+        // A certificate that has expired is not part of the verified path, so the client sent it needlessly.
+        let expiries = chain.chunks(1).filter_map(chain_expiry);
+        Ok(VerifiedCertificate { names, expires_at: expiries.filter(|secs| *secs >= now.as_secs()).min() })
     }
 }
 
