@@ -11,19 +11,21 @@ use rs_registry_core::view::View;
 use rs_registry_support::metrics::{GaugeGuard, Metrics, RENEWALS_AT_RISK, WarningKind};
 use rs_registry_support::runtime::lock;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-/// Work that has queued for longer is shed, which leaves a client time to try another node.
-const MAX_QUEUE_DELAY: Duration = Duration::from_secs(1);
+/// Work that has queued for longer is shed. A client may wait for both, and must not time out, or the work is wasted.
+const MAX_HANDSHAKE_DELAY: Duration = Duration::from_millis(500);
+const MAX_FETCH_DELAY: Duration = Duration::from_secs(1);
 /// One turn adds at most this much to the queueing delay. A single slow turn, such as the first encoding of a
 /// large registry, or a pause of the process, is not overload.
 const MAX_DELAY_PER_TURN: Duration = Duration::from_millis(100);
 /// Turns for fetches per turn for a handshake. Most clients reconnect after a failed fetch, so favoring handshakes
 /// would create more of them.
-const FETCHES_PER_HANDSHAKE: usize = 3;
+const FETCHES_PER_HANDSHAKE: usize = 8;
 /// How long a node counts as overloaded after it has shed work. Must exceed the interval at which the leader polls
 /// its peers.
 const OVERLOAD_HOLD: Duration = Duration::from_secs(10);
+const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Work that waits for a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +57,7 @@ pub struct LoadShedder {
     last_snapshot: Mutex<Option<ViewSnapshot>>,
     shed_fetches: Episode,
     shed_renewals: Episode,
+    is_electing: Box<dyn Fn() -> bool + Send + Sync>,
     metrics: Arc<Metrics>,
 }
 
@@ -73,8 +76,13 @@ struct Episode {
 }
 
 impl LoadShedder {
-    /// `threads` is the number of the runtime's worker threads.
-    pub(crate) fn new(threads: usize, metrics: Arc<Metrics>) -> Self {
+    /// `threads` is the number of the runtime's worker threads. An overloaded node grants no turn while
+    /// `is_electing`, because votes have short timeouts.
+    pub(crate) fn new(
+        threads: usize,
+        is_electing: impl Fn() -> bool + Send + Sync + 'static,
+        metrics: Arc<Metrics>,
+    ) -> Self {
         let episode = |subject, warning| Episode { subject, warning, last_shed: Mutex::default() };
         Self {
             turns: Semaphore::new(threads),
@@ -87,6 +95,7 @@ impl LoadShedder {
                 RENEWALS_AT_RISK,
                 "overloaded: rejecting new connections or renewals, so lease expiration is paused",
             ),
+            is_electing: Box::new(is_electing),
             metrics,
         }
     }
@@ -96,18 +105,23 @@ impl LoadShedder {
     pub(crate) async fn admit(&self, work: Work) -> Option<SemaphorePermit<'_>> {
         let metrics = &self.metrics.overload;
         let (queue, shed) = match work {
-            Work::Handshake => (&self.handshakes, Some((&self.shed_renewals, &metrics.shed.handshake))),
-            Work::Fetch => (&self.fetches, Some((&self.shed_fetches, &metrics.shed.fetch))),
+            Work::Handshake => {
+                (&self.handshakes, Some((MAX_HANDSHAKE_DELAY, &self.shed_renewals, &metrics.shed.handshake)))
+            }
+            Work::Fetch => (&self.fetches, Some((MAX_FETCH_DELAY, &self.shed_fetches, &metrics.shed.fetch))),
             Work::LongPoll => (&self.long_polls, None),
         };
         let _queued = GaugeGuard::new(&metrics.queued);
         let (slot, delay) = queue.wait().await?;
-        if let Some((episode, counter)) = shed.filter(|_| delay > MAX_QUEUE_DELAY) {
+        if let Some((_, episode, counter)) = shed.filter(|(max_delay, ..)| delay > *max_delay) {
             counter.inc();
             episode.extend(&self.metrics);
             return None;
         }
         let _turn = self.turns.acquire().await.ok()?;
+        while (self.shed_fetches.is_active() || self.shed_renewals.is_active()) && (self.is_electing)() {
+            sleep(ELECTION_CHECK_INTERVAL).await;
+        }
         tokio::task::yield_now().await;
         Some(slot)
     }
@@ -151,6 +165,10 @@ impl Queue {
 }
 
 impl Episode {
+    fn is_active(&self) -> bool {
+        lock(&self.last_shed).is_some()
+    }
+
     fn extend(&self, metrics: &Metrics) {
         let mut last_shed = lock(&self.last_shed);
         if last_shed.replace(Instant::now()).is_none() {
@@ -171,12 +189,12 @@ impl Episode {
 #[cfg(test)]
 mod tests {
     use futures_util::future::join_all;
-    use tokio::time::{advance, sleep};
+    use tokio::time::advance;
 
     use super::*;
 
     fn shedder() -> Arc<LoadShedder> {
-        Arc::new(LoadShedder::new(1, Arc::default()))
+        Arc::new(LoadShedder::new(1, || false, Arc::default()))
     }
 
     fn warnings(shedder: &LoadShedder) -> Vec<String> {
@@ -194,11 +212,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn backlog_beyond_one_second_is_shed_in_arrival_order() {
+    async fn backlog_is_shed_in_arrival_order() {
         let shedder = shedder();
         let admitted = burst(&shedder, Work::Handshake, &[50; 30]).await;
-        assert_eq!(admitted, [&[true; 21][..], &[false; 9]].concat());
-        assert_eq!(shedder.metrics.overload.shed.handshake.get(), 9);
+        assert_eq!(admitted, [&[true; 11][..], &[false; 19]].concat());
+        assert_eq!(shedder.metrics.overload.shed.handshake.get(), 19);
         assert_eq!(shedder.metrics.overload.queued.get(), 0);
         assert_eq!(burst(&shedder, Work::Handshake, &[50]).await, [true]);
     }
@@ -208,14 +226,14 @@ mod tests {
         let shedder = shedder();
         let behind_slow_encoding = [&[5000; FETCHES_PER_HANDSHAKE][..], &[1; 100]].concat();
         assert!(!burst(&shedder, Work::Fetch, &behind_slow_encoding).await.contains(&false));
-        assert!(!burst(&shedder, Work::LongPoll, &[50; 200]).await.contains(&false));
+        assert!(!burst(&shedder, Work::LongPoll, &[50; 400]).await.contains(&false));
         assert!(warnings(&shedder).is_empty());
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_shed_connections_and_renewals_put_leases_at_risk() {
         let shedder = shedder();
-        burst(&shedder, Work::Fetch, &[50; 100]).await;
+        burst(&shedder, Work::Fetch, &[50; 400]).await;
         assert_eq!(warnings(&shedder), ["fetches"]);
         advance(OVERLOAD_HOLD).await;
         burst(&shedder, Work::Handshake, &[50; 30]).await;
@@ -241,7 +259,16 @@ mod tests {
         join_all(tasks).await;
         let order = lock(&order).clone();
         assert!(order.split('.').all(|turns| turns.len() <= 1), "{order}");
-        assert!(order.replace('.', "").contains(&"fffh".repeat(8)), "{order}");
+        assert!(order.replace('.', "").contains(&"ffffffffh".repeat(3)), "{order}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn election_suspends_turns_only_under_overload() {
+        let start = Instant::now();
+        let shedder = LoadShedder::new(1, move || start.elapsed() < Duration::from_secs(1), Arc::default());
+        assert!(shedder.admit(Work::Fetch).await.is_some() && start.elapsed().is_zero());
+        shedder.record_shed_renewal();
+        assert!(shedder.admit(Work::Fetch).await.is_some() && start.elapsed() >= Duration::from_secs(1));
     }
 
     #[test]

@@ -28,6 +28,8 @@ use crate::xds::XdsService;
 /// A listing scans all instances and can occupy a CPU core for several hundred milliseconds.
 const MAX_CONCURRENT_LISTINGS: usize = 2;
 const MAX_CONCURRENT_HISTORY_READS: usize = 4;
+/// A longer time without a leader is a quorum loss, during which reads must continue.
+const MAX_ELECTION_DURATION: Duration = Duration::from_secs(3);
 
 /// State shared by all handlers.
 pub struct AppState {
@@ -130,7 +132,8 @@ impl AppState {
             wall_clock.clone(),
             config.self_preservation_settings().max_hold,
         );
-        let metrics = state_machine.metrics().clone();
+        let (metrics, voter) = (state_machine.metrics().clone(), consensus.clone());
+        let is_electing = move || !voter.knows_leader() && voter.last_contact() < MAX_ELECTION_DURATION;
         Self {
             health: Arc::new(health),
             config: shared_config,
@@ -144,7 +147,7 @@ impl AppState {
             audit,
             serving,
             readers,
-            load_shedder: LoadShedder::new(config.threads, metrics),
+            load_shedder: LoadShedder::new(config.threads, is_electing, metrics),
             misconfigurations: MisconfigurationLog::default(),
             cluster,
             wall_clock,

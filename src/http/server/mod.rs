@@ -97,6 +97,8 @@ pub async fn serve(
             accepted = acceptor.accept() => accepted,
         };
         tokio::spawn(port.clone().serve_connection(accepted, stopping.subscribe()));
+        // Under a flood of connections, the excess waits in the kernel's backlog instead of delaying Raft.
+        tokio::task::yield_now().await;
     }
     drop(acceptor);
     stopping.send_replace(());
