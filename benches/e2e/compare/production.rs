@@ -7,7 +7,7 @@
 //!
 //! - `PRODUCTION_CLIENTS`: number of clients (default 7,000). The open file limit must be higher.
 //! - `PRODUCTION_INTERVAL_SECS`: renewal and fetch interval (default 10).
-//! - `PRODUCTION_BUSY_LOOPS`: busy loops in each run (default `0,9`). Nine leave three nodes a quarter of the core.
+//! - `PRODUCTION_BUSY_LOOPS`: busy loops in each run (default `0,3`). Three leave three nodes half of the core.
 //! - `PRODUCTION_SERVERS`: a subset of `ours,spring`.
 
 use std::net::SocketAddr;
@@ -56,7 +56,7 @@ pub fn run() -> anyhow::Result<()> {
     let interval_secs = env_number("PRODUCTION_INTERVAL_SECS", 10)?;
     let servers = env_list("PRODUCTION_SERVERS", str::parse::<String>)?;
     for server in servers.unwrap_or_else(|| ["ours", "spring"].map(String::from).into()) {
-        for busy_loops in env_list("PRODUCTION_BUSY_LOOPS", str::parse)?.unwrap_or_else(|| vec![0, 9]) {
+        for busy_loops in env_list("PRODUCTION_BUSY_LOOPS", str::parse)?.unwrap_or_else(|| vec![0, 3]) {
             println!("{server}: {clients} clients, every {interval_secs} s, {busy_loops} busy loops");
             let run = Run { output: &output, tls: &tls, clients, interval_secs, busy_loops };
             pin(std::process::id(), &format!("{CLIENT_CPU},{SERVER_CPU}"))?;

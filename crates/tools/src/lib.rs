@@ -10,6 +10,7 @@
 
 #![warn(unreachable_pub)]
 
+mod auth_failure;
 pub mod bench;
 pub mod cli;
 pub mod import;

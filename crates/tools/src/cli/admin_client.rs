@@ -17,9 +17,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::auth_failure::AuthFailure;
 use super::nodes;
 use super::nodes::{Credentials, TlsArgs};
+use crate::auth_failure::AuthFailure;
 
 /// Longer than a node's commit timeout.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);

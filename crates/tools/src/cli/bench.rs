@@ -13,9 +13,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::StopSignals;
+use crate::auth_failure::AuthFailure;
 use crate::bench::plan::{BenchPlan, ClientTiming, DocumentKind, Resource, Workload};
 use crate::bench::report::BenchReport;
-use crate::cli::auth_failure::AuthFailure;
 use crate::cli::nodes::Credentials;
 use crate::cli::{print, print_to_stderr};
 

@@ -2,7 +2,6 @@
 
 pub mod admin_client;
 pub mod alerts;
-pub(crate) mod auth_failure;
 pub mod bench;
 pub mod cluster;
 pub mod dev;

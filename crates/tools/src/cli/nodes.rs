@@ -15,7 +15,7 @@ use rs_registry_support::input::{CommaList, MAX_SECRET_FILE_BYTES, Reloading, Se
 use rs_registry_support::tls::CertKeyFiles;
 
 use super::admin_client::AdminClient;
-use super::auth_failure::TOKEN_FORMAT_HINT;
+use crate::auth_failure::TOKEN_FORMAT_HINT;
 
 /// The largest JWT that nodes accept.
 const MAX_TOKEN_BYTES: usize = 12 * 1024;

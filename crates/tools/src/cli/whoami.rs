@@ -7,9 +7,9 @@ use rs_registry_api::auth::Identity;
 use rs_registry_support::input::format_time;
 
 use super::admin_client::{UNEXPECTED_RESPONSE, parse};
-use super::auth_failure::UNUSED_CERTIFICATE_HINT;
 use super::nodes::NodesArgs;
 use super::{plain, print, table};
+use crate::auth_failure::UNUSED_CERTIFICATE_HINT;
 
 /// Show which identity and permissions your credentials have, or why they are not accepted
 ///

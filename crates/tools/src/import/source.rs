@@ -23,7 +23,7 @@ use rs_registry_support::http_client::{
 use rs_registry_support::input::gunzip;
 use rs_registry_support::runtime::blocking;
 
-use crate::cli::auth_failure::AuthFailure;
+use crate::auth_failure::AuthFailure;
 
 /// Long enough to download a full registry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

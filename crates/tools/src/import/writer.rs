@@ -18,7 +18,7 @@ use rs_registry_support::input::Reloading;
 use tokio::time::{Instant, sleep};
 
 use super::source::{ImportSource, SourceError, SourceInstance, SourceListing};
-use crate::cli::auth_failure::AuthFailure;
+use crate::auth_failure::AuthFailure;
 
 /// Marks the batch as an import, which never overwrites a client's own writes.
 const IMPORT_HEADER: HeaderName = HeaderName::from_static("x-registry-import");
