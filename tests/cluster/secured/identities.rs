@@ -11,7 +11,11 @@ use rs_registry_testkit::test_ca::{CertFiles, IssuedCert, TestCa, tls_client_con
 use rs_registry_testkit::test_issuer::{TestIssuer, epoch_secs};
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
 use rs_registry_testkit::{Cluster, Connection, Credentials, Document, Request, Response, TestDir, until};
+use rustls::ClientConfig;
 use serde_json::{Value, json};
+use tonic::Code;
+
+use crate::xds::{XdsClient, XdsConnectOptions};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ORDERS: &str = "spiffe://example.org/ns/shop/sa/orders";
@@ -116,9 +120,11 @@ fn certificates_are_identified_or_rejected_with_a_reason() {
     assert_eq!(Document::new("BILLING", "1").register().with(&presenting(&orders)).expect(addr).status, 403);
     let changes = Request::get("/api/changes?app=ORDERS").with(&presenting(&orders)).expect(addr).value();
     assert_eq!(changes["changes"][0]["who"], ORDERS);
-    for line in
-        [&format!("\"message\":\"write\",\"who\":\"{ORDERS}\""), "identity accepted", "identity rejected"]
-    {
+    for line in [
+        &format!("\"message\":\"write\",\"who\":\"{ORDERS}\",\"source\":\"certificate\""),
+        "identity accepted",
+        "identity rejected",
+    ] {
         cluster.nodes[0].wait_for_log(line);
     }
     let peer = Connection::open_tls(cluster.nodes[0].spec.peer, TIMEOUT, &orders.client_config(&own_ca));
@@ -150,6 +156,23 @@ fn auth_file_and_ca_changes_apply_to_open_connections() {
     node.kill();
     let output = node.spec.command().output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("use a dedicated CA for peers"), "{output:?}");
+}
+
+#[test]
+fn xds_stream_needs_a_trusted_certificate_throughout() {
+    let (cluster, own_ca, ca) = start_with_client_ca();
+    let spec = &cluster.nodes[0].spec;
+    Document::new("ORDERS", "1").register().with(&spec.credentials).expect_eventually(spec.http, 204);
+    let mut tls = ClientConfig::clone(&ca.issue_client("x", &[ORDERS], None).client_config(&own_ca));
+    tls.alpn_protocols = vec![b"h2".to_vec()];
+    let options = XdsConnectOptions { tls: Some(Arc::new(tls)), authorization: None };
+    let mut client = XdsClient::open(spec.http, "orders", &options).unwrap();
+    assert_eq!(client.next().unwrap().0, [8080]);
+
+    fs::write(cluster.scratch("tls-client-ca-file"), TestCa::new().pem()).unwrap();
+    assert_eq!(client.next().unwrap_err().code(), Code::Unavailable);
+    let reopened = XdsClient::open(spec.http, "orders", &options);
+    assert_eq!(reopened.err().map(|status| status.code()), Some(Code::Unauthenticated));
 }
 
 #[test]
