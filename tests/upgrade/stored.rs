@@ -146,21 +146,20 @@ fn history_survives_a_rollback_and_the_upgrade_of_the_format() {
         }
     };
     roll(&mut cluster, NodeBinary::Current, &[format!("--max-format={format}")]);
-    // The night has a silence, which needs format 7.
-    if format >= 7 {
-        night::play(cluster.addrs()[0]);
-        drop(cluster.wait_converged());
-    }
+    Document::new("RECORDED", "i-1").lease_secs(3600).register().expect_eventually(cluster.addrs()[0], 204);
+    drop(cluster.wait_converged());
     roll(&mut cluster, NodeBinary::Released, &[]);
     run_workload(&cluster.addrs(), "UNRECORDED", 1);
     drop(cluster.wait_converged());
     roll(&mut cluster, NodeBinary::Current, &[]);
     assert_upgraded(&mut cluster);
-    if format < 7 {
-        night::play(cluster.addrs()[0]);
-    }
+    // The night has a silence in advance, which needs format 8.
+    night::play(cluster.addrs()[0]);
+    roll(&mut cluster, NodeBinary::Current, &[]);
     for addr in cluster.addrs() {
         night::wait_for_story(addr);
+        let list = Request::get("/api/changes?app=RECORDED").expect(addr).value();
+        assert_eq!(list["changes"][0]["kind"], "registered", "{list}");
         let list = Request::get("/api/changes?app=UNRECORDED").expect(addr).value();
         assert_eq!(json!([list["changes"], list["gaps"][0]["cause"]]), json!([[], "not_recorded"]));
     }
