@@ -93,7 +93,7 @@ impl DigestCache {
         (renewed_ms.saturating_add_unsigned(digest.overdue_after_ms) >= clock.latest_ms()).then_some(digest)
     }
 
-    /// Drops the digests of applications that have changed or are gone.
+    /// Drops the digests of applications that have changed or were removed.
     pub(crate) fn prune(&self) {
         lock(&self.0).retain(|_, entry| entry.version.strong_count() > 0);
     }

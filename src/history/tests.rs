@@ -202,8 +202,8 @@ fn secrets_never_reach_the_disk() {
 #[test]
 fn an_unwritable_directory_costs_only_history_and_is_reported() {
     let node = TestNode::without_history();
-    let obstacle = node.dir.path().join("history");
-    fs::write(&obstacle, "").unwrap();
+    let blocking_file = node.dir.path().join("history");
+    fs::write(&blocking_file, "").unwrap();
     node.start_history();
     // These exceed the queue.
     let padding = "x".repeat(30_000);
@@ -221,7 +221,7 @@ fn an_unwritable_directory_costs_only_history_and_is_reported() {
         node.warnings().iter().any(|it| it.starts_with("cannot write to")).then_some(()).ok_or(String::new())
     });
 
-    fs::remove_file(&obstacle).unwrap();
+    fs::remove_file(&blocking_file).unwrap();
     node.apply(1000, "", []);
     let mut reader = node.reader();
     let events = read(&mut reader, EventRange::ALL);

@@ -33,7 +33,7 @@ pub(crate) enum Work {
     Handshake,
     /// A response that is built from many instances.
     Fetch,
-    /// A large response to a long poll. One change releases all long polls at once, so they are never shed.
+    /// A large response to a long poll. One change releases all long polls together, so they are never shed.
     LongPoll,
 }
 
@@ -201,7 +201,7 @@ mod tests {
         shedder.metrics.warnings.all().into_iter().map(|it| it.subject).collect()
     }
 
-    /// Submits one piece of work per duration at once, and returns which of them were admitted.
+    /// Submits one piece of work per duration concurrently, and returns which of them were admitted.
     async fn burst(shedder: &LoadShedder, work: Work, durations_ms: &[u64]) -> Vec<bool> {
         let run = async |ms: &u64| {
             let Some(_slot) = shedder.admit(work).await else { return false };
