@@ -1,5 +1,6 @@
 //! An overloaded node sheds large fetches, and costs no client its lease.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -27,15 +28,41 @@ fn starved<T>(node: &Node, work: impl FnOnce() -> T) -> T {
     })
 }
 
-#[test]
-fn shed_fetch_keeps_its_connection_and_is_not_delivered() {
-    let cluster = Cluster::start(1);
-    let (node, addr) = (&cluster.nodes[0], cluster.addrs()[0]);
+/// Registers enough instances that a full fetch must wait for a turn.
+fn register_large_application(addr: SocketAddr) -> Vec<Document> {
     let documents: Vec<_> =
         (0..150).map(|id| Document::new("LARGE", &format!("i-{id}")).lease_secs(3600)).collect();
     for document in &documents {
         assert_eq!(document.register().expect(addr).status, 204);
     }
+    documents
+}
+
+#[test]
+fn linearizable_fetches_without_a_quorum_do_not_block_local_fetches() {
+    let mut cluster = Cluster::start_with(3, &["--threads", "1", "--write-timeout-ms", "60000"]);
+    let leader = cluster.leader();
+    let addr = cluster.addrs()[leader];
+    register_large_application(addr);
+    for offset in [1, 2] {
+        cluster.nodes[(leader + offset) % 3].kill();
+    }
+    let fetch = Request::get("/eureka/apps?consistency=linearizable").bytes(addr);
+    let mut waiting: Vec<_> = (0..30).map(|_| Connection::open(addr, IO_TIMEOUT).expect("connect")).collect();
+    waiting.iter_mut().for_each(|it| it.send(&fetch).expect("send"));
+
+    let mut local = Connection::open(addr, Duration::from_secs(20)).expect("connect");
+    for _ in 0..10 {
+        local.send(&Request::get("/eureka/apps").bytes(addr)).expect("send");
+        assert_eq!(local.receive("GET").expect("a local fetch is served").status, 200);
+    }
+}
+
+#[test]
+fn shed_fetch_keeps_its_connection_and_is_not_delivered() {
+    let cluster = Cluster::start(1);
+    let (node, addr) = (&cluster.nodes[0], cluster.addrs()[0]);
+    let documents = register_large_application(addr);
     let fetch = Request::get("/eureka/apps").accept_json().bytes(addr);
     let send_all = |connections: &mut [Connection], request: &[u8]| {
         connections.iter_mut().for_each(|it| it.send(request).expect("send"));
@@ -66,6 +93,8 @@ fn shed_fetch_keeps_its_connection_and_is_not_delivered() {
         // A response counts as delivered only if it has an index.
         let headers = ["retry-after", "x-registry-index", "connection"].map(|name| response.header(name));
         assert_eq!((response.status, headers), (503, [Some("1"), None, None]));
+        // fargo ignores the status, and would parse an error document as an empty application.
+        assert!(response.body.is_empty());
     }
     assert_eq!(shed(), rejected.len() as f64);
     send_all(&mut connections, &documents[0].renew().bytes(addr));

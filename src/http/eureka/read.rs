@@ -44,6 +44,11 @@ pub(crate) async fn ensure_consistency(
     }
 }
 
+/// Whether [`ensure_consistency`] will wait for the leader.
+pub(crate) fn is_linearizable(query: Option<&str>) -> bool {
+    QueryParameters::new(query).first(CONSISTENCY).as_deref() == Some("linearizable")
+}
+
 pub(crate) fn current_snapshot(state: &AppState) -> ViewSnapshot {
     // Load the index before the view, so that the header is never ahead of the body.
     let index = state.state_machine.last_applied();

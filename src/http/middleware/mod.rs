@@ -22,6 +22,7 @@ use hyper::{Request, Response, StatusCode};
 use tokio::sync::SemaphorePermit;
 
 use crate::config::Config;
+use crate::http::eureka::read::is_linearizable;
 use crate::http::overload::{InFlightLimitReached, Work};
 use crate::http::rejection::{RequestSummary, with_reason};
 use crate::http::request::{ConnectedClient, SingleRequestSlot};
@@ -124,8 +125,10 @@ impl Pipeline {
                 let response = retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO);
                 return finish(with_reason(response, "this node is overloaded"), reading);
             };
-            // Listings have their own concurrency limit.
-            slot = matches!(target.destination, Destination::Eureka(_)).then_some(admitted);
+            // Listings have their own concurrency limit, and waiting for the leader must not block local reads.
+            let holds_slot = matches!(target.destination, Destination::Eureka(_))
+                && !is_linearizable(request.uri().query());
+            slot = holds_slot.then_some(admitted);
             permit = access_control.readmit().await;
         }
 
