@@ -11,9 +11,6 @@ x-settings: &settings
 
 x-node: &node
   image: rs-registry
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
   user: "65532:65532"
   read_only: true
   cap_drop: [ALL]
@@ -35,6 +32,10 @@ x-node: &node
 services:
   node1:
     <<: *node
+    # Only one service builds the image: concurrent builds of one tag can fail with "already exists".
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
     environment:
       <<: *settings
       RS_REGISTRY_NODE_ID: "1"
@@ -43,6 +44,7 @@ services:
     ports: ["127.0.0.1:8761:8761"]
   node2:
     <<: *node
+    pull_policy: never
     environment:
       <<: *settings
       RS_REGISTRY_NODE_ID: "2"
@@ -51,6 +53,7 @@ services:
     ports: ["127.0.0.1:8762:8761"]
   node3:
     <<: *node
+    pull_policy: never
     environment:
       <<: *settings
       RS_REGISTRY_NODE_ID: "3"

@@ -35,6 +35,18 @@ def main(paths):
     nodes = [name for name in compose.service_names() if name.startswith("node")]
     if sorted(nodes) != ["node1", "node2", "node3"]:
         sys.exit(f"{paths}: not three nodes: {compose.service_names()}")
+    check_builds(paths, whole["services"])
+
+
+def check_builds(paths, services):
+    """Concurrent builds of one tag can fail, and a service that does not build its image must not pull a namesake."""
+    for image in {service["image"] for service in services.values() if "image" in service}:
+        users = [service for service in services.values() if service.get("image") == image]
+        builds = sum("build" in service for service in users)
+        if builds != 1:
+            sys.exit(f"{paths}: {builds} services build {image}, instead of one")
+        if any("build" not in service and service.get("pull_policy") != "never" for service in users):
+            sys.exit(f"{paths}: a service can pull {image}; set pull_policy: never")
 
 
 main(sys.argv[1:])

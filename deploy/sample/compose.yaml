@@ -17,11 +17,6 @@ include: [../compose.yaml]
 
 x-service: &service
   image: orders
-  build:
-    context: .
-    # Builds the registry image first.
-    additional_contexts:
-      rs-registry: service:node1
   environment: &environment
     RS_REGISTRY_URLS: http://node1:8761,http://node2:8761,http://node3:8761
   # The nodes are stopped last, so that "docker compose down" can drain too.
@@ -33,6 +28,12 @@ x-service: &service
 services:
   orders:
     <<: *service
+    # The caller uses this image too.
+    build:
+      context: .
+      # Builds the registry image first.
+      additional_contexts:
+        rs-registry: service:node1
     environment:
       <<: *environment
       VERSION: ${VERSION:-1}
@@ -46,6 +47,7 @@ services:
       retries: 30
   caller:
     <<: *service
+    pull_policy: never
     entrypoint: [python, /caller.py]
     command: []
     depends_on:
