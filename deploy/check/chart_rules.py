@@ -196,10 +196,21 @@ def check_dns_upgrade(chart: Chart) -> None:
 def check_reused_values(chart: Chart) -> None:
     """`helm upgrade --reuse-values` replaces values.yaml with the installed release's, so new defaults are absent."""
     values = {**DNS, "networkPolicy": {"clients": CLIENTS}, "serviceMonitor": {"enabled": True}}
+    identities = with_identities({"secret": "clients"}, [{"secret": "sso", "key": "secret"}])
+    backup = {"enabled": True, "existingClaim": "backups", "passwordSecret": "admin"}
+    added = {
+        "backup": backup,
+        "upgradeCheck": {"hook": True},
+        "serviceAccount": {"create": True},
+        "podSecurityContext": {"fsGroup": 2000},
+        "securityContext": {"runAsUser": 2000},
+    }
+    maintenance = {"maintenance": True, "openshift": True, "backup": backup}
     with tempfile.TemporaryDirectory() as directory:
         copy = pathlib.Path(shutil.copytree(chart.path, f"{directory}/chart"))
+        # Chart 0.4.0 has the same defaults.
         shutil.copy(DEPLOY / "check" / "values-0.3.0.yaml", copy / "values.yaml")
-        for case in (values, SECURED, with_identities({"secret": "clients"}, [{"secret": "sso", "key": "secret"}])):
+        for case in (values, SECURED, identities, {**SECURED, **added}, {**SECURED, **maintenance}):
             same("resources with the defaults of 0.3.0", Chart(chart.binary, copy).render(case), chart.render(case))
 
 

@@ -16,7 +16,8 @@ replicas: 3
 # learners; make them voters with "rs-registry cluster promote".
 foundingReplicas: 3
 # Node ID overrides by pod ordinal, such as {"2": {nodeId: 102, replaces: 2}}. nodeId must be higher than any ID used
-# before. replaces is the lost voter, if any. A node that only lost its disk needs no entry: it rejoins automatically.
+# before. replaces is the lost voter, if any; 0 clears a value that --reuse-values would retain. A node that only lost its
+# disk needs no entry: it rejoins automatically.
 replacements: {}
 
 clusterName: rs-registry
@@ -30,7 +31,8 @@ settings: {}
 # and caSecret (key "ca.crt").
 eurekaPeers: []
 # Webhooks, as in the configuration file: {url, events, format, applications, includeSecrets, proxyUrl}. An entry can
-# name Secrets: signingSecret (key "secret"), tokenSecret (key "token") and caSecret (key "ca.crt").
+# name Secrets: signingSecret (key "secret"), tokenSecret (key "token") and caSecret (key "ca.crt"). To keep a secret URL
+# out of your values file, omit that url and pass --set-file 'webhooks[0].url=FILE' along with the file.
 webhooks: []
 # Additional env, volumes and volumeMounts entries for the pods. Do not repeat a variable, such as the chart's POD_NAME:
 # upgrades merge them by name.
@@ -39,7 +41,7 @@ extraVolumes: []
 extraVolumeMounts: []
 
 # Set to true to run without TLS and authentication: any client that reaches the pods can then read and write. Otherwise
-# all three Secrets below are required. docs/install.md shows how to create them, with one certificate for both ports.
+# all three Secrets below are required. docs/kubernetes.md shows how to create them, with one certificate for both ports.
 insecure: false
 tls:
   # Secret with tls.crt and tls.key for the client port. The certificate must cover every name that clients use.
@@ -58,6 +60,7 @@ auth:
   # {configMap: kube-root-ca.crt, key: ca.crt, path: kubernetes-ca.pem}. The path defaults to the key.
   files: []
 
+# An upgrade cannot change these values. To grow the volumes, edit each PersistentVolumeClaim.
 persistence:
   size: 4Gi
   # Defaults to the cluster's default class. Use an SSD that syncs 4 KiB in a few milliseconds. Do not use NFS.
@@ -87,8 +90,77 @@ topologySpreadConstraints:
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# The pods must not get a service mesh sidecar. If the namespace injects one, add the label sidecar.istio.io/inject: "false"
+# or the annotation linkerd.io/inject: disabled.
 podAnnotations: {}
 podLabels: {}
+# Labels for all objects and pods, and annotations for all objects.
+commonLabels: {}
+commonAnnotations: {}
+
+# Omit runAsUser, runAsGroup and fsGroup, so that OpenShift can assign them.
+openshift: false
+# Each field replaces its default, and null removes it. The defaults are runAsNonRoot: true; runAsUser, runAsGroup and
+# fsGroup: 65532; fsGroupChangePolicy: OnRootMismatch; and seccompProfile: {type: RuntimeDefault}. The pods need
+# an fsGroup, from here or from the platform, to read their Secrets.
+podSecurityContext: {}
+# The same for containers: allowPrivilegeEscalation: false, readOnlyRootFilesystem: true and capabilities: {drop: [ALL]}.
+securityContext: {}
+
+# Nodes do not use the Kubernetes API, so the account's token is never mounted.
+serviceAccount:
+  create: false
+  # Defaults to the full name if create is set, and otherwise to the namespace's default account.
+  name: ""
+  annotations: {}
+
+# Reject an upgrade that would restart pods while some are not ready. Helm needs permission to get pods.
+upgradeCheck:
+  enabled: true
+  # Skip the check for this release revision only. The error message has the number.
+  skipRevision: 0
+  # Also check in a pre-upgrade Job, for Argo CD, which renders charts without access to the cluster. The Job fails every
+  # sync unless all pods become ready within 60 s, so turn it off for a sync that is the repair.
+  hook: false
+
+# Run a shell instead of a node in every pod, for a restore or quorum recovery. See docs/kubernetes.md.
+maintenance: false
+
+# Scheduled backups, named CLUSTERNAME-TIME.backup.
+backup:
+  enabled: false
+  schedule: "17 * * * *"
+  # Number of backups to retain. Those of other cluster names, such as from before a restore, are never deleted.
+  keep: 48
+  # A PersistentVolumeClaim that you create, so that it outlives the release. It needs space for keep + 1 backups.
+  existingClaim: ""
+  # Credentials with the admin role: user and passwordSecret (key "password"), tokenSecret (key "token"), or certSecret
+  # (keys "tls.crt" and "tls.key").
+  user: admin
+  passwordSecret: ""
+  tokenSecret: ""
+  certSecret: ""
+  # Secret with the CA of the nodes' certificate (key "ca.crt"). Defaults to tls.clientSecret.
+  caSecret: ""
+  # Trust the image's public CAs instead.
+  systemCA: false
+  # HOST:PORT addresses that the certificate covers. Defaults to each POD.FULLNAME-peers.NAMESPACE:8761.
+  hosts: []
+  # Defaults to the nodes' resources, because verifying a backup loads it into memory.
+  resources: {}
+
+# Other images, which are pulled only for the features that use them.
+tools:
+  # For backup and maintenance. BusyBox must be statically linked.
+  busyboxImage: docker.io/library/busybox:1.37.0-musl
+  # For upgradeCheck.hook. Defaults to registry.k8s.io/kubectl in the cluster's minor version.
+  kubectlImage: ""
+  resources:
+    requests:
+      cpu: 10m
+      memory: 32Mi
+    limits:
+      memory: 256Mi
 
 service:
   type: ClusterIP

@@ -13,11 +13,30 @@ app.kubernetes.io/name: {{ include "rs-registry.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
+{{/* A version can have build metadata, such as the +DIGEST that Flux appends, which is not valid in a label. */}}
+{{- define "rs-registry.versionLabel" -}}
+{{- replace "+" "_" . | trunc 63 | trimAll "-_." -}}
+{{- end -}}
+
+{{/* Without the chart's version, so that a new chart with the same pod template restarts nothing. */}}
 {{- define "rs-registry.labels" -}}
-{{ include "rs-registry.selectorLabels" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- $labels := include "rs-registry.selectorLabels" . | fromYaml -}}
+{{- $_ := set $labels "app.kubernetes.io/version" (include "rs-registry.versionLabel" .Chart.AppVersion) -}}
+{{- $_ := set $labels "app.kubernetes.io/managed-by" .Release.Service -}}
+{{- merge $labels (.Values.commonLabels | default dict) | toYaml -}}
+{{- end -}}
+
+{{/* An object's metadata. Takes {root}, and optionally a name or a suffix for the full name, labels and annotations. */}}
+{{- define "rs-registry.metadata" -}}
+{{- $root := .root -}}
+{{- $chart := include "rs-registry.versionLabel" (printf "%s-%s" $root.Chart.Name $root.Chart.Version) -}}
+name: {{ .name | default (print (include "rs-registry.fullname" $root) (.suffix | default "")) | quote }}
+labels:
+  {{- merge (dict "helm.sh/chart" $chart) (.labels | default dict) (include "rs-registry.labels" $root | fromYaml) | toYaml | nindent 2 }}
+{{- with merge (dict) (.annotations | default dict) ($root.Values.commonAnnotations | default dict) }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- end -}}
 
 {{/* The name that leads to a pod, whether it is ready or not, whatever its address is. Takes (list $ NUMBER). */}}
@@ -31,6 +50,13 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- define "rs-registry.nodeId" -}}
 {{- $replacement := get (index . 0).Values.replacements (toString (index . 1)) | default dict -}}
 {{- int (get $replacement "nodeId" | default (index . 1)) -}}
+{{- end -}}
+
+{{/* Every pod's node, as in --initial-cluster. */}}
+{{- define "rs-registry.members" -}}
+{{- range $number := untilStep 1 (int .Values.replicas | add1 | int) 1 -}}
+{{- if gt $number 1 }},{{ end }}{{ include "rs-registry.nodeId" (list $ $number) }}={{ include "rs-registry.peerAddr" (list $ $number) }}
+{{- end -}}
 {{- end -}}
 
 {{/* The settings that the chart writes itself, each with the value to change instead. Given twice, a node refuses them. */}}

@@ -2,9 +2,7 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ include "rs-registry.fullname" . }}
-  labels:
-    {{- include "rs-registry.labels" . | nindent 4 }}
+  {{- include "rs-registry.metadata" (dict "root" .) | nindent 2 }}
 spec:
   podSelector:
     matchLabels:
@@ -25,6 +23,14 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if (.Values.backup | default dict).enabled }}
+    - ports:
+        - port: http
+      from:
+        - podSelector:
+            matchLabels:
+              {{- include "rs-registry.componentSelector" (list . "backup") | nindent 14 }}
+    {{- end }}
     {{- if .Values.dns.enabled }}
     - ports:
         - {port: 8600, protocol: UDP}

@@ -1,9 +1,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "rs-registry.fullname" . }}
-  labels:
-    {{- include "rs-registry.labels" . | nindent 4 }}
+  {{- include "rs-registry.metadata" (dict "root" .) | nindent 2 }}
 spec:
   maxUnavailable: 1
   # A pod that is not ready serves nobody, and must not keep its machine from being drained.

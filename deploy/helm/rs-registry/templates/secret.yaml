@@ -3,9 +3,7 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ include "rs-registry.fullname" . }}-node-config
-  labels:
-    {{- include "rs-registry.labels" . | nindent 4 }}
+  {{- include "rs-registry.metadata" (dict "root" . "suffix" "-node-config") | nindent 2 }}
 # Not stringData, from which an upgrade cannot remove keys.
 data:
   {{- range $number := untilStep 1 (int .Values.replicas | add1 | int) 1 }}

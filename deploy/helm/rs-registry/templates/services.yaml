@@ -1,14 +1,9 @@
+{{- /* Without appProtocol, Istio infers plaintext from the port's name, which routes and monitors refer to. */}}
+{{- $scheme := ternary "https" "http" (not (empty .Values.tls.clientSecret)) -}}
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "rs-registry.fullname" . }}
-  labels:
-    {{- include "rs-registry.labels" . | nindent 4 }}
-    app.kubernetes.io/component: clients
-  {{- with .Values.service.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "rs-registry.metadata" (dict "root" . "labels" (dict "app.kubernetes.io/component" "clients") "annotations" .Values.service.annotations) | nindent 2 }}
 spec:
   type: {{ .Values.service.type }}
   publishNotReadyAddresses: {{ .Values.service.publishNotReadyAddresses }}
@@ -17,16 +12,14 @@ spec:
   ports:
     - name: http
       port: {{ .Values.service.port }}
+      appProtocol: {{ $scheme }}
       targetPort: http
 ---
 # The name of each pod, for its peers, and for clients that are given the URLs of all nodes.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "rs-registry.fullname" . }}-peers
-  labels:
-    {{- include "rs-registry.labels" . | nindent 4 }}
-    app.kubernetes.io/component: peers
+  {{- include "rs-registry.metadata" (dict "root" . "suffix" "-peers" "labels" (dict "app.kubernetes.io/component" "peers")) | nindent 2 }}
 spec:
   clusterIP: None
   # Nodes have to find each other before any of them is ready.
@@ -36,19 +29,18 @@ spec:
   ports:
     - name: http
       port: 8761
+      appProtocol: {{ $scheme }}
       targetPort: http
     - name: peer
       port: 9761
+      appProtocol: {{ ternary "tls" "tcp" (not (empty .Values.tls.peerSecret)) }}
       targetPort: peer
 {{- if .Values.dns.enabled }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "rs-registry.fullname" . }}-dns
-  labels:
-    {{- include "rs-registry.labels" . | nindent 4 }}
-    app.kubernetes.io/component: dns
+  {{- include "rs-registry.metadata" (dict "root" . "suffix" "-dns" "labels" (dict "app.kubernetes.io/component" "dns")) | nindent 2 }}
 spec:
   {{- with .Values.dns.clusterIP }}
   clusterIP: {{ . }}

@@ -1,9 +1,9 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ include "rs-registry.fullname" . }}
-  labels:
-    {{- include "rs-registry.labels" . | nindent 4 }}
+  {{- $checksum := include "rs-registry.podTemplate" . | fromYaml | toJson | sha256sum }}
+  {{- include "rs-registry.checkUpgrade" (list . $checksum) }}
+  {{- include "rs-registry.metadata" (dict "root" . "annotations" (dict "rs-registry/pod-template" $checksum)) | nindent 2 }}
 spec:
   serviceName: {{ include "rs-registry.fullname" . }}-peers
   replicas: {{ .Values.replicas }}
@@ -15,51 +15,51 @@ spec:
     matchLabels:
       {{- include "rs-registry.selectorLabels" . | nindent 6 }}
   template:
+    {{- block "rs-registry.podTemplate" . }}
     metadata:
       labels:
-        {{- include "rs-registry.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- merge (dict) (.Values.podLabels | default dict) (include "rs-registry.labels" . | fromYaml) | toYaml | nindent 8 }}
       annotations:
         # Other settings restart the pods, one by one; more pods do not.
         rs-registry/settings: {{ print (include "rs-registry.settings" .) (include "rs-registry.servers" .) | sha256sum }}
+        {{- if .Values.maintenance }}
+        rs-registry/maintenance: "true"
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+      {{- include "rs-registry.commonPodSpec" . | nindent 6 }}
+      {{- include "rs-registry.serviceAccount" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ add .Values.drainSeconds .Values.stopSeconds }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
+      {{- if .Values.maintenance }}
+      initContainers:
+        {{- include "rs-registry.shellInitContainer" . | nindent 8 }}
+      {{- end }}
       containers:
         {{- /*
         A strategic merge patch identifies ports by number alone, so it cannot add or change the second of two ports
         that differ only in protocol. Renaming the container makes the patch replace it, with both DNS ports.
         */}}
         - name: rs-registry{{ if .Values.dns.enabled }}-dns{{ end }}
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "rs-registry.image" . | nindent 10 }}
+          {{- if .Values.maintenance }}
+          command: {{ include "rs-registry.idleCommand" . }}
+          {{- else }}
           args: ["serve", "--config", "/etc/rs-registry/node.toml"]
+          {{- end }}
           env:
             - name: POD_NAME
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            {{- if .Values.maintenance }}
+            - name: MEMBERS
+              value: {{ include "rs-registry.members" . | quote }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -75,6 +75,7 @@ spec:
             - name: dns-tcp
               containerPort: 8600
             {{- end }}
+          {{- if not .Values.maintenance }}
           {{- $scheme := ternary "HTTPS" "HTTP" (not (empty .Values.tls.clientSecret)) }}
           # The state is loaded before anything is answered.
           startupProbe:
@@ -95,13 +96,11 @@ spec:
             preStop:
               sleep:
                 seconds: {{ .Values.drainSeconds }}
+          {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+            {{- include "rs-registry.securityContext" . | nindent 12 }}
           volumeMounts:
             - name: data
               mountPath: /data
@@ -138,6 +137,9 @@ spec:
             - name: webhooks
               mountPath: /etc/rs-registry/webhooks
               readOnly: true
+            {{- end }}
+            {{- if .Values.maintenance }}
+            {{- include "rs-registry.shellMounts" . | nindent 12 }}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -188,6 +190,9 @@ spec:
             sources:
               {{- trim . | nindent 14 }}
         {{- end }}
+        {{- if .Values.maintenance }}
+        {{- include "rs-registry.shellVolumes" . | nindent 8 }}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -219,14 +224,8 @@ spec:
               {{- include "rs-registry.selectorLabels" $ | nindent 14 }}
         {{- end }}
       {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+    {{- end }}
+  {{- /* Immutable, like the selector: adding a label here would break every upgrade. */}}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,142 @@
+"""Checks what Flux, OpenShift and Istio require of the chart, and that only nodes match the nodes' selectors.
+
+Usage: chart_platforms.py HELM
+"""
+
+import pathlib
+import re
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator
+from typing import Any
+
+from chart_rules import CLIENTS, DEPLOY, INSECURE, NAME, SECURED, Object, allowed_sources
+from rendering import Chart, same
+
+BACKUP = {"enabled": True, "existingClaim": "backups", "passwordSecret": "admin"}
+# Between them, these render every object.
+SERVING = {
+    **SECURED,
+    "backup": BACKUP,
+    "dns": {"enabled": True},
+    "serviceAccount": {"create": True},
+    "serviceMonitor": {"enabled": True},
+    "upgradeCheck": {"hook": True},
+}
+MAINTENANCE = {**SERVING, "maintenance": True}
+LABEL_VALUE = re.compile(r"[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?")
+
+
+def pod_templates(resources: Any) -> Iterator[tuple[str, Any]]:
+    for (kind, _), resource in resources.items():
+        spec = resource.get("spec", {})
+        spec = spec.get("jobTemplate", {}).get("spec", spec)
+        if "template" in spec:
+            yield kind, spec["template"]
+
+
+def all_pods(chart: Chart, values: Object) -> list[tuple[str, Any]]:
+    pods = [pod for mode in (SERVING, MAINTENANCE) for pod in pod_templates(chart.render({**mode, **values}))]
+    same("workloads", {kind for kind, _ in pods}, {"StatefulSet", "CronJob", "Job", "Deployment"})
+    return pods
+
+
+def check_flux(chart: Chart) -> None:
+    original = chart.render(SERVING)["StatefulSet", NAME]["spec"]["template"]
+    # The second version is truncated at a dot.
+    for build in ("+0123456789ab", "+" + "a." * 40 + "a", "+b" + "a." * 40 + "a"):
+        with tempfile.TemporaryDirectory() as directory:
+            copy = pathlib.Path(shutil.copytree(chart.path, f"{directory}/chart"))
+            manifest = (copy / "Chart.yaml").read_text(encoding="utf-8")
+            (copy / "Chart.yaml").write_text(re.sub(r"(?m)^version: .*", rf"\g<0>{build}", manifest), encoding="utf-8")
+            resources = Chart(chart.binary, copy).render(SERVING)
+        labels = [value for resource in resources.values() for value in resource["metadata"]["labels"].values()]
+        same("invalid labels", [label for label in labels if not LABEL_VALUE.fullmatch(label)], [])
+        same("pods of another chart build", resources["StatefulSet", NAME]["spec"]["template"], original)
+
+
+def check_security_contexts(chart: Chart) -> None:
+    restricted = {
+        "runAsNonRoot": True,
+        "fsGroupChangePolicy": "OnRootMismatch",
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }
+    ids = dict.fromkeys(("runAsUser", "runAsGroup", "fsGroup"), 65532)
+    container = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
+    writable = {"readOnlyRootFilesystem": False}
+    cases: list[tuple[Object, Object, Object]] = [
+        ({}, restricted | ids, container),
+        ({"openshift": True}, restricted, container),
+        ({"podSecurityContext": dict.fromkeys(ids)}, restricted, container),
+        (
+            {"podSecurityContext": {"fsGroup": 0}, "securityContext": writable},
+            restricted | ids | {"fsGroup": 0},
+            container | writable,
+        ),
+    ]
+    for values, pod_context, container_context in cases:
+        for kind, pod in all_pods(chart, values):
+            same(f"context of {kind} with {values}", pod["spec"]["securityContext"], pod_context)
+            for each in pod["spec"]["containers"] + pod["spec"].get("initContainers", []):
+                same(f"context of {each['name']} with {values}", each["securityContext"], container_context)
+
+
+def check_app_protocols(chart: Chart) -> None:
+    for values, client, peer in ((SECURED, "https", "tls"), (INSECURE, "http", "tcp")):
+        resources = chart.render(values)
+        for service, expected in ((NAME, {"http": client}), (f"{NAME}-peers", {"http": client, "peer": peer})):
+            ports = resources["Service", service]["spec"]["ports"]
+            same(f"protocols of {service}", {port["name"]: port["appProtocol"] for port in ports}, expected)
+
+
+def check_selectors(chart: Chart) -> None:
+    resources = chart.render({**SERVING, "networkPolicy": {"clients": CLIENTS}})
+    nodes = resources["StatefulSet", NAME]["spec"]["selector"]["matchLabels"]
+    sources = allowed_sources(resources)
+    for kind, pod in all_pods(chart, {"commonLabels": nodes}):
+        labels = pod["metadata"]["labels"].items()
+        same(f"{kind} matches the nodes' selector", nodes.items() <= labels, kind == "StatefulSet")
+        for port, kinds in (("http", {"StatefulSet", "CronJob"}), ("peer", {"StatefulSet"})):
+            allowed = any(source["podSelector"]["matchLabels"].items() <= labels for source in sources[port])
+            same(f"{kind} may connect to the {port} port", allowed, kind in kinds)
+
+
+def check_metadata(chart: Chart) -> None:
+    common = {"commonLabels": {"team": "platform"}, "commonAnnotations": {"owner": "ops"}}
+    for mode in (SERVING, MAINTENANCE):
+        for key, resource in chart.render({**mode, **common}).items():
+            metadata = resource["metadata"]
+            same(
+                f"metadata of {key}",
+                (metadata["labels"]["team"], metadata["annotations"]["owner"]),
+                ("platform", "ops"),
+            )
+
+    cases: list[tuple[Object, str | None, list[str]]] = [
+        ({}, None, []),
+        ({"name": "mine"}, "mine", []),
+        ({"create": True}, NAME, [NAME]),
+        ({"create": True, "name": "mine"}, "mine", ["mine"]),
+    ]
+    for account, used, created in cases:
+        resources = chart.render({**INSECURE, "serviceAccount": account, "backup": BACKUP})
+        same("created accounts", [name for kind, name in resources if kind == "ServiceAccount"], created)
+        for kind, pod in pod_templates(resources):
+            same(f"account of {kind}", pod["spec"].get("serviceAccountName"), used)
+            same(f"token of {kind}", pod["spec"]["automountServiceAccountToken"], False)
+
+
+def main(helm: str) -> None:
+    chart = Chart(helm, DEPLOY / "helm" / "rs-registry")
+    chart.lint(SERVING)
+    chart.lint(MAINTENANCE)
+    check_flux(chart)
+    check_security_contexts(chart)
+    check_app_protocols(chart)
+    check_selectors(chart)
+    check_metadata(chart)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,132 @@
+"""Checks which upgrades the chart rejects, and that it preserves the StatefulSet's immutable fields.
+
+Usage: chart_upgrade.py HELM
+"""
+
+import json
+import pathlib
+import shutil
+import sys
+import tempfile
+from typing import Any
+
+from chart_platforms import BACKUP, MAINTENANCE, SERVING
+from chart_rules import DEPLOY, INSECURE, NAME, SECURED, Object
+from rendering import Chart, same
+
+LOOKUP = "lookup (index . 1) (index . 2) (index . 0).Release.Namespace (index . 3)"
+FIXTURE_LOOKUP = 'dig (index . 2) (index . 3) dict ((index . 0).Files.Get "live.json" | fromJson)'
+READY: Object = {"status": {"conditions": [{"type": "Ready", "status": "True"}, {"type": "Other", "status": "False"}]}}
+NOT_READY: Object = {
+    "status": {"conditions": [{"type": "Ready", "status": "False"}, {"type": "Other", "status": "True"}]}
+}
+TERMINATING: Object = {**READY, "metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}
+UNSCHEDULED: Object = {"status": {"phase": "Pending"}}
+MISSING: Object = {}
+NEW_IMAGE = {"image": {"tag": "next"}}
+
+
+def upgrade_error(chart: Chart, stateful_set: Any, pods: list[Object], values: Object) -> str:
+    """Renders an upgrade with `lookup` reading these objects. Returns the error, or an empty string."""
+    with tempfile.TemporaryDirectory() as directory:
+        copy = pathlib.Path(shutil.copytree(chart.path, f"{directory}/chart"))
+        template = copy / "templates" / "_upgrade.tpl"
+        template.write_text(template.read_text(encoding="utf-8").replace(LOOKUP, FIXTURE_LOOKUP), encoding="utf-8")
+        live = {"StatefulSet": {NAME: stateful_set}, "Pod": {f"{NAME}-{n}": pod for n, pod in enumerate(pods, 1)}}
+        (copy / "live.json").write_text(json.dumps(live), encoding="utf-8")
+        try:
+            Chart(chart.binary, copy).render({**INSECURE, **values}, "--is-upgrade")
+        except ValueError as error:
+            return str(error)
+    return ""
+
+
+def check_guard(chart: Chart) -> None:
+    def installed(values: Object) -> Any:
+        return chart.render({**INSECURE, **values})["StatefulSet", NAME]
+
+    three = installed({})
+    # Charts 0.3 and 0.4 record no checksum.
+    released = {**three, "metadata": {"name": NAME}}
+    single = {"replicas": 1, "foundingReplicas": 1}
+    degraded = [NOT_READY, READY, READY]
+
+    rejected: list[tuple[Any, list[Object], Object]] = [
+        *((three, [pod, READY, READY], NEW_IMAGE) for pod in (NOT_READY, TERMINATING, UNSCHEDULED, MISSING)),
+        (released, degraded, {}),
+        (three, degraded, SECURED),
+        (three, degraded, {"settings": {"max_connections": 20000}}),
+        (three, degraded, {**NEW_IMAGE, "upgradeCheck": {"skipRevision": 7}}),
+    ]
+    for stateful_set, pods, values in rejected:
+        error = upgrade_error(chart, stateful_set, pods, values)
+        if f"not ready: {NAME}-1. " not in error or "--set upgradeCheck.skipRevision=1" not in error:
+            raise ValueError(f"upgrade to {values} with pods {pods} was not rejected: {error}")
+
+    accepted: dict[str, tuple[Any, list[Object], Object]] = {
+        "healthy": (three, [READY] * 3, NEW_IMAGE),
+        "healthy 0.4": (released, [READY] * 3, {}),
+        "growing": (three, [READY] * 3, {**NEW_IMAGE, "replicas": 5}),
+        "no StatefulSet": (MISSING, [], NEW_IMAGE),
+        "no ready pod": (three, [NOT_READY] * 3, NEW_IMAGE),
+        "single node": (installed(single), [READY], {**single, **NEW_IMAGE}),
+        "single node down": (installed(single), [NOT_READY], {**single, **NEW_IMAGE}),
+        "replacing a node": (three, degraded, {"replacements": {"1": {"nodeId": 101, "replaces": 1}}}),
+        "no restart": (three, degraded, {"replicas": 4, "backup": BACKUP}),
+        "skipped": (three, degraded, {**NEW_IMAGE, "upgradeCheck": {"skipRevision": 1}}),
+        "disabled": (three, degraded, {**NEW_IMAGE, "upgradeCheck": {"enabled": False}}),
+        "entering maintenance": (three, degraded, {"maintenance": True}),
+        "leaving maintenance": (installed({"maintenance": True}), degraded, {}),
+    }
+    for case, (stateful_set, pods, values) in accepted.items():
+        same(f"error of upgrade ({case})", upgrade_error(chart, stateful_set, pods, values), "")
+
+
+def check_hook(chart: Chart) -> None:
+    def hooks(values: Object) -> dict[str, tuple[str, int]]:
+        annotations = {kind: it["metadata"].get("annotations", {}) for (kind, _), it in chart.render(values).items()}
+        return {
+            kind: (found["helm.sh/hook"], int(found.get("helm.sh/hook-weight", 0)))
+            for kind, found in annotations.items()
+            if "helm.sh/hook" in found
+        }
+
+    hooked = {**INSECURE, "upgradeCheck": {"hook": True}}
+    account = dict.fromkeys(("ServiceAccount", "Role", "RoleBinding"), ("pre-upgrade", -1))
+    same("hooks", hooks(hooked), {**account, "Job": ("pre-upgrade", 0)})
+    same("hooks by default", hooks(INSECURE), {})
+    same("hooks in maintenance", hooks({**hooked, "maintenance": True}), {})
+    same("hooks when disabled", hooks({**INSECURE, "upgradeCheck": {"hook": True, "enabled": False}}), {})
+
+    resources = chart.render(hooked)
+    command = resources["Job", f"{NAME}-upgrade-check"]["spec"]["template"]["spec"]["containers"][0]["command"]
+    (selector,) = (word.removeprefix("--selector=") for word in command if word.startswith("--selector="))
+    # A selector that matches nothing would pass every upgrade.
+    labels = {f"{key}={value}" for key, value in resources["StatefulSet", NAME]["metadata"]["labels"].items()}
+    same("selector terms that the StatefulSet lacks", set(selector.split(",")) - labels, set())
+
+
+def check_immutable_fields(chart: Chart) -> None:
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "4Gi"}}}
+    released = {
+        "serviceName": f"{NAME}-peers",
+        "podManagementPolicy": "Parallel",
+        "selector": {"matchLabels": {"app.kubernetes.io/name": "rs-registry", "app.kubernetes.io/instance": "reg"}},
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
+    }
+    common = {"commonLabels": {"team": "platform"}, "commonAnnotations": {"owner": "ops"}}
+    for values in (INSECURE, {**SERVING, **common}, MAINTENANCE):
+        spec = chart.render(values)["StatefulSet", NAME]["spec"]
+        immutable = {key: value for key, value in spec.items() if key not in ("replicas", "ordinals", "template")}
+        same("immutable fields, as in charts 0.3 and 0.4", immutable, released)
+
+
+def main(helm: str) -> None:
+    chart = Chart(helm, DEPLOY / "helm" / "rs-registry")
+    check_guard(chart)
+    check_hook(chart)
+    check_immutable_fields(chart)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
