@@ -30,7 +30,8 @@ install_tools() {
         "${as_root[@]}" apt-get update -q
         "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends "${missing[@]}"
     fi
-    # Also makes rustup install the pinned toolchain, which concurrent steps must not both attempt.
+    # Installs the toolchain and components of rust-toolchain.toml. Needs no network if they are present.
+    ! command -v rustup >/dev/null || rustup toolchain install --no-self-update
     cargo fetch --locked
 }
 

@@ -23,7 +23,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
-      # rustup installs the version in rust-toolchain.toml.
+      # The setup action installs the version in rust-toolchain.toml.
       image: rust:1-bookworm
       # The suites trace processes and create namespaces, and orphaned processes must be reaped.
       options: --privileged --init
@@ -51,7 +51,7 @@ jobs:
           - { platform: darwin-arm64, runner: macos-15 }
           - { platform: darwin-amd64, runner: macos-15-intel }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 150
     env:
       CARGO_PROFILE: ${{ inputs.macos-profile || 'dev' }}
       CARGO_PROFILE_DIST_STRIP: symbols
@@ -62,8 +62,10 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - run: rustup toolchain install --no-self-update
       - run: cargo build --locked --profile "$CARGO_PROFILE" --bin rs-registry
       - run: /bin/bash tests/install/smoke.sh "$BINARY"
+      - run: cargo test --locked
       - if: inputs.macos-profile
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

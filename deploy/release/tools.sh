@@ -24,13 +24,20 @@ need_command() {
     command -v "$1" >/dev/null || [[ " ${missing_packages[*]} " == *" $2 "* ]] || missing_packages+=("$2")
 }
 
-# need_build_tools ARCHITECTURE...
-need_build_tools() {
-    local architecture cpu targets components
+# Installs the toolchain of rust-toolchain.toml if it is missing, which rustup will stop doing implicitly.
+install_toolchain() {
     if ! command -v rustup >/dev/null; then
         echo "rustup not found: install it from https://rustup.rs" >&2
         exit 1
     fi
+    # Before 1.28, the first command installs it, and the second one requires a toolchain name.
+    RUSTUP_AUTO_INSTALL=0 rustup show active-toolchain >/dev/null 2>&1 || rustup toolchain install --no-self-update >&2
+}
+
+# need_build_tools ARCHITECTURE...
+need_build_tools() {
+    local architecture cpu targets components
+    install_toolchain
     targets=$(rustup target list --installed)
     components=$(rustup component list --installed)
     # jemalloc and ring contain C code.

@@ -1,5 +1,5 @@
 name: Set up the Debian container
-description: Provides newer versions of Go and Node.js than Debian has. The scripts install everything else.
+description: Provides the pinned Rust, and newer Go and Node.js than Debian has. The scripts install everything else.
 runs:
   using: composite
   steps:
@@ -8,6 +8,9 @@ runs:
       shell: bash
     # The image has no package lists.
     - run: apt-get update -q
+      shell: bash
+    # The version in rust-toolchain.toml.
+    - run: rustup toolchain install --no-self-update
       shell: bash
     - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
       with:
