@@ -7,6 +7,9 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 if [ $# -eq 0 ]; then
+    # First, so that a missing license text is reported before the long build.
+    LICENSES_DIR='' deploy/release/licenses.sh target/licenses
+    export LICENSES_DIR=$PWD/target/licenses
     deploy/build.sh
     set -- "${CARGO_TARGET_DIR:-target}/$(uname -m)-unknown-linux-musl/dist/rs-registry"
 fi

@@ -34,11 +34,15 @@ fi
 
 if [ "${#linux[@]}" -gt 0 ]; then
     need_test_tools "${linux[@]%%=*}"
-    require_tools
 else
     need_build_tools amd64 arm64
     need_test_tools amd64 arm64
-    require_tools
+fi
+require_tools
+# First, so that a missing license text is reported before the long build.
+LICENSES_DIR='' deploy/release/licenses.sh target/licenses
+export LICENSES_DIR=$PWD/target/licenses
+if [ "${#linux[@]}" -eq 0 ]; then
     deploy/build.sh amd64 arm64
     built=${CARGO_TARGET_DIR:-target}
     linux=("amd64=$built/x86_64-unknown-linux-musl/dist/rs-registry" "arm64=$built/aarch64-unknown-linux-musl/dist/rs-registry")
@@ -61,6 +65,7 @@ fi
 # The same commit makes the same files.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH
+umask 022
 # pack DIRECTORY NAME: writes DIRECTORY/NAME to standard output.
 pack() {
     tar --create --directory "$1" --sort name --mtime "@$SOURCE_DATE_EPOCH" --numeric-owner --owner 0 --group 0 "$2" | gzip -n

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# files.sh PROGRAM DIRECTORY [SAME]: puts a program with its unit, user, man pages and completions into a new directory, as
-# they belong below /usr or /usr/local. If PROGRAM is for another processor, SAME is the one for this machine.
+# files.sh PROGRAM DIRECTORY [SAME]: puts a program with its unit, user, licenses, man pages and completions into a new
+# directory, as they belong below /usr or /usr/local. If PROGRAM is for another processor, SAME is the one for this machine.
 set -euo pipefail
 
 program=$(realpath "$1")
@@ -14,7 +14,7 @@ install -D -m 755 "$program" "$directory/bin/rs-registry"
 install -D -m 644 deploy/systemd/rs-registry.service "$directory/lib/systemd/system/rs-registry.service"
 install -D -m 644 deploy/systemd/sysusers.conf "$directory/lib/sysusers.d/rs-registry.conf"
 install -D -m 644 deploy/systemd/node.toml "$share/doc/rs-registry/examples/node.toml"
-install -D -m 644 LICENSE "$share/doc/rs-registry/copyright"
+deploy/release/licenses.sh "$share/doc/rs-registry"
 "$same" man "$share/man/man1"
 gzip -9n "$share"/man/man1/*.1
 mkdir -p "$share/bash-completion/completions" "$share/zsh/site-functions" "$share/fish/vendor_completions.d"
