@@ -9,5 +9,6 @@ mod dns;
 mod identity;
 mod linearizability;
 mod migration;
+mod openapi;
 mod rolling;
 mod xds;

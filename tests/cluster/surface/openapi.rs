@@ -1,11 +1,13 @@
 //! Validates the responses of a running cluster against the OpenAPI document that it serves.
 
+mod requests;
+
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Document, Request};
+use rs_registry_testkit::{Cluster, Document, Request, Response};
 use serde_json::{Value, json};
 
 use super::ROOT;
@@ -35,6 +37,10 @@ struct Validator {
 }
 
 impl Validator {
+    fn new(addr: SocketAddr) -> Self {
+        Self { addr, document: serde_json::from_str(&committed_document()).unwrap() }
+    }
+
     fn validate(&self, schema: &Value, body: &Value) -> Result<(), String> {
         assert!(schema.is_object(), "no schema for {body}");
         let mut root = json!({"components": self.document["components"], "oneOf": [schema]});
@@ -46,19 +52,33 @@ impl Validator {
         schemas.validate(body, index).map_err(|error| format!("{error:#}\n{body}"))
     }
 
-    /// Sends a request to `route`, and checks its status and each line of its body.
+    /// Sends a request to `route`, and checks its status and its body.
     fn check(&self, route: &str, request: Request, status: u16) -> Value {
-        let method = request.method().to_lowercase();
+        let method = request.method().to_owned();
         let response = request.accept_json().expect(self.addr);
         assert_eq!(response.status, status, "{route}: {}", response.text());
-        let documented = &self.document["paths"][route][method]["responses"][status.to_string()];
-        assert!(documented.is_object(), "{route} does not document {status}");
+        self.check_response(&method, route, &response)
+    }
+
+    /// Checks that the status, the media type and the body are documented. Returns the last JSON value of the body,
+    /// or null if it has no schema.
+    fn check_response(&self, method: &str, route: &str, response: &Response) -> Value {
+        let name = format!("{method} {route}: {}", response.status);
+        let responses = &self.document["paths"][route][method.to_lowercase()]["responses"];
+        let documented = &responses[response.status.to_string()];
+        assert!(documented.is_object(), "{name} is not documented");
+        let Some(media_type) = response.media_type() else {
+            let expects_json = documented["content"]["application/json"]["schema"].is_object();
+            assert!(!expects_json, "{name} is empty, but generated clients parse it as JSON");
+            return Value::Null;
+        };
+        let media = &documented["content"][&media_type];
+        assert!(media.is_object(), "{name} is not documented as {media_type}");
         let mut body = Value::Null;
-        if let Some(media_type) = response.media_type() {
-            for line in response.text().lines() {
-                body = serde_json::from_str(line).unwrap();
-                let schema = &documented["content"][&media_type]["schema"];
-                self.validate(schema, &body).unwrap_or_else(|error| panic!("{route}: {error}"));
+        if media_type.ends_with("json") && media["schema"].is_object() {
+            for value in serde_json::Deserializer::from_str(&response.text()).into_iter() {
+                body = value.unwrap_or_else(|error| panic!("{name}: {error}"));
+                self.validate(&media["schema"], &body).unwrap_or_else(|error| panic!("{name}: {error}"));
             }
         }
         body
@@ -79,6 +99,10 @@ impl Validator {
     }
 }
 
+fn committed_document() -> String {
+    fs::read_to_string(format!("{ROOT}/crates/api/openapi.json")).unwrap()
+}
+
 fn component(name: &str) -> Value {
     json!({"$ref": format!("#/components/schemas/{name}")})
 }
@@ -87,8 +111,7 @@ fn component(name: &str) -> Value {
 fn responses_match_the_openapi_document() {
     let cluster = Cluster::start(3);
     let addr = cluster.addrs()[0];
-    let committed = fs::read_to_string(format!("{ROOT}/crates/api/openapi.json")).unwrap();
-    let validator = Validator { addr, document: serde_json::from_str(&committed).unwrap() };
+    let validator = Validator::new(addr);
     let post = |path: &str, body: Value, status| {
         validator.check(path, Request::post(path).json(body.to_string()), status)
     };
@@ -102,6 +125,12 @@ fn responses_match_the_openapi_document() {
     let drain =
         json!({"instances": [{"app": "ORDERS", "id": "b"}, {"app": "ORDERS", "id": "x"}], "timeout": "0s"});
     assert_eq!(post("/api/drains", drain, 200)["state"], "timed_out");
+    let set_status = |query: &str, status| {
+        let request = Request::put(&format!("/eureka/apps/ORDERS/b/status?value=OUT_OF_SERVICE{query}"));
+        validator.check("/eureka/apps/{app}/{id}/status", request, status)
+    };
+    assert_eq!(set_status("&wait=readers&timeout=0s", 504)["state"], "timed_out");
+    set_status("", 200);
     post("/api/alerts/acknowledge", json!({"key": "application BILLING", "who": "Ann"}), 204);
     post(
         "/api/alerts/silence",
@@ -111,12 +140,19 @@ fn responses_match_the_openapi_document() {
     post("/api/alerts/unsilence", json!({"key": "unknown"}), 404);
     post("/api/cluster/members", json!({"node_id": 4, "peer_addr": "no port"}), 400);
 
+    let stale = json!({"appName": "ORDERS", "id": "b", "action": "Heartbeat", "lastDirtyTimestamp": 1});
+    let results = post("/eureka/peerreplication/batch", json!({"replicationList": [stale]}), 200);
+    assert_eq!(results["responseList"][0]["responseEntity"]["instanceId"], "b");
+
     // Every GET route that documents a JSON schema.
     let mut checked = 0;
     for (route, operations) in validator.document["paths"].as_object().unwrap() {
         if operations["get"]["responses"]["200"]["content"]["application/json"]["schema"].is_object() {
             let path = route.replace("{app}", "ORDERS").replace("{id}", "b").replace("{name}", "orders");
-            validator.check(route, Request::get(&path), 200);
+            for format in ["full", "compact"] {
+                let body = validator.check(route, Request::get(&path).header("X-Eureka-Accept", format), 200);
+                assert!(!body.is_null(), "{route} did not respond with JSON");
+            }
             checked += 1;
         }
     }
@@ -136,7 +172,7 @@ fn responses_match_the_openapi_document() {
         assert!(validator.validate(&component("ClusterStatus"), &status).is_err());
     }
     assert!(
-        Request::get("/api/openapi.json").expect(addr).text() == committed,
+        Request::get("/api/openapi.json").expect(addr).text() == committed_document(),
         "the node serves another document"
     );
 }
