@@ -14,7 +14,7 @@
 //! touch neither the log nor the disk. For a linearizable read, the node first fetches the commit index from
 //! the leader.
 //!
-//! See `docs/architecture.md` for each module's purpose and the allowed dependencies between modules.
+//! See `docs/architecture.md` for the allowed dependencies between modules.
 //!
 //! The Rust items of this crate are internal and may change in any release.
 
