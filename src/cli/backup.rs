@@ -2,7 +2,8 @@
 //! from it.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Cursor, IsTerminal, Seek, Write};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -10,12 +11,15 @@ use anyhow::{Context, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use rs_registry_support::dir_lock::sync_dir;
+use rs_registry_support::input::escape_unprintable;
 use rs_registry_tools::cli::admin_client::MAX_BACKUP_BYTES;
 use rs_registry_tools::cli::cluster::node_id;
+use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use super::nodes::NodesArgs;
-use super::print;
+use super::output::OutputArgs;
+use super::print_to_stderr;
 use crate::config::{InitialCluster, check_cluster_name};
 use crate::node::{self, RestoreTarget};
 use crate::storage::{Backup, read_backup};
@@ -30,7 +34,9 @@ pub(crate) struct BackupArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// Output file; created only once the backup is complete
+    /// Output file, created only once the backup is complete; - writes to stdout
+    ///
+    /// With -, the backup is verified in memory before any of it is written, and the summary goes to stderr.
     #[arg(long, value_name = "FILE", required = true)]
     out: Option<PathBuf>,
 
@@ -42,11 +48,14 @@ pub(crate) struct BackupArgs {
     #[arg(long, value_enum, default_value = "linearizable")]
     consistency: Consistency,
 
+    #[command(flatten)]
+    output: OutputArgs,
+
     #[command(subcommand)]
     subcommand: Option<BackupCommand>,
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Consistency {
     Linearizable,
     Local,
@@ -64,10 +73,17 @@ enum BackupCommand {
 /// The end of the year 9999, the latest time that an HTTP date can represent.
 const MAX_TIMESTAMP_MS: u64 = 253_402_300_799_999;
 
+/// The file name that selects stdout.
+const STDIO: &str = "-";
+
 /// Takes or verifies a backup.
 pub(crate) fn run(args: BackupArgs) -> anyhow::Result<()> {
     match (&args.subcommand, &args.out) {
-        (Some(BackupCommand::Verify { file }), _) => print(&summarize(file, &read(file)?)),
+        (Some(BackupCommand::Verify { file }), _) => {
+            let backup = read(file)?;
+            args.output.print(&summarize(file, &backup), &summary_json(file, &backup))
+        }
+        (None, Some(out)) if out.as_os_str() == STDIO => write_to_stdout(&args),
         (None, Some(out)) => take_backup(&args, out),
         (None, None) => bail!("--out FILE is required"),
     }
@@ -101,16 +117,10 @@ fn take_backup(args: &BackupArgs, out: &Path) -> anyhow::Result<()> {
     // Temporary files are readable only by their owner.
     let temp_file = NamedTempFile::with_prefix_in(".backup-", dir)
         .with_context(|| format!("cannot write to {}", dir.display()))?;
-    let client = args.nodes.client()?;
-    let runtime = rs_registry_tools::cli::runtime()?;
-    let bar = bar();
-    let path = match args.consistency {
-        Consistency::Linearizable => "/api/backup",
-        Consistency::Local => "/api/backup?consistency=local",
-    };
-    let download = client.download(path, temp_file.as_file(), |bytes| bar.set_position(bytes));
-    let from = runtime.block_on(download)?;
-    bar.finish_and_clear();
+    let (_, from) = download(args, || {
+        let mut file = temp_file.as_file();
+        file.rewind().and_then(|()| file.set_len(0)).map(|()| file)
+    })?;
     temp_file.as_file().sync_all().with_context(|| format!("cannot write to {}", dir.display()))?;
     let backup = read_backup(temp_file.as_file()).with_context(|| format!("the backup from {from}"))?;
     let persisted = if args.force { temp_file.persist(out) } else { temp_file.persist_noclobber(out) };
@@ -119,13 +129,69 @@ fn take_backup(args: &BackupArgs, out: &Path) -> anyhow::Result<()> {
         _ => anyhow::Error::new(error.error).context(format!("cannot write {}", out.display())),
     })?;
     sync_dir(dir).with_context(|| format!("cannot write to {}", dir.display()))?;
-    let caveat = match args.consistency {
-        Consistency::Linearizable => String::new(),
-        Consistency::Local => format!(
-            "contains only the local state of {from}; the cluster may have acknowledged more writes\n"
-        ),
+    let (text, json) = describe_download(args, out, &backup, &from);
+    args.output.print(&text, &json)
+}
+
+/// Buffers the backup in memory. That needs no writable directory, allows a retry on another node, and keeps a
+/// partial or corrupt backup from reaching a pipeline that ignores this command's exit code.
+fn write_to_stdout(args: &BackupArgs) -> anyhow::Result<()> {
+    if io::stdout().is_terminal() {
+        bail!(
+            "cannot write a binary backup to a terminal; redirect stdout, or pass --out FILE. With kubectl exec or docker, omit -t"
+        );
+    }
+    let (bytes, from) = download(args, || Ok(Vec::new()))?;
+    let backup = read_backup(Cursor::new(&bytes)).with_context(|| format!("the backup from {from}"))?;
+    // Unlike for other output, a closed pipe is an error.
+    write_durably(io::stdout(), &bytes).context("cannot write the whole backup to standard output")?;
+    let (text, json) = describe_download(args, Path::new(STDIO), &backup, &from);
+    if args.output.is_json() {
+        // The backup is complete, even if its summary cannot be written.
+        let _ = writeln!(io::stderr(), "{}", escape_unprintable(&json.to_string()));
+    } else {
+        text.lines().for_each(print_to_stderr);
+    }
+    Ok(())
+}
+
+fn write_durably(out: impl AsFd, bytes: &[u8]) -> io::Result<()> {
+    let mut file = File::from(out.as_fd().try_clone_to_owned()?);
+    file.write_all(bytes)?;
+    // Some file systems report a full disk only when the data is synced.
+    if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }
+}
+
+/// Returns the writer that received the backup, and the HOST:PORT of the node that sent it.
+fn download<W: Write>(
+    args: &BackupArgs,
+    empty_writer: impl FnMut() -> io::Result<W>,
+) -> anyhow::Result<(W, String)> {
+    let client = args.nodes.client()?;
+    let runtime = rs_registry_tools::cli::runtime()?;
+    let bar = bar();
+    let path = match args.consistency {
+        Consistency::Linearizable => "/api/backup",
+        Consistency::Local => "/api/backup?consistency=local",
     };
-    print(&format!("{}{caveat}", summarize(out, &backup)))
+    let downloaded =
+        runtime.block_on(client.download(path, empty_writer, |bytes| bar.set_position(bytes)))?;
+    bar.finish_and_clear();
+    Ok(downloaded)
+}
+
+/// The summary of a new backup, as text and as JSON.
+fn describe_download(args: &BackupArgs, out: &Path, backup: &Backup, from: &str) -> (String, Value) {
+    let is_local = args.consistency == Consistency::Local;
+    let mut text = summarize(out, backup);
+    if is_local {
+        text += &format!(
+            "contains only the local state of {from}; the cluster may have acknowledged more writes\n"
+        );
+    }
+    let mut json = summary_json(out, backup);
+    json["consistency"] = json!(if is_local { "local" } else { "linearizable" });
+    (text, json)
 }
 
 fn bar() -> ProgressBar {
@@ -152,6 +218,23 @@ fn summarize(file: &Path, backup: &Backup) -> String {
         head.node_id,
         head.program_version,
     )
+}
+
+fn summary_json(file: &Path, backup: &Backup) -> Value {
+    let Backup { metadata: head, header, bytes, sha256, .. } = backup;
+    let applied = header.applied.unwrap_or_default();
+    json!({
+        "file": file.to_string_lossy(),
+        "cluster": head.cluster,
+        "log_index": applied.index,
+        "term": applied.term,
+        "instances": header.registrations,
+        "bytes": bytes,
+        "taken_ms": head.taken_ms,
+        "node_id": head.node_id,
+        "version": head.program_version,
+        "sha256": sha256,
+    })
 }
 
 /// Formats a backup's timestamp, clamped because the node's clock may have been arbitrarily wrong.
@@ -194,6 +277,9 @@ pub(crate) struct RestoreArgs {
     /// Reuse the old cluster's name; no node of the old cluster may ever run again
     #[arg(long)]
     same_name: bool,
+
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// On failure, the data directory is either unchanged, or left in a state that `serve` rejects and the next
@@ -215,7 +301,15 @@ pub(crate) fn restore(args: RestoreArgs) -> anyhow::Result<()> {
     let members = args.initial_cluster.iter().map(|(id, addr)| (*id, addr.to_string())).collect();
     let target = RestoreTarget { data_dir: args.data_dir, node_id: args.node_id, cluster_name, members };
     let start_log_id = rs_registry_tools::cli::runtime()?.block_on(node::restore(&target, &backup))?;
-    print(&format!(
+    let json = json!({
+        "data_dir": target.data_dir.to_string_lossy(),
+        "node_id": target.node_id,
+        "cluster": target.cluster_name,
+        "members": target.members,
+        "log_index": start_log_id.index,
+        "backup": summary_json(&args.file, &backup),
+    });
+    let text = format!(
         "{}: restored node {} of cluster {:?} ({} voters, {} instances) at log index {}\n\
          from {}, sha256 {}\n\
          restore the other nodes in {} from the same file, then start all nodes with rs-registry serve --cluster-name {}\n",
@@ -229,7 +323,8 @@ pub(crate) fn restore(args: RestoreArgs) -> anyhow::Result<()> {
         backup.sha256,
         args.initial_cluster,
         target.cluster_name,
-    ))
+    );
+    args.output.print(&text, &json)
 }
 
 fn resolve_cluster_name(args: &RestoreArgs, backup: &Backup) -> anyhow::Result<String> {

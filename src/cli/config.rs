@@ -9,8 +9,10 @@ use clap::{Args, Subcommand};
 use rs_registry_api::cluster::voter_count_warning;
 use rs_registry_support::logging::{self, LogFormat};
 use rs_registry_tools::cli::from_eureka::{self, FromEurekaArgs};
+use serde_json::json;
 
-use super::{cli_env_vars, one_line, print, print_to_stderr};
+use super::output::OutputArgs;
+use super::{cli_env_vars, one_line, print_to_stderr};
 use crate::config::{BasePath, Config, ConfigFlags, EffectiveSetting, env_var_warnings, process_env_vars};
 use crate::node;
 
@@ -42,6 +44,9 @@ struct CheckArgs {
     settings_only: bool,
 
     #[command(flatten)]
+    output: OutputArgs,
+
+    #[command(flatten)]
     settings: ConfigFlags,
 }
 
@@ -52,29 +57,67 @@ pub(crate) fn run(args: ConfigArgs) -> anyhow::Result<()> {
     }
 }
 
+/// What a check has found so far. Text output reports each item immediately, and JSON output at the end.
+#[derive(Default)]
+struct CheckReport {
+    settings: Vec<EffectiveSetting>,
+    warnings: Vec<String>,
+    /// Set only if there are several; otherwise the command's error is the only one.
+    errors: Vec<String>,
+    are_ports_checked: bool,
+}
+
+impl CheckReport {
+    fn warn(&mut self, warning: String) {
+        print_to_stderr(&format!("warning: {warning}"));
+        self.warnings.push(warning);
+    }
+}
+
 fn check(args: &CheckArgs) -> anyhow::Result<()> {
+    let mut report = CheckReport::default();
+    let outcome = run_checks(args, &mut report);
+    if let (Err(error), true) = (&outcome, report.errors.is_empty()) {
+        report.errors.push(one_line(error));
+    }
+    let settings =
+        report.settings.iter().map(|it| json!({"key": it.key, "value": it.value, "source": it.origin}));
+    args.output.print_if_json(&json!({
+        "valid": outcome.is_ok(),
+        "errors": report.errors,
+        "warnings": report.warnings,
+        "ports_checked": report.are_ports_checked,
+        "settings": settings.collect::<Vec<_>>(),
+    }))?;
+    outcome
+}
+
+fn run_checks(args: &CheckArgs, report: &mut CheckReport) -> anyhow::Result<()> {
     let variables = process_env_vars()?;
     let file = args.config.as_deref();
-    let explained = Config::explain(&args.settings, file, variables.clone())?;
-    print(&table(&explained))?;
-    env_var_warnings(&variables, &cli_env_vars()).iter().for_each(|remark| print_to_stderr(remark));
+    report.settings = Config::explain(&args.settings, file, variables.clone())?;
+    args.output.print_if_text(&table(&report.settings))?;
+    report.warnings = env_var_warnings(&variables, &cli_env_vars());
+    report.warnings.iter().for_each(|remark| print_to_stderr(remark));
     let config = Config::load(&args.settings, file, variables)?;
-    check_placeholders(&explained)?;
+    check_placeholders(&report.settings)?;
     if let Some(warning) = node::peer_reachability_warning(&config) {
-        print_to_stderr(&format!("warning: {warning}"));
+        report.warn(warning);
     }
     // A joining node takes its membership from the cluster.
     if let Some(warning) =
         voter_count_warning(config.initial_cluster.len()).filter(|_| !config.joins_existing_cluster())
     {
-        print_to_stderr(&format!("warning: initial_cluster has two nodes, and {warning}"));
+        report.warn(format!("initial_cluster has two nodes, and {warning}"));
     }
     if args.settings_only {
         config.check_listeners(local_peer_listener(&config))?;
-        return print("\nthe settings are valid; files, directories and ports were not checked\n");
+        return args
+            .output
+            .print_if_text("\nthe settings are valid; files, directories and ports were not checked\n");
     }
-    check_machine(&config)?;
-    print("\na node can start with these settings\n")
+    check_machine(&config, args.output, report)?;
+    args.output.print_if_text("\na node can start with these settings\n")
 }
 
 /// `serve` accepts these hosts, because a running cluster may still have one in its `initial_cluster`.
@@ -96,17 +139,20 @@ fn local_peer_listener(config: &Config) -> Option<SocketAddr> {
 }
 
 /// Checks the files, directories and ports that the configuration requires on this machine.
-fn check_machine(config: &Config) -> anyhow::Result<()> {
+fn check_machine(config: &Config, output: OutputArgs, report: &mut CheckReport) -> anyhow::Result<()> {
     logging::init(LogFormat::Human, &config.log_filter)?;
     let mut preflight = rs_registry_tools::cli::runtime()?.block_on(node::preflight(config));
+    report.are_ports_checked = !preflight.is_running;
     if preflight.is_running {
-        print("\na node is running with this data directory, so the ports were not checked\n")?;
+        output
+            .print_if_text("\na node is running with this data directory, so the ports were not checked\n")?;
     }
     match preflight.problems.len() {
         0 => Ok(()),
         1 => Err(preflight.problems.remove(0)),
         many => {
-            preflight.problems.iter().for_each(|problem| print_to_stderr(&one_line(problem)));
+            report.errors = preflight.problems.iter().map(one_line).collect();
+            report.errors.iter().for_each(|error| print_to_stderr(error));
             bail!("configuration check failed with {many} errors")
         }
     }
@@ -115,15 +161,9 @@ fn check_machine(config: &Config) -> anyhow::Result<()> {
 fn table(explained: &[EffectiveSetting]) -> String {
     let cells = explained.iter().map(|setting| {
         let value = setting.value.as_deref().unwrap_or("-");
-        (setting.key.as_str(), value, setting.origin.as_deref().unwrap_or("not set"))
+        [setting.key.as_str(), value, setting.origin.as_deref().unwrap_or("not set")].map(str::to_owned)
     });
-    let cells: Vec<(&str, &str, &str)> = cells.collect();
-    let key_width = cells.iter().map(|(key, _, _)| key.len()).max().unwrap_or(0);
-    let value_width = cells.iter().map(|(_, value, _)| value.chars().count()).max().unwrap_or(0);
-    let lines = cells
-        .iter()
-        .map(|(key, value, origin)| format!("{key:key_width$}  {value:value_width$}  {origin}\n"));
-    lines.collect()
+    super::table(&cells.collect::<Vec<_>>(), "")
 }
 
 #[cfg(test)]

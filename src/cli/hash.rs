@@ -7,8 +7,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use rs_registry_support::input;
+use serde_json::json;
 
-use super::{print, print_to_stderr};
+use super::output::OutputArgs;
+use super::print_to_stderr;
 use crate::auth;
 
 /// Hash a password or token for the auth file (--auth-file)
@@ -35,6 +37,9 @@ pub(crate) struct HashArgs {
     /// Write the generated token to this new file, for gRPC clients to read
     #[arg(long, value_name = "FILE", requires = "grpc_token")]
     write: Option<PathBuf>,
+
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// Longer input most likely comes from the wrong file.
@@ -44,7 +49,7 @@ const MIN_RECOMMENDED_SECRET_BYTES: usize = 8;
 
 pub(crate) fn run(args: HashArgs) -> anyhow::Result<()> {
     if let (Some(name), Some(file)) = (&args.grpc_token, &args.write) {
-        return generate_grpc_token(name, file);
+        return generate_grpc_token(name, file, args.output);
     }
     let secret = match (&args.file, &args.env) {
         (Some(file), _) => {
@@ -73,10 +78,10 @@ pub(crate) fn run(args: HashArgs) -> anyhow::Result<()> {
              replace it when you can update the clients"
         ));
     }
-    print(&format!("{hash}\n"))
+    args.output.print(&format!("{hash}\n"), &json!({"hash": hash}))
 }
 
-fn generate_grpc_token(name: &str, file: &Path) -> anyhow::Result<()> {
+fn generate_grpc_token(name: &str, file: &Path, output: OutputArgs) -> anyhow::Result<()> {
     auth::check_token_name(name)?;
     let token = auth::GrpcToken::new(name)?;
     let hash = auth::hash(token.secret.as_bytes())?;
@@ -87,7 +92,8 @@ fn generate_grpc_token(name: &str, file: &Path) -> anyhow::Result<()> {
         "wrote the token to {}; add this to the auth file (--auth-file):",
         file.display()
     ));
-    print(&format!("[[token]]\nname = \"{name}\"\ntoken_hash = \"{hash}\"\nrole = \"read\"\n"))
+    let json = json!({"name": name, "token_hash": hash, "role": "read"});
+    output.print(&format!("[[token]]\nname = \"{name}\"\ntoken_hash = \"{hash}\"\nrole = \"read\"\n"), &json)
 }
 
 fn read(from: impl Read) -> anyhow::Result<Vec<u8>> {

@@ -87,7 +87,7 @@ fn examples(examples: &[Example]) -> Roff {
 /// A description and a command line.
 pub(crate) type Example = (&'static str, &'static str);
 
-const EXAMPLES: [(&str, &[Example]); 40] = [
+const EXAMPLES: [(&str, &[Example]); 41] = [
     (
         "",
         &[
@@ -140,6 +140,7 @@ const EXAMPLES: [(&str, &[Example]); 40] = [
         &[("add node 4, which was started with --join", "rs-registry cluster add-learner 4=node4:9761")],
     ),
     ("alert", &[("acknowledge an outage", "rs-registry alert ack ORDERS")]),
+    ("alert list", &[("fail if an alert needs attention", "rs-registry alert list --exit-code")]),
     ("alert ack", &[("acknowledge a zone outage", "rs-registry alert ack \"zone_lost Zone eu-1a\"")]),
     ("alert unack", &[("withdraw an acknowledgment", "rs-registry alert unack ORDERS")]),
     (
@@ -161,11 +162,14 @@ const EXAMPLES: [(&str, &[Example]); 40] = [
             ("transfer leadership to node 2", "rs-registry cluster transfer-leader 2"),
         ],
     ),
+    ("cluster wait-healthy", &[("wait up to two minutes", "rs-registry cluster wait-healthy --timeout 2m")]),
     (
-        "cluster wait-healthy",
-        &[("wait up to two minutes", "rs-registry cluster wait-healthy --timeout-secs 120")],
+        "backup",
+        &[
+            ("take a backup", "rs-registry backup --out registry.backup --urls http://node1:8761"),
+            ("write a backup to stdout", "rs-registry backup --out - > registry.backup"),
+        ],
     ),
-    ("backup", &[("take a backup", "rs-registry backup --out registry.backup --urls http://node1:8761")]),
     ("backup verify", &[("verify a backup", "rs-registry backup verify registry.backup")]),
     (
         "restore",
@@ -219,7 +223,8 @@ const EXAMPLES: [(&str, &[Example]); 40] = [
         "get",
         &[
             ("list the instances of ORDERS", "rs-registry get ORDERS"),
-            ("show one instance as Eureka JSON", "rs-registry get ORDERS orders-1 --json"),
+            ("show one instance as Eureka JSON", "rs-registry get ORDERS orders-1 -o json"),
+            ("list the nodes of the cluster", "rs-registry get nodes"),
             ("fail if an alert needs attention", "rs-registry get alerts --exit-code"),
             ("list recent changes and who made them", "rs-registry get changes"),
         ],
@@ -239,6 +244,10 @@ const EXAMPLES: [(&str, &[Example]); 40] = [
         "drain",
         &[
             ("drain orders-1 before stopping it", "rs-registry drain ORDERS orders-1"),
+            (
+                "list the instances that a drain would affect",
+                "rs-registry drain --match zone=eu-1a --dry-run",
+            ),
             ("drain a zone before shutting it down", "rs-registry drain --match zone=eu-1a --timeout 5m"),
         ],
     ),

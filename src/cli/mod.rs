@@ -2,6 +2,8 @@
 
 mod backup;
 mod config;
+#[cfg(test)]
+mod conventions;
 mod hash;
 mod manual;
 mod recover;
@@ -21,10 +23,11 @@ use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::input::PathParser;
 use rs_registry_support::logging::{self, FlushGuard, print_to_stderr};
 use rs_registry_tools::cli::{
-    alerts, bench, cluster, dev, drain, health, import, instances, nodes, one_line, print, run, whoami,
+    alerts, bench, cluster, dev, drain, health, import, instances, nodes, one_line, output, print, run,
+    table, whoami,
 };
 
-use self::cluster::ClusterCommandOutcome;
+use self::cluster::{ClusterCommandOutcome, EXIT_NO_LEADER};
 
 /// The binary's version and the [storage formats](StorageFormats) it reads, which determine upgrade paths.
 static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
@@ -71,9 +74,6 @@ impl CliCommand {
     }
 }
 
-/// The exit code of `cluster status --exit-code` if there is no leader.
-const EXIT_NO_LEADER: u8 = 3;
-
 /// Parses the process's arguments and runs the subcommand. Exits with 0 on success, 1 on failure and 2 on a
 /// usage error; `run` exits with its command's code. See `docs/cli.md` for the full list.
 pub fn run() -> ExitCode {
@@ -118,7 +118,10 @@ pub fn run_with(argv: impl IntoIterator<Item = OsString>, formats: StorageFormat
             Ok(code) => return ExitCode::from(code),
             Err(error) => Err(error),
         },
-        CliCommand::Alert(args) => alerts::run(args),
+        CliCommand::Alert(args) => match alerts::run(args) {
+            Ok(code) => return ExitCode::from(code),
+            Err(error) => Err(error),
+        },
         CliCommand::PutStatus(args) => instances::put_status(args),
         CliCommand::Delete(args) => instances::delete(args),
         CliCommand::Drain(args) => drain::run(args),

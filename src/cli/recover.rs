@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use anyhow::{anyhow, bail};
 use clap::Args;
 use rs_registry_core::cluster::StorageFormatRange;
+use serde_json::{Value, json};
 
-use super::print;
+use super::output::OutputArgs;
 use crate::config::InitialCluster;
 use crate::node::{RecoveryPlan, StoppedNode};
 use crate::raft::{AddressChange, NodeId};
@@ -32,6 +33,9 @@ pub(crate) struct RecoverArgs {
     /// Apply the change instead of previewing it
     #[arg(long)]
     yes: bool,
+
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// Prints the recovery plan, and applies it if `--yes` is set.
@@ -45,11 +49,16 @@ async fn recover(args: RecoverArgs) -> anyhow::Result<()> {
     let node_id = node.marker.node_id;
     let recovery = RecoveryPlan::plan(node_id, &node.on_disk, &members)
         .map_err(|reason| anyhow!("--members: {reason}"))?;
-    print(&format!("{}\n{}", describe_node(&node), describe_plan(&node, &recovery)))?;
+    args.output.print_if_text(&format!("{}\n{}", describe_node(&node), describe_plan(&node, &recovery)))?;
+    let plan = plan_json(&node, &recovery);
     if !args.yes {
+        args.output.print_if_json(&json!({"applied": false, "plan": plan}))?;
         bail!("nothing was changed; run it again with --yes to make this change");
     }
     let copy = node.recover(&recovery).await?;
+    let next_steps = next_steps(node_id, &recovery, &args.members);
+    let old_data_dir = copy.as_ref().map(|copy| copy.to_string_lossy());
+    let json = json!({"applied": true, "plan": plan, "old_data_dir": old_data_dir, "next_steps": next_steps});
     let backup_notice = copy.map_or_else(String::new, |copy| {
         format!(
             "The old data is kept in {}. To roll back, start the node with that as its data_dir. Remove it once the \
@@ -57,7 +66,24 @@ async fn recover(args: RecoverArgs) -> anyhow::Result<()> {
             copy.display()
         )
     });
-    print(&format!("\nDone. {backup_notice}{}\n", next_steps(node_id, &recovery, &args.members)))
+    args.output.print(&format!("\nDone. {backup_notice}{next_steps}\n"), &json)
+}
+
+fn plan_json(node: &StoppedNode, recovery: &RecoveryPlan) -> Value {
+    let kind = match recovery {
+        RecoveryPlan::SingleMember { .. } => "single_member",
+        RecoveryPlan::ChangeAddresses(_) => "change_addresses",
+    };
+    json!({
+        "kind": kind,
+        "description": describe_plan(node, recovery).trim_end(),
+        "node_id": node.marker.node_id,
+        "cluster": node.marker.cluster_id,
+        "last_log_term": node.on_disk.term,
+        "last_log_index": node.on_disk.index,
+        "members": node.on_disk.members,
+        "voters": node.on_disk.voters,
+    })
 }
 
 fn describe_node(node: &StoppedNode) -> String {

@@ -137,7 +137,7 @@ const OPTION_SUGGESTIONS: [Suggestion; 4] = [
         ],
         "urls",
     ),
-    (&["output", "format"], "json"),
+    (&["format", "write-out"], "output"),
     (&["token", "auth", "bearer"], "token-file"),
     (&["user", "username", "password", "pass"], "password-file"),
 ];
@@ -148,6 +148,7 @@ pub(crate) fn with_suggestion(mut error: Error, args: &[String], cli: &Command) 
     let (kind, suggested) = match error.kind() {
         ErrorKind::InvalidSubcommand => (ContextKind::InvalidSubcommand, ContextKind::SuggestedSubcommand),
         ErrorKind::UnknownArgument => (ContextKind::InvalidArg, ContextKind::SuggestedArg),
+        ErrorKind::InvalidValue => return with_backup_file_hint(error, args),
         _ => return error,
     };
     let Some(ContextValue::String(unknown)) = error.get(kind).cloned() else {
@@ -161,6 +162,20 @@ pub(crate) fn with_suggestion(mut error: Error, args: &[String], cli: &Command) 
     if let Some(hint) = hint {
         error.remove(suggested);
         let hint = StyledStr::from(hint);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint]));
+    }
+    error
+}
+
+/// Many tools name their output file with `-o`, but here it selects the format.
+fn with_backup_file_hint(mut error: Error, args: &[String]) -> Error {
+    let is_format = matches!(
+        error.get(ContextKind::InvalidArg),
+        Some(ContextValue::String(option)) if option.starts_with("--output")
+    );
+    if is_format && args.get(1).is_some_and(|command| command == "backup") {
+        error.remove(ContextKind::SuggestedValue);
+        let hint = StyledStr::from("use '--out <FILE>' to name the backup file");
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint]));
     }
     error
@@ -188,7 +203,9 @@ fn suggest_command(parent_name: &str, unknown: &str) -> Option<String> {
 
 fn suggest_option(unknown: &str, command: &Command) -> Option<String> {
     let (_, replacement) = OPTION_SUGGESTIONS.iter().find(|(args, _)| args.contains(&unknown))?;
-    let option = command.get_arguments().find(|option| option.get_long() == Some(replacement))?;
+    let option = command.get_arguments().find(|option| {
+        option.get_long_and_visible_aliases().is_some_and(|names| names.contains(replacement))
+    })?;
     let help = option.get_help().map(|help| format!(": {help}")).unwrap_or_default();
     Some(format!("use '{option}'{help}"))
 }
@@ -217,6 +234,9 @@ mod tests {
             ("rs-registry config validate", "'rs-registry config check'"),
             ("rs-registry stop", "SIGTERM"),
             ("rs-registry get --endpoints a:1", "'--urls <URL,…>'"),
+            ("rs-registry import --endpoints a:1", "'--to <URL,…>'"),
+            ("rs-registry get --write-out json", "'--output <FORMAT>'"),
+            ("rs-registry backup -o registry.backup", "'--out <FILE>'"),
             ("rs-registry drain A a-1 --token secret", "'--token-file <FILE>'"),
         ] {
             let message = message(line);

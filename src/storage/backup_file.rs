@@ -3,7 +3,6 @@
 //! Layout: magic number, format version and metadata length (both big-endian `u32`), metadata describing the
 //! source cluster, the contents of a snapshot file, and a SHA-256 of all preceding bytes.
 
-use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 
 use prost::Message;
@@ -76,13 +75,13 @@ pub fn write_backup(
 
 /// Reads the file twice, first to verify the checksum and then to decode it, so that a corrupt length field
 /// is never trusted.
-pub fn read_backup(mut file: &File) -> Result<Backup, BackupError> {
-    let bytes = file.metadata()?.len();
+pub fn read_backup(mut file: impl Read + Seek) -> Result<Backup, BackupError> {
+    let bytes = file.seek(SeekFrom::End(0))?;
     file.rewind()?;
     check_format(&mut file)?;
     let checksummed_len = bytes.checked_sub(SHA256_OUTPUT_LEN as u64).ok_or(BackupError::Truncated)?;
     file.rewind()?;
-    let sha256 = verify(file, checksummed_len)?;
+    let sha256 = verify(&mut file, checksummed_len)?;
     file.seek(SeekFrom::Start((MAGIC.len() + size_of::<u32>()) as u64))?;
     let mut reader = BufReader::new(file);
     let metadata = read_metadata(&mut reader)?;
@@ -118,7 +117,7 @@ fn read_exact_or(
 }
 
 /// Verifies the trailing checksum. Returns the SHA-256 of the whole file, including that checksum.
-fn verify(file: &File, checksummed_len: u64) -> Result<String, BackupError> {
+fn verify(file: impl Read, checksummed_len: u64) -> Result<String, BackupError> {
     let mut reader = BufReader::with_capacity(1 << 16, file);
     let mut digest_writer = DigestWriter { out: io::sink(), digest: Context::new(&SHA256) };
     io::copy(&mut (&mut reader).take(checksummed_len), &mut digest_writer)?;

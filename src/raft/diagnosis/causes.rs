@@ -29,6 +29,53 @@ struct DiagnosisInput {
     caller_addresses: BTreeMap<NodeId, String>,
 }
 
+/// A difference in configuration that keeps this node from communicating with a running peer.
+#[derive(Debug, Clone, Copy)]
+enum ConfigMismatch {
+    Cluster,
+    PeerTls,
+}
+
+impl ConfigMismatch {
+    /// Parts of the errors of rustls and of the peer connectors. A poll result retains only their text.
+    const TLS_ERRORS: [&str; 3] = ["uses TLS but", "invalid peer certificate", "received fatal alert"];
+
+    fn of(id: NodeId, result: &PeerPollResult) -> Option<Self> {
+        match result {
+            // With another node ID, the address is wrong instead, and the expected node may be lost.
+            PeerPollResult::Rejected(reason)
+                if reason.starts_with(&format!("this is node {id} of cluster ")) =>
+            {
+                Some(Self::Cluster)
+            }
+            PeerPollResult::Unreachable(reason)
+                if Self::TLS_ERRORS.iter().any(|part| reason.contains(part)) =>
+            {
+                Some(Self::PeerTls)
+            }
+            _ => None,
+        }
+    }
+
+    fn cause(self) -> &'static str {
+        match self {
+            Self::Cluster => "the cluster name or ID differs",
+            Self::PeerTls => "the peer TLS handshake fails",
+        }
+    }
+
+    fn remedy(self, local_id: NodeId) -> String {
+        match self {
+            Self::Cluster => format!(
+                "Check cluster_name and data_dir on node {local_id}, and what that address resolves to"
+            ),
+            Self::PeerTls => {
+                "Check peer_tls_cert_file, peer_tls_key_file and peer_tls_ca_file on both nodes".to_owned()
+            }
+        }
+    }
+}
+
 /// Returns the reasons why this node is not ready or there is no leader. Empty if the node is healthy.
 pub fn readiness_blockers(consensus: &Consensus, peers: &Peers) -> Vec<ReadinessBlocker> {
     let introduction = peers.describe_request();
@@ -193,18 +240,41 @@ impl DiagnosisInput {
             return None;
         }
         let missing: Vec<NodeId> = voters.iter().copied().filter(|id| !reachable.contains(id)).collect();
-        let longest_log =
-            self.longest_log().map(|longest_log| format!(". Of the reachable nodes, {longest_log}"));
-        let text = format!(
-            "no quorum: node {} reaches {} of {} voters, including itself, and needs {}. Bring back {}; \
-             if a majority is permanently lost, use rs-registry recover{}",
+        let shortfall = format!(
+            "node {} reaches {} of {} voters, including itself, and needs {}",
             self.node_id,
             reachable.len(),
             voters.len(),
             voters.len() / 2 + 1,
-            ids(&missing),
-            longest_log.unwrap_or_default(),
         );
+        let mismatches: BTreeMap<NodeId, ConfigMismatch> = missing
+            .iter()
+            .filter_map(|id| Some((*id, ConfigMismatch::of(*id, &self.peers.get(id)?.1)?)))
+            .collect();
+        // Recovery discards the other voters, so advise it only if they may really be lost.
+        let text = if reachable.len() + mismatches.len() > voters.len() / 2 {
+            let causes: BTreeSet<&str> = mismatches.values().map(|mismatch| mismatch.cause()).collect();
+            format!(
+                "{shortfall}, but a majority is running and may have a quorum without it. It cannot communicate \
+                 with {} because {}",
+                ids(mismatches.keys()),
+                Vec::from_iter(causes).join(", and "),
+            )
+        } else if self.latest_report().1.members.is_empty() {
+            format!(
+                "no quorum: {shortfall}. It has not joined a cluster yet, so the others may have a quorum without \
+                 it. Start {}, or check initial_cluster and connectivity",
+                ids(&missing),
+            )
+        } else {
+            let longest_log =
+                self.longest_log().map(|longest_log| format!(". Of the reachable nodes, {longest_log}"));
+            format!(
+                "no quorum: {shortfall}. Bring back {}; if a majority is permanently lost, use rs-registry recover{}",
+                ids(&missing),
+                longest_log.unwrap_or_default(),
+            )
+        };
         Some(ReadinessBlocker { kind: BlockerKind::NoQuorum, text })
     }
 
@@ -252,24 +322,25 @@ impl DiagnosisInput {
     fn unreachable_voters(&self) -> Vec<ReadinessBlocker> {
         let voters = self.voters();
         let peers = self.peers.iter().filter(|(id, _)| voters.contains(id));
-        let unreachable_voters = peers.filter_map(|(id, (addr, result))| match result {
-            PeerPollResult::Reported(_) | PeerPollResult::OlderVersion => None,
-            PeerPollResult::Unreachable(reason) => Some(ReadinessBlocker {
-                kind: BlockerKind::Unreachable,
-                text: format!(
-                    "node {id} is unreachable from node {} at {addr} ({reason}). Start it, or check \
-                     connectivity from node {}",
-                    self.node_id, self.node_id
-                ),
-            }),
-            PeerPollResult::Rejected(reason) => Some(ReadinessBlocker {
-                kind: BlockerKind::WrongNode,
-                text: format!(
-                    "a different node responds at {addr}, where node {} expects node {id}: {reason}. Check \
-                     what that address resolves to",
-                    self.node_id
-                ),
-            }),
+        let unreachable_voters = peers.filter_map(|(id, (addr, result))| {
+            let (local_id, reason) = (self.node_id, result.failure()?);
+            let remedy = ConfigMismatch::of(*id, result).map(|mismatch| mismatch.remedy(local_id));
+            Some(if matches!(result, PeerPollResult::Rejected(_)) {
+                let remedy = remedy.unwrap_or_else(|| "Check what that address resolves to".to_owned());
+                ReadinessBlocker {
+                    kind: BlockerKind::WrongNode,
+                    text: format!(
+                        "a different node responds at {addr}, where node {local_id} expects node {id}: {reason}. \
+                         {remedy}"
+                    ),
+                }
+            } else {
+                let remedy = remedy.unwrap_or_else(|| format!("Start it, or check connectivity from node {local_id}"));
+                ReadinessBlocker {
+                    kind: BlockerKind::Unreachable,
+                    text: format!("node {id} is unreachable from node {local_id} at {addr} ({reason}). {remedy}"),
+                }
+            })
         });
         unreachable_voters.collect()
     }

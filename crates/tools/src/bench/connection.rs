@@ -61,7 +61,7 @@ pub enum RequestFailure {
     Io(io::Error),
     #[error("connection closed before the end of the answer")]
     Closed,
-    #[error("no answer within {} s", .0.as_secs())]
+    #[error("no answer within {} s", .0.as_secs_f64())]
     Timeout(Duration),
     #[error("TLS handshake failed: {0}")]
     Tls(io::Error),

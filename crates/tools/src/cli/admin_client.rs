@@ -1,7 +1,6 @@
 //! An admin API client that fails over to the first available node.
 
-use std::fs::File;
-use std::io::{Seek, Write};
+use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -184,19 +183,19 @@ pub const MAX_BACKUP_BYTES: u64 = 64 << 30;
 struct NodeUnavailable(String);
 
 impl AdminClient {
-    /// Downloads `path` into a file, trying each node until one sends the full response. Returns that node's
-    /// HOST:PORT.
-    pub async fn download(
+    /// Downloads `path`, trying each node until one sends the full response. `empty_writer` is called for each
+    /// attempt. Returns the last writer, and that node's HOST:PORT.
+    pub async fn download<W: Write>(
         &self,
         path: &str,
-        mut file: &File,
+        mut empty_writer: impl FnMut() -> io::Result<W>,
         mut progress: impl FnMut(u64),
-    ) -> anyhow::Result<String> {
+    ) -> anyhow::Result<(W, String)> {
         let (mut unavailable, mut last_error) = (None, None);
         for url in &self.nodes() {
-            file.rewind().and_then(|()| file.set_len(0)).context("cannot write the file")?;
-            match self.download_from(url, path, file, &mut progress).await {
-                Ok(()) => return Ok(url.authority().to_owned()),
+            let mut writer = empty_writer().context("cannot write the file")?;
+            match self.download_from(url, path, &mut writer, &mut progress).await {
+                Ok(()) => return Ok((writer, url.authority().to_owned())),
                 Err(error) if error.is::<NodeUnavailable>() => unavailable = Some(error),
                 Err(error) => last_error = Some(error),
             }
@@ -211,7 +210,7 @@ impl AdminClient {
         &self,
         url: &ServerUrl,
         path: &str,
-        mut file: &File,
+        writer: &mut impl Write,
         progress: &mut impl FnMut(u64),
     ) -> anyhow::Result<()> {
         let authority = url.authority();
@@ -243,7 +242,7 @@ impl AdminClient {
             if received > MAX_BACKUP_BYTES {
                 bail!("the response from {authority} exceeds the maximum backup size");
             }
-            file.write_all(&data).context("cannot write the file")?;
+            writer.write_all(&data).context("cannot write the file")?;
             progress(received);
         }
         Ok(())

@@ -5,29 +5,46 @@ use std::fmt::Write;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use hyper::{Method, StatusCode};
-use rs_registry_api::alerts::{AlertList, AlertRequest, KeyedSilence, Silence};
+use rs_registry_api::alerts::{AlertList, AlertRequest, KeyedSilence, Severity, Silence};
 use rs_registry_support::input::parse_duration;
 use serde_json::{Value, json};
 
 use super::admin_client::{AdminClient, parse};
-use super::instances::{encode_segment, format_duration, not_found_message, try_get};
+use super::instances::{self, RequestSubject, encode_segment, format_duration, not_found_message, try_get};
 use super::nodes::NodesArgs;
-use super::{plain, print};
+use super::output::OutputArgs;
+use super::plain;
 
 /// The key prefix of an application's availability alert.
 const AVAILABILITY_PREFIX: &str = "application ";
 /// The key prefix of a silence that covers all alerts of an application.
 const ALL_ALERTS_PREFIX: &str = "all ";
 
-/// Acknowledge, silence or clear an alert
+/// List, acknowledge, silence or clear alerts
 #[derive(Debug, Args)]
 pub struct AlertArgs {
+    #[command(flatten)]
+    output: OutputArgs,
+
     #[command(subcommand)]
     action: Action,
 }
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    /// List alerts, as get alerts does
+    #[command(visible_alias = "ls")]
+    List {
+        #[command(flatten)]
+        nodes: NodesArgs,
+
+        /// Application to filter by
+        app: Option<String>,
+
+        /// Exit with 3 if a warning is firing, and 4 if a critical alert is
+        #[arg(long)]
+        exit_code: bool,
+    },
     /// Acknowledge an alert to show that you are working on it
     Ack {
         #[command(flatten)]
@@ -92,13 +109,14 @@ impl Target {
         send(client, Method::POST, &format!("/api/alerts/{action}"), Some(&body)).await
     }
 
-    async fn post(&self, action: &str, request: AlertRequest, done: &str) -> anyhow::Result<()> {
+    async fn post(&self, action: &str, request: AlertRequest, done: &str) -> anyhow::Result<ActionResult> {
         self.send(&self.nodes.client()?, action, request).await?;
-        print(&format!("{}: {done}\n", plain(&self.key())))
+        let key = self.key();
+        Ok(ActionResult { text: format!("{key}: {done}"), json: json!({"action": action, "key": key}) })
     }
 
-    /// Silences the target and prints what the silence covers, which the node decides.
-    async fn silence(&self, duration: &str, reason: String) -> anyhow::Result<()> {
+    /// Silences the target and reports what the silence covers, which the node decides.
+    async fn silence(&self, duration: &str, reason: String) -> anyhow::Result<ActionResult> {
         let (client, key) = (self.nodes.client()?, self.key());
         let request = AlertRequest {
             duration: Some(duration.to_owned()),
@@ -115,8 +133,17 @@ impl Target {
             .max_by_key(|it| it.silence.since_ms);
         let covers =
             stored.map(|it| format!("; covers {}", coverage(&it.key, &it.silence))).unwrap_or_default();
-        print(&format!("{}\n", plain(&format!("{key}: silenced for {duration}{covers}"))))
+        Ok(ActionResult {
+            text: format!("{key}: silenced for {duration}{covers}"),
+            json: json!({"action": "silence", "key": key, "silence": stored}),
+        })
     }
+}
+
+/// The confirmation of a change, in both output formats.
+struct ActionResult {
+    text: String,
+    json: Value,
 }
 
 /// Validates a duration, and keeps its text for the server.
@@ -124,12 +151,16 @@ pub(super) fn checked_duration(text: &str) -> Result<String, String> {
     parse_duration(text).map(|_| text.trim().to_owned()).map_err(|error| error.to_string())
 }
 
-pub fn run(args: AlertArgs) -> anyhow::Result<()> {
-    crate::cli::runtime()?.block_on(perform(args.action))
+/// Returns the exit code.
+pub fn run(args: AlertArgs) -> anyhow::Result<u8> {
+    crate::cli::runtime()?.block_on(perform(args.action, args.output))
 }
 
-async fn perform(action: Action) -> anyhow::Result<()> {
-    match action {
+async fn perform(action: Action, output: OutputArgs) -> anyhow::Result<u8> {
+    let result = match action {
+        Action::List { nodes, app, exit_code } => {
+            return list(&nodes.client()?, output, app.as_deref(), exit_code).await;
+        }
         Action::Ack { target, who } => {
             let who = Some(who.unwrap_or_else(local_user));
             target.post("acknowledge", AlertRequest { who, ..AlertRequest::default() }, "acknowledged").await
@@ -148,9 +179,36 @@ async fn perform(action: Action) -> anyhow::Result<()> {
             }
             send(&client, Method::DELETE, &format!("/api/applications/{}/gone", encode_segment(&app)), None)
                 .await?;
-            print(&format!("{}: cleared\n", plain(&app.to_uppercase())))
+            let app = app.to_uppercase();
+            Ok(ActionResult { text: format!("{app}: cleared"), json: json!({"action": "clear", "app": app}) })
         }
+    }?;
+    output.print(&format!("{}\n", plain(&result.text)), &result.json).map(|()| 0)
+}
+
+/// Prints the alerts and returns the exit code, which is 0 unless `exit_code` is set.
+pub(super) async fn list(
+    client: &AdminClient,
+    output: OutputArgs,
+    app: Option<&str>,
+    exit_code: bool,
+) -> anyhow::Result<u8> {
+    let body = instances::request(client, Method::GET, &list_path(app), RequestSubject::Nodes).await?;
+    let list: AlertList = parse(&body)?;
+    if let Some(app) = app {
+        require_known_application(client, app, &list).await?;
     }
+    output.print(&text(&list), &body)?;
+    Ok(match list.headline.severity.filter(|_| exit_code) {
+        Some(Severity::Critical) => 4,
+        Some(Severity::Warning | Severity::Unrecognized) => 3,
+        Some(Severity::Info) | None => 0,
+    })
+}
+
+fn list_path(app: Option<&str>) -> String {
+    let filter = app.map(|app| format!("?app={}", encode_segment(app))).unwrap_or_default();
+    format!("/api/alerts{filter}")
 }
 
 /// Containers, cron jobs and CI runners often have no `$USER`.
@@ -162,17 +220,12 @@ fn local_user() -> String {
 }
 
 async fn try_list(client: &AdminClient, app: Option<&str>) -> Option<AlertList> {
-    let filter = app.map(|app| format!("?app={}", encode_segment(app))).unwrap_or_default();
-    parse(&try_get(client, &format!("/api/alerts{filter}")).await?).ok()
+    parse(&try_get(client, &list_path(app)).await?).ok()
 }
 
 /// Fails if `app` has no instances, and `list`, which is filtered by it, has no alert or silence. Otherwise, a
 /// misspelled name would pass as healthy.
-pub(super) async fn require_known_application(
-    client: &AdminClient,
-    app: &str,
-    list: &AlertList,
-) -> anyhow::Result<()> {
+async fn require_known_application(client: &AdminClient, app: &str, list: &AlertList) -> anyhow::Result<()> {
     if !list.alerts.is_empty() || !list.silences.is_empty() {
         return Ok(());
     }
@@ -195,7 +248,7 @@ async fn send(client: &AdminClient, method: Method, path: &str, body: Option<&Va
     }
 }
 
-pub(crate) fn text(list: &AlertList) -> String {
+fn text(list: &AlertList) -> String {
     let mut text = format!("{}\n", plain(&list.headline.text));
     for alert in &list.alerts {
         let age = format_duration(list.now_ms - alert.since_ms);

@@ -13,6 +13,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::StopSignals;
+use super::output::OutputArgs;
+use super::seconds::{duration_in_range, whole_seconds_in_range};
 use crate::auth_failure::AuthFailure;
 use crate::bench::plan::{BenchPlan, ClientTiming, DocumentKind, Resource, Workload};
 use crate::bench::report::BenchReport;
@@ -57,18 +59,18 @@ enum WorkloadCommand {
     Paced {
         #[command(flatten)]
         common: Common,
-        /// Renewal interval of each client, in seconds
-        #[arg(long, value_name = "N", default_value_t = 30, value_parser = integer_in_range::<u32>(1..=86_400))]
-        renew_secs: u32,
-        /// Fetch interval of each client, in seconds
-        #[arg(long, value_name = "N", default_value_t = 30, value_parser = integer_in_range::<u32>(1..=86_400))]
-        fetch_secs: u32,
+        /// Renewal interval of each client
+        #[arg(long, visible_alias = "renew-interval", value_name = "DURATION", default_value = "30s", value_parser = duration_in_range(1..=86_400))]
+        renew_secs: Duration,
+        /// Fetch interval of each client
+        #[arg(long, visible_alias = "fetch-interval", value_name = "DURATION", default_value = "30s", value_parser = duration_in_range(1..=86_400))]
+        fetch_secs: Duration,
         /// Give each client its own connection, on which it also registers and fetches the registry; ignores --connections
         #[arg(long)]
         connection_per_client: bool,
-        /// Time after which a client with its own connection tries the next server, in seconds
-        #[arg(long, value_name = "N", default_value_t = 2, value_parser = integer_in_range::<u32>(1..=30), requires = "connection_per_client")]
-        timeout_secs: u32,
+        /// Time after which a client with its own connection tries the next server
+        #[arg(long, visible_alias = "timeout", value_name = "DURATION", default_value = "2s", value_parser = duration_in_range(1..=30), requires = "connection_per_client")]
+        timeout_secs: Duration,
     },
 }
 
@@ -92,13 +94,13 @@ struct Common {
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = integer_in_range::<u32>(1..=10_000))]
     connections: u32,
 
-    /// Measurement duration in seconds
-    #[arg(long, value_name = "N", default_value_t = 10, value_parser = integer_in_range::<u32>(1..=86_400))]
-    duration_secs: u32,
+    /// Measurement duration
+    #[arg(long, visible_alias = "duration", value_name = "DURATION", default_value = "10s", value_parser = duration_in_range(1..=86_400))]
+    duration_secs: Duration,
 
-    /// Warm-up duration in seconds, excluded from the results
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = integer_in_range::<u32>(0..=3_600))]
-    warm_up_secs: u32,
+    /// Warm-up duration, excluded from the results
+    #[arg(long, visible_alias = "warm-up", value_name = "DURATION", default_value = "3s", value_parser = duration_in_range(0..=3_600))]
+    warm_up_secs: Duration,
 
     /// Number of instances to register before the measurement
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = integer_in_range::<u32>(1..=1_000_000))]
@@ -116,8 +118,8 @@ struct Common {
     #[arg(long, value_enum, default_value = "spring")]
     document: DocumentKind,
 
-    /// Lease duration in seconds; must be longer than the run
-    #[arg(long, value_name = "N", default_value_t = 3_600, value_parser = integer_in_range::<u32>(1..=2_147_483))]
+    /// Lease duration; must be longer than the run
+    #[arg(long, visible_alias = "lease", value_name = "DURATION", default_value = "1h", value_parser = whole_seconds_in_range(1..=2_147_483))]
     lease_secs: u32,
 
     /// Requests per second across all connections [default: 0, unthrottled]
@@ -134,9 +136,8 @@ struct Common {
     #[arg(long)]
     keep: bool,
 
-    /// Print the report as JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    output: OutputArgs,
 
     /// Exit with status 0 even if requests failed
     #[arg(long)]
@@ -155,7 +156,11 @@ pub fn run(args: BenchArgs) -> anyhow::Result<()> {
         .build()
         .context("cannot start the async runtime")?;
     let report = runtime.block_on(measure(&plan))?;
-    print(&if common.json { format!("{}\n", serde_json::to_string(&report)?) } else { report.to_string() })?;
+    print(&if common.output.is_json() {
+        format!("{}\n", serde_json::to_string(&report)?)
+    } else {
+        report.to_string()
+    })?;
     if report.cleanup.is_some_and(|cleanup| cleanup.left > 0) {
         bail!("some instances could not be deregistered; they remain until their leases expire");
     }
@@ -211,9 +216,9 @@ impl WorkloadCommand {
             Self::Delta { common, no_gzip } => (Workload::Delta { gzip: !no_gzip }, common),
             Self::Visible(common) => (Workload::Visible, common),
             Self::Paced { common, renew_secs, fetch_secs, connection_per_client, timeout_secs } => {
-                let (renew, fetch) = (seconds(renew_secs), seconds(fetch_secs));
+                let (renew, fetch) = (renew_secs, fetch_secs);
                 if connection_per_client {
-                    let timing = ClientTiming { renew, fetch, timeout: seconds(timeout_secs) };
+                    let timing = ClientTiming { renew, fetch, timeout: timeout_secs };
                     return (Workload::Clients(timing), Common { connections: common.instances, ..common });
                 }
                 (Workload::Paced { renew, fetch }, common)
@@ -237,8 +242,8 @@ impl Common {
             urls: self.credentials.apply_to(urls)?.current().to_vec(),
             tls: tls.map(Arc::new),
             connections: self.connections as usize,
-            warm_up: seconds(self.warm_up_secs),
-            duration: seconds(self.duration_secs),
+            warm_up: self.warm_up_secs,
+            duration: self.duration_secs,
             instances: self.instances as usize,
             instances_per_app: self.instances_per_app as usize,
             app_prefix: self.app_prefix.clone(),
@@ -248,10 +253,6 @@ impl Common {
             rate: workload.rate(self.rate),
         })
     }
-}
-
-fn seconds(count: u32) -> Duration {
-    Duration::from_secs(u64::from(count))
 }
 
 /// Parses a prefix of URL-safe characters and uppercases it, as servers do.

@@ -14,7 +14,7 @@ use rs_registry_api::cluster::{
     AddMemberRequest, MembershipChanged, PromoteMemberRequest, SetMemberAddressRequest,
     TransferLeaderRequest, voter_count_warning,
 };
-use rs_registry_support::input::{HostPort, integer_in_range};
+use rs_registry_support::input::HostPort;
 use serde_json::{Value, json};
 use status::reasons;
 use tokio::time::{Instant, sleep};
@@ -23,7 +23,9 @@ use self::health::{first_problem, missing_member, relies_on_leader};
 use self::survey::ClusterSurvey;
 use super::admin_client::{AdminClient, parse};
 use super::nodes::NodesArgs;
-use super::{print, print_to_stderr};
+use super::output::OutputArgs;
+use super::print_to_stderr;
+use super::seconds::duration_in_range;
 
 /// Show cluster status, add or remove members, and transfer leadership
 ///
@@ -34,6 +36,9 @@ pub struct ClusterArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
+    #[command(flatten)]
+    output: OutputArgs,
+
     #[command(subcommand)]
     subcommand: ClusterCommand,
 }
@@ -42,11 +47,11 @@ pub struct ClusterArgs {
 enum ClusterCommand {
     /// Show the members, the leader and replication lag, or why there is no leader
     ///
-    /// Queries every URL in --urls, so list all nodes.
+    /// Queries every URL in --urls, so list all nodes. JSON output has the status from the leader (or another
+    /// node) and the result for each URL.
     Status {
-        /// Print JSON: the status from the leader (or another node) and the result for each URL
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        output: OutputArgs,
         /// Exit with 3 if there is no leader; by default, exit with 0 if any node responds
         #[arg(long)]
         exit_code: bool,
@@ -89,14 +94,23 @@ enum ClusterCommand {
     ///
     /// Queries each member, directly or through another node that can reach it.
     WaitHealthy {
-        /// Exit with 1 if the cluster is not healthy after this many seconds
-        #[arg(long, value_name = "SECS", default_value_t = 60, value_parser = integer_in_range::<u32>(0..=1_000_000_000))]
-        timeout_secs: u32,
+        /// Exit with 1 if the cluster is not healthy after this time, such as 90s or 5m
+        #[arg(
+            long,
+            visible_alias = "timeout",
+            value_name = "DURATION",
+            default_value = "60s",
+            value_parser = duration_in_range(0..=1_000_000_000)
+        )]
+        timeout_secs: Duration,
         /// Also wait until this node has joined; can be repeated
         #[arg(long = "member", value_name = "ID", value_parser = node_id)]
         members: Vec<NodeId>,
     },
 }
+
+/// The exit code of `cluster status --exit-code` and `get nodes --exit-code` if there is no leader.
+pub const EXIT_NO_LEADER: u8 = 3;
 
 /// The result of a successful command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,13 +126,17 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Fails if no node responds or the leader rejects the change.
 pub fn run(args: ClusterArgs) -> anyhow::Result<ClusterCommandOutcome> {
-    crate::cli::runtime()?.block_on(execute(&args.nodes.client()?, args.subcommand))
+    crate::cli::runtime()?.block_on(execute(&args.nodes.client()?, args.output, args.subcommand))
 }
 
-async fn execute(client: &AdminClient, subcommand: ClusterCommand) -> anyhow::Result<ClusterCommandOutcome> {
+async fn execute(
+    client: &AdminClient,
+    output: OutputArgs,
+    subcommand: ClusterCommand,
+) -> anyhow::Result<ClusterCommandOutcome> {
     let done = match subcommand {
-        ClusterCommand::Status { json, exit_code } => {
-            let has_leader = print_status(client, json).await?;
+        ClusterCommand::Status { output, exit_code } => {
+            let has_leader = print_status(client, output).await?;
             return Ok(if has_leader || !exit_code {
                 ClusterCommandOutcome::Done
             } else {
@@ -126,48 +144,56 @@ async fn execute(client: &AdminClient, subcommand: ClusterCommand) -> anyhow::Re
             });
         }
         ClusterCommand::WaitHealthy { timeout_secs, members } => {
-            wait_healthy(client, &members, Duration::from_secs(timeout_secs.into())).await
+            wait_healthy(client, output, &members, timeout_secs).await
         }
         ClusterCommand::AddLearner { member: (node_id, peer_addr) } => {
             let body = json!(AddMemberRequest { node_id, peer_addr: peer_addr.to_string() });
-            change(client, Method::POST, "/api/cluster/members", Some(body)).await
+            change(client, output, Method::POST, "/api/cluster/members", Some(body)).await
         }
         ClusterCommand::Promote { node_id } => {
             let path = format!("/api/cluster/members/{node_id}/promote");
-            change_voters(client, Method::POST, &path, Some(json!(PromoteMemberRequest {}))).await
+            change_voters(client, output, Method::POST, &path, Some(json!(PromoteMemberRequest {}))).await
         }
         ClusterCommand::SetAddress { member: (node_id, peer_addr) } => {
             let path = format!("/api/cluster/members/{node_id}/address");
             let body = json!(SetMemberAddressRequest { peer_addr: peer_addr.to_string() });
-            change(client, Method::POST, &path, Some(body)).await
+            change(client, output, Method::POST, &path, Some(body)).await
         }
         ClusterCommand::Remove { node_id } => {
-            change_voters(client, Method::DELETE, &format!("/api/cluster/members/{node_id}"), None).await
+            change_voters(client, output, Method::DELETE, &format!("/api/cluster/members/{node_id}"), None)
+                .await
         }
         ClusterCommand::TransferLeader { to } => {
             let body = json!(TransferLeaderRequest { to });
-            change(client, Method::POST, "/api/cluster/transfer-leader", Some(body)).await
+            change(client, output, Method::POST, "/api/cluster/transfer-leader", Some(body)).await
         }
     };
     done.map(|()| ClusterCommandOutcome::Done)
 }
 
-async fn change(client: &AdminClient, method: Method, path: &str, body: Option<Value>) -> anyhow::Result<()> {
+async fn change(
+    client: &AdminClient,
+    output: OutputArgs,
+    method: Method,
+    path: &str,
+    body: Option<Value>,
+) -> anyhow::Result<()> {
     let response = client.request(method, path, body.as_ref()).await?.into_body()?;
     let MembershipChanged { done } = parse(&response).ok().context(
         "the server responded with 200 but did not confirm the change; check that --urls points to \
          rs-registry nodes",
     )?;
-    print(&format!("{done}\n"))
+    output.print(&format!("{done}\n"), &response)
 }
 
 async fn change_voters(
     client: &AdminClient,
+    output: OutputArgs,
     method: Method,
     path: &str,
     body: Option<Value>,
 ) -> anyhow::Result<()> {
-    change(client, method, path, body).await?;
+    change(client, output, method, path, body).await?;
     // The change is committed, so a failed status request must not fail the command.
     if let Ok(survey) = ClusterSurvey::collect(client).await {
         warn_about_voter_count(&survey);
@@ -182,21 +208,21 @@ fn warn_about_voter_count(survey: &ClusterSurvey) {
 }
 
 /// Prints the status and returns whether there is a leader.
-async fn print_status(client: &AdminClient, json: bool) -> anyhow::Result<bool> {
+pub(super) async fn print_status(client: &AdminClient, output: OutputArgs) -> anyhow::Result<bool> {
     let survey = ClusterSurvey::collect(client).await?;
     let (status, reasons) = (status::text(&survey.status), reasons(&survey));
-    if json {
-        print(&format!("{:#}\n", survey.json()))?;
-    } else if reasons.is_empty() {
-        print(&format!("{status}\n"))?;
-    } else {
-        print(&format!("{}\n{reasons}", status.trim_end()))?;
-    }
+    let status = if reasons.is_empty() { status.as_str() } else { status.trim_end() };
+    output.print(&format!("{status}\n{reasons}"), &survey.json())?;
     warn_about_voter_count(&survey);
     Ok(survey.status.leader_id.is_some())
 }
 
-async fn wait_healthy(client: &AdminClient, members: &[NodeId], timeout: Duration) -> anyhow::Result<()> {
+async fn wait_healthy(
+    client: &AdminClient,
+    output: OutputArgs,
+    members: &[NodeId],
+    timeout: Duration,
+) -> anyhow::Result<()> {
     let start = Instant::now();
     let deadline = start + timeout;
     let mut last_reason = String::new();
@@ -215,7 +241,11 @@ async fn wait_healthy(client: &AdminClient, members: &[NodeId], timeout: Duratio
                          failure yet"
                             .to_owned()
                     }
-                    None => return print(&format!("healthy: {}\n", status::summary(&survey.status))),
+                    None => {
+                        let summary = status::summary(&survey.status);
+                        let json = json!({"healthy": true, "message": summary, "status": survey.json()});
+                        return output.print(&format!("healthy: {summary}\n"), &json);
+                    }
                     Some(reason) => reason,
                 }
             }
@@ -224,7 +254,8 @@ async fn wait_healthy(client: &AdminClient, members: &[NodeId], timeout: Duratio
             Err(_) => last_reason.clone(),
         };
         if Instant::now() >= deadline {
-            anyhow::bail!("not healthy after {} s: {reason}", timeout.as_secs());
+            output.print_if_json(&json!({"healthy": false, "message": reason}))?;
+            anyhow::bail!("not healthy after {} s: {reason}", timeout.as_secs_f64());
         }
         if reason != last_reason {
             print_to_stderr(&format!("waiting: {reason}"));

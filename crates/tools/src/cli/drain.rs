@@ -5,7 +5,7 @@ pub(crate) mod progress;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
@@ -25,7 +25,8 @@ use super::admin_client::{
 use super::instances::listing::ListedInstance;
 use super::instances::{encode_segment, listing};
 use super::nodes::NodesArgs;
-use super::{StopSignals, instances, plain, print, print_to_stderr};
+use super::output::OutputArgs;
+use super::{StopSignals, instances, plain, print_to_stderr, table};
 
 /// Take instances out of service and wait until no caller uses them, so they can be stopped safely
 ///
@@ -65,6 +66,15 @@ pub struct DrainArgs {
     /// Drain even if an application would be left with no UP instance
     #[arg(long)]
     force: bool,
+
+    /// List the instances that would be drained, and change nothing
+    ///
+    /// Exits with 1 if the drain would need --force, or has too many instances. Permissions are not checked.
+    #[arg(long)]
+    dry_run: bool,
+
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// Nodes send a progress line every second.
@@ -72,6 +82,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay before retrying all nodes after losing the one that ran the drain.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_LINE_BYTES: usize = 1 << 20;
+/// The maximum that nodes accept in one drain.
+const MAX_INSTANCES: usize = 10_000;
 
 /// State for resuming a drain after a node fails or a proxy closes the response.
 struct DrainResumeState {
@@ -112,11 +124,12 @@ pub fn run(args: DrainArgs) -> anyhow::Result<()> {
 }
 
 async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
-    let instances = resolve_instances(client, args).await?;
-    let names = match instances.as_slice() {
-        [one] => describe_instance(one),
-        many => format!("{} instances", many.len()),
-    };
+    let selection = resolve_instances(client, args).await?;
+    if args.dry_run {
+        return preview(&selection, args);
+    }
+    selection.check(args.force)?;
+    let (instances, names) = (&selection.instances, selection.describe());
     let mut signals = StopSignals::listen().context("cannot listen for signals")?;
     let mut progress = ProgressLine::new();
     let mut state = DrainResumeState {
@@ -126,11 +139,18 @@ async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
         peer_worst_case: None,
     };
     let drained = tokio::select! {
-        drained = drain_with_failover(client, args, &instances, &mut progress, &mut state) => drained,
+        drained = drain_with_failover(client, args, instances, &mut progress, &mut state) => drained,
         signal = signals.next() => Err(anyhow::anyhow!("interrupted by {signal}")),
     };
     drop(progress);
     if state.has_started {
+        args.output.print_if_json(&json!({
+            "dry_run": false,
+            "drained": drained.is_ok(),
+            "instances": instances,
+            "applications_left_down": selection.emptied,
+            "has_unconfirmed_peers": state.peer_worst_case.is_some(),
+        }))?;
         let still_drained =
             || format!("{names}: out of service until registered again, but may still receive calls");
         drained.with_context(still_drained)?;
@@ -138,13 +158,35 @@ async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
         drained?;
     }
     let Some(worst_case) = state.peer_worst_case else {
-        return print(&format!("{names}: out of service, and no longer used by any caller\n"));
+        return args
+            .output
+            .print_if_text(&format!("{names}: out of service, and no longer used by any caller\n"));
     };
     print_to_stderr(&PeerWait::new(worst_case, args.peer_wait, args.timeout).warning());
-    print(&format!("{names}: out of service, and no longer used by this cluster's callers\n"))
+    args.output
+        .print_if_text(&format!("{names}: out of service, and no longer used by this cluster's callers\n"))
 }
 
-async fn resolve_instances(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<Vec<InstanceRef>> {
+/// Lists the selection even if the drain would be rejected, because it shows what to change.
+fn preview(selection: &DrainSelection, args: &DrainArgs) -> anyhow::Result<()> {
+    let mut lines = vec![["application", "instance"].map(str::to_owned)];
+    lines.extend(selection.instances.iter().map(|instance| [plain(&instance.app), plain(&instance.id)]));
+    let json = json!({
+        "dry_run": true,
+        "drained": false,
+        "instances": selection.instances,
+        "applications_left_down": selection.emptied,
+    });
+    args.output.print(&table(&lines, ""), &json)?;
+    selection.check(args.force)?;
+    if !selection.emptied.is_empty() {
+        print_to_stderr(&format!("warning: {}", selection.describe_emptied()));
+    }
+    print_to_stderr(&format!("dry run: would drain {}; nothing was changed", selection.describe()));
+    Ok(())
+}
+
+async fn resolve_instances(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<DrainSelection> {
     let app = args.app.as_ref().map(|app| format!("/{}", encode_segment(app))).unwrap_or_default();
     // A stale read could show a just-drained instance as UP.
     let path = format!("/eureka/apps{app}?consistency=linearizable");
@@ -162,14 +204,7 @@ async fn resolve_instances(client: &AdminClient, args: &DrainArgs) -> anyhow::Re
             _ => bail!("no instance matches this metadata"),
         }
     }
-    if !(args.force || selection.emptied.is_empty()) {
-        let apps: Vec<&str> = selection.emptied.iter().map(String::as_str).collect();
-        bail!(
-            "draining would leave {} with no UP instance; start another one first, or pass --force",
-            apps.join(", ")
-        );
-    }
-    Ok(selection.instances)
+    Ok(selection)
 }
 
 /// Runs the drain on the first node that accepts it, and resumes on another if that node fails.
@@ -316,6 +351,35 @@ pub(crate) struct DrainSelection {
     pub emptied: BTreeSet<String>,
 }
 
+impl DrainSelection {
+    /// Fails if these instances may not be drained.
+    fn check(&self, force: bool) -> anyhow::Result<()> {
+        ensure!(
+            force || self.emptied.is_empty(),
+            "{}; start another one first, or pass --force",
+            self.describe_emptied()
+        );
+        ensure!(
+            self.instances.len() <= MAX_INSTANCES,
+            "{} instances match, but one drain is limited to {MAX_INSTANCES}; name an application or add --match",
+            self.instances.len()
+        );
+        Ok(())
+    }
+
+    fn describe(&self) -> String {
+        match self.instances.as_slice() {
+            [one] => describe_instance(one),
+            many => format!("{} instances", many.len()),
+        }
+    }
+
+    fn describe_emptied(&self) -> String {
+        let apps: Vec<&str> = self.emptied.iter().map(String::as_str).collect();
+        format!("draining would leave {} with no UP instance", apps.join(", "))
+    }
+}
+
 /// Selects the instance with `id` if there is one, otherwise all instances that satisfy every match.
 pub(crate) fn select(
     instances: &[ListedInstance],
@@ -381,6 +445,16 @@ mod tests {
         assert_eq!(ids(&select(&document(), None, &matches(&["zone=b"]))), ["c-2", "o-2", "o-3"]);
         assert!(ids(&select(&document(), None, &matches(&["zone=b", "version=2"]))).is_empty());
         assert!("zone".parse::<MetadataMatch>().is_err() && "=a".parse::<MetadataMatch>().is_err());
+    }
+
+    #[test]
+    fn force_does_not_lift_the_instance_limit() {
+        let check = |count| {
+            DrainSelection { instances: vec![InstanceRef::default(); count], ..DrainSelection::default() }
+                .check(true)
+        };
+        assert!(check(10_000).is_ok());
+        assert!(check(10_001).unwrap_err().to_string().contains("limited to 10000"));
     }
 
     #[test]

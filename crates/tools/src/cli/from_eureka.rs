@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use rs_registry_core::registry::MAX_EUREKA_PEERS;
 use rs_registry_support::input::integer_in_range;
+use serde_json::json;
 
+use super::output::OutputArgs;
 use super::{print, print_to_stderr};
 use crate::spring::{self, Environment};
 use crate::translate::{NodeAddress, Options, translate};
@@ -34,6 +36,9 @@ pub struct FromEurekaArgs {
     /// Print the config file of this node [default: the one that replaces this server, or 1 with --nodes]
     #[arg(long, value_name = "N", value_parser = integer_in_range::<usize>(1..=MAX_EUREKA_PEERS))]
     node_id: Option<usize>,
+
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// Fails if the files cannot be read or translated.
@@ -44,6 +49,11 @@ pub fn run(args: &FromEurekaArgs, is_valid_base_path: fn(&str) -> bool) -> anyho
     let config = spring::load(&args.files, &profiles.collect::<Vec<_>>(), &Environment::new(variables))?;
     let output =
         translate(&config, &Options { nodes: &args.nodes, node_id: args.node_id, is_valid_base_path })?;
+    if args.output.is_json() {
+        return args
+            .output
+            .print_if_json(&json!({"config": output.toml, "todos": output.todos, "steps": output.steps}));
+    }
     print(&output.toml)?;
     for todo in &output.todos {
         print_to_stderr(&format!("TODO: {todo}"));

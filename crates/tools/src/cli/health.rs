@@ -2,9 +2,12 @@
 
 use clap::Args;
 use hyper::Method;
+use serde_json::json;
 
+use super::admin_client::AdminResponse;
 use super::nodes::NodesArgs;
-use super::print;
+use super::one_line;
+use super::output::OutputArgs;
 
 /// Check readiness: exit with 0 if any node in --urls is ready, otherwise print the reason and exit with 1
 ///
@@ -13,11 +16,23 @@ use super::print;
 pub struct HealthArgs {
     #[command(flatten)]
     nodes: NodesArgs,
+
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// Fails with the reason if no node is ready.
 pub fn run(args: HealthArgs) -> anyhow::Result<()> {
     let client = args.nodes.anonymous_client()?;
-    let body = crate::cli::runtime()?.block_on(client.request(Method::GET, "/readyz", None))?.into_body()?;
-    print(body.as_str().unwrap_or("ready\n"))
+    let response = crate::cli::runtime()?.block_on(client.request(Method::GET, "/readyz", None));
+    match response.and_then(AdminResponse::into_body) {
+        Ok(body) => {
+            let text = body.as_str().unwrap_or("ready\n");
+            args.output.print(text, &json!({"ready": true, "message": text.trim_end()}))
+        }
+        Err(error) => {
+            args.output.print_if_json(&json!({"ready": false, "message": one_line(&error)}))?;
+            Err(error)
+        }
+    }
 }

@@ -8,11 +8,14 @@ use clap::Args;
 use hyper::StatusCode;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use rs_registry_support::http_client::{HttpClient, ServerUrl};
-use rs_registry_support::input::{CommaList, SecretParser, integer_in_range, printable};
+use rs_registry_support::input::{CommaList, SecretParser, printable};
+use serde_json::{Value, json};
 
 use super::admin_client::{AdminClient, diagnose_unavailability};
 use super::nodes::{Credentials, TlsArgs};
-use super::{StopSignals, nodes, print, print_to_stderr};
+use super::output::OutputArgs;
+use super::seconds::duration_in_range;
+use super::{StopSignals, nodes, print_to_stderr};
 use crate::import::{
     BatchWriter, CONNECT_TIMEOUT, ContinuousImport, Dump, Import, ImportError, ImportSource, NodeError,
     SERVICE_PATH, WriteError, check,
@@ -55,6 +58,7 @@ pub struct ImportArgs {
     /// https://PROXY/registry/eureka
     #[arg(
         long,
+        visible_alias = "urls",
         value_name = "URL,…",
         value_parser = SecretParser::<CommaList<ServerUrl>>::new(),
         env = "RS_REGISTRY_URLS",
@@ -78,15 +82,19 @@ pub struct ImportArgs {
     #[arg(long)]
     follow: bool,
 
-    /// Interval between polls for changes, in seconds
+    /// Interval between polls for changes
     #[arg(
         long,
-        value_name = "N",
-        default_value_t = 5,
+        visible_alias = "interval",
+        value_name = "DURATION",
+        default_value = "5s",
         requires = "follow",
-        value_parser = integer_in_range::<u32>(1..=300)
+        value_parser = duration_in_range(1..=300)
     )]
-    interval_secs: u32,
+    interval_secs: Duration,
+
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 impl ImportArgs {
@@ -133,9 +141,9 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
     let work = async {
         let mut imported = Import::read(&sources, dumps).await?;
         if args.dry_run {
-            preview(&mut imported, &writer, !args.to.is_empty()).await?;
+            preview(&mut imported, &writer, !args.to.is_empty(), args.output).await?;
         } else {
-            write(&mut imported, &mut writer).await?;
+            write(&mut imported, &mut writer, args.output).await?;
         }
         anyhow::Ok(imported)
     };
@@ -151,10 +159,10 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
         signal = signals.next() => bail!("interrupted by {signal}; instances imported so far remain, and it is safe to run it again"),
     };
     if args.follow {
-        let interval = Duration::from_secs(u64::from(args.interval_secs));
-        return follow(ContinuousImport::new(sources, imported, writer, interval), signals).await;
+        let syncer = ContinuousImport::new(sources, imported, writer, args.interval_secs);
+        return follow(syncer, signals, args.output).await;
     }
-    if args.dry_run { Ok(()) } else { finish(&imported) }
+    if args.dry_run { Ok(()) } else { finish(&imported, args.output) }
 }
 
 /// Whether the import failed with a 503. The response omits the cause; see `diagnose_unavailability`.
@@ -187,38 +195,60 @@ fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<ImportSource>, BatchWrite
 }
 
 /// Prints the pre-migration check and what would be written. The cluster is optional unless `--to` is set.
-async fn preview(imported: &mut Import, writer: &BatchWriter, requires_cluster: bool) -> anyhow::Result<()> {
-    print(&format!("{}\n{}", summarize(imported), check(imported)))?;
-    match imported.compare(writer).await {
-        Ok(()) => {}
-        Err(error) if requires_cluster => return Err(error.into()),
-        Err(_) => {
-            return print("not compared with a cluster; pass --to to see which instances it already has\n");
-        }
+async fn preview(
+    imported: &mut Import,
+    writer: &BatchWriter,
+    requires_cluster: bool,
+    output: OutputArgs,
+) -> anyhow::Result<()> {
+    let report = check(imported);
+    output.print_if_text(&format!("{}\n{report}", summarize(imported)))?;
+    let compared = imported.compare(writer).await;
+    let existing = compared.is_ok().then(|| imported.existing_count());
+    output.print_if_json(&json!({
+        "dry_run": true,
+        "read": summary_json(imported),
+        "check": report.json(),
+        "to_register": existing.map(|existing| imported.instances - existing),
+        "existing": existing,
+    }))?;
+    if requires_cluster {
+        compared?;
     }
-    let existing = imported.existing_count();
-    print(&format!("{} to be registered, {existing} already exist\n", imported.instances - existing))
+    output.print_if_text(&match existing {
+        Some(existing) => {
+            format!("{} to be registered, {existing} already exist\n", imported.instances - existing)
+        }
+        None => "not compared with a cluster; pass --to to see which instances it already has\n".to_owned(),
+    })
 }
 
-async fn write(imported: &mut Import, writer: &mut BatchWriter) -> anyhow::Result<()> {
+async fn write(imported: &mut Import, writer: &mut BatchWriter, output: OutputArgs) -> anyhow::Result<()> {
     imported.compare(writer).await?;
     let bar = bar(imported.instances);
     imported.write(writer, |done| bar.set_position(done as u64)).await?;
     bar.finish_and_clear();
-    print(&format!("{}{}\n", summarize(imported), imported.stats))
+    let json = json!({"dry_run": false, "read": summary_json(imported), "written": imported.stats});
+    output.print(&format!("{}{}\n", summarize(imported), imported.stats), &json)
 }
 
-async fn follow(mut syncer: ContinuousImport, mut signals: StopSignals) -> anyhow::Result<()> {
+async fn follow(
+    mut syncer: ContinuousImport,
+    mut signals: StopSignals,
+    output: OutputArgs,
+) -> anyhow::Result<()> {
     let signal = tokio::select! {
         never = syncer.run(|event| print_to_stderr(&event.to_string())) => match never {},
         signal = signals.next() => signal,
     };
-    print(&format!("{signal}; since the first import: {}\n{LEASE_NOTICE}", syncer.stats()))
+    let stats = syncer.stats();
+    let json = json!({"signal": signal, "written": stats});
+    output.print(&format!("{signal}; since the first import: {stats}\n{LEASE_NOTICE}"), &json)
 }
 
 /// Reports the result of a run without `--follow`.
-fn finish(imported: &Import) -> anyhow::Result<()> {
-    print(LEASE_NOTICE)?;
+fn finish(imported: &Import, output: OutputArgs) -> anyhow::Result<()> {
+    output.print_if_text(LEASE_NOTICE)?;
     match imported.stats.failed {
         0 => Ok(()),
         failed => bail!("{failed} instances could not be written; run it again"),
@@ -249,6 +279,28 @@ fn summarize(imported: &Import) -> String {
         lines.push(format!("  and {} more", skipped - MAX_LISTED_INSTANCES));
     }
     lines.iter().map(|line| printable(line) + "\n").collect()
+}
+
+/// The JSON form of [`summarize`].
+fn summary_json(imported: &Import) -> Value {
+    let servers = imported.sources.iter().map(|source| {
+        let error = source.read.as_ref().err().map(ToString::to_string);
+        json!({"url": source.url.to_string(), "instances": source.read.as_ref().ok(), "error": error})
+    });
+    let files = imported
+        .dumps
+        .iter()
+        .map(|(path, count)| json!({"file": path.to_string_lossy(), "instances": count}));
+    let skipped =
+        imported.skipped.reasons().map(|(name, reason)| json!({"instance": name, "reason": reason}));
+    json!({
+        "servers": servers.collect::<Vec<_>>(),
+        "files": files.collect::<Vec<_>>(),
+        "instances": imported.instances,
+        "applications": imported.applications,
+        "skipped_count": imported.skipped.count(),
+        "skipped": skipped.collect::<Vec<_>>(),
+    })
 }
 
 fn bar(instances: usize) -> ProgressBar {

@@ -9,25 +9,25 @@ use clap::{Args, ValueEnum};
 use hyper::{Method, StatusCode};
 use listing::ListedInstance;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use rs_registry_api::alerts::{AlertList, Severity};
 use rs_registry_api::applications::Overview;
 use rs_registry_support::input::closest_match;
-use serde_json::Value;
+use serde_json::{Value, json};
 pub(super) use tables::format_duration;
 
 use self::listing::{application_table, instance_table, instances};
 use super::admin_client::{AdminClient, parse};
 use super::alerts::checked_duration;
 use super::nodes::NodesArgs;
-use super::{alerts, print, print_to_stderr};
+use super::output::OutputArgs;
+use super::{alerts, cluster, print, print_to_stderr};
 
-/// List applications, instances, alerts, readers, changes, overrides or lanes
+/// List applications, instances, nodes, alerts, readers, changes, overrides or lanes
 #[derive(Debug, Args)]
 pub struct GetArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// An application name, or one of: apps, instances, alerts, readers, changes, overrides, lanes, troubles
+    /// An application name, or one of: apps, instances, nodes, alerts, readers, changes, overrides, lanes, troubles
     /// (alerts in the older format). Write a name in uppercase if it matches one of these
     app: Option<String>,
 
@@ -35,11 +35,11 @@ pub struct GetArgs {
     /// lists, the application to filter by
     instance: Option<String>,
 
-    /// Print the JSON response
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    output: OutputArgs,
 
-    /// With alerts: exit with 3 if a warning is firing, and 4 if a critical alert is
+    /// With alerts: exit with 3 if a warning is firing, and 4 if a critical alert is. With nodes: exit with 3
+    /// if there is no leader
     #[arg(long)]
     exit_code: bool,
 
@@ -73,6 +73,9 @@ pub struct PutStatusArgs {
     /// Reason for the override, shown to other operators
     #[arg(long)]
     reason: Option<String>,
+
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// Deregister an instance; a client that is still running will register it again
@@ -90,6 +93,9 @@ pub struct DeleteArgs {
     /// Reason for the removal, shown to other operators
     #[arg(long)]
     reason: Option<String>,
+
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -123,35 +129,27 @@ pub fn get(args: GetArgs) -> anyhow::Result<u8> {
         name if name != Some("changes") && args.changes != changes::ChangesArgs::default() => {
             bail!("--since, --until, --id, --kind, --who and --limit apply only to `get changes`")
         }
-        Some("alerts") => get_alerts(&args),
-        _ if args.exit_code => bail!("--exit-code applies only to `get alerts`"),
+        Some("alerts") => {
+            let client = args.nodes.client()?;
+            crate::cli::runtime()?.block_on(alerts::list(
+                &client,
+                args.output,
+                args.instance.as_deref(),
+                args.exit_code,
+            ))
+        }
+        // With an instance ID, this is an application name.
+        Some("nodes") if args.instance.is_none() => get_nodes(&args),
+        _ if args.exit_code => bail!("--exit-code applies only to `get alerts` and `get nodes`"),
         Some("readers") => get_readers(&args).map(|()| 0),
         _ => get_other(&args).map(|()| 0),
     }
 }
 
-fn get_alerts(args: &GetArgs) -> anyhow::Result<u8> {
-    let query = args.instance.as_ref().map(|app| format!("?app={}", encode_segment(app))).unwrap_or_default();
-    let body = send_request(
-        &args.nodes.client()?,
-        Method::GET,
-        &format!("/api/alerts{query}"),
-        RequestSubject::Nodes,
-    )?;
-    let list: AlertList = parse(&body)?;
-    if let Some(app) = &args.instance {
-        crate::cli::runtime()?.block_on(alerts::require_known_application(
-            &args.nodes.client()?,
-            app,
-            &list,
-        ))?;
-    }
-    print(&if args.json { format!("{body:#}\n") } else { alerts::text(&list) })?;
-    Ok(match list.headline.severity.filter(|_| args.exit_code) {
-        Some(Severity::Critical) => 4,
-        Some(Severity::Warning | Severity::Unrecognized) => 3,
-        Some(Severity::Info) | None => 0,
-    })
+fn get_nodes(args: &GetArgs) -> anyhow::Result<u8> {
+    let has_leader =
+        crate::cli::runtime()?.block_on(cluster::print_status(&args.nodes.client()?, args.output))?;
+    Ok(if args.exit_code && !has_leader { cluster::EXIT_NO_LEADER } else { 0 })
 }
 
 fn get_readers(args: &GetArgs) -> anyhow::Result<()> {
@@ -170,7 +168,7 @@ fn get_readers(args: &GetArgs) -> anyhow::Result<()> {
         }
         result => result?,
     };
-    print(&if args.json { format!("{body:#}\n") } else { tables::reader_table(&parse(&body)?) })
+    print(&if args.output.is_json() { format!("{body:#}\n") } else { tables::reader_table(&parse(&body)?) })
 }
 
 fn get_other(args: &GetArgs) -> anyhow::Result<()> {
@@ -205,7 +203,7 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
         (Some(app), Some(instance)) => RequestSubject::Instance(app, instance),
     };
     let body = send_request(&args.nodes.client()?, Method::GET, &path, subject)?;
-    print(&if args.json { format!("{body:#}\n") } else { text(&body)? })
+    print(&if args.output.is_json() { format!("{body:#}\n") } else { text(&body)? })
 }
 
 /// Sets or removes a status override.
@@ -214,6 +212,12 @@ pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
     let reason = reason(args.reason.as_deref());
     let client = args.nodes.client()?;
     let instance = RequestSubject::Instance(&args.app, &args.instance);
+    let json = json!({
+        "app": args.app.to_uppercase(),
+        "id": args.instance,
+        "override": args.status.wire_name(),
+        "duration": args.duration,
+    });
     match args.status.wire_name() {
         Some(status) => {
             let until = encode_segment(args.duration.as_deref().unwrap_or("removed"));
@@ -230,13 +234,15 @@ pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
             // An UP override does not apply while the client or its hook reports itself unavailable.
             let caveat =
                 if status == "UP" { ", unless it reports that it is not accepting traffic" } else { "" };
-            print(&format!("{}/{} is {status} {period}{caveat}\n", args.app, args.instance))
+            args.output
+                .print(&format!("{}/{} is {status} {period}{caveat}\n", args.app, args.instance), &json)
         }
         None if args.duration.is_some() => bail!("--for cannot be used with remove"),
         None => {
             send_request(&client, Method::DELETE, &format!("{path}?{reason}"), instance)?;
             // The instance may not be registered, so do not print its status.
-            print(&format!("removed the status override for {}/{}\n", args.app, args.instance))
+            args.output
+                .print(&format!("removed the status override for {}/{}\n", args.app, args.instance), &json)
         }
     }
 }
@@ -246,7 +252,8 @@ pub fn delete(args: DeleteArgs) -> anyhow::Result<()> {
     let path = format!("{}?{}", instance_path(&args.app, &args.instance), reason(args.reason.as_deref()));
     let instance = RequestSubject::Instance(&args.app, &args.instance);
     send_request(&args.nodes.client()?, Method::DELETE, &path, instance)?;
-    print(&format!("deregistered {}/{}\n", args.app, args.instance))
+    let json = json!({"app": args.app.to_uppercase(), "id": args.instance, "deregistered": true});
+    args.output.print(&format!("deregistered {}/{}\n", args.app, args.instance), &json)
 }
 
 /// The `&reason=` query parameter, or an empty string.
@@ -256,7 +263,7 @@ fn reason(given: Option<&str>) -> String {
 
 /// What a request refers to, used to explain a 404.
 #[derive(Clone, Copy)]
-enum RequestSubject<'a> {
+pub(super) enum RequestSubject<'a> {
     Nodes,
     Application(&'a str),
     /// Application name and instance ID.
@@ -270,21 +277,29 @@ fn send_request(
     path: &str,
     subject: RequestSubject<'_>,
 ) -> anyhow::Result<Value> {
-    crate::cli::runtime()?.block_on(async {
-        let response = client.request(method, path, None).await?;
-        if response.status != StatusCode::NOT_FOUND {
-            return response.into_body();
+    crate::cli::runtime()?.block_on(request(client, method, path, subject))
+}
+
+/// Returns the body of a 200 response, and explains a 404.
+pub(super) async fn request(
+    client: &AdminClient,
+    method: Method,
+    path: &str,
+    subject: RequestSubject<'_>,
+) -> anyhow::Result<Value> {
+    let response = client.request(method, path, None).await?;
+    if response.status != StatusCode::NOT_FOUND {
+        return response.into_body();
+    }
+    match subject {
+        RequestSubject::Nodes => {
+            bail!("{path} was not found; check that --urls points to a node running this version")
         }
-        match subject {
-            RequestSubject::Nodes => {
-                bail!("{path} was not found; check that --urls points to a node running this version")
-            }
-            RequestSubject::Application(app) => bail!(not_found_message(client, app, None).await),
-            RequestSubject::Instance(app, instance) => {
-                bail!(not_found_message(client, app, Some(instance)).await)
-            }
+        RequestSubject::Application(app) => bail!(not_found_message(client, app, None).await),
+        RequestSubject::Instance(app, instance) => {
+            bail!(not_found_message(client, app, Some(instance)).await)
         }
-    })
+    }
 }
 
 pub(super) fn instance_path(app: &str, instance: &str) -> String {

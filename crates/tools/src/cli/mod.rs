@@ -11,7 +11,9 @@ pub mod health;
 pub mod import;
 pub mod instances;
 pub mod nodes;
+pub mod output;
 pub mod run;
+mod seconds;
 pub mod whoami;
 
 use std::io::{self, Write};
@@ -21,6 +23,7 @@ use rs_registry_support::input::escape_unprintable;
 pub(crate) use rs_registry_support::input::printable as plain;
 pub use rs_registry_support::logging::print_to_stderr;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use unicode_width::UnicodeWidthStr;
 
 /// Writes to stdout. A broken pipe, as with `head`, is not an error: the command continues and exits with its
 /// normal status.
@@ -73,18 +76,26 @@ impl StopSignals {
     }
 }
 
-/// Formats rows with each column padded to its widest cell. Every row ends with a newline.
-pub(crate) fn table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], indent: &str) -> String {
-    let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
+/// Formats rows with each column padded to the display width of its widest cell. Every row ends with a newline.
+pub fn table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], indent: &str) -> String {
+    // Measure what `print` will write.
+    let lines: Vec<_> =
+        lines.iter().map(|line| line.each_ref().map(|cell| escape_unprintable(cell))).collect();
+    let width = |column: usize| lines.iter().map(|line| line[column].width()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..COLUMNS).map(width).collect();
     let mut table = String::new();
-    for line in lines {
-        let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+    for line in &lines {
+        let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell}{}", padding(cell, *width)));
         table.push_str(indent);
         table.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
         table.push('\n');
     }
     table
+}
+
+/// The spaces that extend `cell` to `width` terminal columns. The padding of `format!` counts characters instead.
+pub(crate) fn padding(cell: &str, width: usize) -> String {
+    " ".repeat(width.saturating_sub(cell.width()))
 }
 
 /// The single-threaded runtime of a command.
@@ -106,6 +117,23 @@ mod tests {
         assert!(write_to(&mut writer, "text").is_ok());
         let mut full = std::fs::File::options().write(true).open("/dev/full").expect("a device");
         assert!(write_to(&mut full, "text").is_err());
+    }
+
+    #[test]
+    fn columns_are_aligned_by_display_width() {
+        let cells = [
+            ("12345678", 8),
+            ("注文", 4),
+            ("🚀", 2),
+            ("👩\u{200d}💻", 2),
+            ("❤\u{fe0f}", 2),
+            ("cafe\u{301}", 4),
+        ];
+        let lines = cells.map(|(cell, _)| [cell.to_owned(), "|".to_owned()]);
+        let expected = cells.map(|(cell, width)| format!("{cell}{}|\n", " ".repeat(10 - width)));
+        assert_eq!(table(&lines, ""), expected.concat());
+        let escaped = [["\u{7}", "|"], ["注文", "|"]].map(|line| line.map(str::to_owned));
+        assert_eq!(table(&escaped, ""), "\\u0007  |\n注文    |\n");
     }
 
     #[test]

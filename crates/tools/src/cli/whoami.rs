@@ -8,7 +8,8 @@ use rs_registry_support::input::format_time;
 
 use super::admin_client::{UNEXPECTED_RESPONSE, parse};
 use super::nodes::NodesArgs;
-use super::{plain, print, table};
+use super::output::OutputArgs;
+use super::{plain, table};
 use crate::auth_failure::UNUSED_CERTIFICATE_HINT;
 
 /// Show which identity and permissions your credentials have, or why they are not accepted
@@ -16,9 +17,8 @@ use crate::auth_failure::UNUSED_CERTIFICATE_HINT;
 /// Queries the first node that responds. A password or token takes precedence over a client certificate.
 #[derive(Debug, Args)]
 pub struct WhoamiArgs {
-    /// Print the JSON response
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    output: OutputArgs,
 
     #[command(flatten)]
     nodes: NodesArgs,
@@ -34,7 +34,7 @@ pub fn run(args: &WhoamiArgs) -> anyhow::Result<()> {
     let body = response.into_body()?;
     let identity: Identity = parse(&body)?;
     ensure!(!identity.source.is_empty(), UNEXPECTED_RESPONSE);
-    print(&if args.json { format!("{body:#}\n") } else { text(identity, client.client.has_certificate()) })
+    args.output.print(&text(identity, client.client.has_certificate()), &body)
 }
 
 fn text(identity: Identity, has_certificate: bool) -> String {

@@ -12,6 +12,7 @@ use rs_registry_core::registry::{
     Misconfiguration, Registration, Status, duplicate_addresses, redact_value,
 };
 use rs_registry_support::input::printable;
+use serde_json::{Value, json};
 
 use super::once::Import;
 use crate::import::merge::ImportReconciler;
@@ -292,6 +293,31 @@ impl Report {
         findings.entry(finding).or_default().push(printable_name(id));
     }
 
+    /// Unlike the text, lists every affected instance.
+    pub(crate) fn json(&self) -> Value {
+        let problems = self.applications.iter().flat_map(|(app, findings)| {
+            findings.iter().map(move |(finding, ids)| {
+                json!({
+                    "app": app,
+                    "severity": finding.severity.to_string(),
+                    "message": finding.message,
+                    "advice": finding.advice,
+                    "instances": ids,
+                })
+            })
+        });
+        json!({
+            "errors": self.error_count(),
+            "warnings": self.count(Severity::Warning),
+            "notes": self.count(Severity::Note),
+            "problems": problems.collect::<Vec<_>>(),
+        })
+    }
+
+    fn error_count(&self) -> usize {
+        self.count(Severity::Error) + self.unlisted_rejections
+    }
+
     fn count(&self, severity: Severity) -> usize {
         self.applications
             .values()
@@ -324,7 +350,7 @@ impl fmt::Display for Report {
             "  Client timeouts are not visible in the registry. Set them as docs/clients.md describes."
         )?;
         writeln!(f, "  For differences that this check cannot detect, see docs/differences.md.\n")?;
-        let errors = self.count(Severity::Error) + self.unlisted_rejections;
+        let errors = self.error_count();
         writeln!(
             f,
             "errors: {errors}, warnings: {}, notes: {}",

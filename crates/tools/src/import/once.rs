@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use rs_registry_core::eureka::MAX_OUTGOING_ITEMS;
 use rs_registry_support::http_client::ServerUrl;
+use serde::Serialize;
 use tokio::time::Instant;
 
 use super::merge::{ImportReconciler, TaskOutcome};
@@ -133,7 +134,7 @@ pub(super) fn rejection_reason(status: u16, reason: Option<&str>) -> String {
 }
 
 /// Instance counts by outcome.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct ImportStats {
     pub registered: u64,
     /// The subset of `registered` that has an override.

@@ -99,6 +99,34 @@ fn no_quorum_lists_missing_voters() {
     });
     assert_eq!(kinds[0], BlockerKind::NoQuorum);
     assert!(text.contains("1 of 3 voters"), "{text}");
+    assert!(text.contains("has not joined a cluster yet") && !text.contains("recover"), "{text}");
+}
+
+#[test]
+fn recovery_is_advised_only_if_a_majority_may_be_lost() {
+    let tls_failure = || PeerPollResult::Unreachable("invalid peer certificate: UnknownIssuer".to_owned());
+    let response_of =
+        |id| PeerPollResult::Rejected(format!("this is node {id} of cluster b, not node 2 of cluster a"));
+    for (result, cause) in [
+        (tls_failure(), Some("node 2 because the peer TLS handshake fails")),
+        (response_of(2), Some("node 2 because the cluster name or ID differs")),
+        (response_of(23), None),
+        (unreachable_peer(), None),
+    ] {
+        let (kinds, text) = diagnose_with(|input| {
+            set_result(input, 2, result);
+            set_result(input, 3, unreachable_peer());
+        });
+        assert_eq!(kinds[0], BlockerKind::NoQuorum);
+        assert_eq!(text.contains("rs-registry recover"), cause.is_none(), "{text}");
+        assert!(cause.is_none_or(|cause| text.contains(cause)), "{text}");
+    }
+    let (_, two_of_five_running) = diagnose_with(|input| {
+        input.local_report.voters = (1..=5).collect();
+        set_result(input, 2, tls_failure());
+        (3..=5).for_each(|id| set_result(input, id, unreachable_peer()));
+    });
+    assert!(two_of_five_running.contains("rs-registry recover"), "{two_of_five_running}");
 }
 
 #[test]

@@ -67,8 +67,8 @@ pub(super) fn get(args: &GetArgs) -> anyhow::Result<()> {
         let page = request(limit - listed(&body), &format!("&before={next}"))?;
         append_page(&mut body, &page);
     }
-    if args.json {
-        return print(&format!("{body:#}\n"));
+    if args.output.is_json() {
+        return args.output.print_if_json(&body);
     }
     let list: ChangeList = parse(&body)?;
     print(&change_table(&list))?;
