@@ -72,11 +72,11 @@ fn is_duration(arg: &Arg) -> bool {
         "secs", "seconds", "ms", "millis", "ttl", "timeout", "interval", "duration", "delay", "wait",
         "period",
     ];
-    let last_word = arg.get_long().and_then(|name| name.rsplit('-').next()).unwrap_or_default();
+    let suffix = arg.get_long().and_then(|name| name.rsplit('-').next()).unwrap_or_default();
     let placeholder = arg.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str());
     let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
     arg.get_action().takes_values()
-        && (NAME_ENDINGS.contains(&last_word)
+        && (NAME_ENDINGS.contains(&suffix)
             || ["DURATION", "TIME", "SECS", "MS"].contains(&placeholder)
             || ["in seconds", "in milliseconds"].iter().any(|unit| help.contains(unit))
             || arg.get_value_parser().type_id() == TypeId::of::<Duration>())
