@@ -33,7 +33,7 @@ pub use preflight::{PreflightReport, peer_reachability_warning, preflight};
 pub use recover::{RecoveryPlan, RestoreTarget, StoppedNode, restore};
 use rs_registry_support::dir_lock::DirLock;
 use rs_registry_support::metrics::Metrics;
-use rs_registry_support::runtime::{WallClock, blocking};
+use rs_registry_support::runtime::{WallClock, blocking, check_no_listener};
 use rs_registry_support::tls;
 use rs_registry_support::trace::{OtlpSink, ServiceIdentity, Traces};
 #[cfg(test)]
@@ -243,9 +243,12 @@ fn shutdown_signal(stop: &watch::Sender<bool>) -> impl Future<Output = ()> + Sen
 }
 
 pub(crate) async fn listen(addr: SocketAddr) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(addr)
-        .await
-        .with_context(|| format!("cannot listen on {addr}; is another process using the port?"))
+    let message = || format!("cannot listen on {addr}; is another process using the port?");
+    // Linux rejects every conflicting bind, and there a sidecar proxy may accept connections to a free port.
+    if !cfg!(target_os = "linux") {
+        blocking(move || check_no_listener(addr)).await.flatten().with_context(message)?;
+    }
+    TcpListener::bind(addr).await.with_context(message)
 }
 
 /// Binds `dns_addr` if it is set.

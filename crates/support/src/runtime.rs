@@ -1,7 +1,8 @@
-//! Helpers for blocking work, locks and time, with deterministic substitutes for simulations.
+//! Helpers for blocking work, locks, ports and time, with deterministic substitutes for simulations.
 //!
 //! To be deterministic, a simulation is single-threaded and derives all randomness from a seed.
 
+mod port;
 mod resolver;
 
 use std::cell::Cell;
@@ -9,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+pub use port::check_no_listener;
 pub use resolver::BoundedResolver;
 pub use rs_registry_core::lock;
 

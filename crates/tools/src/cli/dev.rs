@@ -13,6 +13,7 @@ use child::Console;
 use monitor::StatusClient;
 use rs_registry_support::dir_lock::DirLock;
 use rs_registry_support::input::{MAX_FILE_BYTES, integer_in_range, read_file};
+use rs_registry_support::runtime::check_no_listener;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use thiserror::Error;
@@ -219,12 +220,13 @@ pub(crate) fn exposure_warning(plans: &[NodePlan]) -> Option<String> {
     })
 }
 
-/// Checks that all ports are free by briefly binding them.
+/// Checks that all ports are free. Connecting finds a server that macOS would let a node bind beside. Briefly
+/// binding finds the rest, such as a privileged port or a server that has stopped accepting connections.
 pub(crate) fn check_free(plans: &[NodePlan]) -> Result<(), PortError> {
     let mut bound = Vec::new();
     for plan in plans {
         for (purpose, address, flag) in [("HTTP", plan.http, HTTP_FLAG), ("peer", plan.peer, PEER_FLAG)] {
-            match TcpListener::bind(address) {
+            match check_no_listener(address).and_then(|()| TcpListener::bind(address)) {
                 Ok(listener) => bound.push(listener),
                 Err(cause) => return Err(PortError::InUse { purpose, id: plan.id, address, flag, cause }),
             }
@@ -345,6 +347,9 @@ fn check_writable(path: &Path) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_testkit::free_addr;
+    use tokio::net::TcpSocket;
+
     use super::*;
 
     #[test]
@@ -383,6 +388,30 @@ mod tests {
         let error = check_free(&plans).expect_err("taken").to_string();
         assert!(error.contains(&format!("peer port of node 2, {address}, is in use")), "{error}");
         assert!(error.contains("--peer-port"), "{error}");
+    }
+
+    /// Linux would reject the bind as well, so the cause shows which check found the server.
+    #[test]
+    fn server_on_the_wildcard_address_is_found_by_connecting() {
+        let http = free_addr();
+        let _eureka = TcpListener::bind((Ipv4Addr::UNSPECIFIED, http.port())).expect("a free port");
+        let error = check_free(&[NodePlan { id: 1, http, peer: free_addr() }]).expect_err("taken");
+        assert_eq!(
+            error.to_string(),
+            format!(
+                "the HTTP port of node 1, {http}, is in use (a server accepts connections on {http}); \
+                 free it or choose other ports with --http-port"
+            )
+        );
+    }
+
+    #[test]
+    fn bound_port_without_a_listener_is_in_use() {
+        let (http, peer) = (free_addr(), free_addr());
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.bind(http).expect("a free port");
+        let error = check_free(&[NodePlan { id: 1, http, peer }]).expect_err("taken");
+        assert!(matches!(error, PortError::InUse { address, .. } if address == http), "{error}");
     }
 
     #[test]

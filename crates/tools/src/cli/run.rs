@@ -10,7 +10,7 @@ mod supervise;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -18,6 +18,7 @@ use clap::{ArgAction, Args};
 use rs_registry_support::input::{SecretParser, integer_in_range, parse_duration};
 use rustix::process::Signal;
 use rustix::system::uname;
+use tokio::net::TcpSocket;
 
 use self::check::{CheckUrl, HealthCheck};
 use self::instance::{AdvertiseAddress, CommandInstance};
@@ -159,7 +160,10 @@ pub fn run(args: RunArgs) -> anyhow::Result<u8> {
 
 /// Another process could bind the port first, but that is unlikely: the kernel cycles through the range.
 fn free_port() -> std::io::Result<u16> {
-    Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?.local_addr()?.port())
+    // Unlike a listener, this does not set `SO_REUSEADDR`, with which macOS may pick a port in use on 127.0.0.1.
+    let socket = TcpSocket::new_v4()?;
+    socket.bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
+    Ok(socket.local_addr()?.port())
 }
 
 fn metadata(pairs: Vec<(String, String)>, zone: Option<String>) -> BTreeMap<String, String> {
