@@ -119,6 +119,7 @@ mod tests {
     use std::time::{Duration, SystemTime};
 
     use rs_registry_core::cluster::StorageFormatRange;
+    use rs_registry_testkit::free_addr;
     use rs_registry_testkit::test_ca::TestCa;
 
     use super::*;
@@ -171,6 +172,15 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn reports_server_on_the_wildcard_address() {
+        let (dir, addr) = (tempfile::tempdir().unwrap(), free_addr());
+        let _eureka = TcpListener::bind(("0.0.0.0", addr.port())).unwrap();
+        let reported = problems(&config(dir.path(), &[("http_addr", &addr.to_string())])).await;
+        assert_eq!(reported.len(), 1, "{reported:#?}");
+        assert!(reported[0].starts_with(&format!("http_addr: cannot listen on {addr}")), "{reported:#?}");
+    }
+
+    #[tokio::test]
     async fn reports_expired_certificate() {
         let (dir, ca) = (tempfile::tempdir().unwrap(), TestCa::new());
         let yesterday = SystemTime::now() - Duration::from_secs(24 * 3600);
@@ -192,11 +202,14 @@ mod tests {
 
     #[tokio::test]
     async fn reports_uncreatable_data_dir() {
-        let reported =
-            problems(&config(Path::new("/proc/node"), &[("auth_file", "/no/such/auth.toml")])).await;
+        // Not even root can create a file in these.
+        let parent = if cfg!(target_os = "linux") { "/proc" } else { "/dev/null" };
+        let data_dir = Path::new(parent).join("node");
+        let reported = problems(&config(&data_dir, &[("auth_file", "/no/such/auth.toml")])).await;
         assert_eq!(reported.len(), 2, "{reported:#?}");
         assert!(
-            reported[0].contains("/no/such/auth.toml") && reported[1].contains("cannot write to /proc"),
+            reported[0].contains("/no/such/auth.toml")
+                && reported[1].contains(&format!("cannot write to {parent}")),
             "{reported:#?}"
         );
     }

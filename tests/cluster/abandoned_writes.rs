@@ -48,13 +48,14 @@ fn send_and_abandon(request: &Request, addr: SocketAddr) -> TcpStream {
     stream.set_read_timeout(Some(CLIENT_TIMEOUT)).expect("set read timeout");
     stream.write_all(&request.bytes(addr)).expect("kernel buffers the request");
     stream.read(&mut [0]).expect_err("frozen node must not respond");
+    // For `assert_dropped`: macOS rejects socket options once both sides have closed.
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("set read timeout");
     stream.shutdown(Shutdown::Write).expect("close the sending side");
     stream
 }
 
 /// Waits until the node closes the connection, and asserts that it did not acknowledge the request.
 fn assert_dropped(mut stream: TcpStream) {
-    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("set read timeout");
     let mut response = String::new();
     if let Err(error) = stream.read_to_string(&mut response) {
         assert_eq!(error.kind(), ErrorKind::ConnectionReset, "the node did not close the connection");

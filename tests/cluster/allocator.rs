@@ -17,6 +17,7 @@ fn jemalloc_stats() -> String {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "the settings apply only to the allocators used on Linux")]
 fn all_threads_share_one_arena() {
     let stats = jemalloc_stats();
     if !stats.is_empty() {

@@ -81,7 +81,7 @@ fn documented_recipes_drain_with_tls_and_auth() {
     register("old-host-orders");
     register("new-host-orders");
     // Stub out ssh to record each command with the old instance's status at that time.
-    let status = "$(rs-registry get ORDERS old-host-orders | grep -o 'UP\\|OUT_OF_SERVICE')";
+    let status = "$(rs-registry get ORDERS old-host-orders | grep -Eo 'UP|OUT_OF_SERVICE')";
     let stub = format!("ssh() {{ echo \"$*: {status}\" >>ssh.log; }}\n");
     let output = run(&(exports(unit) + stub.as_str() + between(deploy, "```sh\n", "```")), PASSWORD);
     assert!(output.status.success(), "{output:?}");

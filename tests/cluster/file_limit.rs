@@ -4,7 +4,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use rs_registry_testkit::{Cluster, Connection, Document, MetricSamples, Node, Request, until};
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 
 /// File descriptor limit: enough for the log, but lower than the number of clients.
 const MAX_OPEN_FILES: u64 = 256;
@@ -20,8 +19,6 @@ fn ulimit_wrapper(option: &str, files: u64) -> Vec<String> {
 }
 
 fn idle_clients(addr: SocketAddr) -> Vec<TcpStream> {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("raise file limit");
     (0..IDLE_CLIENTS).map(|_| TcpStream::connect(addr).expect("connect")).collect()
 }
 
@@ -61,11 +58,26 @@ fn idle_clients_do_not_exhaust_file_descriptors() {
 fn node_raises_soft_file_limit() {
     let cluster =
         Cluster::start_prepared(1, |specs| specs[0].wrapper = ulimit_wrapper("-Sn", MAX_OPEN_FILES));
-    let samples = MetricSamples::scrape(cluster.addrs()[0]);
-    assert!(samples.value("process_max_fds") > MAX_OPEN_FILES as f64, "soft limit was not raised");
+    let addr = cluster.addrs()[0];
+    let served_client = |_| {
+        let mut connection = Connection::open(addr, REQUEST_TIMEOUT).expect("connect");
+        connection.send(&Request::get("/livez").bytes(addr)).expect("send request");
+        assert_eq!(connection.receive("GET").expect("response").status, 200);
+        connection
+    };
+    let _clients: Vec<_> = (0..IDLE_CLIENTS).map(served_client).collect();
+    let samples = MetricSamples::scrape(addr);
+    assert!(
+        samples.value("rs_registry_http_connections") > MAX_OPEN_FILES as f64,
+        "soft limit was not raised"
+    );
+    if cfg!(target_os = "linux") {
+        assert!(samples.value("process_max_fds") > MAX_OPEN_FILES as f64, "soft limit was not raised");
+    }
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux can change another process's limits")]
 fn node_survives_and_reports_file_descriptor_exhaustion() {
     let mut cluster = Cluster::start(3);
     let follower = cluster.follower();
@@ -101,8 +113,16 @@ fn node_survives_and_reports_file_descriptor_exhaustion() {
 }
 
 /// Sets the soft open file limit of a running node and returns the previous value.
+#[cfg(target_os = "linux")]
 fn set_file_limit(node: &Node, current: Option<u64>) -> Option<u64> {
+    use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+
     let pid = Pid::from_raw(node.pid().cast_signed()).expect("valid pid");
     let maximum = getrlimit(Resource::Nofile).maximum;
     prlimit(Some(pid), Resource::Nofile, Rlimit { current, maximum }).expect("set file limit").current
+}
+
+#[cfg(not(target_os = "linux"))]
+fn set_file_limit(_node: &Node, _current: Option<u64>) -> Option<u64> {
+    panic!("this test needs prlimit, which only Linux has")
 }

@@ -507,6 +507,7 @@ fn listeners_match_the_addresses_of_the_node() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs loopback addresses other than 127.0.0.1")]
 fn nodes_on_loopback_addresses_form_a_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
     let addrs = [2, 3, 4].map(|host| free_addr_at(Ipv4Addr::new(127, 0, 65, host)));

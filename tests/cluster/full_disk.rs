@@ -3,17 +3,18 @@
 use rs_registry_testkit::{Cluster, Document, until};
 use serde_json::{Value, json};
 
-/// File size limit in 512-byte blocks: twice the initial size of the log.
-const MAX_FILE_BLOCKS: u32 = 1024;
+/// File size limit in KiB: twice the initial size of the log.
+const MAX_FILE_KIB: u32 = 512;
 /// Metadata size per instance.
 const METADATA_BYTES: usize = 6_000;
 
 #[test]
 fn full_disk_logs_no_warnings_from_dependencies() {
     // With SIGXFSZ ignored, a write past the limit fails as it would on a full disk.
-    let script = format!("trap '' XFSZ && ulimit -f {MAX_FILE_BLOCKS} && exec \"$0\" \"$@\"");
+    let script = format!("trap '' XFSZ && ulimit -f {MAX_FILE_KIB} && exec \"$0\" \"$@\"");
     let cluster = Cluster::start_prepared(1, |specs| {
-        specs[0].wrapper = ["sh".to_owned(), "-c".to_owned(), script].into();
+        // The unit of `ulimit -f` in `sh` depends on which shell that is.
+        specs[0].wrapper = ["bash".to_owned(), "-c".to_owned(), script].into();
     });
     let node = &cluster.nodes[0];
     let mut number = 0;

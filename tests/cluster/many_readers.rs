@@ -87,6 +87,7 @@ fn ten_thousand_long_polls_receive_every_change() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc, and the limits assume a Linux allocator")]
 fn waiting_clients_hold_no_connection_buffers() {
     const CLIENTS: usize = 400;
     // One more of hyper's 8 KiB buffers would exceed either limit.

@@ -115,10 +115,12 @@ fn requests_and_cache_hits_are_counted_on_serving_node() {
     assert_eq!(requests_total("metrics", 405), 1.0);
     // This connection, plus any that the node has not yet noticed are closed.
     assert!((1.0..=3.0).contains(&values.value("rs_registry_http_connections")), "{values:#?}");
-    for name in ["process_cpu_seconds_total", "process_resident_memory_bytes", "process_open_fds"] {
-        assert!(values.value(name) > 0.0, "{name}");
+    if cfg!(target_os = "linux") {
+        for name in ["process_cpu_seconds_total", "process_resident_memory_bytes", "process_open_fds"] {
+            assert!(values.value(name) > 0.0, "{name}");
+        }
+        assert_eq!(values.value("process_start_time_seconds"), before.value("process_start_time_seconds"));
     }
-    assert_eq!(values.value("process_start_time_seconds"), before.value("process_start_time_seconds"));
 }
 
 #[test]
@@ -152,7 +154,8 @@ fn leader_changes_and_failed_proposals_are_counted() {
 fn exported_metrics_match_documentation() {
     let cluster = Cluster::start_with(1, &["--eureka-peer", "http://127.0.0.1:1"]);
     let mut served = MetricSamples::scrape(cluster.addrs()[0]).names().clone();
-    let documented = documented_metrics();
+    let mut documented = documented_metrics();
+    documented.retain(|name| cfg!(target_os = "linux") || !name.starts_with("process_"));
     // These are only exported with a file limit or with TLS.
     for conditional in ["process_max_fds", "rs_registry_certificate_end_time_seconds"] {
         if documented.contains(conditional) {

@@ -67,8 +67,12 @@ fn shed_fetch_keeps_its_connection_and_is_not_delivered() {
     let send_all = |connections: &mut [Connection], request: &[u8]| {
         connections.iter_mut().for_each(|it| it.send(request).expect("send"));
     };
-    let mut connections: Vec<_> =
-        (0..200).map(|_| Connection::open(addr, IO_TIMEOUT).expect("connect")).collect();
+    let mut connections = Vec::new();
+    for _ in 0..4 {
+        connections.extend((0..50).map(|_| Connection::open(addr, IO_TIMEOUT).expect("connect")));
+        // The listen backlog is 128 on macOS. A response shows that the node has accepted the earlier connections.
+        assert_eq!(Request::get("/livez").expect(addr).status, 200);
+    }
     let shed = || MetricSamples::scrape(addr).value("rs_registry_overload_shed_total{kind=\"fetch\"}");
 
     // Without the CPU shortage, a single client is never shed.

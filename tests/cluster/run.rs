@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, Document, Request, SERVER, free_addr, until};
+use rs_registry_testkit::{Cluster, Document, Request, SERVER, free_addr, is_free, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -302,7 +302,8 @@ fn duplicate_start_does_not_deregister_original() {
         // The second service panics because the port is in use.
         assert_eq!(second.exit_code(), Some(101));
         let log = second.log();
-        assert!(log.contains(&format!("port {} is taken by process ", first.port)), "{log}");
+        let owner = if cfg!(target_os = "linux") { "process " } else { "another process" };
+        assert!(log.contains(&format!("port {} is taken by {owner}", first.port)), "{log}");
         assert!(!log.contains("registered as"), "{log}");
         assert_eq!(registration(&cluster, "i-1"), registered);
     }
@@ -316,11 +317,14 @@ fn port_already_in_use_is_not_registered() {
     let mut run = RunProcess::start_at(&cluster, "i-1", port, &[]);
     assert_eq!(run.exit_code(), Some(101));
     let log = run.log();
-    assert!(log.contains(&format!("port {port} is taken by process {} ", process::id())), "{log}");
+    let owner =
+        if cfg!(target_os = "linux") { &format!("process {} ", process::id()) } else { "another process" };
+    assert!(log.contains(&format!("port {port} is taken by {owner}")), "{log}");
     assert!(!log.contains("registered as"), "{log}");
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux reports the owner of a port")]
 fn health_check_served_by_other_process_does_not_register() {
     let cluster = Cluster::start(1);
     // The port is free when the slow service starts, but the fast one binds it first.
@@ -380,7 +384,7 @@ fn restarted_service_takes_over_lease_after_crash() {
         assert_eq!(Request::put(&path).expect(cluster.nodes[0].spec.http).status, 200);
         run.signal(Signal::KILL);
         until("the orphaned service has exited", || {
-            TcpListener::bind(("127.0.0.1", run.port)).map(drop).map_err(|error| error.to_string())
+            is_free(([127, 0, 0, 1], run.port).into()).then_some(()).ok_or_else(|| "port in use".to_owned())
         });
         run = RunProcess::start_at(&cluster, "i-1", port, &[]);
         until("the instance is registered again", || match instance(&cluster, "i-1") {

@@ -1,6 +1,6 @@
 //! A node without cluster settings: its defaults, the errors of `config check`, and growing it into a cluster.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Mutex;
@@ -9,7 +9,8 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rs_registry_testkit::{
-    ChildProcess, Document, Request, SERVER, StopOnDrop, applications, free_addr, run, run_err, run_ok, until,
+    ChildProcess, Document, Request, SERVER, StopOnDrop, applications, free_addr, is_free, run, run_err,
+    run_ok, until,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
@@ -19,7 +20,7 @@ fn free_addr_pair() -> (SocketAddr, SocketAddr) {
     until("both ports are free", || {
         let http = free_addr();
         let peer = SocketAddr::new(http.ip(), http.port() + 1000);
-        TcpListener::bind(peer).map(|_| (http, peer)).map_err(|error| error.to_string())
+        is_free(peer).then_some((http, peer)).ok_or_else(|| format!("{peer} is in use"))
     })
 }
 

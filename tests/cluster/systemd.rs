@@ -23,6 +23,7 @@ impl FakeSystemd {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "macOS drops notifications once a few are unread")]
 fn systemd_is_notified_of_readiness_status_watchdog_and_stop() {
     let mut cluster = Cluster::start(2);
     let path = cluster.scratch("notify");

@@ -75,6 +75,7 @@ fn interrupted_read_is_retried() {
 
 /// Harness self-test: an address from `free_addr` must be bindable immediately, or other tests become flaky.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "free_addr binds only on Linux")]
 fn address_is_bindable_while_other_threads_spawn_processes() {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {

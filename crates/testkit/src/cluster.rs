@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::http::Credentials;
 use crate::node::{ClusterView, Node, NodeBinary, NodeSpec};
-use crate::process::{free_addr, until};
+use crate::process::{free_addr, raise_file_limit, until};
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
@@ -42,6 +42,7 @@ impl Cluster {
 
     /// Configures a cluster with logs and data in `dir`, without starting its nodes.
     pub fn configure_in(dir: TestDir, size: u64, prepare: impl FnOnce(&mut [NodeSpec])) -> Self {
+        raise_file_limit();
         let mut specs = specs(dir.path(), size);
         prepare(&mut specs);
         Self { nodes: specs.into_iter().map(Node::new).collect(), dir }

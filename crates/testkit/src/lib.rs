@@ -23,7 +23,7 @@ pub use http::{Connection, Credentials, Request, Response, exchange, gzip, retry
 pub use http2::{Frame, FrameConnection};
 pub use node::{ClusterView, Node, NodeBinary, NodeSpec, RELEASED, SERVER};
 pub use process::{
-    ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, resident_kib, run, run_err,
-    run_ok, until, until_within,
+    ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, is_free, resident_kib, run,
+    run_err, run_ok, until, until_within, wait_for_loopback,
 };
 pub use registry::{Applications, Document, MetricSamples, applications};

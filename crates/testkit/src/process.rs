@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::fmt::Debug;
 use std::fs::File;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::str::FromStr;
@@ -11,11 +11,12 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use std::{env, fs, io, process, thread};
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::TcpSocket;
 
 use crate::http::Request;
 
-/// Returns the user and system CPU time of all threads of a process.
+/// Returns the user and system CPU time of all threads of a process. Linux only.
 /// Panics if there is no such process.
 pub fn cpu_time(pid: u32) -> Duration {
     let path = format!("/proc/{pid}/stat");
@@ -26,7 +27,7 @@ pub fn cpu_time(pid: u32) -> Duration {
     Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
 }
 
-/// Returns the resident set size of a process.
+/// Returns the resident set size of a process. Linux only.
 /// Panics if there is no such process.
 pub fn resident_kib(pid: u32) -> u64 {
     let path = format!("/proc/{pid}/status");
@@ -34,6 +35,19 @@ pub fn resident_kib(pid: u32) -> u64 {
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = resident.and_then(|line| line.split_whitespace().next()?.parse().ok());
     kib.unwrap_or_else(|| panic!("no resident size in {path}"))
+}
+
+/// Raises the soft open file limit, which is 256 on macOS. Concurrent tests share it, and some open hundreds of
+/// connections.
+pub(crate) fn raise_file_limit() {
+    /// The highest soft limit that every version of macOS accepts.
+    const OPEN_FILES: u64 = 10_240;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let wanted = maximum.map_or(OPEN_FILES, |maximum| maximum.min(OPEN_FILES));
+    if current.is_some_and(|current| current < wanted) {
+        setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum })
+            .expect("raise the open file limit");
+    }
 }
 
 /// Returns `target/PROFILE`, the parent of the `deps` directory that holds the test executable.
@@ -85,26 +99,32 @@ pub fn free_addr() -> SocketAddr {
     free_addr_at(Ipv4Addr::LOCALHOST)
 }
 
-/// Like [`free_addr`], on another loopback address.
+/// Like [`free_addr`], on another loopback address. Only Linux has more than 127.0.0.1 by default.
 pub fn free_addr_at(host: Ipv4Addr) -> SocketAddr {
     let start = process::id().wrapping_mul(97) % PORT_COUNT;
     for _ in 0..PORT_COUNT {
         let offset = (start + NEXT_OFFSET.fetch_add(1, Ordering::Relaxed)) % PORT_COUNT;
         let port = u16::try_from(FIRST_PORT + offset).expect("port is below 32,000");
         let addr = SocketAddr::from((host, port));
-        if is_free(addr).is_ok() {
+        if is_free(addr) {
             return addr;
         }
     }
     panic!("no free port between {FIRST_PORT} and {}", FIRST_PORT + PORT_COUNT);
 }
 
-/// Binds without listening. A process spawned concurrently by another thread briefly inherits the socket, and
-/// an inherited listener would block the address.
-fn is_free(addr: SocketAddr) -> io::Result<()> {
-    let socket = TcpSocket::new_v4()?;
-    socket.set_reuseaddr(true)?;
-    socket.bind(addr)
+/// Whether a server can listen on an IPv4 loopback address.
+///
+/// A process spawned concurrently by another thread briefly inherits the test socket, which must not block the
+/// address. On Linux, it does not unless it listens. On macOS any bound socket does, and binding would also miss a
+/// listener on the wildcard address, so this connects instead.
+pub fn is_free(addr: SocketAddr) -> bool {
+    if !cfg!(target_os = "linux") {
+        let connected = TcpStream::connect_timeout(&addr, Duration::from_secs(1));
+        return connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
+    }
+    let socket = TcpSocket::new_v4().expect("create socket");
+    socket.set_reuseaddr(true).and_then(|()| socket.bind(addr)).is_ok()
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -133,6 +153,14 @@ pub fn until_within<T>(
             }
             Err(_) => thread::sleep(POLL_INTERVAL),
         }
+    }
+}
+
+/// Blocks until data or a FIN sent over loopback has arrived. Linux delivers it within the sender's system call,
+/// so there this does nothing; macOS delivers it from a kernel thread.
+pub fn wait_for_loopback(has_arrived: impl Fn() -> bool) {
+    if !cfg!(target_os = "linux") {
+        until("the packet arrives", || has_arrived().then_some(()).ok_or_else(|| "in flight".to_owned()));
     }
 }
 
@@ -190,6 +218,10 @@ pub(crate) fn spawn_logged(command: &mut Command, log_file: &Path) -> io::Result
 /// could receive a response, and then read the log before the request's lines are in it.
 pub(crate) fn wait_for_log_writer(pid: u32) {
     const MAX_WAIT: Duration = Duration::from_secs(2);
+    if !cfg!(target_os = "linux") {
+        // Thread states are not available, so allow far longer than the writer needs.
+        return thread::sleep(Duration::from_millis(50));
+    }
     let is_writing = || {
         let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
         let mut stats = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());

@@ -165,6 +165,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamHook<S> for Linger {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_testkit::wait_for_loopback;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
@@ -184,6 +185,7 @@ mod tests {
         client.write_all(b"a request").await.unwrap();
         assert!(!connection.is_disconnected());
         drop(client);
+        wait_for_loopback(|| connection.is_disconnected());
         assert!(connection.is_disconnected());
         let mut request = String::new();
         server.read_to_string(&mut request).await.unwrap();
@@ -195,6 +197,7 @@ mod tests {
         let (mut client, server) = connected().await;
         let connection = server.connection();
         client.shutdown().await.unwrap();
+        wait_for_loopback(|| connection.is_disconnected());
         assert!(connection.is_disconnected());
     }
 

@@ -151,7 +151,9 @@ mod tests {
     async fn reconnect_uses_newly_resolved_address() {
         let before = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = before.local_addr().unwrap().port();
-        let after = TcpListener::bind(("127.0.0.2", port)).await.unwrap();
+        // macOS has only one IPv4 loopback address, and a Linux container may have no IPv6.
+        let new_ip = if cfg!(target_os = "linux") { "127.0.0.2" } else { "::1" };
+        let after = TcpListener::bind((new_ip, port)).await.unwrap();
         let now = Arc::new(Mutex::new(addresses("127.0.0.1")));
         let seen = now.clone();
         let resolver = Resolver::new(move |_| Ok(seen.lock().unwrap().clone()));
@@ -162,7 +164,7 @@ mod tests {
 
         let (client, accepted) = tokio::join!(connection.client(), before.accept());
         let mut client = client.unwrap();
-        *now.lock().unwrap() = addresses("127.0.0.2");
+        *now.lock().unwrap() = addresses(new_ip);
         drop((accepted, before));
         // Reuse the client: its channel detects the closed connection and reconnects.
         let calling = async {

@@ -97,6 +97,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamHook<S> for InputTracker {
 mod tests {
     use futures_util::FutureExt;
     use rs_registry_support::stream::HookedStream;
+    use rs_registry_testkit::wait_for_loopback;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
 
@@ -119,6 +120,7 @@ mod tests {
         assert!(!is_pending_after_freeze());
 
         client.write_u8(1).await.unwrap();
+        wait_for_loopback(|| tracker.0.socket.has_unread_input());
         assert!(is_pending_after_freeze(), "in the kernel");
         stream.read_u8().await.unwrap();
         tracker.on_streams_polled();
