@@ -19,6 +19,8 @@ mod contended;
 mod disk_errors;
 pub mod disk_full;
 mod disk_stall;
+// Only Linux can change the limits of another process.
+#[cfg(target_os = "linux")]
 mod file_limit;
 mod forwarded_renewal;
 mod kill;
