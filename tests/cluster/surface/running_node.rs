@@ -113,7 +113,11 @@ fn json_fields_metrics_and_data_files() {
         let snapshot = Snapshot::load(kind);
         let current = until(kind, || {
             let current = observe();
-            snapshot.check_none_removed(|name| current.contains(name)).map(|()| current)
+            // Only Linux has process metrics.
+            let is_unavailable = |name: &str| !cfg!(target_os = "linux") && name.starts_with("process_");
+            snapshot
+                .check_none_removed(|name| current.contains(name) || is_unavailable(name))
+                .map(|()| current)
         });
         snapshot.record(&current);
     }

@@ -115,8 +115,8 @@ mod tests {
         let (reader, mut writer) = io::pipe().expect("a pipe");
         drop(reader);
         assert!(write_to(&mut writer, "text").is_ok());
-        let mut full = std::fs::File::options().write(true).open("/dev/full").expect("a device");
-        assert!(write_to(&mut full, "text").is_err());
+        let mut read_only = std::fs::File::open("/dev/null").expect("a device");
+        assert!(write_to(&mut read_only, "text").is_err());
     }
 
     #[test]
