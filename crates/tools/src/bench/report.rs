@@ -7,13 +7,11 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 use tokio::time::Instant;
-use unicode_width::UnicodeWidthStr;
 
 use super::connection::{RequestFailure, ResponseSummary};
 use super::drive::MeasurementWindow;
 use super::fleet::CleanupSummary;
 use super::plan::BenchPlan;
-use crate::cli::padding;
 
 /// Statistics for one request type or one propagation delay.
 #[derive(Debug)]
@@ -130,12 +128,12 @@ impl fmt::Display for BenchReport {
         )?;
         let mut lines = vec![HEADER.map(str::to_owned)];
         lines.extend(self.results.iter().map(BenchResult::cells));
-        let width = |column: usize| lines.iter().map(|cells| cells[column].width()).max().unwrap_or(0);
+        let width = |column: usize| lines.iter().map(|cells| cells[column].len()).max().unwrap_or(0);
         let widths: [usize; HEADER.len()] = std::array::from_fn(width);
         for cells in &lines {
-            write!(f, "  {}{}", cells[0], padding(&cells[0], widths[0]))?;
+            write!(f, "  {:<1$}", cells[0], widths[0])?;
             for (cell, width) in cells.iter().zip(widths).skip(1) {
-                write!(f, "  {}{cell}", padding(cell, width))?;
+                write!(f, "  {cell:>width$}")?;
             }
             writeln!(f)?;
         }

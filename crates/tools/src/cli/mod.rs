@@ -94,7 +94,7 @@ pub fn table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], indent: &str) ->
 }
 
 /// The spaces that extend `cell` to `width` terminal columns. The padding of `format!` counts characters instead.
-pub(crate) fn padding(cell: &str, width: usize) -> String {
+fn padding(cell: &str, width: usize) -> String {
     " ".repeat(width.saturating_sub(cell.width()))
 }
 
