@@ -83,6 +83,9 @@ pub struct RestartedNode {
     pub complete_in_ms: u64,
 }
 
+/// The most instances in one [`DrainRequest`].
+pub const MAX_DRAIN_INSTANCES: usize = 10_000;
+
 /// Durations have a unit, such as `900ms` or `40s`, and are at most `60m`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

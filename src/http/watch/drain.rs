@@ -14,7 +14,7 @@ use axum::http::{HeaderValue, Request, StatusCode, header};
 use futures_util::stream;
 use http_body_util::BodyExt;
 use rs_registry_api::InstanceRef;
-use rs_registry_api::readers::{DrainRequest, DrainState, DrainStatus};
+use rs_registry_api::readers::{DrainRequest, DrainState, DrainStatus, MAX_DRAIN_INSTANCES};
 use rs_registry_core::registry::{InstanceKey, Status};
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
@@ -35,7 +35,6 @@ use crate::http::state::AppState;
 const DEFAULT_SETTLE: Duration = Duration::from_secs(40);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_DURATION: Duration = Duration::from_secs(3600);
-const MAX_INSTANCES: usize = 10_000;
 
 /// Whether a status update requests a drain. `wait=readers` is valid only with `OUT_OF_SERVICE`.
 pub(crate) fn is_requested(parameters: &QueryParameters<'_>, status: Status) -> Result<bool, HttpError> {
@@ -121,7 +120,7 @@ async fn start_drain(
     requester: &Requester,
     drain_request: DrainRequest,
 ) -> Result<Drain, HttpError> {
-    if drain_request.instances.len() > MAX_INSTANCES {
+    if drain_request.instances.len() > MAX_DRAIN_INSTANCES {
         return Err(HttpError::TooLarge);
     }
     let timeouts = timeouts(

@@ -12,7 +12,7 @@ use hyper::{Method, StatusCode};
 use progress::PeerWait;
 use rs_registry_api::InstanceRef;
 use rs_registry_api::auth::AUTH_ERROR_HEADER;
-use rs_registry_api::readers::{DrainRequest, DrainState, DrainStatus};
+use rs_registry_api::readers::{DrainRequest, DrainState, DrainStatus, MAX_DRAIN_INSTANCES};
 use rs_registry_support::http_client::{ClientRequest, ServerUrl, read_response};
 use rs_registry_support::input::parse_duration;
 use serde_json::{Value, json};
@@ -82,8 +82,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay before retrying all nodes after losing the one that ran the drain.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_LINE_BYTES: usize = 1 << 20;
-/// The maximum that nodes accept in one drain.
-const MAX_INSTANCES: usize = 10_000;
 
 /// State for resuming a drain after a node fails or a proxy closes the response.
 struct DrainResumeState {
@@ -360,8 +358,8 @@ impl DrainSelection {
             self.describe_emptied()
         );
         ensure!(
-            self.instances.len() <= MAX_INSTANCES,
-            "{} instances match, but one drain is limited to {MAX_INSTANCES}; name an application or add --match",
+            self.instances.len() <= MAX_DRAIN_INSTANCES,
+            "{} instances match, but one drain is limited to {MAX_DRAIN_INSTANCES}; name an application or add --match",
             self.instances.len()
         );
         Ok(())
