@@ -25,6 +25,8 @@ EXPECTED = {
     "LLVM compiler-rt and libunwind": ["LLVM Exceptions to the Apache 2.0 License"],
     "musl": ["Rich Felker", "Permission is hereby granted"],
     "Envoy xDS API": ["Envoy Project Authors"],
+    "Google APIs": ["Google LLC", "END OF TERMS AND CONDITIONS"],
+    "Protocol Buffers well-known types": ["2008 Google Inc.", "Redistributions in binary form"],
     "tikv-jemalloc-sys": ["Jason Evans", "Redistributions in binary form"],
     "openraft": ["Databend Authors", "END OF TERMS AND CONDITIONS"],
     "ring": ["Brian Smith", "the fiat-crypto authors", "The OpenSSL Project Authors", "The BoringSSL Authors"],
