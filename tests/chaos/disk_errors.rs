@@ -162,9 +162,13 @@ fn fail_component(
     for index in targets {
         wait_until_ready_with_warning(addrs[index], part, Some(reason));
         let log = cluster.nodes[index].log();
-        let reports =
-            log.lines().filter(|line| line.contains("be written") || line.contains("disk writes recovered"));
-        assert_eq!(reports.count(), 1, "expected the failure to be logged exactly once: {log}");
+        // The event history uses the same system calls, and reports its own failure.
+        let (history_reports, reports): (Vec<_>, Vec<_>) = log
+            .lines()
+            .filter(|line| line.contains("be written") || line.contains("disk writes recovered"))
+            .partition(|line| line.contains("event history"));
+        assert_eq!(reports.len(), 1, "expected the failure to be logged exactly once: {reports:#?}");
+        assert!(history_reports.len() <= 1, "repeated history failure: {history_reports:#?}");
         assert_eq!(cluster.nodes[index].view().expect("node status").term, term, "unexpected election");
     }
     faults.into_iter().for_each(|fault| drop(fault.detach()));
