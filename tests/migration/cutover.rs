@@ -99,6 +99,7 @@ impl MigrationScenario {
         {
             override_status(instance, set_at);
             self.env.wait_for_status(instance.app, &instance.id, OVERRIDDEN);
+            self.env.wait_for_outgoing_replication();
             remove_override(instance, removed_at);
             self.env.wait_for_status(instance.app, &instance.id, UP);
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, TestDir, free_addr_at, until_within};
+use rs_registry_testkit::{Cluster, Request, TestDir, free_addr_at, until_within};
 use tokio::runtime::Runtime;
 
 use super::eureka_server::{EurekaServer, service_url};
@@ -186,6 +186,22 @@ impl MigrationEnv {
                 }
             }
             Ok(())
+        });
+    }
+
+    /// Waits until the nodes have no change left to send. A Eureka server can show a change while a retry of it
+    /// is still queued, and that retry would undo a later change made on the server.
+    pub fn wait_for_outgoing_replication(&self) {
+        poll_slowly_until("the leader has replicated every change", || {
+            let mut peers = Vec::new();
+            for addr in self.cluster.addrs() {
+                let status = Request::get("/api/cluster").expect(addr).value();
+                peers.extend(status["eureka_peers"].as_array().expect("a peer list").iter().cloned());
+            }
+            peers.retain(|peer| peer["told_from_here"] == true);
+            let is_current = !peers.is_empty()
+                && peers.iter().all(|peer| peer["reachable"] == true && peer["lag_ms"] == 0);
+            is_current.then_some(()).ok_or_else(|| format!("{peers:?}"))
         });
     }
 

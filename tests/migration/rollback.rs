@@ -47,6 +47,7 @@ impl RollbackScenario {
         self.env.start_eureka(0);
         let [_, [overridden, _], ..] = &self.services;
         self.env.wait_for_status(overridden.app, &overridden.id, OVERRIDDEN);
+        self.env.wait_for_outgoing_replication();
         remove_override(overridden, self.env.eureka_servers[0].addr);
         self.env.wait_for_status(overridden.app, &overridden.id, UP);
         self.env.events.assert_no_violations();
