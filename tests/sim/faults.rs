@@ -220,7 +220,9 @@ impl FaultInjector {
                 host.is_healthy() && host.last_applied() == applied && !nodes.contains(&host.id)
             };
             let witnesses: Vec<NodeId> = hosts.iter().filter(is_witness).map(|host| host.id).collect();
-            may_lose_disk &= !witnesses.is_empty();
+            // A node that another fault has stopped stays down until that fault ends.
+            let is_stopped = |host: &SimHost| nodes.contains(&host.id) && !host.is_running();
+            may_lose_disk &= !witnesses.is_empty() && !hosts.iter().any(is_stopped);
             self.witnesses = (witnesses, now_ms + STALE_DISK_DETECTION_MS);
         }
         for host in hosts.iter_mut().filter(|host| nodes.contains(&host.id)) {
