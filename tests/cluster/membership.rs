@@ -441,6 +441,20 @@ fn replacement_node_counts_toward_quorum() {
 }
 
 #[test]
+fn replacement_node_finds_a_leader_that_it_does_not_list() {
+    let mut cluster = Cluster::start(3);
+    let leader = cluster.leader();
+    let (listed, lost) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.nodes[lost].kill();
+    let mut spec = replacement(&cluster, 4, cluster.nodes[lost].spec.id);
+    let listed = &cluster.nodes[listed].spec;
+    spec.initial_cluster = format!("{}={},4={}", listed.id, listed.peer, spec.peer);
+    let mut new = Node::spawn(spec);
+    new.wait_ready();
+    register(&new, "at-the-new");
+}
+
+#[test]
 fn reachable_node_is_not_replaced() {
     let mut cluster = Cluster::start(3);
     let new = Node::spawn(replacement(&cluster, 4, 3));
