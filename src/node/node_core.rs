@@ -302,7 +302,7 @@ async fn enter_cluster(
     mut importer: Option<InitialImporter>,
 ) -> anyhow::Result<()> {
     let may_bootstrap = !config.joins_existing_cluster();
-    match await_admission(consensus, peers, may_bootstrap).await {
+    match await_admission(consensus, peers, &config.data_dir, may_bootstrap).await {
         AdmissionOutcome::MayBootstrap => {
             if let Some(importer) = &mut importer {
                 importer.prepare().await?;

@@ -1,11 +1,13 @@
 //! Everything in the data directory except the Raft log: the state store, the latest snapshot, backup files
 //! and the marker that binds the directory to one node.
 
+mod atomic_file;
 mod backup_file;
 mod disk_failures;
 mod low_priority;
 pub mod marker;
 mod provenance;
+mod required_log;
 mod snapshot_file;
 mod snapshot_format;
 mod state;
@@ -17,6 +19,7 @@ pub use backup_file::{Backup, BackupError, read_backup, write_backup};
 pub use disk_failures::{DiskFailures, DiskPart, FdExhaustion, fix_hint, retry_on_fd_exhaustion};
 pub use low_priority::low_priority;
 pub use provenance::{Provenance, ProvenanceFile, move_quarantined, quarantine};
+pub use required_log::RequiredLog;
 pub use snapshot_file::{SnapshotDir, SnapshotFile};
 pub use snapshot_format::SnapshotError;
 pub use state::{InstanceUpdate, StateStore, StateStoreError, StateUpdate, StoredState};

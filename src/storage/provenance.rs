@@ -14,6 +14,8 @@ use rs_registry_support::input::{MAX_FILE_BYTES, read_file};
 use rs_registry_support::runtime::lock;
 use serde::{Deserialize, Serialize};
 
+use super::atomic_file;
+
 const FILE_NAME: &str = "provenance";
 
 /// The default describes a state that this node built by applying the whole log.
@@ -94,13 +96,7 @@ impl ProvenanceFile {
         if current == *on_disk {
             return Ok(());
         }
-        let path = self.0.dir.join(FILE_NAME);
-        let temporary = path.with_extension("tmp");
-        let mut file = File::create(&temporary)?;
-        file.write_all(&serde_json::to_vec(&current)?)?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        sync_dir(&self.0.dir)?;
+        atomic_file::replace(&self.0.dir, FILE_NAME, &serde_json::to_vec(&current)?)?;
         *on_disk = current;
         Ok(())
     }

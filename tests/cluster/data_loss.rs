@@ -66,11 +66,11 @@ fn wiped_member_does_not_elect_node_missing_acknowledged_writes() {
     cluster.assert_states_equal();
 }
 
-#[test]
-fn stale_member_does_not_elect_node_missing_acknowledged_writes() {
-    let mut cluster = Cluster::start(3);
+/// Stops a follower, acknowledges a write, and rolls the other follower's disk back to before it. Then stops the
+/// leader. Returns the indexes of the leader, the stopped follower and the stale one.
+fn lose_acknowledged_write(cluster: &mut Cluster) -> [usize; 3] {
     register(&cluster.nodes[0], "first");
-    let [leader, lagging, lost] = leader_and_followers(&mut cluster);
+    let [leader, lagging, lost] = leader_and_followers(cluster);
     assert!(cluster.nodes[lost].terminate().success());
     let (data_dir, stale_copy) = (cluster.nodes[lost].spec.data_dir.clone(), cluster.scratch("older"));
     copy_dir(&data_dir, &stale_copy);
@@ -84,6 +84,13 @@ fn stale_member_does_not_elect_node_missing_acknowledged_writes() {
     cluster.nodes[lost].start();
     cluster.nodes[lost].wait_unready("this node's data directory is missing acknowledged");
     cluster.nodes[leader].kill();
+    [leader, lagging, lost]
+}
+
+#[test]
+fn stale_member_does_not_elect_node_missing_acknowledged_writes() {
+    let mut cluster = Cluster::start(3);
+    let [leader, lagging, _] = lose_acknowledged_write(&mut cluster);
     cluster.nodes[lagging].start();
     wait_until_live(&cluster.nodes[lagging]);
     assert_eq!(Document::new("DEMO", "no").register().expect(cluster.nodes[lagging].spec.http).status, 503);
@@ -91,6 +98,42 @@ fn stale_member_does_not_elect_node_missing_acknowledged_writes() {
     cluster.nodes.iter_mut().for_each(Node::wait_ready);
     assert!(cluster.nodes.iter().all(|node| has_instance(node, "acknowledged")));
     cluster.assert_states_equal();
+}
+
+/// No leader is left to report the loss to the new process.
+#[test]
+fn stale_member_remembers_its_loss_across_a_restart() {
+    let mut cluster = Cluster::start(3);
+    let [leader, lagging, lost] = lose_acknowledged_write(&mut cluster);
+    cluster.nodes[lost].kill();
+    cluster.nodes[lagging].start();
+    cluster.nodes[lost].start();
+    cluster.nodes[lost].wait_unready("this node's data directory is missing acknowledged");
+    cluster.nodes[leader].start();
+    cluster.nodes.iter_mut().for_each(Node::wait_ready);
+    assert!(cluster.nodes.iter().all(|node| has_instance(node, "acknowledged")));
+
+    // Once it has caught up, it is part of a quorum like any other node.
+    register(&cluster.nodes[lost], "rebuilt");
+    cluster.assert_states_equal();
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes[lagging].start();
+    cluster.nodes[lost].start();
+    cluster.nodes[lost].wait_ready();
+    register(&cluster.nodes[lost], "without-leader");
+}
+
+#[test]
+fn stale_member_can_be_recovered_as_the_only_survivor() {
+    let mut cluster = Cluster::start(3);
+    let [_, _, lost] = lose_acknowledged_write(&mut cluster);
+    let node = &mut cluster.nodes[lost];
+    node.kill();
+    let members = format!("{}={}", node.spec.id, node.spec.peer);
+    let data_dir = node.spec.data_dir.to_str().expect("UTF-8");
+    run_ok(&["recover", "--data-dir", data_dir, "--members", &members, "--yes"]);
+    node.restart();
+    register(node, "recovered");
 }
 
 /// Restarts two of three voters with empty data directories, and waits until every node reports the cause and

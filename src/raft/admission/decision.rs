@@ -54,7 +54,7 @@ pub(crate) enum ProbeResult {
 pub(crate) struct LocalLogState {
     pub id: NodeId,
     pub last_log: Option<RaftLogId>,
-    /// An earlier decision was [`AdmissionDecision::LostState`].
+    /// An earlier decision, possibly of an earlier process, found that the node has lost state.
     pub has_lost_state: bool,
     /// Whether the wait for unresponsive peers has timed out.
     pub has_timed_out: bool,
@@ -154,6 +154,26 @@ pub(crate) fn decide_admission(
     }
     let missing = membership.voter_ids().filter(|id| *id != local.id && !intact_peers.contains_key(id));
     AdmissionDecision::LostState { missing: missing.collect() }
+}
+
+/// If `decision` shows that the node has lost state, returns the log ID that it must reach to be intact again.
+pub(crate) fn required_log_id(
+    local: &LocalLogState,
+    decision: &AdmissionDecision,
+    results: &BTreeMap<NodeId, ProbeResult>,
+) -> Option<RaftLogId> {
+    let required = match decision {
+        AdmissionDecision::Admit { min_log_id, lost_vote_term: 1.. } => *min_log_id,
+        AdmissionDecision::LostState { .. } if !local.has_lost_state => results
+            .values()
+            .filter_map(|result| match result {
+                ProbeResult::Responded(state) => state.leader_progress?.acknowledged,
+                _ => None,
+            })
+            .max(),
+        _ => None,
+    };
+    required.filter(|required| Some(*required) > local.last_log)
 }
 
 /// Returns the cluster ID reported by the intact peer with the latest membership.

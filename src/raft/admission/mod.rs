@@ -8,16 +8,18 @@
 //! - A node that has lost state waits for a majority of the voters, not counting itself. Together they hold
 //!   every committed entry and know every leader it may have voted for. It then catches up like a new member,
 //!   and votes only in later terms and only for candidates at least as up to date as that majority.
+//!   It records that requirement on disk, so that it still counts as having lost state if it restarts first.
 //! - If all logs are empty, no cluster exists yet and the nodes may bootstrap one.
 
 mod decision;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use decision::{
     AdmissionDecision, LeaderProgress, LocalLogState, PeerLogState, ProbeResult, decide_admission,
-    has_entries_after_bootstrap, intact_peers_cluster_id,
+    has_entries_after_bootstrap, intact_peers_cluster_id, required_log_id,
 };
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -25,6 +27,7 @@ use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver;
 use rs_registry_core::cluster::ClusterId;
 use rs_registry_core::encoding::DecodeError;
+use rs_registry_support::runtime::blocking;
 use tokio::time::Instant;
 use tonic::{Code, Request};
 
@@ -35,9 +38,10 @@ use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
 use crate::raft::transport::PeerConnection;
 use crate::raft::types::{
-    NodeId, RaftLogId, RaftStoredMembership, TypeConfig, log_id_from_message, log_id_to_message,
+    NodeId, RaftLogId, RaftStoredMembership, TypeConfig, log_id, log_id_from_message, log_id_to_message,
     stored_membership_from_message, stored_membership_to_message,
 };
+use crate::storage::RequiredLog;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
@@ -60,8 +64,14 @@ pub enum AdmissionOutcome {
 
 /// Checks whether this node still has everything it acknowledged, and admits it as soon as that is safe.
 /// Call on every start, after [`Consensus::close_admission`].
-pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap: bool) -> AdmissionOutcome {
+pub async fn await_admission(
+    consensus: &Consensus,
+    peers: &Peers,
+    data_dir: &Path,
+    may_bootstrap: bool,
+) -> AdmissionOutcome {
     let started_at = Instant::now();
+    let mut required_log = read_required_log(data_dir).await;
     let mut has_lost_state = false;
     loop {
         // The membership on a stale disk would drop the members that were learned from peers below.
@@ -72,6 +82,10 @@ pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap
             return AdmissionOutcome::Proceed;
         };
         let in_use = has_entries_after_bootstrap(last_log);
+        if in_use && last_log < required_log {
+            has_lost_state = true;
+            consensus.admission.set(AdmissionState::LostState);
+        }
         let probe_timeout = if in_use { LEADER_PROBE_TIMEOUT } else { BOOTSTRAP_TIMEOUT };
         let local_state = || LocalLogState {
             id: consensus.node_id(),
@@ -83,6 +97,13 @@ pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap
         // Before admission, so that this node knows about the import if it becomes the first leader.
         if responses.values().any(|it| matches!(it, ProbeResult::Responded(peer) if peer.awaits_import)) {
             consensus.machine().import_gate().expect_import();
+        }
+        // Before admission, because the first appended entry makes an empty log look intact.
+        if let Some(required) = required_log_id(&local_state(), &decision, &responses)
+            && Some(required) != required_log
+        {
+            write_required_log(data_dir, required).await;
+            required_log = Some(required);
         }
         match decision {
             AdmissionDecision::Admit { min_log_id, lost_vote_term } => {
@@ -136,6 +157,23 @@ pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap
             AdmissionDecision::NoCluster { .. } | AdmissionDecision::Retry => {}
         }
         tokio::time::sleep(if has_lost_state { LOST_STATE_PROBE_INTERVAL } else { PROBE_INTERVAL }).await;
+    }
+}
+
+async fn read_required_log(data_dir: &Path) -> Option<RaftLogId> {
+    let dir = data_dir.to_owned();
+    let read = blocking(move || RequiredLog::read(&dir)).await.flatten();
+    let read =
+        read.inspect_err(|error| tracing::warn!(%error, "failed to read the required-log file; ignoring it"));
+    read.ok().flatten().map(|required| log_id(required.term, required.index))
+}
+
+/// A failure is only logged: the requirement holds in memory until the process exits.
+async fn write_required_log(data_dir: &Path, log_id: RaftLogId) {
+    let dir = data_dir.to_owned();
+    let required = RequiredLog { term: log_id.committed_leader_id().term, index: log_id.index };
+    if let Err(error) = blocking(move || required.write(&dir)).await.flatten() {
+        tracing::warn!(%error, "failed to write the required-log file");
     }
 }
 

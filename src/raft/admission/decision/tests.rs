@@ -98,6 +98,20 @@ fn empty_disk_requires_majority_excluding_self() {
 }
 
 #[test]
+fn only_a_node_with_lost_state_has_a_required_log() {
+    let required = |last_log, acknowledged, follower| {
+        let leader = ProbeResult::Responded(leader(log_state(2, 80), Some(log_id(2, acknowledged))));
+        let (local, results) = (local(last_log), BTreeMap::from([(1, leader), (2, follower)]));
+        required_log_id(&local, &decide_admission(&local, &results), &results)
+    };
+    let (last_log, follower) = (Some(log_id(2, 50)), || ProbeResult::Responded(log_state(2, 60)));
+    assert_eq!(required(last_log, 50, follower()), None, "only lagging");
+    assert_eq!(required(last_log, 70, UNREACHABLE), Some(log_id(2, 70)), "stale, and waiting");
+    assert_eq!(required(last_log, 70, follower()), Some(log_id(2, 80)), "stale, and admitted");
+    assert_eq!(required(None, 70, follower()), Some(log_id(2, 80)), "empty, and admitted");
+}
+
+#[test]
 fn node_with_lost_state_never_bootstraps() {
     for last_log in [None, Some(log_id(2, 50))] {
         let lost_state = LocalLogState { has_lost_state: true, has_timed_out: true, ..local(last_log) };
