@@ -310,6 +310,10 @@ impl ClientNetwork {
                 ClientMessage::Response(response, reply) => drop(reply.send(response)),
                 ClientMessage::Request(sent) => {
                     let ClientRequest { from, to, request, reply, disconnect_delay_ms } = *sent;
+                    // The operator gives a replacement the client URL of the node that it replaces. Otherwise,
+                    // clients could be cut off from a healthy leader, and their leases would rightly expire.
+                    let is_replaced = hosts().any(|host| host.id == to && host.is_retired());
+                    let to = if is_replaced { REPLACEMENT_NODE } else { to };
                     let Some(host) = hosts().find(|host| host.id == to) else {
                         continue;
                     };
