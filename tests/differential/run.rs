@@ -12,7 +12,7 @@ use super::compare::{Mismatch, RunStats, ServerPair};
 use super::differences::{DifferenceRule, RULES};
 use super::sequence::{Sequence, sequences};
 
-/// Enough sequences for every known difference to occur many times.
+/// Seeds 1 to this number produce every known difference. As many other seeds can miss a rare one.
 const DEFAULT_SEQUENCES: u64 = 600;
 
 /// Seeds that every run replays. This one overrides an UNKNOWN instance with UNKNOWN.
@@ -30,20 +30,32 @@ fn random_sequences_get_equivalent_responses() {
     let mut stats = RunStats::default();
     let start = Instant::now();
     for seed in (0..sequences).map(|number| first_seed.wrapping_add(number)).chain(REGRESSION_SEEDS) {
-        let mut tree = tree(seed);
-        if let Err(failure) = servers.replay(&tree.current(), &mut stats) {
-            let failure = shrink(&mut servers, &mut tree, failure);
-            panic!("the servers differ: EUREKA_TEST_SEED={seed} EUREKA_TEST_SEQUENCES=1, {failure}");
+        compare(&mut servers, seed, &mut stats);
+    }
+    let checks_coverage = sequences >= DEFAULT_SEQUENCES;
+    for seed in 1..=DEFAULT_SEQUENCES {
+        if !checks_coverage || unused(&stats).is_empty() {
+            break;
         }
+        compare(&mut servers, seed, &mut stats);
     }
     servers.assert_states_equal();
     // The test harness would capture `println!` output on success.
     let elapsed_secs = start.elapsed().as_secs();
     writeln!(io::stdout(), "differential: seed {first_seed}, {elapsed_secs} s, {}", summary(&stats))
         .expect("failed to write to stdout");
-    if sequences >= DEFAULT_SEQUENCES {
+    if checks_coverage {
         let stale: Vec<&str> = unused(&stats);
         assert!(stale.is_empty(), "stale difference rules that never applied: {stale:#?}");
+    }
+}
+
+/// Sends the sequence of `seed` to both servers, and panics on a difference that no rule explains.
+fn compare(servers: &mut ServerPair, seed: u64, stats: &mut RunStats) {
+    let mut tree = tree(seed);
+    if let Err(failure) = servers.replay(&tree.current(), stats) {
+        let failure = shrink(servers, &mut tree, failure);
+        panic!("the servers differ: EUREKA_TEST_SEED={seed} EUREKA_TEST_SEQUENCES=1, {failure}");
     }
 }
 
