@@ -140,6 +140,29 @@ fn instances_are_listed_with_their_history() {
 }
 
 #[test]
+fn first_404_of_an_instance_includes_its_removal() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    for number in 0..50 {
+        let document = Document::new("ORDERS", &format!("i-{number}"));
+        assert_eq!(document.register().expect(addr).status, 204);
+        let fetch = || Request::get(&format!("/api/instances/ORDERS/i-{number}")).expect(addr);
+        std::thread::scope(|scope| {
+            let cancel = scope.spawn(|| assert_eq!(document.cancel().expect(addr).status, 200));
+            let mut response = fetch();
+            while response.status == 200 && !cancel.is_finished() {
+                response = fetch();
+            }
+            if response.status == 200 {
+                response = fetch();
+            }
+            assert_eq!(response.status, 404);
+            assert_eq!(response.value()["history"]["events"][0]["what"], "cancelled", "i-{number}");
+        });
+    }
+}
+
+#[test]
 fn overview_reports_alerts_and_change_list_reports_events() {
     let cluster = Cluster::start(3);
     let addr = cluster.addrs()[1];

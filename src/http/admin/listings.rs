@@ -78,14 +78,17 @@ pub(crate) async fn get_instance(
     id: &str,
 ) -> Result<HttpResponse, HttpError> {
     let key = request::key(app, id)?;
+    // The history must explain the view, so it is read last. Locking the registry in between waits until the
+    // view's last entry has reached the history.
+    let machine = &state.state_machine;
+    let view = machine.view();
+    // Views do not track lease ownership.
+    let owner =
+        machine.with_registry(|registry| registry.get(&key).map(|registration| registration.lease.owner));
     let history = history::of_instance(state, key.clone()).await;
     let response = listing(state, move |state| {
-        let machine = &state.state_machine;
-        // Views do not track lease ownership.
-        let owner =
-            machine.with_registry(|registry| registry.get(&key).map(|registration| registration.lease.owner));
-        let health = machine.with_registry(Registry::health);
-        match detail(&machine.view(), &key, owner, &health, state.health.lease_clock(), history.clone()) {
+        let health = state.state_machine.with_registry(Registry::health);
+        match detail(&view, &key, owner, &health, state.health.lease_clock(), history.clone()) {
             Some(detail) => as_json(&detail),
             None => json_response(
                 StatusCode::NOT_FOUND,
