@@ -13,10 +13,10 @@ use rs_registry_core::command::Command;
 
 use super::*;
 
-const NEWEST_RECORDED_FORMAT: u32 = 7;
+const NEWEST_RECORDED_FORMAT: u32 = 8;
 
 /// Each command, and the first format whose recording contains it.
-const COMMANDS: [(&str, u32); 20] = [
+const COMMANDS: [(&str, u32); 24] = [
     ("Register", 1),
     ("Renew", 1),
     ("Cancel", 1),
@@ -37,6 +37,10 @@ const COMMANDS: [(&str, u32); 20] = [
     ("ClearApplication", 7),
     ("SetTimedOverride", 7),
     ("ExpireOverride", 7),
+    ("RecordOutage", 8),
+    ("RecordClusterEvent", 8),
+    ("AdvanceInitialImport", 8),
+    ("ImportInstance", 8),
 ];
 
 /// The commands that only format 6 writes.
@@ -44,6 +48,7 @@ const FORMAT_6_COMMANDS: [&str; 3] = ["ForgetLostInstance", "UpdateLegacyAlert",
 
 struct Recording {
     format: u32,
+    dir: PathBuf,
     /// State hashes by log index, as `/api/cluster` reported them.
     hashes: BTreeMap<u64, String>,
     /// The log, up to the last hash.
@@ -51,16 +56,27 @@ struct Recording {
 }
 
 impl Recording {
-    async fn load(format: u32) -> Self {
-        let text = fs::read_to_string(fixture_dir(format).join("hashes.txt")).unwrap();
+    /// Only a new cluster imports an initial registry, so that has a recording of its own.
+    async fn load_all(format: u32) -> Vec<Self> {
+        let mut recordings = vec![Self::load(format, "").await];
+        if format >= 8 {
+            recordings.push(Self::load(format, "-import").await);
+        }
+        recordings
+    }
+
+    async fn load(format: u32, suffix: &str) -> Self {
+        let dir =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/formats/{format}{suffix}"));
+        let text = fs::read_to_string(dir.join("hashes.txt")).unwrap();
         let lines = text.lines().map(|line| line.split_once(' ').unwrap());
         let hashes: BTreeMap<u64, String> =
             lines.map(|(index, hash)| (index.parse().unwrap(), hash.to_owned())).collect();
         let last_index = *hashes.keys().next_back().unwrap();
-        let dir = unpack(format, "log");
-        let entries = log(dir.path()).try_get_log_entries(0..=last_index).await.unwrap();
+        let unpacked = unpack(&dir, "log");
+        let entries = log(unpacked.path()).try_get_log_entries(0..=last_index).await.unwrap();
         assert_eq!(entries.len() as u64, last_index + 1, "the log of format {format} is incomplete");
-        Self { format, hashes, entries }
+        Self { format, dir, hashes, entries }
     }
 
     /// Applies the entries from `first_index` on, and checks every recorded hash along the way.
@@ -83,16 +99,12 @@ impl Recording {
     }
 }
 
-fn fixture_dir(format: u32) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/formats/{format}"))
-}
-
 /// Creates a data directory that contains only this subdirectory of a recording.
-fn unpack(format: u32, subdirectory: &str) -> tempfile::TempDir {
+fn unpack(recording: &Path, subdirectory: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join(subdirectory);
     fs::create_dir(&target).unwrap();
-    for file in fs::read_dir(fixture_dir(format).join(subdirectory)).unwrap() {
+    for file in fs::read_dir(recording.join(subdirectory)).unwrap() {
         let path = file.unwrap().path();
         let mut unpacked = File::create(target.join(path.file_stem().unwrap())).unwrap();
         io::copy(&mut GzDecoder::new(File::open(&path).unwrap()), &mut unpacked).unwrap();
@@ -110,22 +122,25 @@ fn commands(entry: &RaftEntry) -> Vec<Command> {
 #[tokio::test]
 async fn every_recorded_log_replays_to_the_recorded_hashes() {
     for format in 1..=NEWEST_RECORDED_FORMAT {
-        let dir = tempfile::tempdir().unwrap();
-        Recording::load(format).await.assert_replays(&mut machine(dir.path()), 0).await;
+        for recording in Recording::load_all(format).await {
+            let dir = tempfile::tempdir().unwrap();
+            recording.assert_replays(&mut machine(dir.path()), 0).await;
+        }
     }
 }
 
 #[tokio::test]
 async fn every_recorded_snapshot_and_log_tail_replays_to_the_recorded_hashes() {
     for format in 1..=NEWEST_RECORDED_FORMAT {
-        let recording = Recording::load(format).await;
-        let dir = unpack(format, "snapshot");
-        let mut machine = machine(dir.path());
-        assert_eq!(machine.format().number(), format);
-        let snapshot_index = machine.last_applied();
-        assert!(snapshot_index > 0, "the snapshot of format {format} was not loaded");
-        assert!(recording.hashes.range(snapshot_index + 1..).next().is_some(), "the log has no tail");
-        recording.assert_replays(&mut machine, snapshot_index + 1).await;
+        for recording in Recording::load_all(format).await {
+            let dir = unpack(&recording.dir, "snapshot");
+            let mut machine = machine(dir.path());
+            assert_eq!(machine.format().number(), format);
+            let snapshot_index = machine.last_applied();
+            assert!(snapshot_index > 0, "the snapshot of format {format} was not loaded");
+            assert!(recording.hashes.range(snapshot_index + 1..).next().is_some(), "the log has no tail");
+            recording.assert_replays(&mut machine, snapshot_index + 1).await;
+        }
     }
 }
 
@@ -135,7 +150,8 @@ async fn every_recording_contains_all_commands_of_its_format() {
         let is_current = |name: &String| format <= 6 || !FORMAT_6_COMMANDS.contains(&name.as_str());
         let expected =
             COMMANDS.iter().filter(|(_, since)| *since <= format).map(|(name, _)| (*name).to_owned());
-        let mut recorded = Recording::load(format).await.command_names();
+        let mut recorded: BTreeSet<String> =
+            Recording::load_all(format).await.iter().flat_map(Recording::command_names).collect();
         recorded.retain(is_current);
         assert_eq!(recorded, expected.filter(is_current).collect(), "format {format}");
     }
