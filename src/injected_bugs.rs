@@ -39,6 +39,10 @@ pub enum InjectedBug {
     IgnoresOutages,
     /// Self-preservation holds leases although too few are overdue.
     HoldsBelowThreshold,
+    /// A leader without a quorum keeps sending heartbeats.
+    HeartbeatsWithoutQuorum,
+    /// An empty node that reaches no peer votes as a founder.
+    BootstrapsOnSilence,
 }
 
 thread_local! {

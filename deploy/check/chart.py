@@ -85,6 +85,8 @@ def main(binary, rs_registry):
     ):
         check_settings(rs_registry, grown, {f"reg-rs-registry-{pod}.toml": lines})
         same(f"nodes that pod {pod} asks", initial_cluster(grown, pod), {id: peer_addr(pod) for id, pod in named})
+    additional = tomllib.loads(settings_of(grown)["reg-rs-registry-1.toml"])["additional_members"]
+    same("additional members of pod 1", additional, {"104": peer_addr(4), "5": peer_addr(5)})
     same("what would restart pods that were there", pod_template(grown), pod_template(plain))
 
     check_eureka_peers(chart, rs_registry, plain)

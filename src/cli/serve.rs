@@ -1,8 +1,11 @@
 //! `serve`: runs one node until a signal stops it.
 
+use std::env;
 use std::io::{self, Read};
+use std::os::unix::process::CommandExt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -14,7 +17,7 @@ use tokio::task::JoinSet;
 
 use crate::cli::cli_env_vars;
 use crate::config::{Config, ConfigFlags, env_var_warnings, process_env_vars};
-use crate::node;
+use crate::node::{self, NodeExit};
 
 /// Run a cluster node
 ///
@@ -59,10 +62,21 @@ pub(crate) fn run(args: ServeArgs, formats: StorageFormatRange) -> anyhow::Resul
     // If a panic dropped the runtime, it would wait indefinitely for blocked threads.
     let outcome = catch_unwind(AssertUnwindSafe(|| runtime.block_on(serve(config, args.stop_on_stdin_eof))));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
-    outcome.unwrap_or_else(|panic| resume_unwind(panic))
+    match outcome.unwrap_or_else(|panic| resume_unwind(panic))? {
+        NodeExit::Stop => Ok(()),
+        NodeExit::Restart => {
+            restart().context("cannot restart after the disk was full; start this node again")
+        }
+    }
 }
 
-async fn serve(config: Config, stop_on_stdin_eof: bool) -> anyhow::Result<()> {
+/// Runs the same command again under the same process ID, so that no supervisor is needed. Returns only on failure.
+fn restart() -> io::Result<()> {
+    logging::flush();
+    Err(Command::new(env::current_exe()?).args(env::args_os().skip(1)).exec())
+}
+
+async fn serve(config: Config, stop_on_stdin_eof: bool) -> anyhow::Result<NodeExit> {
     let signals = StopSignals::listen().context("cannot listen for signals")?;
     let (stdin_eof_tx, stdin_eof_rx) = oneshot::channel();
     if stop_on_stdin_eof {

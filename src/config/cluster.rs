@@ -24,6 +24,12 @@ impl Config {
         self.join || self.auto_join || self.replaces.is_some()
     }
 
+    /// The nodes of `initial_cluster`, including this one, and of `additional_members`.
+    pub fn known_members(&self) -> impl Iterator<Item = (&u64, &HostPort)> {
+        let additional = self.additional_members.iter().flat_map(|members| members.iter());
+        self.initial_cluster.iter().chain(additional)
+    }
+
     /// The advertised HTTP address: `http_advertise` if set, otherwise `http_addr`. A wildcard address is not
     /// reachable, so it is replaced by the host of `peer_addr`.
     pub fn advertised_http_addr(&self) -> HostPort {
@@ -56,6 +62,12 @@ impl Config {
         {
             let problem = format!("node {replaced_id} is also in initial_cluster; remove it from there");
             return Err(ConfigViolation { key: "replaces", problem });
+        }
+        let mut additional_ids = self.additional_members.iter().flat_map(|members| members.keys());
+        if let Some(id) = additional_ids.find(|id| self.initial_cluster.contains_key(id)) {
+            let problem =
+                format!("node {id} is also in initial_cluster; list only the members that join later");
+            return Err(ConfigViolation { key: "additional_members", problem });
         }
         for (key, is_set) in [("join", self.join), ("auto_join", self.auto_join)] {
             if is_set && self.replaces.is_some() {

@@ -3,9 +3,10 @@
 use super::EffectiveSetting;
 
 /// The settings whose values are lists of addresses or URLs that nodes connect to.
-const ADDRESS_KEYS: [&str; 7] = [
+const ADDRESS_KEYS: [&str; 8] = [
     "peer_addr",
     "initial_cluster",
+    "additional_members",
     "http_advertise",
     "initial_registry",
     "eureka_peer",

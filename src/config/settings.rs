@@ -60,6 +60,14 @@ pub struct Config {
     #[arg(long, help_heading = CLUSTER, value_name = "ID=HOST:PORT,...")]
     pub initial_cluster: InitialCluster,
 
+    /// Members that join after the bootstrap and are not in initial_cluster: ID=HOST:PORT,...
+    ///
+    /// A node with an empty data_dir contacts them too, so that it rejoins their cluster instead of bootstrapping
+    /// a second one.
+    #[arg(long, help_heading = CLUSTER, value_name = "ID=HOST:PORT,...")]
+    #[serde(default)]
+    pub additional_members: Option<InitialCluster>,
+
     /// Saved /eureka/apps response or Eureka URL to import once, when the cluster bootstraps
     #[arg(long, help_heading = CLUSTER, value_name = "FILE|URL")]
     #[serde(default)]

@@ -42,13 +42,9 @@ pub(crate) struct BackgroundTasks {
 }
 
 impl BackgroundTasks {
-    /// Spawns all tasks. Dropping the returned set aborts them. If `initial_registry` cannot be imported, the
-    /// error is sent to `import_failure`.
-    pub(crate) fn start(
-        self,
-        comparer: Comparer,
-        import_failure: mpsc::Sender<anyhow::Error>,
-    ) -> JoinSet<()> {
+    /// Spawns all tasks. Dropping the returned set aborts them. If the node cannot bootstrap or join, the
+    /// error is sent to `join_failure`.
+    pub(crate) fn start(self, comparer: Comparer, join_failure: mpsc::Sender<anyhow::Error>) -> JoinSet<()> {
         let importer =
             InitialImporter::new(&self.config, &self.consensus, &self.state_machine, &self.proposer);
         let mut tasks = JoinSet::new();
@@ -60,7 +56,7 @@ impl BackgroundTasks {
             bootstrap_or_join(self.consensus.clone(), self.peers.clone(), self.config.clone(), importer);
         tasks.spawn(async move {
             if let Err(error) = entry.await {
-                drop(import_failure.send(error).await);
+                drop(join_failure.send(error).await);
             }
         });
         self.start_peer_tasks(&mut tasks);

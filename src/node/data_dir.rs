@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::dir_lock::{DirLock, sync_dir};
 use rs_registry_support::input;
@@ -20,11 +20,14 @@ use serde::{Deserialize, Serialize};
 use crate::config::Config;
 use crate::history::HistorySettings;
 use crate::raft::{
-    AddressChange, Consensus, LOG_FILE_BYTES, LogStore, NodeId, OfflineStorage, StateDeviation,
+    AddressChange, Consensus, ConsensusError, LOG_FILE_BYTES, LogError, LogStore, NodeId, OfflineStorage,
+    StateDeviation,
 };
 use crate::state_machine::{StateMachine, StateObserver};
-use crate::storage::marker::{self, Marker};
-use crate::storage::{self, FdExhaustion, SnapshotDir, StateStore, StateStoreError, StoredState, fix_hint};
+use crate::storage::marker::{self, Marker, MarkerError};
+use crate::storage::{
+    self, FdExhaustion, RequiredLogError, SnapshotDir, StateStore, StateStoreError, StoredState, fix_hint,
+};
 
 const THREAD_SPAWN_FAILED: &str = "cannot spawn a thread to open the log; raise this user's thread limit";
 
@@ -69,11 +72,7 @@ pub(crate) fn open(
     // A node persists its vote before it applies anything. Applied entries without a vote mean that the log
     // was lost, and the node could vote twice in one term.
     if machine.last_applied() > 0 && !log.has_vote() {
-        bail!(
-            "{} contains state but no Raft log; restart the node with an empty data directory to restore its \
-             data from the other nodes",
-            dir.display()
-        );
+        return Err(MissingLog(dir.clone()).into());
     }
     if config.uses_single_node_defaults {
         check_single_member(config, OfflineStorage::new(log.clone(), machine.clone()))?;
@@ -88,6 +87,62 @@ pub(crate) fn open(
         .start_history(history)
         .context("cannot spawn the history thread; raise this user's thread limit")?;
     Ok(DataDir { lock, log, state_machine: machine })
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{} contains state but no Raft log", .0.display())]
+struct MissingLog(PathBuf);
+
+/// Adds the remedy to a startup error if the data directory is corrupt. The directory may be the only copy, so
+/// the remedy never deletes it.
+pub(crate) fn with_corruption_remedy(error: anyhow::Error, config: &Config) -> anyhow::Error {
+    let is_corrupt = error.is::<MissingLog>()
+        || matches!(error.downcast_ref(), Some(LogError::Corrupt { .. }))
+        || matches!(error.downcast_ref(), Some(MarkerError::Corrupt { .. }))
+        || matches!(
+            error.downcast_ref(),
+            Some(ConsensusError::Storage(_) | ConsensusError::RequiredLog(RequiredLogError::Corrupt { .. }))
+        );
+    if !is_corrupt {
+        return error;
+    }
+    let alternative = if config.known_members().count() > 1 {
+        "if `rs-registry cluster status` shows that the other voters have their data, move the data directory \
+         aside and restart this node, which then copies theirs. Otherwise"
+    } else {
+        "no other node is configured, so"
+    };
+    anyhow!(
+        "{error:#}; {alternative} this may be the only copy: keep {}, and restore a backup into a new data_dir with \
+         `rs-registry restore`",
+        config.data_dir.display()
+    )
+}
+
+/// Resolves once the log has failed on a full disk, and the disk has space again.
+pub(crate) async fn wait_for_freed_space(data_dir: &Path, consensus: Consensus) {
+    /// Enough for a restart and for further log segments.
+    const REQUIRED_BYTES: usize = 4 * LOG_FILE_BYTES;
+    const POLL_INTERVAL: Duration = Duration::from_secs(1);
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if !consensus.is_log_disk_full() {
+            continue;
+        }
+        // Only a write shows quotas and file size limits. Random bytes take up space even with compression.
+        let log_dir = data_dir.join("log");
+        let probe = blocking(move || {
+            let mut bytes = vec![0_u8; REQUIRED_BYTES];
+            rand::fill(&mut bytes[..]);
+            let mut file = tempfile::tempfile_in(log_dir)?;
+            file.write_all(&bytes)?;
+            file.sync_data()
+        });
+        match probe.await.flatten() {
+            Ok(()) => return,
+            Err(error) => tracing::debug!(%error, "the disk is still full"),
+        }
+    }
 }
 
 /// Rejects the data of a larger cluster, whose other members could not reach the default peer address. This

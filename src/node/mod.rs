@@ -52,23 +52,33 @@ use crate::raft::{PeerConnector, Resolver};
 use crate::serving::ClientKind;
 use crate::{dns, http};
 
+/// What the process does after [`run`] returns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeExit {
+    Stop,
+    /// A full disk has space again. Neither Raft nor the state store can resume after a failed write, so the
+    /// node must recover from its files, as after a crash.
+    Restart,
+}
+
 /// Runs a node until `stop` resolves, then shuts it down gracefully.
 /// Fails if startup fails (before anything is served), shutdown times out, a critical task exits, or the
 /// state diverges from the other replicas.
-pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
+pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Result<NodeExit> {
     let config = file_limit::limit_connections(config);
     tokio::pin!(stop);
     let peer_addr = tokio::select! {
         biased;
         resolved = peer_listen_addr(&config) => resolved?,
         // DNS may be unresponsive, and there is nothing to shut down yet.
-        () = &mut stop => return Ok(()),
+        () = &mut stop => return Ok(NodeExit::Stop),
     };
     security::check_listen_addresses(&config, peer_addr)?;
     let http_listener = listen(config.http_addr).await.context("http_addr")?;
     let peer_listener = listen(peer_addr).await.context("peer_addr")?;
     let dns_sockets = listen_for_dns(&config).await?;
-    let mut node = Node::start(&config, http_listener, peer_listener).await?;
+    let started = Node::start(&config, http_listener, peer_listener).await;
+    let mut node = started.map_err(|error| data_dir::with_corruption_remedy(error, &config))?;
     if let Some(sockets) = dns_sockets {
         node.serve_dns(&config, sockets);
     }
@@ -86,14 +96,19 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
         () = &mut stop => {}
         // The state has diverged, so exit without transferring leadership or persisting it.
         divergence = node.core.divergence() => return Err(data_dir::quarantine(&config, divergence).await),
-        error = node.core.import_failure() => return Err(error),
+        error = node.core.join_failure() => return Err(error),
+        () = data_dir::wait_for_freed_space(&config.data_dir, node.core.consensus().clone()) => {
+            tracing::info!("disk space is available again; restarting");
+            return Ok(NodeExit::Restart);
+        }
         // Do not persist the state: a panic may have left it partially updated, and the log has every change.
         reason = node.fatal_error() => bail!("{reason}; exiting, restart the node to recover"),
     }
     tracing::info!("stopping");
     status_reports.shutdown().await;
     systemd::notify_stopping().await;
-    node.stop(&config).await
+    node.stop(&config).await?;
+    Ok(NodeExit::Stop)
 }
 
 struct Node {

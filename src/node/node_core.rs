@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{FutureExt, Stream, TryStreamExt};
+use futures_util::{FutureExt, Stream, TryFutureExt, TryStreamExt};
 use rs_registry_core::registry::ClusterOutage;
 use rs_registry_support::runtime::{WallClock, blocking};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -20,16 +20,18 @@ use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
 use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
+use crate::raft::admission_decision::BootstrapNodes;
 use crate::raft::peer::peer_server::PeerServer;
 use crate::raft::peer_service::{PeerService, RecipientCheck};
 use crate::raft::propose::{Batcher, ProposalTimeouts, Proposer};
 use crate::raft::{
-    AdmissionOutcome, BlockerKind, ClusterIdentity, Comparer, Consensus, ConsensusError, MeteredConnection,
-    NodeLog, PeerConnector, Peers, StateComparison, StateDeviation, auto_join, await_admission,
-    last_entry_ms, replace_lost_node, restore,
+    BlockerKind, ClusterIdentity, Comparer, Consensus, ConsensusError, MeteredConnection, NodeLog,
+    PeerConnector, Peers, StateComparison, StateDeviation, auto_join, last_entry_ms, replace_lost_node,
+    restore, run_admission,
 };
 use crate::serving::ServingMonitor;
 use crate::state_machine::StateMachine;
+use crate::storage::RequiredLog;
 
 /// HTTP/2 keepalive interval and timeout for incoming peer connections.
 const PEER_KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -55,7 +57,7 @@ pub struct NodeCore {
     supervisor: TaskSupervisor,
     batcher: JoinHandle<()>,
     comparison: watch::Receiver<StateComparison>,
-    import_failure: Arc<Mutex<mpsc::Receiver<anyhow::Error>>>,
+    join_failure: Arc<Mutex<mpsc::Receiver<anyhow::Error>>>,
 }
 
 impl NodeCore {
@@ -67,7 +69,7 @@ impl NodeCore {
     ) -> Result<Self, ConsensusError> {
         let NodeDependencies { mut log, state_machine, lessor, outgoing, connector, wall_clock } =
             dependencies;
-        let other_members = config.initial_cluster.iter().filter(|(id, _)| **id != config.node_id);
+        let other_members = config.known_members().filter(|(id, _)| **id != config.node_id);
         let other_members = other_members.map(|(id, addr)| (*id, addr.to_string()));
         let identity = ClusterIdentity::new(&config.cluster_name, &state_machine);
         let peers = Arc::new(Peers::new(&identity, other_members, &connector));
@@ -75,13 +77,14 @@ impl NodeCore {
         // The clients of a replaced Eureka server have cached the registry, like those of an earlier process.
         let has_run_before =
             log.last_index() > 0 || state_machine.last_applied() > 0 || config.initial_registry.is_some();
+        let required_log = RequiredLog::read(&config.data_dir).await?;
         restore(&mut log, &state_machine, &peers).await?;
         let last_entry_ms = last_entry_ms(&mut log, &state_machine).await?;
         let downtime_ms = u64::try_from(wall_clock.epoch_ms().saturating_sub(last_entry_ms)).unwrap_or(0);
         lessor.set_startup_log_time(last_entry_ms);
         let consensus =
             Consensus::start(config, identity.clone(), log, state_machine.clone(), connector).await?;
-        consensus.close_admission();
+        consensus.close_admission(required_log).await;
         let timeouts = ProposalTimeouts {
             write: Duration::from_millis(config.write_timeout_ms),
             replication: Duration::from_millis(config.replication_timeout_ms),
@@ -119,11 +122,11 @@ impl NodeCore {
         };
         let mut supervisor = TaskSupervisor::new(state_machine.metrics().clone());
         background.start_delivery_tasks(&outgoing, &app_state.health, &mut supervisor);
-        let (report_import_failure, import_failure) = mpsc::channel(1);
+        let (report_join_failure, join_failure) = mpsc::channel(1);
         Ok(Self {
             supervisor,
-            background: background.start(comparer, report_import_failure),
-            import_failure: Arc::new(Mutex::new(import_failure)),
+            background: background.start(comparer, report_join_failure),
+            join_failure: Arc::new(Mutex::new(join_failure)),
             recipient_check: RecipientCheck::new(identity, config.node_id),
             batcher: tokio::spawn(Batcher::run(batcher)),
             app_state: Arc::new(app_state),
@@ -234,9 +237,9 @@ impl NodeCore {
         }
     }
 
-    /// Resolves if this node must import `initial_registry` and cannot.
-    pub fn import_failure(&self) -> impl Future<Output = anyhow::Error> + use<> {
-        let failure = self.import_failure.clone();
+    /// Resolves if this node cannot store its admission barrier, or must import `initial_registry` and cannot.
+    pub fn join_failure(&self) -> impl Future<Output = anyhow::Error> + use<> {
+        let failure = self.join_failure.clone();
         async move {
             match failure.lock().await.recv().await {
                 Some(error) => error,
@@ -282,8 +285,8 @@ impl NodeCore {
 const BOOTSTRAP_HEAD_START: Duration = Duration::from_millis(1500);
 
 /// Bootstraps or joins the cluster, and concurrently records when the node first catches up. From then on
-/// it serves its local state, even if its disk fails or it loses contact with the cluster. Fails if it must
-/// import `initial_registry` and cannot.
+/// it serves its local state, even if its disk fails or it loses contact with the cluster. See
+/// [`NodeCore::join_failure`] for the errors.
 pub(super) async fn bootstrap_or_join(
     consensus: Consensus,
     peers: Arc<Peers>,
@@ -291,25 +294,29 @@ pub(super) async fn bootstrap_or_join(
     importer: Option<InitialImporter>,
 ) -> anyhow::Result<()> {
     let caught_up = consensus.wait_until_caught_up().map(Ok);
-    tokio::try_join!(caught_up, enter_cluster(&consensus, &peers, &config, importer)).map(drop)
+    let bootstrap = (!config.joins_existing_cluster()).then(|| BootstrapNodes {
+        founders: config.initial_cluster.keys().copied().collect(),
+        all: config.known_members().map(|(id, _)| *id).collect(),
+    });
+    let admission = run_admission(&consensus, &peers, &config.data_dir, bootstrap).err_into();
+    tokio::try_join!(caught_up, admission, enter_cluster(&consensus, &peers, &config, importer)).map(drop)
 }
 
-/// Requests admission from the peers, then bootstraps a cluster with them or joins theirs.
+/// Waits for admission, then bootstraps a cluster with the peers or joins theirs.
 async fn enter_cluster(
     consensus: &Consensus,
     peers: &Arc<Peers>,
     config: &Config,
     mut importer: Option<InitialImporter>,
 ) -> anyhow::Result<()> {
-    let may_bootstrap = !config.joins_existing_cluster();
-    match await_admission(consensus, peers, &config.data_dir, may_bootstrap).await {
-        AdmissionOutcome::MayBootstrap => {
-            if let Some(importer) = &mut importer {
-                importer.prepare().await?;
-            }
-            bootstrap_cluster(consensus, config).await;
+    consensus.wait_for_admission().await;
+    if consensus.may_bootstrap() {
+        if let Some(importer) = &mut importer {
+            importer.prepare().await?;
         }
-        AdmissionOutcome::Proceed => warn_about_missing_members(consensus, config),
+        bootstrap_cluster(consensus, config).await;
+    } else {
+        warn_about_missing_members(consensus, config);
     }
     if let Some(replaced_id) = config.replaces {
         replace_lost_node(consensus, peers, &config.peer_addr.to_string(), replaced_id).await;
@@ -330,6 +337,9 @@ async fn bootstrap_cluster(consensus: &Consensus, config: &Config) {
     let lowest_id = config.initial_cluster.iter().next().map(|(id, _)| *id);
     if lowest_id != Some(config.node_id) {
         tokio::time::sleep(BOOTSTRAP_HEAD_START).await;
+    }
+    if !consensus.may_bootstrap() {
+        return;
     }
     if let Err(error) = consensus.initialize(config).await {
         tracing::error!(target: "rs_registry::node::bootstrap", %error, "failed to bootstrap the cluster");

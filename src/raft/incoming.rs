@@ -73,7 +73,7 @@ impl Consensus {
 
     /// Checks that the sending leader may write to this node's log.
     fn check_append(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), IncomingError> {
-        self.admission.check_leader(request.vote.leader_id.term)?;
+        self.admission.state().check_leader(request.vote.leader_id.term)?;
         let entries = request.entries.iter().map(|entry| entry.log_id);
         let log_ids = request.prev_log_id.into_iter().chain(entries).chain(request.leader_commit);
         Ok(self.check_history(&request.vote, log_ids)?)
@@ -189,9 +189,12 @@ impl Consensus {
     ) -> Result<Option<peer::VoteResponse>, IncomingError> {
         self.admission.check().await?;
         let term = request.vote.leader_id.term;
-        let Some(min_log_id) = self.admission.check_candidate(term, request.last_log_id)? else {
-            return Ok(None);
-        };
+        let min_log_id =
+            match self.admission.state().check_candidate(term, request.last_log_id.as_ref().map(position)) {
+                Ok(()) => return Ok(None),
+                Err(NotAdmitted::ShortLog(entry)) => log_id_at(entry),
+                Err(error) => return Err(error.into()),
+            };
         let vote = self.raft.metrics().borrow_watched().vote;
         Ok(Some(rpc::vote_response_to_message(&VoteResponse::new(vote, Some(min_log_id), false))))
     }
@@ -202,7 +205,11 @@ impl Consensus {
     ) -> Result<peer::TransferLeaderResponse, IncomingError> {
         self.check_running()?;
         self.admission.check().await?;
-        let response = self.raft.handle_transfer_leader(rpc::transfer_from_message(request)?).await;
+        let request = rpc::transfer_from_message(request)?;
+        // Raft campaigns only once its log reaches that of the request, so this applies the rule for any candidate.
+        let next_term = request.from_leader().leader_id.term + 1;
+        self.admission.state().check_candidate(next_term, request.last_log_id().map(position))?;
+        let response = self.raft.handle_transfer_leader(request).await;
         Ok(rpc::transfer_response_to_message(&response.map_err(stopped)?))
     }
 }

@@ -42,7 +42,8 @@ impl Consensus {
             self.contact.stream_closed().await;
             let (vote, leader) = (self.current_vote(), self.leader());
             let Leader::Other(leader) = leader else { continue };
-            let Some(rank) = self.campaign_rank(leader).filter(|_| self.admission.may_campaign()) else {
+            let Some(rank) = self.campaign_rank(leader).filter(|_| self.admission.state().may_campaign())
+            else {
                 continue;
             };
             let Some(connection) = peers.connection(leader) else { continue };
@@ -80,7 +81,7 @@ impl Consensus {
     /// has no leader to wait for, so it sends PreVote requests sooner (Raft thesis, §9.6). Peers that are in
     /// contact with a leader reject them.
     pub async fn campaign_early(&self, min_election_timeout: Duration) {
-        self.admission.wait_until_admitted().await;
+        self.wait_for_admission().await;
         let (start, term) = (Instant::now(), self.status().term);
         loop {
             let delay =
@@ -100,7 +101,7 @@ impl Consensus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.state == ServerState::Follower
-            && self.admission.may_campaign()
+            && self.admission.state().may_campaign()
             && !self.contact.has_heard_from_leader()
             && metrics.current_term == term
             && metrics.membership_config.membership().voter_ids().any(|id| id == self.node_id())

@@ -29,7 +29,7 @@ mod tests;
 mod transport;
 mod types;
 
-pub use admission::{AdmissionOutcome, await_admission};
+pub use admission::{decision as admission_decision, run_admission};
 pub use blockers::{BlockerKind, ReadinessBlocker, ReadinessBlockers};
 pub use consensus::{
     CommittedBatch, Consensus, ConsensusError, Freshness, Leader, RaftStatus, RestoreError, Role, WriteError,

@@ -153,8 +153,8 @@ pub(super) fn newest_state(
     Ok(stored.unwrap_or_else(MachineState::empty))
 }
 
-/// The term and index of a log entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The term and index of a log entry. Of two logs, the one that ends with the greater position is more up to date.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogPosition {
     pub term: u64,
     pub index: u64,

@@ -37,9 +37,15 @@ impl DiskPart {
     }
 }
 
+#[derive(Debug)]
+pub struct DiskFailure {
+    reason: String,
+    is_disk_full: bool,
+}
+
 /// The active disk failures, shared between clones.
 #[derive(Debug, Clone)]
-pub struct DiskFailures(Arc<watch::Sender<BTreeMap<DiskPart, String>>>);
+pub struct DiskFailures(Arc<watch::Sender<BTreeMap<DiskPart, DiskFailure>>>);
 
 impl Default for DiskFailures {
     fn default() -> Self {
@@ -53,7 +59,9 @@ impl DiskFailures {
         let reason = message(part, dir, error);
         let is_new = self.0.send_if_modified(|failures| {
             let is_new = !failures.contains_key(&part);
-            failures.entry(part).or_insert_with(|| reason.clone());
+            failures
+                .entry(part)
+                .or_insert_with(|| DiskFailure { reason: reason.clone(), is_disk_full: is_disk_full(error) });
             is_new
         });
         if is_new {
@@ -72,11 +80,16 @@ impl DiskFailures {
 
     /// The failure message for `part`, or `None` if it is healthy.
     pub fn reason(&self, part: DiskPart) -> Option<String> {
-        self.0.borrow().get(&part).cloned()
+        self.0.borrow().get(&part).map(|failure| failure.reason.clone())
+    }
+
+    /// Whether `part` is failing for lack of space.
+    pub fn is_disk_full(&self, part: DiskPart) -> bool {
+        self.0.borrow().get(&part).is_some_and(|failure| failure.is_disk_full)
     }
 
     /// Subscribes to changes in the set of failures.
-    pub fn watch(&self) -> watch::Receiver<BTreeMap<DiskPart, String>> {
+    pub fn watch(&self) -> watch::Receiver<BTreeMap<DiskPart, DiskFailure>> {
         self.0.subscribe()
     }
 }
@@ -85,6 +98,11 @@ fn message(part: DiskPart, dir: &Path, error: &io::Error) -> String {
     let dir = dir.display();
     let hint = fix_hint(error);
     match part {
+        DiskPart::Log if is_disk_full(error) => {
+            format!(
+                "the log cannot be written: {error} ({dir}); {hint}, then this node recovers automatically"
+            )
+        }
         DiskPart::Log => {
             format!("the log cannot be written: {error} ({dir}); {hint}, then restart this node")
         }
@@ -110,6 +128,10 @@ fn message(part: DiskPart, dir: &Path, error: &io::Error) -> String {
     }
 }
 
+fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge)
+}
+
 /// Suggests how the operator can fix `error`.
 pub fn fix_hint(error: &io::Error) -> &'static str {
     if let Some(out_of_files) = FdExhaustion::from_error(error) {
@@ -117,6 +139,7 @@ pub fn fix_hint(error: &io::Error) -> &'static str {
     }
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free up disk space",
+        ErrorKind::FileTooLarge => "raise the file size limit",
         ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied => "make it writable",
         _ => "repair the disk",
     }
@@ -187,7 +210,7 @@ mod tests {
         assert_eq!(
             message(DiskPart::Log, Path::new("/data/log"), &error),
             "the log cannot be written: No space left on device (os error 28) (/data/log); free up disk space, \
-             then restart this node"
+             then this node recovers automatically"
         );
         let error = io::Error::from_raw_os_error(EIO);
         let io_message = message(DiskPart::Log, Path::new("/data/log"), &error);

@@ -211,13 +211,13 @@ pub enum MarkerError {
     #[error(transparent)]
     Dir(#[from] DirError),
     #[error(
-        "data directory {} is not empty and has no {MARKER_NAME} file; use an empty data_dir",
+        "data directory {} is not empty and has no {MARKER_NAME} file; set data_dir to a new directory",
         dir.display()
     )]
     NotEmpty { dir: PathBuf },
     #[error("{} is not a data directory: it has no {MARKER_NAME} file", dir.display())]
     MissingMarker { dir: PathBuf },
-    #[error("{} is corrupt: {problem}; restore it, or restart with an empty data_dir", path.display())]
+    #[error("{} is corrupt: {problem}", path.display())]
     Corrupt { path: PathBuf, problem: String },
     #[error(
         "data directory {} belongs to node {found}, not node {expected}; set node_id to {found} or use \
@@ -226,8 +226,8 @@ pub enum MarkerError {
     )]
     NodeMismatch { dir: PathBuf, found: u64, expected: u64 },
     #[error(
-        "data directory {} already belongs to node {node_id} of cluster {cluster_id:?}; use an empty \
-         data_dir",
+        "data directory {} already belongs to node {node_id} of cluster {cluster_id:?}; move it aside, or use \
+         another data_dir",
         dir.display()
     )]
     AlreadyInitialized { dir: PathBuf, node_id: u64, cluster_id: String },

@@ -19,7 +19,7 @@ pub use backup_file::{Backup, BackupError, read_backup, write_backup};
 pub use disk_failures::{DiskFailures, DiskPart, FdExhaustion, fix_hint, retry_on_fd_exhaustion};
 pub use low_priority::low_priority;
 pub use provenance::{Provenance, ProvenanceFile, move_quarantined, quarantine};
-pub use required_log::RequiredLog;
+pub use required_log::{RequiredLog, RequiredLogError};
 pub use snapshot_file::{SnapshotDir, SnapshotFile};
 pub use snapshot_format::SnapshotError;
 pub use state::{InstanceUpdate, StateStore, StateStoreError, StateUpdate, StoredState};

@@ -36,7 +36,16 @@ fn fill_disk(name: &str, target: FaultTarget) {
     load.wait_for(50, addr);
     disks[index].fill(0);
     assert_withdrawn(&cluster, index, &load, &format!("the log cannot be written: {NO_SPACE}"));
-    assert_withdrawn(&cluster, index, &load, "log); free up disk space, then restart this node");
+    assert_withdrawn(
+        &cluster,
+        index,
+        &load,
+        "log); free up disk space, then this node recovers automatically",
+    );
+    disks[index].free();
+    cluster.nodes[index].wait_ready();
+    disks[index].fill(0);
+    wait_until_unready(addr, NO_SPACE);
 
     // Restarted on a full disk, the node must either exit with ENOSPC or report it on `/readyz`.
     cluster.nodes[index].kill();

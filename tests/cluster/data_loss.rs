@@ -1,9 +1,13 @@
 //! A member that restarts with an empty or stale data directory must not help elect a leader that is missing
 //! acknowledged writes.
 
-use std::fs;
+use std::time::Duration;
+use std::{fs, thread};
 
 use rs_registry_testkit::{Cluster, Document, Node, Request, applications, copy_dir, run, run_ok, until};
+
+/// Longer than the delay after which an empty majority bootstraps.
+const LONG_SILENCE: Duration = Duration::from_secs(7);
 
 pub fn register(node: &Node, id: &str) {
     let document = Document::new("DEMO", id).lease_secs(600);
@@ -54,8 +58,10 @@ fn wiped_member_does_not_elect_node_missing_acknowledged_writes() {
     cluster.nodes[lost].kill();
     wipe_data_dir(&cluster.nodes[lost]);
     cluster.nodes[leader].kill();
-    cluster.nodes[lagging].start();
     cluster.nodes[lost].start();
+    wait_until_live(&cluster.nodes[lost]);
+    thread::sleep(LONG_SILENCE);
+    cluster.nodes[lagging].start();
     wait_until_live(&cluster.nodes[lagging]);
     cluster.nodes[lost].wait_unready("this node's data directory is empty");
     assert_eq!(Request::get("/eureka/apps").expect(cluster.nodes[lost].spec.http).status, 503);
@@ -64,6 +70,122 @@ fn wiped_member_does_not_elect_node_missing_acknowledged_writes() {
     cluster.nodes.iter_mut().for_each(Node::wait_ready);
     assert!(cluster.nodes.iter().all(|node| has_instance(node, "acknowledged")));
     cluster.assert_states_equal();
+}
+
+#[test]
+fn either_of_two_voters_recovers_from_the_other() {
+    let mut cluster = Cluster::start(2);
+    for id in ["before-leader-loss", "before-follower-loss"] {
+        register(&cluster.nodes[0], id);
+        let lost = if id == "before-leader-loss" { cluster.leader() } else { cluster.follower() };
+        cluster.nodes[lost].kill();
+        wipe_data_dir(&cluster.nodes[lost]);
+        cluster.nodes[lost].restart();
+        assert!(has_instance(&cluster.nodes[lost], id));
+    }
+}
+
+/// The responses of a majority are not enough: the leader may still count the node's earlier acknowledgments.
+#[test]
+fn wiped_member_of_five_waits_for_a_commit_by_the_leader() {
+    let mut cluster =
+        Cluster::start_with(5, &["--election-timeout-min-ms=900", "--election-timeout-max-ms=1500"]);
+    register(&cluster.nodes[0], "acknowledged");
+    let leader = cluster.leader();
+    let lost = cluster.follower();
+    cluster.nodes[lost].kill();
+    wipe_data_dir(&cluster.nodes[lost]);
+    let term = cluster.nodes[leader].view().unwrap().term;
+    cluster.nodes[leader].pause();
+    cluster.nodes[lost].restart();
+    let barrier = fs::read(cluster.nodes[lost].spec.data_dir.join("required-log")).unwrap();
+    let barrier: serde_json::Value = serde_json::from_slice(&barrier).unwrap();
+    assert!(barrier["term"].as_u64().unwrap() > term, "admitted without a new leader: {barrier}");
+    assert!(has_instance(&cluster.nodes[lost], "acknowledged"));
+}
+
+/// The configuration is that of a chart with one founding replica.
+#[test]
+fn wiped_founder_rejoins_the_members_that_joined_later() {
+    let mut cluster = Cluster::start_prepared(3, |specs| {
+        let members = specs[0].initial_cluster.clone();
+        let (founder, others) = members.split_once(',').unwrap();
+        specs[0].initial_cluster = founder.to_owned();
+        specs[0].extra_flags.push(format!("--additional-members={others}"));
+        specs[1..].iter_mut().for_each(|spec| spec.extra_flags.push("--auto-join".to_owned()));
+    });
+    let urls = format!("--urls=http://{}", cluster.nodes[0].spec.http);
+    for id in ["2", "3"] {
+        run_ok(&["cluster", &urls, "promote", id]);
+    }
+    register(&cluster.nodes[0], "acknowledged");
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    wipe_data_dir(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    thread::sleep(LONG_SILENCE);
+    cluster.nodes[0].wait_unready("It has not joined a cluster yet");
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    cluster.nodes[0].wait_ready();
+    assert!(has_instance(&cluster.nodes[0], "acknowledged"));
+}
+
+/// Starts a node that must exit with an error, and returns that error.
+fn failed_start(node: &mut Node) -> String {
+    node.start();
+    let status = until("the node exits", || node.exited().ok_or_else(|| "it is running".to_owned()));
+    assert_eq!(status.code(), Some(1));
+    node.log().lines().rfind(|line| line.starts_with("rs-registry: ")).expect("an error").to_owned()
+}
+
+#[test]
+fn unusable_required_log_is_fatal() {
+    let mut cluster = Cluster::start(3);
+    register(&cluster.nodes[0], "acknowledged");
+    let lost = cluster.follower();
+    let node = &mut cluster.nodes[lost];
+    node.kill();
+    let dir = node.spec.data_dir.clone();
+    let marker = fs::read(dir.join("MARKER")).unwrap();
+    wipe_data_dir(node);
+    fs::write(dir.join("MARKER"), marker).unwrap();
+    for (obstruction, expected) in [("required-log.tmp", "cannot write"), ("required-log", "cannot read")] {
+        fs::create_dir(dir.join(obstruction)).unwrap();
+        let error = failed_start(node);
+        assert!(error.contains(&format!("{expected} {}/required-log", dir.display())), "{error}");
+        fs::remove_dir(dir.join(obstruction)).unwrap();
+    }
+    fs::write(dir.join("required-log"), "{").unwrap();
+    let error = failed_start(node);
+    assert!(
+        error.contains("required-log is corrupt") && error.contains("move the data directory aside"),
+        "{error}"
+    );
+    wipe_data_dir(node);
+    node.restart();
+    assert!(has_instance(node, "acknowledged"));
+}
+
+#[test]
+fn corrupt_single_node_is_advised_to_keep_its_data() {
+    let mut cluster = Cluster::start(1);
+    let node = &mut cluster.nodes[0];
+    register(node, "acknowledged");
+    assert!(node.terminate().success());
+    let dir = node.spec.data_dir.clone();
+    let mut assert_advice = |cause: &str| {
+        let error = failed_start(node);
+        assert!(error.contains(cause) && error.contains("this may be the only copy: keep"), "{error}");
+        assert!(!error.contains("empty") && !error.contains("other voters"), "{error}");
+    };
+    let segment = dir.join("log/r-00_000_000_000_000_000_000.wal");
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[60] ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    assert_advice("the Raft log is corrupt");
+    fs::remove_file(&segment).unwrap();
+    assert_advice("contains state but no Raft log");
+    fs::write(dir.join("MARKER"), "?").unwrap();
+    assert_advice("MARKER is corrupt");
 }
 
 /// Stops a follower, acknowledges a write, and rolls the other follower's disk back to before it. Then stops the

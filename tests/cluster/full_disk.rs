@@ -1,4 +1,4 @@
-//! With a full disk, a node logs only its own documented warnings and errors, and none from dependencies.
+//! With a full disk, a node logs only its own documented warnings and errors, and it recovers once there is space.
 
 use rs_registry_testkit::{Cluster, Document, until};
 use serde_json::{Value, json};
@@ -8,10 +8,10 @@ const MAX_FILE_KIB: u32 = 512;
 /// Metadata size per instance.
 const METADATA_BYTES: usize = 6_000;
 
-#[test]
-fn full_disk_logs_no_warnings_from_dependencies() {
+/// Starts a single node and fills its log. Returns the number of acknowledged registrations too.
+fn node_with_full_disk() -> (Cluster, usize) {
     // With SIGXFSZ ignored, a write past the limit fails as it would on a full disk.
-    let script = format!("trap '' XFSZ && ulimit -f {MAX_FILE_KIB} && exec \"$0\" \"$@\"");
+    let script = format!("trap '' XFSZ && ulimit -Sf {MAX_FILE_KIB} && exec \"$0\" \"$@\"");
     let cluster = Cluster::start_prepared(1, |specs| {
         // The unit of `ulimit -f` in `sh` depends on which shell that is.
         specs[0].wrapper = ["bash".to_owned(), "-c".to_owned(), script].into();
@@ -31,6 +31,29 @@ fn full_disk_logs_no_warnings_from_dependencies() {
         }
     });
     node.wait_for_log("the log cannot be written");
+    (cluster, number - 1)
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn single_node_recovers_without_a_supervisor() {
+    use rustix::process::{Pid, Resource, getrlimit, prlimit};
+
+    let (mut cluster, acknowledged) = node_with_full_disk();
+    let node = &mut cluster.nodes[0];
+    node.wait_unready("then this node recovers automatically");
+    prlimit(Pid::from_raw(node.pid() as i32), Resource::Fsize, getrlimit(Resource::Fsize)).unwrap();
+    node.wait_ready();
+    for number in 1..=acknowledged {
+        assert_eq!(Document::new("LARGE", &format!("i-{number}")).renew().expect(node.spec.http).status, 200);
+    }
+    assert!(node.terminate().success());
+}
+
+#[test]
+fn full_disk_logs_no_warnings_from_dependencies() {
+    let (cluster, _) = node_with_full_disk();
+    let node = &cluster.nodes[0];
     let lines: Vec<Value> = node.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
     let is_warning_or_error = |line: &&Value| line["level"] == "WARN" || line["level"] == "ERROR";
     let is_from_this_crate =

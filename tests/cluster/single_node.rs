@@ -204,6 +204,9 @@ fn default_node_grows_into_three_under_heartbeats() {
         is_grown.then_some(()).ok_or(status.to_string())
     });
 
+    let status = Request::get("/api/cluster").expect(http).text();
+    assert!(!status.contains("duplicate node ID"), "node 1 counted its own probe: {status}");
+
     drop(first);
     for addr in &https[1..] {
         assert_eq!(instances[0].renew().retry_until(*addr, &[200, 404]).status, 200);

@@ -13,7 +13,7 @@ const HEX_DIGITS: usize = 2 * ID_BYTES;
 ///
 /// A cluster gets a new ID when it is bootstrapped, restored from a backup or force-recovered. The ID is part
 /// of the replicated state. Nodes attach it to every peer request and reject requests from other clusters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ClusterId(NonZeroU128);
 

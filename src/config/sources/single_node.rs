@@ -14,7 +14,8 @@ use super::ConfigError;
 use super::layer::ConfigLayer;
 
 /// Any of these settings makes the node a cluster member, whatever its value.
-const CLUSTER_KEYS: [&str; 6] = ["node_id", "peer_addr", "initial_cluster", "join", "auto_join", "replaces"];
+const CLUSTER_KEYS: [&str; 7] =
+    ["node_id", "peer_addr", "initial_cluster", "additional_members", "join", "auto_join", "replaces"];
 /// The settings that a cluster member must have.
 const REQUIRED_KEYS: [&str; 5] = ["node_id", "data_dir", "http_addr", "peer_addr", "initial_cluster"];
 

@@ -1,19 +1,29 @@
-//! Decides from the peers' responses whether a starting node may participate in Raft.
+//! Decides a starting node's next step from its peers' responses.
+//!
+//! These functions are pure, and `tests/model` checks them exhaustively. A peer that does not respond is absent
+//! from the input, so silence can delay a decision but never supports one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rs_registry_core::cluster::ClusterId;
 
-use crate::raft::types::{NodeId, RaftLogId, RaftStoredMembership, log_id};
+use crate::raft::consensus::has_entries_after_bootstrap;
+pub use crate::raft::consensus::{AdmissionState, Barrier};
+use crate::raft::types::NodeId;
+use crate::state_machine::LogPosition;
+
+/// The peers that responded to a probe which this process sent.
+pub type PeerLogs = BTreeMap<NodeId, PeerLogState>;
 
 /// A peer's description of its log.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct PeerLogState {
-    pub last_log: Option<RaftLogId>,
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct PeerLogState {
+    pub last_log: Option<LogPosition>,
     pub term: u64,
-    /// The peer has lost acknowledged state too, so its log does not count.
+    /// The peer knows of a cluster, but its own log does not count.
     pub has_lost_state: bool,
-    pub membership: RaftStoredMembership,
+    /// The voter sets of the peer's latest membership: two during a change, and none if they are unknown.
+    pub voters: Vec<BTreeSet<NodeId>>,
     /// `None` if the peer does not know its cluster ID.
     pub cluster: Option<ClusterId>,
     /// The peer expects an initial registry that is not imported yet.
@@ -24,181 +34,180 @@ pub(crate) struct PeerLogState {
 
 impl PeerLogState {
     /// Whether the peer has a cluster's log, with everything that it acknowledged.
-    pub(crate) fn is_intact(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         has_entries_after_bootstrap(self.last_log) && !self.has_lost_state
+    }
+
+    fn is_in_other_cluster(&self, cluster: Option<ClusterId>) -> bool {
+        self.cluster.is_some() && cluster.is_some() && self.cluster != cluster
     }
 }
 
 /// The leader's replication progress for the probing node.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct LeaderProgress {
-    pub committed: Option<RaftLogId>,
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct LeaderProgress {
+    pub committed: Option<LogPosition>,
     /// The last entry that the probing node had acknowledged.
-    pub acknowledged: Option<RaftLogId>,
+    pub acknowledged: Option<LogPosition>,
 }
 
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) enum ProbeResult {
-    Responded(PeerLogState),
-    /// The peer runs an older version without the `DescribeLog` RPC.
-    OlderVersion,
-    /// A different node, or one from another cluster, rejected the probe with this reason.
-    Rejected(String),
-    Unreachable {
-        /// True if the attempt failed immediately (for example, connection refused); false after a timeout.
-        failed_fast: bool,
-    },
+/// The nodes whose responses allow a bootstrap.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BootstrapNodes {
+    /// `initial_cluster`, which includes this node.
+    pub founders: BTreeSet<NodeId>,
+    /// The founders and `additional_members`.
+    pub all: BTreeSet<NodeId>,
 }
 
+/// The starting node. Read its log after the responses arrive: they may be the result of its own vote.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct LocalLogState {
+pub struct LocalLogState<'a> {
     pub id: NodeId,
-    pub last_log: Option<RaftLogId>,
-    /// An earlier decision, possibly of an earlier process, found that the node has lost state.
-    pub has_lost_state: bool,
-    /// Whether the wait for unresponsive peers has timed out.
-    pub has_timed_out: bool,
+    pub state: AdmissionState,
+    pub last_log: Option<LogPosition>,
+    pub term: u64,
+    /// `None` if the node may only join an existing cluster.
+    pub bootstrap: Option<&'a BootstrapNodes>,
 }
 
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) enum AdmissionDecision {
-    /// The node participates, but votes only for candidates whose log reaches `min_log_id`, and only in
-    /// terms after `lost_vote_term`.
-    Admit { min_log_id: Option<RaftLogId>, lost_vote_term: u64 },
-    /// Like `Admit`, but the entries up to `min_log_id` may be uncommitted, so the limit applies only for
-    /// the duration of an election.
-    AdmitWithoutLeader { min_log_id: Option<RaftLogId> },
-    /// A cluster exists and the node is not one of its voters. An operator may add it.
-    NotVoter { membership: RaftStoredMembership },
-    /// No cluster exists yet.
-    NoCluster { unreachable: Vec<NodeId> },
-    /// A peer may still respond.
-    Retry,
-    /// The node has lost acknowledged state and needs responses from more of the `missing` voters.
-    LostState { missing: Vec<NodeId> },
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AdmissionDecision {
+    /// The responses justify no change.
+    Wait,
+    /// The node has everything that the leader saw it acknowledge.
+    Resume { committed: Option<LogPosition> },
+    /// The node has a log, and no leader responded that could reveal a stale disk. `longest_log` may be
+    /// uncommitted, so the node can defer to it only for the duration of an election.
+    ResumeWithoutLeader { longest_log: Option<LogPosition> },
+    /// Enough nodes are empty to bootstrap a cluster.
+    Bootstrap,
+    /// A cluster exists, and the node may have lost state. It must store `required_log`.
+    RecordLoss { required_log: Option<LogPosition> },
+    /// The node must have `leader` commit a no-op, and pass the result to [`confirm_barrier`].
+    CommitBarrier { leader: NodeId },
+    /// The other voters cannot commit without the node, and all of them have described their logs.
+    Rebuild { barrier: Barrier, cluster: Option<ClusterId> },
 }
 
-/// Whether a log has more than the bootstrap entry, which every initial member writes.
-pub(crate) fn has_entries_after_bootstrap(last_log: Option<RaftLogId>) -> bool {
-    last_log > Some(log_id(0, 0))
-}
-
-pub(crate) fn decide_admission(
-    local: &LocalLogState,
-    results: &BTreeMap<NodeId, ProbeResult>,
-) -> AdmissionDecision {
-    let responders = || {
-        results.iter().filter_map(|(id, result)| match result {
-            ProbeResult::Responded(state) => Some((*id, state)),
-            _ => None,
-        })
-    };
-    if has_entries_after_bootstrap(local.last_log) && !local.has_lost_state {
-        let leader = responders()
-            .filter(|(_, state)| state.leader_progress.is_some())
-            .max_by_key(|(_, state)| state.term);
-        let Some(progress) = leader.and_then(|(_, state)| state.leader_progress) else {
-            let timed_out = |result: &ProbeResult| *result == ProbeResult::Unreachable { failed_fast: false };
-            if !local.has_timed_out && results.values().any(timed_out) {
-                return AdmissionDecision::Retry;
+pub fn decide_admission(local: &LocalLogState<'_>, peers: &PeerLogs) -> AdmissionDecision {
+    match local.state {
+        AdmissionState::Probing if has_entries_after_bootstrap(local.last_log) => {
+            decide_with_log(local, peers)
+        }
+        AdmissionState::Founding if has_entries_after_bootstrap(local.last_log) => AdmissionDecision::Wait,
+        AdmissionState::Probing | AdmissionState::Founding => decide_without_log(local, peers),
+        AdmissionState::LostState => decide_after_loss(local.id, peers),
+        AdmissionState::Rebuilding(current) => match decide_after_loss(local.id, peers) {
+            // The entry was not synced, and its only holder has lost it in a crash.
+            decision @ AdmissionDecision::Rebuild { barrier, .. } if barrier.entry < current.entry => {
+                decision
             }
-            // Only a leader tracks what this node acknowledged. The longest log is the best approximation.
-            let longest_log = responders()
-                .filter(|(_, state)| !state.has_lost_state)
-                .filter_map(|(_, state)| state.last_log)
-                .max();
-            return AdmissionDecision::AdmitWithoutLeader {
-                min_log_id: longest_log.filter(|log| Some(*log) > local.last_log),
-            };
-        };
-        if progress.acknowledged <= local.last_log {
-            // Every later leader has all committed entries, so this limit excludes no valid candidate.
-            let min_log_id = progress.committed.filter(|committed| Some(*committed) > local.last_log);
-            return AdmissionDecision::Admit { min_log_id, lost_vote_term: 0 };
-        }
+            _ => AdmissionDecision::Wait,
+        },
+        AdmissionState::Deferring(_) | AdmissionState::Admitted => AdmissionDecision::Wait,
     }
-    let intact_peers: BTreeMap<NodeId, &PeerLogState> =
-        responders().filter(|(_, state)| state.is_intact()).collect();
-    let newest = intact_peers.values().max_by_key(|state| *state.membership.log_id());
-    let Some(newest) = newest else {
-        if local.has_lost_state {
-            // An earlier probe found a cluster, so never bootstrap.
-            return AdmissionDecision::LostState { missing: results.keys().copied().collect() };
-        }
-        return decide_without_cluster(local, results);
-    };
-    let (membership, cluster) = (newest.membership.clone(), intact_peers_cluster_id(results));
-    // A node from another cluster may be listening on a member's address.
-    let is_other_cluster =
-        |state: &PeerLogState| cluster.is_some() && state.cluster.is_some() && state.cluster != cluster;
-    let intact_peers: BTreeMap<NodeId, &PeerLogState> =
-        intact_peers.into_iter().filter(|(_, state)| !is_other_cluster(state)).collect();
-    if !membership.voter_ids().any(|id| id == local.id) {
-        return AdmissionDecision::NotVoter { membership };
-    }
-    let has_quorum_without_self = |voters: &BTreeSet<NodeId>| {
-        let others = voters.iter().filter(|id| **id != local.id);
-        let (all, responding) =
-            (others.clone().count(), others.filter(|id| intact_peers.contains_key(id)).count());
-        responding > voters.len() / 2 || responding == all
-    };
-    if membership.membership().get_joint_config().iter().all(has_quorum_without_self) {
-        return AdmissionDecision::Admit {
-            min_log_id: intact_peers.values().filter_map(|state| state.last_log).max(),
-            lost_vote_term: intact_peers.values().map(|state| state.term).max().unwrap_or(0),
-        };
-    }
-    // Older versions admit such a node without these checks.
-    if results.values().any(|result| *result == ProbeResult::OlderVersion) {
-        return AdmissionDecision::Admit { min_log_id: None, lost_vote_term: 0 };
-    }
-    let missing = membership.voter_ids().filter(|id| *id != local.id && !intact_peers.contains_key(id));
-    AdmissionDecision::LostState { missing: missing.collect() }
 }
 
-/// If `decision` shows that the node has lost state, returns the log ID that it must reach to be intact again.
-pub(crate) fn required_log_id(
-    local: &LocalLogState,
-    decision: &AdmissionDecision,
-    results: &BTreeMap<NodeId, ProbeResult>,
-) -> Option<RaftLogId> {
-    let required = match decision {
-        AdmissionDecision::Admit { min_log_id, lost_vote_term: 1.. } => *min_log_id,
-        AdmissionDecision::LostState { .. } if !local.has_lost_state => results
-            .values()
-            .filter_map(|result| match result {
-                ProbeResult::Responded(state) => state.leader_progress?.acknowledged,
-                _ => None,
-            })
-            .max(),
-        _ => None,
+/// Returns the barrier for a no-op that was committed at `index`, given the leader's state before the request
+/// and after the response. The entry must be committed in its own term, so the term must not have changed.
+pub fn confirm_barrier(before: &PeerLogState, index: u64, after: &PeerLogState) -> Option<Barrier> {
+    let is_same_leader = after.leader_progress.is_some()
+        && after.term == before.term
+        && !after.is_in_other_cluster(before.cluster);
+    is_same_leader.then_some(Barrier { term: after.term, entry: LogPosition { term: after.term, index } })
+}
+
+/// The intact peer with the most up-to-date log, and therefore the latest membership.
+pub fn latest_peer(peers: &PeerLogs) -> Option<&PeerLogState> {
+    peers.values().filter(|peer| peer.is_intact()).max_by_key(|peer| peer.last_log)
+}
+
+fn latest_leader(peers: &PeerLogs) -> Option<(NodeId, LeaderProgress)> {
+    let leaders = peers.iter().filter_map(|(id, peer)| Some((*id, peer.leader_progress?)));
+    leaders.max_by_key(|(id, _)| peers[id].term)
+}
+
+fn is_majority(nodes: &BTreeSet<NodeId>, counts: impl Fn(NodeId) -> bool) -> bool {
+    nodes.iter().filter(|id| counts(**id)).count() > nodes.len() / 2
+}
+
+fn decide_with_log(local: &LocalLogState<'_>, peers: &PeerLogs) -> AdmissionDecision {
+    let Some((_, progress)) = latest_leader(peers) else {
+        let longest_log = latest_peer(peers).and_then(|peer| peer.last_log);
+        return AdmissionDecision::ResumeWithoutLeader { longest_log };
     };
-    required.filter(|required| Some(*required) > local.last_log)
+    if local.last_log < progress.acknowledged {
+        return AdmissionDecision::RecordLoss { required_log: progress.acknowledged };
+    }
+    AdmissionDecision::Resume { committed: progress.committed }
 }
 
-/// Returns the cluster ID reported by the intact peer with the latest membership.
-pub(crate) fn intact_peers_cluster_id(results: &BTreeMap<NodeId, ProbeResult>) -> Option<ClusterId> {
-    let states = results.values().filter_map(|result| match result {
-        ProbeResult::Responded(state) if state.is_intact() => Some((state, state.cluster?)),
-        _ => None,
-    });
-    states.max_by_key(|(state, _)| *state.membership.log_id()).map(|(_, cluster)| cluster)
-}
-
-/// The decision when no node has a log.
-fn decide_without_cluster(
-    local: &LocalLogState,
-    results: &BTreeMap<NodeId, ProbeResult>,
-) -> AdmissionDecision {
-    let is_unreachable =
-        |result: &ProbeResult| matches!(result, ProbeResult::Unreachable { .. } | ProbeResult::Rejected(_));
-    let unreachable: Vec<NodeId> =
-        results.iter().filter(|(_, result)| is_unreachable(result)).map(|(id, _)| *id).collect();
-    if unreachable.is_empty() || local.has_timed_out {
-        AdmissionDecision::NoCluster { unreachable }
+fn decide_without_log(local: &LocalLogState<'_>, peers: &PeerLogs) -> AdmissionDecision {
+    // A leader that this founder helped to elect may need it for the first commit. Only a cluster ID proves that
+    // the others can commit without it.
+    let has_voted = local.bootstrap.is_some() && (local.term > 0 || local.last_log.is_some());
+    let reports_cluster = |peer: &&PeerLogState| {
+        let has_entries = has_entries_after_bootstrap(peer.last_log);
+        if has_voted { has_entries && peer.cluster.is_some() } else { has_entries || peer.has_lost_state }
+    };
+    if let Some(required_log) = peers.values().filter(reports_cluster).map(|peer| peer.last_log).max() {
+        return AdmissionDecision::RecordLoss { required_log };
+    }
+    let Some(nodes) = local.bootstrap else {
+        return AdmissionDecision::Wait;
+    };
+    let is_empty = |id| id == local.id || peers.get(&id).is_some_and(|peer| !peer.has_lost_state);
+    // A founder that has voted has passed the second check before, and now probes only the other founders.
+    let may_bootstrap =
+        is_majority(&nodes.founders, is_empty) && (has_voted || is_majority(&nodes.all, is_empty));
+    if may_bootstrap && local.state == AdmissionState::Probing {
+        AdmissionDecision::Bootstrap
     } else {
-        AdmissionDecision::Retry
+        AdmissionDecision::Wait
     }
+}
+
+fn decide_after_loss(local_id: NodeId, peers: &PeerLogs) -> AdmissionDecision {
+    let Some(latest) = latest_peer(peers) else {
+        return AdmissionDecision::Wait;
+    };
+    let has_quorum_without_self = latest.voters.iter().all(|voters| is_majority(voters, |id| id != local_id));
+    if !has_quorum_without_self {
+        return rebuild_from_all_voters(local_id, latest, peers).unwrap_or(AdmissionDecision::Wait);
+    }
+    let Some((leader_id, _)) = latest_leader(peers) else {
+        return AdmissionDecision::Wait;
+    };
+    // An empty node has no cluster ID, and the leader of another cluster may be listening on a member's address.
+    let leader = &peers[&leader_id];
+    let is_same_cluster = |id| peers.get(&id).is_some_and(|peer| !peer.is_in_other_cluster(leader.cluster));
+    if leader.voters.iter().all(|voters| is_majority(voters, is_same_cluster)) {
+        AdmissionDecision::CommitBarrier { leader: leader_id }
+    } else {
+        AdmissionDecision::Wait
+    }
+}
+
+/// The exception for two voters, where nothing commits without this node. Every quorum then includes another
+/// voter, so their logs and terms together cover everything that this node forgot.
+fn rebuild_from_all_voters(
+    local_id: NodeId,
+    latest: &PeerLogState,
+    peers: &PeerLogs,
+) -> Option<AdmissionDecision> {
+    let mut term = 0;
+    // A learner's log does not count: it may end with an uncommitted entry that no candidate has.
+    let mut last_log = None;
+    for id in latest.voters.iter().flatten().filter(|id| **id != local_id) {
+        let voter = peers.get(id)?;
+        if !voter.is_intact() || voter.is_in_other_cluster(latest.cluster) {
+            return None;
+        }
+        term = term.max(voter.term);
+        last_log = last_log.max(voter.last_log);
+    }
+    Some(AdmissionDecision::Rebuild { barrier: Barrier { term, entry: last_log? }, cluster: latest.cluster })
 }
 
 #[cfg(test)]

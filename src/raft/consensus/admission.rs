@@ -1,36 +1,37 @@
-//! Gates voting and appends on this node's admission, which `raft/admission/` decides on every start.
+//! Gates votes and appends on this node's admission, which `raft/admission/` decides on every start.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use rs_registry_support::runtime::lock;
 use tokio::sync::watch;
 
-use crate::raft::types::RaftLogId;
+use crate::state_machine::LogPosition;
 
 /// How long a peer's request waits for a pending admission decision.
 const DECISION_TIMEOUT: Duration = Duration::from_millis(1000);
 
-/// Shared handle to the node's admission state.
-#[derive(Debug, Clone)]
-pub(crate) struct Admission(Arc<AdmissionInner>);
-
-#[derive(Debug)]
-struct AdmissionInner {
-    state: watch::Sender<AdmissionState>,
-    /// Until its own log reaches this ID, the node votes only for candidates whose log reaches it.
-    min_log_id: Mutex<Option<RaftLogId>>,
-    /// The highest term in which the node may have cast a vote that it has since lost.
-    lost_vote_term: AtomicU64,
+/// A point in the cluster's history that supersedes everything that a node may have forgotten.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Barrier {
+    /// The node may have voted in any term up to this one.
+    pub term: u64,
+    /// A log that reaches this entry has every committed entry that the node may have acknowledged.
+    pub entry: LogPosition,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AdmissionState {
-    /// The node is still probing its peers.
+/// How far a node may participate in Raft.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum AdmissionState {
+    /// The node has just started, and neither votes nor acknowledges.
     Probing,
-    /// The node has lost acknowledged log entries or votes.
+    /// A cluster exists, and the node may have lost entries or votes. It neither votes nor acknowledges.
     LostState,
+    /// The node is catching up after a loss. It treats leaders and candidates as if it had the barrier.
+    Rebuilding(Barrier),
+    /// No loss is known, but a peer has this later entry. The node does not elect a leader without it.
+    Deferring(LogPosition),
+    /// No cluster is known, and the node may help to bootstrap one.
+    Founding,
     Admitted,
 }
 
@@ -39,126 +40,142 @@ pub enum NotAdmitted {
     #[error("this node is starting and is still verifying its log against its peers")]
     Probing,
     #[error(
-        "this node has lost acknowledged state and is unavailable until a majority of its peers responds"
+        "this node has an empty or stale data directory, and is waiting for the other voters to admit it"
     )]
     LostState,
     #[error("this node has lost the record of its vote in term {0}")]
     LostVote(u64),
+    #[error("this node votes only for a candidate whose log reaches entry {} of term {}", .0.index, .0.term)]
+    ShortLog(LogPosition),
 }
 
-impl Default for Admission {
-    /// A node without peers to probe is admitted immediately.
-    fn default() -> Self {
-        let (state, _) = watch::channel(AdmissionState::Admitted);
-        Self(Arc::new(AdmissionInner {
-            state,
-            min_log_id: Mutex::default(),
-            lost_vote_term: AtomicU64::default(),
-        }))
+impl AdmissionState {
+    /// The state at startup. `required_log` is the entry that an earlier process recorded after a loss.
+    pub fn initial(last_log: Option<LogPosition>, required_log: Option<LogPosition>) -> Self {
+        if last_log < required_log { Self::LostState } else { Self::Probing }
+    }
+
+    /// The state once the node's log ends at `last_log` and it has seen `term`.
+    #[must_use]
+    pub fn advance(self, last_log: Option<LogPosition>, term: u64) -> Self {
+        let has_caught_up = match self {
+            Self::Rebuilding(barrier) => last_log >= Some(barrier.entry) && term >= barrier.term,
+            Self::Deferring(entry) => last_log >= Some(entry),
+            Self::Founding => has_entries_after_bootstrap(last_log),
+            Self::Probing | Self::LostState | Self::Admitted => false,
+        };
+        if has_caught_up { Self::Admitted } else { self }
+    }
+
+    /// Whether the node's log may lack entries that it acknowledged.
+    pub fn has_lost_state(self) -> bool {
+        matches!(self, Self::LostState | Self::Rebuilding(_))
+    }
+
+    pub fn may_campaign(self) -> bool {
+        matches!(self, Self::Founding | Self::Admitted)
+    }
+
+    /// Checks that the node handles Raft requests at all.
+    pub fn check_open(self) -> Result<(), NotAdmitted> {
+        match self {
+            Self::Probing => Err(NotAdmitted::Probing),
+            Self::LostState => Err(NotAdmitted::LostState),
+            Self::Rebuilding(_) | Self::Deferring(_) | Self::Founding | Self::Admitted => Ok(()),
+        }
+    }
+
+    /// Checks that a leader of `term` may send entries or a snapshot. A leader of a term before the barrier may
+    /// have been deposed by this node's own lost vote.
+    pub fn check_leader(self, term: u64) -> Result<(), NotAdmitted> {
+        match self {
+            Self::Rebuilding(barrier) if term < barrier.term => Err(NotAdmitted::LostVote(term)),
+            _ => self.check_open(),
+        }
+    }
+
+    /// Checks that the node may vote in `term` for a candidate whose log ends at `last_log`.
+    ///
+    /// A candidate that has the barrier gets the vote that it would get after this node has caught up. Withholding
+    /// that vote would deadlock a cluster of two, in which a node cannot catch up without electing its peer first.
+    pub fn check_candidate(self, term: u64, last_log: Option<LogPosition>) -> Result<(), NotAdmitted> {
+        match self {
+            Self::Rebuilding(barrier) if term <= barrier.term => Err(NotAdmitted::LostVote(term)),
+            Self::Rebuilding(Barrier { entry, .. }) | Self::Deferring(entry) if last_log < Some(entry) => {
+                Err(NotAdmitted::ShortLog(entry))
+            }
+            _ => self.check_open(),
+        }
     }
 }
+
+/// Whether a log has more than the bootstrap entry, which any founder may write.
+pub(crate) fn has_entries_after_bootstrap(last_log: Option<LogPosition>) -> bool {
+    last_log.is_some_and(|last| last.index > 0)
+}
+
+/// Shared handle to the node's admission state.
+#[derive(Debug, Clone)]
+pub(crate) struct Admission(Arc<watch::Sender<AdmissionState>>);
 
 impl Admission {
+    pub(crate) fn new(state: AdmissionState) -> Self {
+        Self(Arc::new(watch::Sender::new(state)))
+    }
+
+    pub(crate) fn state(&self) -> AdmissionState {
+        *self.0.borrow()
+    }
+
     pub(crate) fn set(&self, state: AdmissionState) {
-        self.0.state.send_replace(state);
+        self.0.send_replace(state);
     }
 
-    pub(crate) fn admit(&self, min_log_id: Option<RaftLogId>, lost_vote_term: u64) {
-        *self.lock_min_log_id() = min_log_id;
-        self.0.lost_vote_term.fetch_max(lost_vote_term, Ordering::Relaxed);
-        self.set(AdmissionState::Admitted);
-    }
-
-    /// The log ID that this node must reach before it may vote for itself, if any.
-    pub(crate) fn min_log_id(&self) -> Option<RaftLogId> {
-        *self.lock_min_log_id()
-    }
-
-    pub(crate) fn clear_min_log_id(&self) {
-        *self.lock_min_log_id() = None;
-    }
-
-    fn lock_min_log_id(&self) -> MutexGuard<'_, Option<RaftLogId>> {
-        lock(&self.0.min_log_id)
-    }
-
-    pub(crate) fn has_lost_state(&self) -> bool {
-        *self.0.state.borrow() == AdmissionState::LostState
-    }
-
-    /// Whether this node may campaign: its log has every entry that it may have acknowledged.
-    pub(crate) fn may_campaign(&self) -> bool {
-        *self.0.state.borrow() == AdmissionState::Admitted && self.min_log_id().is_none()
-    }
-
-    /// Waits until this node is admitted.
-    pub(crate) async fn wait_until_admitted(&self) {
-        let mut state = self.0.state.subscribe();
+    pub(crate) async fn wait_until(&self, is_expected: impl Fn(AdmissionState) -> bool) {
         // Cannot fail: `self` owns the sender.
-        drop(state.wait_for(|state| *state == AdmissionState::Admitted).await);
+        drop(self.0.subscribe().wait_for(|state| is_expected(*state)).await);
     }
 
-    /// Checks that this node is admitted, waiting briefly if the decision is pending.
+    /// Checks that this node handles Raft requests, waiting briefly if the decision is pending.
     pub(crate) async fn check(&self) -> Result<(), NotAdmitted> {
-        let mut state = self.0.state.subscribe();
-        let decided =
-            tokio::time::timeout(DECISION_TIMEOUT, state.wait_for(|state| *state != AdmissionState::Probing));
-        match decided.await {
-            Ok(Ok(state)) if *state == AdmissionState::Admitted => Ok(()),
-            Ok(_) => Err(NotAdmitted::LostState),
-            Err(_) => Err(NotAdmitted::Probing),
-        }
-    }
-
-    /// Checks that a leader of `term` may append here. A leader of a term before `lost_vote_term` may have
-    /// been deposed by this node's own lost vote.
-    pub(crate) fn check_leader(&self, term: u64) -> Result<(), NotAdmitted> {
-        let lost_vote_term = self.0.lost_vote_term.load(Ordering::Relaxed);
-        if term < lost_vote_term { Err(NotAdmitted::LostVote(term)) } else { Ok(()) }
-    }
-
-    /// Checks whether this node may vote for a candidate whose log ends at `last_log`. Returns the required
-    /// log ID if the candidate's log is too short.
-    /// Returns [`NotAdmitted::LostVote`] if this node may already have voted in `term`.
-    pub(crate) fn check_candidate(
-        &self,
-        term: u64,
-        last_log: Option<RaftLogId>,
-    ) -> Result<Option<RaftLogId>, NotAdmitted> {
-        let lost_vote_term = self.0.lost_vote_term.load(Ordering::Relaxed);
-        if lost_vote_term > 0 && term <= lost_vote_term {
-            return Err(NotAdmitted::LostVote(term));
-        }
-        Ok(self.min_log_id().filter(|min| last_log < Some(*min)))
+        let decided = self.wait_until(|state| state != AdmissionState::Probing);
+        drop(tokio::time::timeout(DECISION_TIMEOUT, decided).await);
+        self.state().check_open()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::log_id;
+
+    const ENTRY: LogPosition = LogPosition { term: 3, index: 70 };
+    const REBUILDING: AdmissionState = AdmissionState::Rebuilding(Barrier { term: 4, entry: ENTRY });
 
     #[test]
-    fn node_with_lost_state_rejects_stale_candidates_and_terms() {
-        let admission = Admission::default();
-        assert_eq!(admission.check_candidate(1, None), Ok(None));
-        admission.admit(Some(log_id(3, 70)), 4);
-        assert_eq!(admission.check_candidate(4, Some(log_id(4, 90))), Err(NotAdmitted::LostVote(4)));
-        assert_eq!(admission.check_candidate(5, Some(log_id(3, 69))), Ok(Some(log_id(3, 70))));
-        assert_eq!(admission.check_candidate(5, Some(log_id(2, 99))), Ok(Some(log_id(3, 70))));
-        assert_eq!(admission.check_candidate(5, Some(log_id(3, 70))), Ok(None));
-        assert_eq!(admission.check_leader(3), Err(NotAdmitted::LostVote(3)));
-        assert_eq!(admission.check_leader(4), Ok(()));
+    fn rebuilding_node_rejects_stale_candidates_and_terms() {
+        let log = |term, index| Some(LogPosition { term, index });
+        assert_eq!(REBUILDING.check_candidate(4, log(3, 90)), Err(NotAdmitted::LostVote(4)));
+        assert_eq!(REBUILDING.check_candidate(5, log(3, 69)), Err(NotAdmitted::ShortLog(ENTRY)));
+        assert_eq!(REBUILDING.check_candidate(5, log(2, 99)), Err(NotAdmitted::ShortLog(ENTRY)));
+        assert_eq!(REBUILDING.check_candidate(5, log(3, 70)), Ok(()));
+        assert_eq!(REBUILDING.check_leader(3), Err(NotAdmitted::LostVote(3)));
+        assert_eq!(REBUILDING.check_leader(4), Ok(()));
+    }
+
+    #[test]
+    fn rebuilding_node_campaigns_once_it_has_the_entry_and_the_term() {
+        assert!(!REBUILDING.advance(None, 4).may_campaign());
+        assert!(!REBUILDING.advance(Some(ENTRY), 3).may_campaign());
+        assert!(REBUILDING.advance(Some(ENTRY), 4).may_campaign());
     }
 
     #[tokio::test(start_paused = true)]
     async fn requests_wait_briefly_for_pending_admission() {
-        let admission = Admission::default();
-        admission.set(AdmissionState::Probing);
+        let admission = Admission::new(AdmissionState::Probing);
         assert_eq!(admission.check().await, Err(NotAdmitted::Probing));
         let deciding = async {
             tokio::time::sleep(DECISION_TIMEOUT / 2).await;
-            admission.admit(None, 0);
+            admission.set(AdmissionState::Admitted);
         };
         assert_eq!(tokio::join!(admission.check(), deciding).0, Ok(()));
         admission.set(AdmissionState::LostState);

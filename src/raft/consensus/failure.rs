@@ -44,6 +44,11 @@ impl Consensus {
         if self.persistent_failure().is_some() { None } else { self.raft_failure() }
     }
 
+    /// Whether the log has failed only for lack of disk space.
+    pub fn is_log_disk_full(&self) -> bool {
+        self.log_failures.is_disk_full(DiskPart::Log)
+    }
+
     /// The write failure in this part of the data directory, if any.
     pub fn disk_failure(&self, part: DiskPart) -> Option<String> {
         let failures = if part == DiskPart::Log { &self.log_failures } else { self.machine().failures() };
@@ -67,7 +72,7 @@ impl Consensus {
 #[error(
     "log history diverged: this node committed entry {} in term {}, but leader {leader} has entry {} in term {}. \
      Another node's disk lost synced data, so the cluster may be missing acknowledged writes that only this node has. \
-     Read what you need from this node, then restart it with an empty data directory",
+     Read what you need from this node, then move its data directory aside and restart it",
     committed.index, committed.term, conflicting.index, conflicting.term
 )]
 /// The leader's log conflicts with entries that this node has committed.

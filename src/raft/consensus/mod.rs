@@ -15,8 +15,9 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-pub(crate) use admission::NotAdmitted;
-pub(super) use admission::{Admission, AdmissionState};
+use admission::Admission;
+pub use admission::{AdmissionState, Barrier};
+pub(crate) use admission::{NotAdmitted, has_entries_after_bootstrap};
 use change_queue::ChangeQueue;
 pub(super) use change_queue::ChangeQueueError;
 pub(crate) use failure::DivergedHistory;
@@ -42,7 +43,7 @@ use super::types::{Node, NodeId, RaftEntry, TypeConfig};
 use crate::config::Config;
 use crate::raft::types::position;
 use crate::state_machine::{LogPosition, StateMachine};
-use crate::storage::{DiskFailures, fix_hint};
+use crate::storage::{DiskFailures, DiskPart, RequiredLogError, fix_hint};
 
 pub(super) type RaftHandle = Raft<TypeConfig, StateMachine>;
 
@@ -115,7 +116,11 @@ impl Consensus {
         let raft = Raft::new(config.node_id, Arc::new(settings), network, log.clone(), machine.clone());
         let panics = PanicMonitor::default();
         Ok(Self {
-            raft: panics.watch(raft).await.map_err(|error| ConsensusError::Storage(error.to_string()))?,
+            // A failed write, as on a full disk, is not corruption.
+            raft: panics.watch(raft).await.map_err(|error| match log.failures().reason(DiskPart::Log) {
+                Some(reason) => ConsensusError::Start(reason),
+                None => ConsensusError::Storage(error.to_string()),
+            })?,
             contact: Arc::default(),
             change_queue: Arc::default(),
             addresses,
@@ -127,7 +132,7 @@ impl Consensus {
             unsupported_format: Arc::default(),
             diverged: Arc::default(),
             blockers: ReadinessBlockers::default(),
-            admission: Admission::default(),
+            admission: Admission::new(AdmissionState::Admitted),
             had_state,
             first_term: Arc::default(),
             identity,
@@ -204,15 +209,14 @@ async fn unapplied_entries(
 pub enum ConsensusError {
     #[error("invalid Raft configuration: {0}")]
     InvalidConfig(String),
-    #[error(
-        "the Raft log is corrupt or does not reach back to the snapshot or stored state: {0}; restart this \
-         node with an empty data directory to recover its data from its peers"
-    )]
+    #[error("the Raft log is corrupt or does not reach back to the snapshot or stored state: {0}")]
     Storage(String),
     #[error("failed to start Raft: {0}")]
     Start(String),
     #[error(transparent)]
     State(#[from] RestoreError),
+    #[error(transparent)]
+    RequiredLog(#[from] RequiredLogError),
 }
 
 /// Failure to restore lost state from a peer.
@@ -239,6 +243,9 @@ pub(crate) fn openraft_config(config: &Config) -> Result<openraft::Config, openr
         election_timeout_min: config.election_timeout_min_ms,
         election_timeout_max: config.election_timeout_max_ms,
         enable_pre_vote: Some(true),
+        // A leader without a quorum pauses its heartbeats for long enough that the followers which it still reaches
+        // can vote for another candidate. This is the minimum: one leader lease plus one election timeout.
+        quorum_loss_probe_interval: Some(2 * config.election_timeout_max_ms),
         // Replicate an entry in parallel with the leader's own disk write.
         broadcast_submitted_on_append: Some(true),
         // A restarted leader must campaign like any other node: its leases would otherwise outlast those of
@@ -250,11 +257,15 @@ pub(crate) fn openraft_config(config: &Config) -> Result<openraft::Config, openr
         // still sending.
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: config.snapshot_entries + config.snapshot_keep_entries,
-        // Safe because a node that lost its disk is admitted only if a majority, excluding that node, has the
-        // whole log. The leader then replicates the log to it again.
+        // Safe because a node that lost its disk responds only after its admission barrier. The leader then
+        // replicates the log to it again.
         allow_log_reversion: Some(true),
         ..openraft::Config::default()
     };
+    #[cfg(feature = "injected-bugs")]
+    if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::HeartbeatsWithoutQuorum) {
+        return Ok(openraft::Config { quorum_loss_probe_interval: None, ..settings });
+    }
     settings.validate()
 }
 

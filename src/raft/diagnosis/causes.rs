@@ -199,7 +199,8 @@ impl DiagnosisInput {
             kind: BlockerKind::DuplicateId,
             text: format!(
                 "duplicate node ID {id}: two processes use it and overwrite each other's votes and \
-                 acknowledgments. Stop the newer one, and give it an empty data directory and a unique ID"
+                 acknowledgments. Stop the one that was started by mistake, and keep both data directories. To add it \
+                 as a new node, give it a unique ID and a new data_dir"
             ),
         })
     }
@@ -226,7 +227,7 @@ impl DiagnosisInput {
                 BlockerKind::Removed,
                 format!(
                     "node {id} was removed from the cluster: node {reporter} lists {members} as members. \
-                     Stop node {id}; to add the machine again, start it with --join, an empty data directory \
+                     Stop node {id}; to add the machine again, start it with --join, a new data_dir \
                      and a new ID"
                 ),
             )
@@ -266,11 +267,13 @@ impl DiagnosisInput {
                  it. Start {}, or check initial_cluster and connectivity",
                 ids(&missing),
             )
+        } else if self.local_report.has_lost_state || self.local_report.members.is_empty() {
+            format!("no quorum: {shortfall}. Bring back {}; this node has no usable data", ids(&missing))
         } else {
             let longest_log =
                 self.longest_log().map(|longest_log| format!(". Of the reachable nodes, {longest_log}"));
             format!(
-                "no quorum: {shortfall}. Bring back {}; if a majority is permanently lost, use rs-registry recover{}",
+                "no quorum: {shortfall}. Bring back {}; only if their data is permanently lost, use rs-registry recover{}",
                 ids(&missing),
                 longest_log.unwrap_or_default(),
             )
@@ -312,7 +315,8 @@ impl DiagnosisInput {
     /// Names the voter with the longest log, unless all logs are equally long.
     fn longest_log(&self) -> Option<String> {
         let voters = self.voters();
-        let reports: Vec<_> = self.reports().filter(|(id, _)| voters.contains(id)).collect();
+        let reports: Vec<_> =
+            self.reports().filter(|(id, report)| voters.contains(id) && !report.has_lost_state).collect();
         let (id, longest_log) = reports.iter().max_by_key(|(id, report)| (report.last_log_index, *id))?;
         let description = format!("node {id} has the longest log (index {})", longest_log.last_log_index);
         let is_ahead = reports.iter().any(|(_, report)| report.last_log_index < longest_log.last_log_index);

@@ -9,7 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
 use crate::raft::blockers::BlockerKind;
-use crate::raft::consensus::Consensus;
+use crate::raft::consensus::{AdmissionState, Consensus};
 use crate::raft::peers::{NodeReport, Peers};
 use crate::storage::DiskPart;
 
@@ -36,7 +36,7 @@ impl Consensus {
             voters: status.voters,
             reached: reachable.map(|(id, _)| id).collect(),
             duplicate_ids: peers.duplicate_ids(),
-            has_lost_state: self.admission.has_lost_state(),
+            has_lost_state: self.admission.state() == AdmissionState::LostState,
             warning_sources: warnings
                 .iter()
                 .map(|it| (it.kind.as_str().to_owned(), it.subject.clone()))

@@ -19,12 +19,11 @@ pub use store::{LOG_FILE_BYTES, LogStore, NodeLog};
 
 use crate::storage::fix_hint;
 
-/// A failure that makes the log unusable. Each message includes a remedy.
+/// A failure that makes the log unusable. The remedy for corruption depends on the cluster, so `node` adds it.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     #[error(
-        "the Raft log is corrupt: the record at byte {offset} of {} was synced but is unreadable ({reason}); \
-         restart this node with an empty data_dir to recover its data from its peers",
+        "the Raft log is corrupt: the record at byte {offset} of {} was synced but is unreadable ({reason})",
         file.display()
     )]
     Corrupt { file: PathBuf, offset: u64, reason: String },

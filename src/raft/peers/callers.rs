@@ -69,7 +69,11 @@ impl DescribeCallers {
 impl Peers {
     /// Records the caller of a `Describe` RPC.
     pub fn record_caller(&self, request: &DescribeRequest) {
-        let local_id = self.describe_request().node_id;
+        let DescribeRequest { node_id: local_id, run: local_run, .. } = self.describe_request();
+        // A node calls itself to check its own address.
+        if request.run == local_run {
+            return;
+        }
         let is_known = |id| self.connections().contains_key(&id) || local_id == id;
         // Older versions send no ID.
         if request.node_id != 0 && is_known(request.node_id) {

@@ -39,7 +39,7 @@ pub struct StateComparison {
     "state diverged from the other replicas: at log index {index} its hash is {own:016x} here and \
      {others:016x} on {}. This node has corrupt memory or storage, or runs an incompatible version. It exits \
      so that no client reads the corrupt state, and rebuilds the state on the next start. If this recurs, \
-     start it with an empty data directory or replace the machine",
+     move its data directory aside while the other nodes are healthy, or replace the machine",
     format_nodes(majority)
 )]
 pub struct StateDeviation {

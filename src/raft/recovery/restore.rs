@@ -251,7 +251,7 @@ impl Consensus {
             last_log_id: head.last_log_id.as_ref().map(log_id_from_message),
             last_membership: stored_membership_from_message(head.membership)?,
         };
-        self.admission.check_leader(vote.leader_id.term)?;
+        self.admission.state().check_leader(vote.leader_id.term)?;
         self.check_history(&vote, meta.last_log_id)?;
         let leader = vote.leader_id.voted_for;
         peers.refresh(leader).await;

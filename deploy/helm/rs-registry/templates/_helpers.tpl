@@ -66,6 +66,7 @@ replaces: replacements
 join: foundingReplicas
 auto_join: foundingReplicas
 initial_cluster: foundingReplicas
+additional_members: replicas
 data_dir: persistence
 peer_addr: clusterDomain
 cluster_name: clusterName
@@ -290,10 +291,14 @@ auto_join = true
 {{- end }}
 {{ include "rs-registry.settings" $root }}
 
-# The nodes to contact after a disk loss, by current ID. An initial voter lists only the initial voters.
+# The nodes to contact after a disk loss, by current ID. An initial voter lists the later pods separately.
 [initial_cluster]
 {{- $asked := ternary $root.Values.replicas $root.Values.foundingReplicas $joins }}
-{{- range $other := untilStep 1 (int $asked | add1 | int) 1 }}
+{{- range $other := untilStep 1 (int $root.Values.replicas | add1 | int) 1 }}
+{{- if eq $other (int $asked | add1 | int) }}
+
+[additional_members]
+{{- end }}
 {{ include "rs-registry.nodeId" (list $root $other) }} = {{ include "rs-registry.peerAddr" (list $root $other) | quote }}
 {{- end }}
 {{- with include "rs-registry.servers" $root }}

@@ -1,0 +1,138 @@
+//! The requests that a starting node sends to its peers, and the response to a probe.
+
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::{RaftState, Vote};
+use rs_registry_core::cluster::{ClusterId, StorageFormat};
+use rs_registry_core::command::Command;
+use rs_registry_core::encoding::EncodedCommands;
+use tokio::time::Instant;
+use tonic::{Code, Status};
+
+use super::decision::{Barrier, LeaderProgress, PeerLogState, confirm_barrier};
+use crate::raft::consensus::{Consensus, Leader};
+use crate::raft::incoming::{IncomingError, stopped};
+use crate::raft::peers::Peers;
+use crate::raft::rpc::peer;
+use crate::raft::transport::{ForwardedBatch, PeerConnection};
+use crate::raft::types::{
+    NodeId, TypeConfig, log_id_to_message, stored_membership_to_message, vote_to_message,
+};
+use crate::state_machine::LogPosition;
+
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Requests the log state of node `peer_id`. Returns `None` on any failure.
+pub(super) async fn probe(
+    local_id: NodeId,
+    peer_id: NodeId,
+    connection: &PeerConnection,
+) -> Option<PeerLogState> {
+    let response =
+        tokio::time::timeout(PROBE_TIMEOUT, request_log_state(local_id, peer_id, connection)).await;
+    match response.unwrap_or_else(|_| Err(Status::deadline_exceeded("request timed out"))) {
+        Ok(state) => Some(state),
+        Err(status) => {
+            tracing::debug!(peer = peer_id, reason = status.message(), "admission probe failed");
+            connection.reset();
+            None
+        }
+    }
+}
+
+async fn request_log_state(
+    local_id: NodeId,
+    peer_id: NodeId,
+    connection: &PeerConnection,
+) -> Result<PeerLogState, Status> {
+    let mut client = connection.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    match client.describe_log(peer::DescribeLogRequest { node_id: local_id }).await {
+        Ok(response) => return Ok(log_state_from_message(response.into_inner())),
+        Err(status) if status.code() == Code::Unimplemented => {}
+        Err(status) => return Err(status),
+    }
+    // The first release has no `DescribeLog`. A pre-vote changes nothing, and returns the peer's vote and log.
+    let vote = Some(vote_to_message(&Vote::new(0, local_id)));
+    let response = client.pre_vote(peer::VoteRequest { vote, ..Default::default() }).await?.into_inner();
+    let vote = response.vote.unwrap_or_default();
+    let is_leader = vote.committed && vote.node_id == peer_id;
+    Ok(PeerLogState {
+        last_log: response.last_log_id.map(LogPosition::from),
+        term: vote.term,
+        leader_progress: is_leader.then(LeaderProgress::default),
+        ..PeerLogState::default()
+    })
+}
+
+fn log_state_from_message(message: peer::DescribeLogResponse) -> PeerLogState {
+    let membership = message.membership.and_then(|stored| stored.membership).unwrap_or_default();
+    PeerLogState {
+        last_log: message.last_log_id.map(LogPosition::from),
+        term: message.term,
+        has_lost_state: message.has_forgotten,
+        voters: membership.voters.into_iter().map(|set| set.node_ids.into_iter().collect()).collect(),
+        cluster: ClusterId::from_bytes(&message.cluster_id),
+        awaits_import: message.awaits_initial_registry,
+        leader_progress: message.leads.then(|| LeaderProgress {
+            committed: message.committed.map(LogPosition::from),
+            acknowledged: message.confirmed.map(LogPosition::from),
+        }),
+    }
+}
+
+/// Has the leader commit a new no-op. It is forwarded like any write, so a leader of any version can commit it.
+pub(super) async fn commit_barrier(
+    peers: &Peers,
+    local_id: NodeId,
+    leader_id: NodeId,
+    leader: &PeerLogState,
+) -> Option<Barrier> {
+    let commands = EncodedCommands::single(&Command::Expire { leases: Vec::new() });
+    let no_op = ForwardedBatch { commands, format: StorageFormat::FIRST, deferrable: false, span: None };
+    let committed = match peers.forward(leader_id, no_op, Instant::now(), BARRIER_TIMEOUT).await {
+        Ok(committed) => committed,
+        Err(error) => {
+            tracing::debug!(%error, "failed to commit the admission barrier");
+            return None;
+        }
+    };
+    let after = probe(local_id, leader_id, &peers.connection(leader_id)?).await?;
+    confirm_barrier(leader, committed.log_index, &after)
+}
+
+impl Consensus {
+    /// Describes this node's log to a starting peer. A leader also reports that peer's match index.
+    pub async fn describe_log(
+        &self,
+        request: peer::DescribeLogRequest,
+    ) -> Result<peer::DescribeLogResponse, IncomingError> {
+        // Read before the log, so that a log from before the end of a rebuild is never reported as intact.
+        let has_forgotten = self.admission.state().has_lost_state();
+        let describe = |state: &RaftState<TypeConfig>| peer::DescribeLogResponse {
+            last_log_id: state.log_ids.last().map(log_id_to_message),
+            term: state.vote_ref().leader_id.term,
+            membership: Some(stored_membership_to_message(state.membership_state.effective())),
+            ..Default::default()
+        };
+        let log = self.raft.with_raft_state(describe).await.map_err(stopped)?;
+        // A leader that has lost its quorum still has valid match indexes.
+        let is_leader = self.leader() == Leader::ThisNode;
+        let mut response = peer::DescribeLogResponse {
+            has_forgotten,
+            leads: is_leader,
+            cluster_id: self.identity().id().map(|id| id.to_bytes().to_vec().into()).unwrap_or_default(),
+            awaits_initial_registry: self.machine().import_gate().awaits_import(),
+            ..log
+        };
+        if is_leader {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let acknowledged = metrics.replication.as_ref().and_then(|matched| matched.get(&request.node_id));
+            response.confirmed = acknowledged.and_then(Option::as_ref).map(log_id_to_message);
+            response.committed = metrics.cluster_committed.as_ref().map(log_id_to_message);
+        }
+        Ok(response)
+    }
+}
