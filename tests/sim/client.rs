@@ -259,6 +259,17 @@ impl SimClient {
         }
     }
 
+    /// Acts as an operator who promotes every learner, at any time during the faults.
+    pub async fn promote_learners(mut self) {
+        for node in self.nodes.clone() {
+            let path = format!("{MEMBERS_PATH}/{node}/promote");
+            while !self.checker.is_stable_voter(node) {
+                self.sleep_random_secs(1..8).await;
+                self.send_once(Method::POST, &path, Some(&json!({}))).await;
+            }
+        }
+    }
+
     /// Acts as an operator who adds a node and later removes it, disconnecting during each voter change.
     pub async fn change_members(mut self, node: NodeId, until_ms: u64) {
         let member = json!({"node_id": node, "peer_addr": peer_addr(node)});

@@ -16,6 +16,7 @@ use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, OptionalSend};
 use rs_registry::raft::{NodeLog, TypeConfig};
+use rs_registry::storage::{DiskFailures, DiskPart};
 use tokio::sync::{mpsc, oneshot};
 
 use super::network::NodeId;
@@ -37,6 +38,7 @@ struct DiskState {
     /// What a process reads: both synced and unsynced writes.
     visible: DiskContents,
     stalled: bool,
+    failing: bool,
     sync_ms: u64,
     /// The first log index whose entries were lost since [`SimDisk::take_lost_from`] was last called.
     lost_from: Option<u64>,
@@ -136,6 +138,11 @@ impl SimDisk {
         self.state().stalled = stalled;
     }
 
+    /// Makes appends and votes fail, as on a full disk.
+    pub fn set_failing(&self, failing: bool) {
+        self.state().failing = failing;
+    }
+
     /// Simulates a power cut. Given the number of unsynced writes, `surviving` returns how many of the
     /// oldest ones survive.
     pub fn cut_power(&self, surviving: impl FnOnce(usize) -> usize) {
@@ -212,7 +219,7 @@ impl SimDisk {
     pub fn open(&self) -> SimLog {
         let (syncs, requests) = mpsc::unbounded_channel();
         tokio::spawn(sync(self.clone(), requests));
-        SimLog { disk: self.clone(), syncs }
+        SimLog { disk: self.clone(), syncs, failures: DiskFailures::default() }
     }
 }
 
@@ -257,9 +264,19 @@ async fn sync(disk: SimDisk, mut requests: mpsc::UnboundedReceiver<SyncWaiter>) 
 pub struct SimLog {
     disk: SimDisk,
     syncs: mpsc::UnboundedSender<SyncWaiter>,
+    failures: DiskFailures,
 }
 
 impl SimLog {
+    fn check_writable(&self) -> io::Result<()> {
+        if !self.disk.state().failing {
+            return Ok(());
+        }
+        let error = io::ErrorKind::StorageFull.into();
+        self.failures.report(DiskPart::Log, Path::new("log"), &error);
+        Err(error)
+    }
+
     fn write(&self, write: LogWrite) {
         let mut state = self.disk.state();
         if let LogWrite::Truncate(from) = write {
@@ -306,6 +323,10 @@ impl NodeLog for SimLog {
         self.disk.state().visible.last().index().unwrap_or(0)
     }
 
+    fn failures(&self) -> DiskFailures {
+        self.failures.clone()
+    }
+
     fn disk_bytes(&self) -> u64 {
         0
     }
@@ -337,6 +358,7 @@ impl RaftLogStorage<TypeConfig> for SimLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        self.check_writable()?;
         self.write_and_sync(LogWrite::Vote(*vote)).await
     }
 
@@ -357,6 +379,7 @@ impl RaftLogStorage<TypeConfig> for SimLog {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
+        self.check_writable()?;
         self.reject_gaps(&entries)?;
         self.write(LogWrite::Append(entries));
         if self.disk.state().bug == Some(DiskBug::AcksBeforeSync) {

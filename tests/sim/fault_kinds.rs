@@ -17,6 +17,16 @@ pub enum FaultKind {
     Isolate(TargetNodes),
     DropOutbound(TargetNodes),
     DropInbound(TargetNodes),
+    /// Cuts each direction of each link with this probability, in percent.
+    CutLinks(u32),
+    /// The leader reaches only one follower, and another follower is isolated.
+    StrandLeader,
+    /// A minority falls behind, all nodes stop, and one that was up to date loses its disk. They return in any order.
+    StaggeredReturn,
+    /// Log writes fail until the process is restarted.
+    FailLogWrites(TargetNodes),
+    /// Restarts the process with an empty disk on which it cannot store its admission barrier.
+    FailBarrierWrites(TargetNodes),
     StallDisk(TargetNodes),
     SlowDisks,
     SlowNetwork,
@@ -109,6 +119,21 @@ pub const FAULT_GROUPS: &[FaultGroup] = &[
             FaultKind::EmptyDisk(TargetNodes::Leader),
             FaultKind::EmptyDisk(TargetNodes::Follower),
             FaultKind::LoseWrites(DataLoss::Everything),
+            FaultKind::StaggeredReturn,
+        ],
+    },
+    FaultGroup {
+        name: "links",
+        enabled_by_default: true,
+        kinds: &[FaultKind::CutLinks(15), FaultKind::CutLinks(35), FaultKind::StrandLeader],
+    },
+    FaultGroup {
+        name: "storage_errors",
+        enabled_by_default: true,
+        kinds: &[
+            FaultKind::FailLogWrites(TargetNodes::Leader),
+            FaultKind::FailLogWrites(TargetNodes::Follower),
+            FaultKind::FailBarrierWrites(TargetNodes::Follower),
         ],
     },
     FaultGroup {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use rs_registry::raft::Role;
+use rs_registry::raft::{Consensus, Role};
 
 use super::corruption::Corrupter;
 use super::fault_kinds::{CLIENT_FAULTS, Corruption, DataLoss, FaultKind, OPERATOR_ROUTINES, TargetNodes};
@@ -27,7 +27,10 @@ const CATCH_UP_MS: u64 = 3000;
 const RESTART_MS: u64 = 1200;
 const RESTART_INTERVAL_MS: u64 = 2500;
 /// The spare node that replaces a member.
-pub const REPLACEMENT_NODE: NodeId = 5;
+pub const REPLACEMENT_NODE: NodeId = 7;
+/// Delays on both sides of a starting node's timeouts: 0.5 s for a probe, 1.5 s for the first founder, 3 s for a
+/// longer log, and 5 s for a bootstrap.
+const RETURN_DELAYS_MS: [u64; 8] = [10, 300, 800, 2000, 4000, 5500, 7000, 9000];
 
 /// One fault and the nodes that it affects.
 struct ScheduledFault {
@@ -35,6 +38,8 @@ struct ScheduledFault {
     begin_ms: u64,
     end_ms: u64,
     nodes: Vec<NodeId>,
+    /// The links that the fault has cut, as (from, to).
+    links: Vec<(NodeId, NodeId)>,
     state: FaultState,
 }
 
@@ -62,10 +67,11 @@ pub struct FaultInjector {
 }
 
 impl FaultInjector {
-    /// Schedules faults drawn from `kinds`.
+    /// Schedules faults drawn from `kinds`, for a cluster of `size` nodes.
     pub fn new(
         seed: u64,
         run_ms: u64,
+        size: usize,
         network: SimNetwork,
         checker: InvariantChecker,
         paused_node: Arc<AtomicU64>,
@@ -82,7 +88,11 @@ impl FaultInjector {
             let kind = *kinds.choose(&mut rng).unwrap_or(&FaultKind::SlowDisks);
             let latest_ms = run_ms - QUIET_END_MS;
             let end_ms = (begin_ms + rng.random_range(300..MAX_FAULT_MS)).min(latest_ms);
-            faults.extend(expand(kind, begin_ms, end_ms));
+            if kind == FaultKind::StaggeredReturn {
+                faults.extend(staggered_return(size, begin_ms, &mut rng));
+            } else {
+                faults.extend(expand(kind, begin_ms, end_ms));
+            }
             let overlaps = rng.random_bool(0.3);
             begin_ms = if overlaps {
                 rng.random_range(begin_ms..=end_ms) + 100
@@ -118,9 +128,14 @@ impl FaultInjector {
         self.fault_free_since_ms
     }
 
+    /// Whether every active fault only cuts links.
+    pub fn only_cuts_links(&self) -> bool {
+        self.faults.iter().all(|fault| fault.state != FaultState::Active || !fault.links.is_empty())
+    }
+
     pub fn step(&mut self, now_ms: u64, hosts: &mut [SimHost]) {
         for index in 0..self.faults.len() {
-            let ScheduledFault { kind, begin_ms, end_ms, state, ref nodes } = self.faults[index];
+            let ScheduledFault { kind, begin_ms, end_ms, state, ref nodes, .. } = self.faults[index];
             let is_corruption = matches!(kind, FaultKind::Corrupt(..)) && !nodes.is_empty();
             let is_replacing = kind == FaultKind::ReplaceMember && !nodes.is_empty();
             match state {
@@ -145,14 +160,26 @@ impl FaultInjector {
     fn inject(&mut self, now_ms: u64, index: usize, hosts: &mut [SimHost]) {
         let kind = self.faults[index].kind;
         let mut nodes = match kind {
-            FaultKind::ReplaceMember if hosts.len() > 1 => self.faults[index].nodes.clone(),
+            FaultKind::ReplaceMember if hosts.iter().any(|host| host.id == REPLACEMENT_NODE) => {
+                self.faults[index].nodes.clone()
+            }
             _ => targets(kind, hosts),
         };
         let (witnesses, until_ms) = &self.witnesses;
         nodes.retain(|id| now_ms >= *until_ms || !witnesses.contains(id));
-        if matches!(kind, FaultKind::Corrupt(..) | FaultKind::ReplaceMember) && !self.may_lose_disk(hosts) {
+        let loses_data = matches!(
+            kind,
+            FaultKind::Corrupt(..) | FaultKind::ReplaceMember | FaultKind::FailBarrierWrites(_)
+        );
+        if loses_data && !self.may_lose_disk(hosts) {
             nodes.clear();
         }
+        let links = self.links_to_cut(kind, &nodes, hosts);
+        for (from, to) in &links {
+            self.network.cut(*from, *to);
+            self.checker.trace(format!("the link from {from} to {to} is cut"));
+        }
+        self.faults[index].links = links;
         self.checker.trace(format!("{kind:?} at {nodes:?} begins"));
         if let (FaultKind::SwapMembers(_) | FaultKind::SwapClusters, [one, other]) = (kind, nodes.as_slice())
         {
@@ -182,19 +209,29 @@ impl FaultInjector {
             }
             FaultKind::Starve(_) => host.set_cpu(CpuAllocation::Starved(self.rng.random_range(5..100))),
             FaultKind::Restart(_) => host.terminate(),
-            FaultKind::Isolate(_) | FaultKind::DropOutbound(_) | FaultKind::DropInbound(_) => {
-                self.set_links(kind, host.id, true)
+            FaultKind::FailLogWrites(_) => host.fail_log_writes(),
+            FaultKind::FailBarrierWrites(_) => {
+                self.lost_disk = Some((host.id, host.last_applied()));
+                host.restart_with_unwritable_barrier();
             }
             FaultKind::StallDisk(_) => host.disk.set_stalled(true),
             FaultKind::SlowDisks => host.disk.set_sync_latency(self.rng.random_range(20..400)),
             FaultKind::SlowNetwork => self.network.slow_down(self.rng.random_range(5..40)),
             FaultKind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(by_ms),
+            // A copy of the only voter's disk would be a complete cluster of its own.
+            FaultKind::StaleDisk(_) if self.checker.voters().iter().any(|voters| voters.len() == 1) => {}
             FaultKind::StaleDisk(_) => host.back_up_disk(),
             FaultKind::Corrupt(_, corruption) => self.corrupter.inject(corruption, host, &mut self.rng),
             FaultKind::TransferLeadership => host.transfer_leadership(),
             FaultKind::ReplaceMember => host.retire(),
             FaultKind::SwapMembers(_)
             | FaultKind::SwapClusters
+            | FaultKind::Isolate(_)
+            | FaultKind::DropOutbound(_)
+            | FaultKind::DropInbound(_)
+            | FaultKind::CutLinks(_)
+            | FaultKind::StrandLeader
+            | FaultKind::StaggeredReturn
             | FaultKind::AbandonedMemberChange
             | FaultKind::RollingRestart
             | FaultKind::CutOff(_)
@@ -206,7 +243,8 @@ impl FaultInjector {
     }
 
     fn heal(&mut self, now_ms: u64, index: usize, hosts: &mut [SimHost]) {
-        let ScheduledFault { kind, ref nodes, .. } = self.faults[index];
+        let ScheduledFault { kind, ref nodes, ref links, .. } = self.faults[index];
+        links.iter().for_each(|(from, to)| self.network.heal(*from, *to));
         self.checker.trace(format!("{kind:?} at {nodes:?} is over"));
         if let (FaultKind::SwapMembers(_) | FaultKind::SwapClusters, [one, other]) = (kind, nodes.as_slice())
         {
@@ -221,7 +259,8 @@ impl FaultInjector {
             };
             let witnesses: Vec<NodeId> = hosts.iter().filter(is_witness).map(|host| host.id).collect();
             // A node that another fault has stopped stays down until that fault ends.
-            let is_stopped = |host: &SimHost| nodes.contains(&host.id) && !host.is_running();
+            let is_stopped =
+                |host: &SimHost| nodes.contains(&host.id) && (!host.is_running() || host.has_storage_fault);
             may_lose_disk &= !witnesses.is_empty() && !hosts.iter().any(is_stopped);
             self.witnesses = (witnesses, now_ms + STALE_DISK_DETECTION_MS);
         }
@@ -236,10 +275,13 @@ impl FaultInjector {
     }
 
     /// Whether the last node to lose data, through disk loss, corruption or replacement, has recovered. A
-    /// cluster cannot survive two concurrent losses.
+    /// cluster cannot survive two concurrent losses, or the loss of its only voter.
     fn may_lose_disk(&self, hosts: &[SimHost]) -> bool {
-        let has_caught_up =
-            |id, index| hosts.iter().any(|host| host.id == id && host.last_applied() >= index);
+        let has_caught_up = |id, index| {
+            let mut caught_up =
+                hosts.iter().filter(|host| host.consensus().is_some_and(Consensus::caught_up));
+            caught_up.any(|host| host.id == id && host.last_applied() >= index)
+        };
         let is_active_loss = |fault: &ScheduledFault| {
             matches!(fault.kind, FaultKind::Corrupt(..) | FaultKind::ReplaceMember)
                 && fault.state == FaultState::Active
@@ -247,6 +289,7 @@ impl FaultInjector {
         };
         self.lost_disk.is_none_or(|(id, index)| has_caught_up(id, index))
             && !self.faults.iter().any(is_active_loss)
+            && self.checker.voters().iter().all(|voters| voters.len() >= 3)
     }
 
     fn heal_on_host(&self, kind: FaultKind, host: &mut SimHost, may_lose_disk: bool) {
@@ -277,8 +320,13 @@ impl FaultInjector {
                 }
                 host.start();
             }
-            FaultKind::Isolate(_) | FaultKind::DropOutbound(_) | FaultKind::DropInbound(_) => {
-                self.set_links(kind, host.id, false)
+            FaultKind::FailLogWrites(_) => host.repair_storage(),
+            FaultKind::FailBarrierWrites(_) => {
+                if host.last_applied() > 0 {
+                    self.checker
+                        .record_violation(format!("node {} joined without storing its barrier", host.id));
+                }
+                host.repair_storage();
             }
             FaultKind::StallDisk(_) => host.disk.set_stalled(false),
             FaultKind::SlowDisks => host.disk.set_sync_latency(0),
@@ -287,6 +335,12 @@ impl FaultInjector {
             FaultKind::StaleDisk(_)
             | FaultKind::SwapMembers(_)
             | FaultKind::SwapClusters
+            | FaultKind::Isolate(_)
+            | FaultKind::DropOutbound(_)
+            | FaultKind::DropInbound(_)
+            | FaultKind::CutLinks(_)
+            | FaultKind::StrandLeader
+            | FaultKind::StaggeredReturn
             | FaultKind::AbandonedMemberChange
             | FaultKind::RollingRestart
             | FaultKind::TransferLeadership
@@ -300,21 +354,56 @@ impl FaultInjector {
         }
     }
 
-    /// Cuts or heals the links between a node and its peers.
-    fn set_links(&self, kind: FaultKind, node: NodeId, cut: bool) {
-        for other in (1..=REPLACEMENT_NODE).filter(|other| *other != node) {
-            let outbound = !matches!(kind, FaultKind::DropInbound(_));
-            let inbound = !matches!(kind, FaultKind::DropOutbound(_));
-            let links = [(outbound, node, other), (inbound, other, node)];
-            for (_, from, to) in links.into_iter().filter(|(affected, ..)| *affected) {
-                if cut {
-                    self.network.cut(from, to);
-                } else {
-                    self.network.heal(from, to);
+    /// The links that a fault on `nodes` cuts, as (from, to).
+    fn links_to_cut(
+        &mut self,
+        kind: FaultKind,
+        nodes: &[NodeId],
+        hosts: &[SimHost],
+    ) -> Vec<(NodeId, NodeId)> {
+        let ids = || hosts.iter().map(|host| host.id);
+        let others: Vec<NodeId> = ids().filter(|id| !nodes.contains(id)).collect();
+        let is_cut = |(from, to): &(NodeId, NodeId)| {
+            let touches = |id: &NodeId| id == from || id == to;
+            match (kind, others.as_slice()) {
+                (FaultKind::Isolate(_), _) => nodes.iter().any(touches),
+                (FaultKind::DropOutbound(_), _) => nodes.contains(from),
+                (FaultKind::DropInbound(_), _) => nodes.contains(to),
+                (FaultKind::CutLinks(percent), _) => {
+                    nodes.contains(from) && nodes.contains(to) && self.rng.random_ratio(percent, 100)
                 }
+                (FaultKind::StrandLeader, [reached, isolated, ..]) if !nodes.is_empty() => {
+                    touches(isolated) || (nodes.iter().any(touches) && !touches(reached))
+                }
+                _ => false,
             }
-        }
+        };
+        let links = ids().flat_map(|from| ids().map(move |to| (from, to)));
+        links.filter(|(from, to)| from != to).filter(is_cut).collect()
     }
+}
+
+fn fault(kind: FaultKind, begin_ms: u64, end_ms: u64) -> ScheduledFault {
+    ScheduledFault {
+        kind,
+        begin_ms,
+        end_ms,
+        nodes: Vec::new(),
+        links: Vec::new(),
+        state: FaultState::Pending,
+    }
+}
+
+/// Expands [`FaultKind::StaggeredReturn`] into one fault per node.
+fn staggered_return(size: usize, begin_ms: u64, rng: &mut StdRng) -> Vec<ScheduledFault> {
+    let outage_ms = begin_ms + 1000;
+    let kill_follower = FaultKind::Kill(TargetNodes::Follower);
+    let mut stops = vec![(kill_follower, begin_ms); size / 2];
+    stops.push((FaultKind::Kill(TargetNodes::Leader), outage_ms));
+    stops.push((FaultKind::EmptyDisk(TargetNodes::Follower), outage_ms));
+    stops.resize(size, (kill_follower, outage_ms));
+    let mut return_ms = || outage_ms + RETURN_DELAYS_MS.choose(rng).expect("a delay");
+    stops.into_iter().map(|(kind, stop_ms)| fault(kind, stop_ms, return_ms())).collect()
 }
 
 /// Schedules an operator's routines, one at a time and regardless of the node faults.
@@ -338,13 +427,6 @@ fn schedule_routines(routines: &[FaultKind], run_ms: u64, rng: &mut StdRng) -> V
 
 /// Expands a compound fault into its individual faults.
 fn expand(kind: FaultKind, begin_ms: u64, end_ms: u64) -> Vec<ScheduledFault> {
-    let fault = |kind, begin_ms, end_ms| ScheduledFault {
-        kind,
-        begin_ms,
-        end_ms,
-        nodes: Vec::new(),
-        state: FaultState::Pending,
-    };
     let loss = match kind {
         FaultKind::LoseWrites(loss) => loss,
         FaultKind::CorruptBeforeCatchUp(corruption) => {
@@ -418,16 +500,19 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
         | FaultKind::DropOutbound(target)
         | FaultKind::DropInbound(target)
         | FaultKind::StallDisk(target)
+        | FaultKind::FailLogWrites(target)
+        | FaultKind::FailBarrierWrites(target)
         | FaultKind::ShiftWallClock(target, _)
         | FaultKind::EmptyDisk(target)
         | FaultKind::StaleDisk(target)
         | FaultKind::SwapMembers(target)
         | FaultKind::Corrupt(target, _)
         | FaultKind::PauseAcrossPurge(target) => target,
-        FaultKind::SlowDisks | FaultKind::SlowNetwork => TargetNodes::All,
-        FaultKind::TransferLeadership => TargetNodes::Leader,
+        FaultKind::SlowDisks | FaultKind::SlowNetwork | FaultKind::CutLinks(_) => TargetNodes::All,
+        FaultKind::TransferLeadership | FaultKind::StrandLeader => TargetNodes::Leader,
         FaultKind::SwapClusters => return vec![3, NEIGHBOR_ID_OFFSET + 3],
         FaultKind::AbandonedMemberChange
+        | FaultKind::StaggeredReturn
         | FaultKind::RollingRestart
         | FaultKind::ReplaceMember
         | FaultKind::CutOff(_)

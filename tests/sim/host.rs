@@ -40,6 +40,8 @@ pub const START_EPOCH_MS: i64 = 1_700_000_000_000;
 /// How long a node may still propose a request after its client has disconnected.
 const DISCONNECT_DETECTION_DELAY: Duration = Duration::from_millis(5);
 
+const BARRIER_TEMP_FILE: &str = "required-log.tmp";
+
 pub struct SimHost {
     pub id: NodeId,
     pub disk: SimDisk,
@@ -58,6 +60,8 @@ pub struct SimHost {
     /// Defers the restart to the next step, so that the checker first sees what the process last applied.
     is_outvoted: bool,
     pub had_clock_jump: bool,
+    /// An injected storage error justifies a failure of this node.
+    pub has_storage_fault: bool,
     cpu: CpuAllocation,
     /// Time that elapsed while the process was paused.
     paused_ms: u64,
@@ -139,6 +143,7 @@ impl SimHost {
             quarantines: 0,
             is_outvoted: false,
             had_clock_jump: false,
+            has_storage_fault: false,
             cpu: CpuAllocation::Unlimited,
             paused_ms: 0,
             lost_states: 0,
@@ -264,6 +269,40 @@ impl SimHost {
     /// Sets `initial_cluster` for the next start.
     pub fn configure_members(&mut self, members: &[NodeId]) {
         self.config.initial_cluster = initial_cluster(members).parse().expect("valid members");
+        self.config.additional_members = None;
+    }
+
+    /// Configures this host for a cluster that grows from the first of `nodes` to all of them, as the chart does.
+    pub fn configure_growth(&mut self, nodes: &[NodeId]) {
+        if self.id == nodes[0] {
+            self.configure_members(&nodes[..1]);
+            self.config.additional_members =
+                Some(initial_cluster(&nodes[1..]).parse().expect("valid members"));
+        } else {
+            self.config.auto_join = true;
+        }
+    }
+
+    pub fn fail_log_writes(&mut self) {
+        self.has_storage_fault = true;
+        self.disk.set_failing(true);
+    }
+
+    pub fn restart_with_unwritable_barrier(&mut self) {
+        self.has_storage_fault = true;
+        self.kill();
+        self.wipe_disk();
+        std::fs::create_dir(self.dir.path().join(BARRIER_TEMP_FILE)).expect("obstruct the file");
+        self.start();
+    }
+
+    /// Ends a storage fault, and restarts the process.
+    pub fn repair_storage(&mut self) {
+        self.has_storage_fault = false;
+        self.kill();
+        self.disk.set_failing(false);
+        drop(std::fs::remove_dir(self.dir.path().join(BARRIER_TEMP_FILE)));
+        self.start();
     }
 
     /// Quarantines the state and restarts the process with its log intact.
@@ -279,6 +318,7 @@ impl SimHost {
     pub fn is_healthy(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.replica.is_some())
             && self.cpu == CpuAllocation::Unlimited
+            && !self.has_storage_fault
     }
 
     pub fn kill(&mut self) {
@@ -415,8 +455,11 @@ impl SimHost {
         }
     }
 
-    /// The error that stopped Raft in the running process.
+    /// The error that stopped Raft in the running process, unless it was injected.
     pub fn failure(&self) -> Option<String> {
+        if self.has_storage_fault {
+            return None;
+        }
         let process = self.process.as_ref().filter(|process| process.replica.is_some());
         process.and_then(|process| process.consensus.failure())
     }

@@ -170,6 +170,11 @@ impl InvariantChecker {
         (observations.voters, observations.members) = (voters.to_vec(), members);
     }
 
+    /// The voter sets of the last committed membership.
+    pub fn voters(&self) -> Vec<BTreeSet<NodeId>> {
+        self.observations().voters.clone()
+    }
+
     /// Whether the last membership change removed `node`.
     pub fn was_removed(&self, node: NodeId) -> bool {
         self.observations().removed_members.contains(&node)

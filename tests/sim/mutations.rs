@@ -55,6 +55,21 @@ fn lease_model_detects_bugs_in_both_directions() {
 }
 
 #[test]
+fn invariants_detect_unsafe_admission_and_blocked_elections() {
+    for (bug, fault, expected) in [
+        (InjectedBug::BootstrapsOnSilence, FaultKind::StaggeredReturn, "applied a conflicting entry"),
+        (InjectedBug::HeartbeatsWithoutQuorum, FaultKind::StrandLeader, "connected majority"),
+    ] {
+        let is_detected = |seed: &u64| {
+            let run = world::run_with(*seed, BugInjection::AllNodes(bug), &[fault]);
+            run.violations.iter().any(|violation| violation.contains(expected))
+        };
+        let seed = (1..=SEEDS).find(is_detected).unwrap_or_else(|| panic!("{bug:?} was not detected"));
+        assert_eq!(world::run_with(seed, BugInjection::None, &[fault]).violations, Vec::<String>::new());
+    }
+}
+
+#[test]
 fn invariants_detect_a_copied_state_outvoting_the_healthy_node() {
     let kinds = [FaultKind::CorruptBeforeCatchUp(Corruption::State)];
     let violation = |seed| {

@@ -102,6 +102,10 @@ impl SimNetwork {
         self.state().cut.remove(&(from, to));
     }
 
+    pub fn is_connected(&self, one: NodeId, other: NodeId) -> bool {
+        !self.state().is_unreachable(one, other)
+    }
+
     /// Swaps the addresses of two nodes and resets their connections.
     pub fn swap(&self, one: NodeId, other: NodeId) {
         let mut state = self.state();

@@ -1,4 +1,4 @@
-//! Runs one seed: a one- or three-node cluster, its clients and its faults, in one-millisecond steps.
+//! Runs one seed: a cluster of one, three or five nodes, its clients and its faults, in one-millisecond steps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use rs_registry_support::runtime::simulate;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
 
+use super::availability::AvailabilityCheck;
 use super::bug_injection::BugInjection;
 use super::client::{ClientContext, ClientRequest, SimClient};
 use super::committed::CommittedLog;
@@ -22,12 +23,13 @@ use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 use super::{fleet, paused_runtime};
 
 const THREE_NODES: &[NodeId] = &[1, 2, 3];
+const FIVE_NODES: &[NodeId] = &[1, 2, 3, 4, 5];
 /// A single node cannot rely on missed peer messages to detect that it was paused.
 const SINGLE_NODE: &[NodeId] = &[1];
 /// A second cluster, which must stay separate from the first.
 const NEIGHBOR_NODES: &[NodeId] = &[NEIGHBOR_ID_OFFSET + 1, NEIGHBOR_ID_OFFSET + 2, NEIGHBOR_ID_OFFSET + 3];
 /// A node that an operator adds and removes.
-const JOINING_NODE: NodeId = 4;
+const JOINING_NODE: NodeId = 6;
 /// The operator starts no membership changes after this time.
 const LAST_CHANGE_MS: u64 = 80_000;
 /// The number of clients that fill the log, so that it is purged every second or two.
@@ -111,7 +113,14 @@ pub fn run(seed: u64, bug: BugInjection) -> RunResult {
 pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult {
     simulate(seed);
     let mut rng = StdRng::seed_from_u64(seed);
-    let nodes = if rng.random_bool(0.2) { SINGLE_NODE } else { THREE_NODES };
+    // A growing cluster has one founder.
+    let (nodes, grows) = match rng.random_range(0..100) {
+        0..15 => (SINGLE_NODE, false),
+        15..30 => (THREE_NODES, true),
+        30..75 => (THREE_NODES, false),
+        _ => (FIVE_NODES, false),
+    };
+    let may_change_members = nodes != SINGLE_NODE && !grows;
     let self_preservation = rng.random_bool(0.5);
     let hold_ms = if self_preservation { MAX_HOLD_MS } else { 0 };
     let checker = InvariantChecker::new(hold_ms, bug.diverging_node());
@@ -126,8 +135,15 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         paused_node: paused_node.clone(),
         checker: checker.clone(),
     };
-    let faults =
-        FaultInjector::new(rng.random(), RUN_MS, network.clone(), checker.clone(), paused_node, kinds);
+    let faults = FaultInjector::new(
+        rng.random(),
+        RUN_MS,
+        nodes.len(),
+        network.clone(),
+        checker.clone(),
+        paused_node,
+        kinds,
+    );
     let mut new_cluster = |nodes, settings: &[_], checker| SimCluster {
         hosts: hosts(nodes, settings, bug, &network, &mut rng),
         checker,
@@ -137,7 +153,7 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         faults.includes(|kind| matches!(kind, FaultKind::PauseAcrossPurge(_) | FaultKind::Corrupt(..)));
     let settings = settings(self_preservation, short_log);
     let mut cluster = new_cluster(nodes, &settings, checker.clone());
-    let neighbor = (nodes == THREE_NODES && faults.includes(|kind| kind == FaultKind::SwapClusters))
+    let neighbor = (nodes != SINGLE_NODE && faults.includes(|kind| kind == FaultKind::SwapClusters))
         .then(|| new_cluster(NEIGHBOR_NODES, &settings, InvariantChecker::new(hold_ms, None)));
     let clients = clients(&context, &mut rng);
     if let Some(neighbor) = &neighbor {
@@ -148,14 +164,18 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         };
         clients.spawn(SimClient::new("neighbour", &context, rng.random()).renew_forever());
     }
-    if nodes == THREE_NODES && faults.includes(|kind| kind == FaultKind::AbandonedMemberChange) {
+    if grows {
+        cluster.hosts.iter_mut().for_each(|host| host.configure_growth(nodes));
+        clients.spawn(SimClient::new("operator", &context, rng.random()).promote_learners());
+    }
+    if may_change_members && faults.includes(|kind| kind == FaultKind::AbandonedMemberChange) {
         let settings = [settings.as_slice(), &[("join", "true".to_owned())]].concat();
         let members = [nodes, &[JOINING_NODE]].concat();
         cluster.hosts.push(SimHost::new(JOINING_NODE, &members, &network, rng.random(), bug, &settings));
         let operator = SimClient::new("operator", &context, rng.random());
         clients.spawn(operator.change_members(JOINING_NODE, LAST_CHANGE_MS));
     }
-    if let Some(replaced) = faults.replaced_member().filter(|_| nodes == THREE_NODES) {
+    if may_change_members && let Some(replaced) = faults.replaced_member() {
         let settings = [settings.as_slice(), &[("replaces", replaced.to_string())]].concat();
         let members: Vec<_> =
             nodes.iter().map(|id| if *id == replaced { REPLACEMENT_NODE } else { *id }).collect();
@@ -240,9 +260,17 @@ impl World {
         for cluster in self.clusters() {
             cluster.hosts.iter_mut().for_each(SimHost::start);
         }
+        let mut availability = AvailabilityCheck::default();
         for now_ms in 1..=RUN_MS {
             self.step(now_ms);
             if now_ms % CHECK_INTERVAL_MS == 0 {
+                availability.check(
+                    now_ms,
+                    &self.cluster.hosts,
+                    &self.network,
+                    &self.faults,
+                    &self.cluster.checker,
+                );
                 for cluster in self.clusters() {
                     cluster.checker.check(now_ms, &cluster.hosts);
                 }
