@@ -134,6 +134,7 @@ fn failed_start(node: &mut Node) -> String {
     node.start();
     let status = until("the node exits", || node.exited().ok_or_else(|| "it is running".to_owned()));
     assert_eq!(status.code(), Some(1));
+    node.kill();
     node.log().lines().rfind(|line| line.starts_with("rs-registry: ")).expect("an error").to_owned()
 }
 

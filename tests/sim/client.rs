@@ -374,7 +374,11 @@ impl SimClient {
         self.send_with_retries(Method::DELETE, &path, None).await;
         self.checker.record_cancel(&self.id, sent_ms);
         // Read from the node that acknowledged the cancel, then linearizably from a random node.
-        let response = self.send(Method::GET, &path, None).await;
+        let mut response = self.send(Method::GET, &path, None).await;
+        // A node whose disk was rolled back in between cannot know about the cancel until it catches up.
+        if self.checker.was_rolled_back_since(self.nodes[self.node_index], sent_ms) {
+            response = None;
+        }
         let linearizable = format!("{path}?consistency=linearizable");
         self.node_index = self.rng.random_range(0..self.nodes.len());
         let other = self.send(Method::GET, &linearizable, None).await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use rs_registry::raft::{Consensus, Role};
 
@@ -87,9 +87,11 @@ impl FaultInjector {
         while begin_ms + QUIET_END_MS < run_ms {
             let kind = *kinds.choose(&mut rng).unwrap_or(&FaultKind::SlowDisks);
             let latest_ms = run_ms - QUIET_END_MS;
-            let end_ms = (begin_ms + rng.random_range(300..MAX_FAULT_MS)).min(latest_ms);
+            let mut end_ms = (begin_ms + rng.random_range(300..MAX_FAULT_MS)).min(latest_ms);
             if kind == FaultKind::StaggeredReturn {
-                faults.extend(staggered_return(size, begin_ms, &mut rng));
+                let stops = staggered_return(size, begin_ms, latest_ms, &mut rng);
+                end_ms = stops.iter().map(|stop| stop.end_ms).fold(begin_ms, u64::max);
+                faults.extend(stops);
             } else {
                 faults.extend(expand(kind, begin_ms, end_ms));
             }
@@ -304,6 +306,7 @@ impl FaultInjector {
             FaultKind::StaleDisk(_) if may_lose_disk => {
                 host.kill();
                 host.restore_disk();
+                self.checker.record_rollback(host.id);
                 host.start();
             }
             FaultKind::CutPower(_) => host.restore_power(),
@@ -394,16 +397,26 @@ fn fault(kind: FaultKind, begin_ms: u64, end_ms: u64) -> ScheduledFault {
     }
 }
 
-/// Expands [`FaultKind::StaggeredReturn`] into one fault per node.
-fn staggered_return(size: usize, begin_ms: u64, rng: &mut StdRng) -> Vec<ScheduledFault> {
+/// Expands [`FaultKind::StaggeredReturn`] into one fault per node. Each delay counts from the previous return.
+fn staggered_return(size: usize, begin_ms: u64, latest_ms: u64, rng: &mut StdRng) -> Vec<ScheduledFault> {
     let outage_ms = begin_ms + 1000;
     let kill_follower = FaultKind::Kill(TargetNodes::Follower);
     let mut stops = vec![(kill_follower, begin_ms); size / 2];
     stops.push((FaultKind::Kill(TargetNodes::Leader), outage_ms));
     stops.push((FaultKind::EmptyDisk(TargetNodes::Follower), outage_ms));
     stops.resize(size, (kill_follower, outage_ms));
-    let mut return_ms = || outage_ms + RETURN_DELAYS_MS.choose(rng).expect("a delay");
-    stops.into_iter().map(|(kind, stop_ms)| fault(kind, stop_ms, return_ms())).collect()
+    let mut returns_ms = Vec::new();
+    let mut return_ms = outage_ms;
+    for _ in 0..size {
+        return_ms = return_ms.min(latest_ms) + RETURN_DELAYS_MS.choose(rng).expect("a delay");
+        returns_ms.push(return_ms);
+    }
+    returns_ms.shuffle(rng);
+    stops
+        .into_iter()
+        .zip(returns_ms)
+        .map(|((kind, stop_ms), return_ms)| fault(kind, stop_ms, return_ms))
+        .collect()
 }
 
 /// Schedules an operator's routines, one at a time and regardless of the node faults.

@@ -60,6 +60,8 @@ struct Observations {
     removed_members: BTreeSet<NodeId>,
     /// The voter sets of the latest membership: two during joint consensus.
     voters: Vec<BTreeSet<NodeId>>,
+    /// When each node's disk was last rolled back.
+    rollback_times: BTreeMap<NodeId, u64>,
     violations: Vec<String>,
     trace: Vec<String>,
 }
@@ -192,6 +194,16 @@ impl InvariantChecker {
 
     pub fn is_member(&self, node: NodeId) -> bool {
         self.observations().members.contains(&id_in_cluster(node))
+    }
+
+    pub fn record_rollback(&self, node: NodeId) {
+        let mut observations = self.observations();
+        let now_ms = observations.now_ms;
+        observations.rollback_times.insert(node, now_ms);
+    }
+
+    pub fn was_rolled_back_since(&self, node: NodeId, since_ms: u64) -> bool {
+        self.observations().rollback_times.get(&node).is_some_and(|at_ms| *at_ms >= since_ms)
     }
 
     /// Records a committed write.

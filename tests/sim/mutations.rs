@@ -13,7 +13,6 @@ const SEEDS: u64 = 40;
 const BUGS: &[BugInjection] = &[
     BugInjection::Disk(DiskBug::AcksBeforeSync),
     BugInjection::Disk(DiskBug::DropsVotes),
-    BugInjection::Disk(DiskBug::LosesTailAfterTruncation),
     BugInjection::AllNodes(InjectedBug::ExpiresRenewedLeases),
     BugInjection::AllNodes(InjectedBug::SnapshotOmitsOverrides),
     BugInjection::AllNodes(InjectedBug::SnapshotOmitsRenewals),
@@ -37,6 +36,17 @@ fn invariants_detect_every_injected_bug() {
         }
     }
     assert_eq!(undetected, [], "bugs not detected within {SEEDS} seeds");
+}
+
+/// An isolated leader's log is truncated, and the same node must then lose power before its next purge.
+#[test]
+fn invariants_detect_a_lost_tail_after_a_truncation() {
+    let bug = BugInjection::Disk(DiskBug::LosesTailAfterTruncation);
+    let kinds = [FaultKind::Isolate(TargetNodes::Leader), FaultKind::CutPower(TargetNodes::All)];
+    let violation =
+        (1..=SEEDS).find_map(|seed| world::run_with(seed, bug, &kinds).violations.first().cloned());
+    let violation = violation.expect("a violation");
+    assert!(violation.contains("lost committed entry"), "{violation}");
 }
 
 #[test]
