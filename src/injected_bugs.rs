@@ -43,6 +43,10 @@ pub enum InjectedBug {
     HeartbeatsWithoutQuorum,
     /// An empty node that reaches no peer votes as a founder.
     BootstrapsOnSilence,
+    /// A path fault holds no lease.
+    IgnoresPathFaults,
+    /// A path fault holds every lease, whatever its path.
+    HoldsEveryPath,
 }
 
 thread_local! {
@@ -76,6 +80,15 @@ pub fn mutate_command(command: Command, registry: &Registry) -> Command {
             }
         }
         command => command,
+    }
+}
+
+/// Whether a path fault covers a lease, if a bug decides that.
+pub fn mutated_hold() -> Option<bool> {
+    match ACTIVE_BUG.get() {
+        Some(InjectedBug::IgnoresPathFaults) => Some(false),
+        Some(InjectedBug::HoldsEveryPath) => Some(true),
+        _ => None,
     }
 }
 

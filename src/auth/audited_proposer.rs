@@ -1,7 +1,7 @@
 //! Proposes the writes of clients, and records each one in the audit log.
 
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::Author;
+use rs_registry_core::registry::{Author, IssuerId};
 
 use super::audit::{AuditLog, Requester};
 use crate::raft::CommittedBatch;
@@ -29,8 +29,9 @@ impl AuditedProposer {
         let Self { proposer, audit } = self;
         // Only renewals are deferred, and they are not attributed.
         let author = if mode == WriteMode::Deferrable { Author::default() } else { requester.author() };
+        let issuer = requester.issuer().map(IssuerId::of);
         let submission =
-            Submission::Client { commands, author: &author, connection: &requester.connection, mode };
+            Submission::Client { commands, author: &author, issuer, connection: &requester.connection, mode };
         let pending_audit = PendingWriteGuard { audit: *audit, requester, commands };
         let result = proposer.propose(submission).await;
         pending_audit.disarm();

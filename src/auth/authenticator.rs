@@ -108,6 +108,10 @@ impl Authenticator {
         jwt::maintain(self.accounts.clone(), cache_dir, metrics)
     }
 
+    pub fn issuer_probe(&self) -> Arc<dyn jwt::IssuerProbe> {
+        Arc::new(self.accounts.clone())
+    }
+
     pub async fn authenticate(
         &self,
         presented: PresentedCredentials<'_>,

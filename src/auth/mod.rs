@@ -33,6 +33,7 @@ pub use authorizer::{Forbidden, WriteAuthorizer, WriteIntent};
 pub use certificate::ClientCertificate;
 pub use credentials::{GrpcToken, SecretError, hash};
 pub use denied_writes::DeniedWrite;
+pub use jwt::{IssuerProbe, IssuerStatus};
 pub use rate_limiter::RateLimiter;
 use rs_registry_api::auth::Identity;
 pub use sign_in::{PendingSignIn, SignInOption};
@@ -131,6 +132,12 @@ impl Principal {
             expires_at: None,
             certificate_error: None,
         }
+    }
+
+    /// A writer with a token from `issuer`, for the simulation, which does not authenticate requests.
+    #[doc(hidden)]
+    pub fn simulated(issuer: &str) -> Self {
+        Self { issuer: Some(issuer.into()), ..Self::new("simulated", Role::Write, IdentitySource::Jwt) }
     }
 
     pub fn is_expired(&self) -> bool {

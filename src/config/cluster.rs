@@ -108,7 +108,24 @@ pub struct SelfPreservationSettings {
     pub max_hold: Duration,
 }
 
+/// How long a fault of a node or of a token issuer may hold a lease past its expiry.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PathHoldLimits {
+    pub node: Duration,
+    pub issuer: Duration,
+}
+
 impl Config {
+    pub fn path_hold_limits(&self) -> PathHoldLimits {
+        if !self.lease_holds {
+            return PathHoldLimits::default();
+        }
+        PathHoldLimits {
+            node: Duration::from_millis(self.self_preservation_longest_hold_ms),
+            issuer: Duration::from_millis(self.issuer_max_hold_ms),
+        }
+    }
+
     pub fn self_preservation_settings(&self) -> SelfPreservationSettings {
         SelfPreservationSettings {
             enabled: self.self_preservation,

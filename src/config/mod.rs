@@ -19,7 +19,7 @@ pub(crate) mod tests;
 mod traces;
 mod webhooks;
 
-pub use cluster::{SelfPreservationSettings, check_cluster_name};
+pub use cluster::{PathHoldLimits, SelfPreservationSettings, check_cluster_name};
 pub use dns::{DnsDomain, IpNetwork, ZoneNetwork};
 pub use eureka_peers::{EurekaPeer, EurekaPeers};
 pub use http::{BasePath, CorsOrigin, LinkTemplate};

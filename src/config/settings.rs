@@ -269,9 +269,17 @@ pub struct Config {
     #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 30_000)]
     pub self_preservation_window_ms: u64,
 
-    /// Maximum time in milliseconds that self-preservation holds a lease past its expiry
+    /// Maximum time in milliseconds that self-preservation or a node's fault holds a lease past its expiry
     #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 600_000)]
     pub self_preservation_longest_hold_ms: u64,
+
+    /// Hold a lease while the node or token issuer that it last used is unreachable or overloaded
+    #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = true)]
+    pub lease_holds: bool,
+
+    /// Maximum time in milliseconds that an outage of its token issuer holds a lease past its expiry
+    #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 12 * 3_600_000)]
+    pub issuer_max_hold_ms: u64,
 
     /// Timeout in milliseconds for a write to reach a quorum
     #[arg(long, help_heading = LIMITS, value_name = "MS", default_value_t = 2000)]

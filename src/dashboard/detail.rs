@@ -120,6 +120,7 @@ fn lease(registration: &Registration, owner: Option<LeaseOwner>) -> LeaseDetail 
         renewal_interval_ms: terms.interval_ms,
         registered_ms: lease.registered_ms,
         renewed_ms: lease.renewed_ms,
+        hold: None,
         up_since_ms: Some(lease.service_up_ms).filter(|ms| *ms > 0),
     }
 }

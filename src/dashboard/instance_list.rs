@@ -214,6 +214,7 @@ fn row(scanned: ScannedInstance<'_>, label: String) -> InstanceRow<'_> {
         overdue_after_ms: terms.overdue_after_ms(),
         renewed_ms: scanned.instance.renewed_ms(),
         updated_ms: registration.last_updated_ms,
+        hold: None,
     }
 }
 

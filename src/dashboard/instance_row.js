@@ -21,6 +21,7 @@ import * as selection from "./selection.js";
  * @property {string} standing
  * @property {string | null} overridden
  * @property {number} renewed_ms
+ * @property {{cause: string, reason: string, until_ms: number} | undefined} hold
  * @property {number} updated_ms
  * @property {number} effective_duration_ms
  * @property {number} overdue_after_ms

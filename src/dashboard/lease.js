@@ -10,7 +10,7 @@ import { momentNear, span } from "./format.js";
  * Only the leader knows when a lease ends. Its time stands still without a quorum, and a new leader gives each lease
  * its full duration again: an old renewal alone does not mean that anything is due.
  */
-export function leaseState({ app, renewed_ms: renewed, effective_duration_ms: duration, overdue_after_ms: overdueAfter }, now, node) {
+export function leaseState({ app, hold, renewed_ms: renewed, effective_duration_ms: duration, overdue_after_ms: overdueAfter }, now, node) {
   const age = Math.max(0, now - renewed);
   const share = Math.min(1, age / Math.max(1, duration));
   const state = { kind: "", share, text: `${span(age)} of ${span(duration)}`, sentence: `${span(age)} ago`, keptUntil: null };
@@ -27,6 +27,10 @@ export function leaseState({ app, renewed_ms: renewed, effective_duration_ms: du
     return isLate ? { ...state, kind: "late" } : state;
   }
   const silence = `no heartbeat for ${span(age)}`;
+  if (hold && hold.cause !== "self_preservation") {
+    const keptUntil = momentNear(now, hold.until_ms);
+    return { ...state, kind: "kept", text: `${silence}, retained until ${keptUntil}: ${hold.reason}`, sentence: silence, keptUntil };
+  }
   const { in_force: inForce, longest_hold_ms: longestHold } = node.cluster.self_preservation;
   const isOfSite = (site) => app.endsWith(`-LANE-${site.toUpperCase()}`);
   if (inForce.some(({ application, site }) => (site ? isOfSite(site) : application === null || application === app))) {

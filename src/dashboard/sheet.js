@@ -104,9 +104,10 @@ export class Sheet {
     this.#meter.show(state, state.sentence);
     const keeper = KEEPERS[lease.keeper] ?? "none";
     const { effective_duration_ms: duration, renewal_interval_ms: interval, registered_ms: registered, up_since_ms: up } = lease;
+    const holder = lease.hold && lease.hold.cause !== "self_preservation" ? `a hold for the ${lease.hold.reason}` : "self-preservation";
     this.#leasePairs = [
       ["Last heartbeat", this.#meter.element],
-      ["Renewed by", state.keptUntil === null ? keeper : `self-preservation, which releases it by ${state.keptUntil}`],
+      ["Renewed by", state.keptUntil === null ? keeper : `${holder}, which releases it by ${state.keptUntil}`],
       ["Expires after", `${span(duration)} without a heartbeat; one is due every ${span(interval)}`],
       ["Registered", moment(registered)],
       ["First UP", up === null ? "never" : moment(up)],

@@ -6,13 +6,18 @@ use std::time::Duration;
 
 use rs_registry_api::readers::PeerWaitStatus;
 use rs_registry_core::eureka::negotiate::LANE;
-use rs_registry_core::registry::{AppName, InstanceKey, Registry};
+use rs_registry_core::registry::{
+    AppName, InstanceKey, MAX_BACKOFF_INTERVALS, PathFault, PathFaultCause, Registry,
+};
 use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
 
 use crate::config::EurekaPeer;
 use crate::raft::{ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, NodeId, Peers};
 use crate::readers::{ReaderId, ReaderInfo, ReaderQuery, ReaderTracker};
+
+/// How long a Spring client with default settings waits for a frozen node.
+const DEFAULT_SOCKET_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The callers that a drain waits for.
 #[derive(Debug)]
@@ -22,6 +27,25 @@ pub(crate) struct DrainCallers {
     drained_readers: Option<BTreeSet<ReaderId>>,
     /// For each unresponsive node, the time by which its readers will have failed over.
     failover_deadlines: BTreeMap<NodeId, Instant>,
+    /// The latest period in which each node was frozen or unreachable.
+    freezes: BTreeMap<NodeId, Freeze>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Freeze {
+    /// How long the node had been frozen at `seen_at`.
+    duration: Duration,
+    seen_at: Instant,
+}
+
+impl Freeze {
+    /// When the readers that timed out have fetched again. A client's backoff doubles, so it never exceeds twice the
+    /// length of the freeze, and every client leaves the node after its socket timeout.
+    fn readers_return_at(self) -> Instant {
+        let max_backoff = DEFAULT_POLL_INTERVAL * (MAX_BACKOFF_INTERVALS + 1);
+        let until_failover = (DEFAULT_SOCKET_TIMEOUT + max_backoff).saturating_sub(self.duration);
+        self.seen_at + until_failover.min(self.duration * 2)
+    }
 }
 
 /// The callers that may not have seen the drain yet.
@@ -51,7 +75,24 @@ impl PendingCallers {
 impl DrainCallers {
     pub(crate) fn new(drained: impl IntoIterator<Item = InstanceKey>) -> Self {
         let drained = drained.into_iter().collect();
-        Self { drained, drained_readers: None, failover_deadlines: BTreeMap::new() }
+        Self { drained, drained_readers: None, failover_deadlines: BTreeMap::new(), freezes: BTreeMap::new() }
+    }
+
+    /// Adds the freezes that the leader has recorded. A node that has resumed has forgotten the readers that are
+    /// still backing off. `now_ms` is the log time.
+    pub(crate) fn record_faults(&mut self, faults: &[PathFault], now_ms: i64, now: Instant) {
+        let between =
+            |from_ms: i64, to_ms: i64| Duration::from_millis(u64::try_from(to_ms - from_ms).unwrap_or(0));
+        for fault in faults {
+            let PathFaultCause::NodeUnreachable(node) = fault.cause else { continue };
+            let seen_ms = fault.ended_ms.unwrap_or(now_ms);
+            let Some(seen_at) = now.checked_sub(between(seen_ms, now_ms)) else { continue };
+            let freeze = Freeze { duration: between(fault.since_ms, seen_ms), seen_at };
+            let known = self.freezes.entry(node).or_insert(freeze);
+            if freeze.readers_return_at() > known.readers_return_at() {
+                *known = freeze;
+            }
+        }
     }
 
     /// The callers that a drain of any instance of `app` waits for. The instances wait for each other, so an
@@ -92,9 +133,22 @@ impl DrainCallers {
 
     /// Computes the pending callers from the result of [`Self::query`].
     pub(crate) fn check(&mut self, reported: ClusterReaders, now: Instant) -> PendingCallers {
-        let ClusterReaders { behind, total, unresponsive, older_versions: older, restarted } = reported;
+        let ClusterReaders { behind, total, unresponsive, older_versions: older, frozen, restarted } =
+            reported;
         let unlisted = total.saturating_sub(behind.len());
         for (node, interval) in unresponsive {
+            if interval == Some(Duration::ZERO) {
+                // The node had no readers.
+                self.freezes.remove(&node);
+            } else if frozen.contains(&node) {
+                let freeze =
+                    self.freezes.entry(node).or_insert(Freeze { duration: Duration::ZERO, seen_at: now });
+                let elapsed = now - freeze.seen_at;
+                // An earlier freeze that had ended does not count toward this one.
+                let is_same_freeze = elapsed < 2 * FAILOVER_TIME;
+                let duration = if is_same_freeze { freeze.duration + elapsed } else { FAILOVER_TIME };
+                *freeze = Freeze { duration, seen_at: now };
+            }
             let interval = interval.unwrap_or(DEFAULT_POLL_INTERVAL);
             // Readers of a node that runs an older version do not fail over.
             let failover = if older.contains(&node) { Duration::ZERO } else { FAILOVER_TIME };
@@ -102,8 +156,9 @@ impl DrainCallers {
         }
         // The deadline still applies if the node becomes responsive again.
         let mut deadlines = self.failover_deadlines.clone();
-        for (node, remaining) in restarted {
-            let at = now + remaining;
+        let restarts = restarted.into_iter().map(|(node, remaining)| (node, now + remaining));
+        let freezes = self.freezes.iter().map(|(node, freeze)| (*node, freeze.readers_return_at()));
+        for (node, at) in restarts.chain(freezes) {
             deadlines.entry(node).and_modify(|existing| *existing = at.max(*existing)).or_insert(at);
         }
         let waiting = deadlines.into_iter().filter(|(_, at)| *at > now);
@@ -216,6 +271,33 @@ mod tests {
         let mut callers = DrainCallers::new([drained.clone()]);
         callers.identify_drained_readers(all);
         callers
+    }
+
+    #[test]
+    fn readers_of_a_frozen_node_are_pending_until_their_default_timeout_and_backoff() {
+        let frozen = || ClusterReaders {
+            unresponsive: vec![(2, Some(DEFAULT_POLL_INTERVAL))],
+            frozen: [2].into(),
+            ..ClusterReaders::default()
+        };
+        let start = Instant::now() + Duration::from_secs(1000);
+        let secs_until_done = |faults: &[PathFault], reported: fn() -> ClusterReaders| {
+            let mut callers = DrainCallers::new([key_of("ORDERS", "o-1")]);
+            callers.record_faults(faults, 200_000, start);
+            (0..1000).find(|secs| callers.check(reported(), start + Duration::from_secs(*secs)).is_empty())
+        };
+        let cause = PathFaultCause::NodeUnreachable(2);
+        let fault = |ended_ms| PathFault {
+            cause: cause.clone(),
+            worked_ms: 0..0,
+            since_ms: 0,
+            ended_ms,
+            max_hold_ms: 0,
+        };
+        assert_eq!(secs_until_done(&[], frozen), Some(510));
+        assert_eq!(secs_until_done(&[fault(None)], frozen), Some(310));
+        assert_eq!(secs_until_done(&[fault(Some(80_000))], ClusterReaders::default), Some(40));
+        assert_eq!(secs_until_done(&[fault(Some(2000))], ClusterReaders::default), Some(0));
     }
 
     fn ids(callers: &DrainCallers, behind: &[(NodeId, ReaderInfo)]) -> Vec<u64> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 pub(crate) use callers::DrainCallers;
 use callers::{PeerWait, PendingCallers};
+use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{CommandOutcome, InstanceKey, LaneApp, Origin, Registry, Status};
 use tokio::runtime::Handle;
@@ -149,6 +150,10 @@ impl Drain {
             _permit: permit,
         };
         drain.take_out_of_service().await?;
+        // That write has just advanced the log time.
+        context.state_machine.with_registry(|registry| {
+            drain.callers.record_faults(registry.path_faults(), registry.now_ms(), Instant::now());
+        });
         drain.peer_wait = PeerWait::new(&context.config.eureka_peer, timeouts.peer_wait, timeouts.timeout)
             .filter(|_| drain.has_replicated_instance());
         Ok(drain)
@@ -163,12 +168,20 @@ impl Drain {
     }
 
     async fn take_out_of_service(&mut self) -> Result<(), ProposeError> {
-        let set = |key: &InstanceKey| Command::SetStatus {
-            key: key.clone(),
-            status: Status::OutOfService,
-            last_dirty_ms: None,
-            until_removed: false,
-            origin: Origin::Client,
+        let format = self.context.state_machine.format();
+        let set = |key: &InstanceKey| {
+            let key = key.clone();
+            if format >= StorageFormat::HEARTBEATS {
+                return Command::StartDrain { key };
+            }
+            let status = Status::OutOfService;
+            Command::SetStatus {
+                key,
+                status,
+                last_dirty_ms: None,
+                until_removed: false,
+                origin: Origin::Client,
+            }
         };
         let mut registered = Vec::with_capacity(self.keys.len());
         for keys in self.keys.chunks(WRITE_BATCH_SIZE) {

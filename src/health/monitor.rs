@@ -19,6 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use super::alert::{Alert, truncated};
 use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
+use super::holds::HoldEstimator;
 use super::notifier::Notifier;
 use super::scan::LeaseClock;
 use super::steady::DigestCache;
@@ -99,6 +100,10 @@ impl HealthMonitor {
             std::mem::replace(term, leader_term) == leader_term && now_ms - clock.now_ms <= MAX_PAUSE_MS;
         clock.advance(now_ms, leader_term.is_some(), is_continuous);
         *clock
+    }
+
+    pub fn holds(&self) -> HoldEstimator {
+        HoldEstimator { clock: self.lease_clock(), max_hold_ms: millis(self.max_hold) }
     }
 
     /// Evaluates alerts, reusing a cached scan that may be up to one second stale. Blocking.

@@ -102,7 +102,7 @@ fn change_event(change: &Change, at_ms: i64) -> Option<Event> {
             return update_event(key, previous, registration, *cause);
         }
         Change::Removed { key, previous, cause: ChangeCause::Expired } => Event {
-            last_heartbeat_ms: Some(previous.lease.renewed_ms),
+            last_heartbeat_ms: Some(previous.lease.heartbeat_ms()),
             ..instance_event(EventKind::Expired, key, Some(previous))
         },
         Change::Removed { key, previous, .. } => instance_event(EventKind::Cancelled, key, Some(previous)),

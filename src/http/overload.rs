@@ -91,10 +91,7 @@ impl LoadShedder {
             long_polls: Queue::new(threads * FETCHES_PER_HANDSHAKE),
             last_snapshot: Mutex::default(),
             shed_fetches: episode("fetches", "overloaded: rejecting large fetches with 503"),
-            shed_renewals: episode(
-                RENEWALS_AT_RISK,
-                "overloaded: rejecting new connections or renewals, so lease expiration is paused",
-            ),
+            shed_renewals: episode(RENEWALS_AT_RISK, "overloaded: rejecting new connections or renewals"),
             is_electing: Box::new(is_electing),
             metrics,
         }

@@ -148,6 +148,7 @@ impl HttpService {
                 | NodeAction::Applications
                 | NodeAction::Application
                 | NodeAction::Overrides
+                | NodeAction::Holds
                 | NodeAction::Prometheus,
             ) => view().instance_count(),
             _ => 0,

@@ -55,7 +55,6 @@ const PAUSE_LOG_THRESHOLD: Duration = Duration::from_secs(1);
 pub(crate) enum PauseReason {
     QuorumUnreachable,
     SlowWrites,
-    Overload,
 }
 
 impl PauseReason {
@@ -76,7 +75,6 @@ impl fmt::Display for PauseReason {
         f.write_str(match self {
             Self::QuorumUnreachable => "quorum is unreachable",
             Self::SlowWrites => "writes are slow; check disk latency and CPU usage on the nodes",
-            Self::Overload => "an overloaded node rejects connections or renewals",
         })
     }
 }

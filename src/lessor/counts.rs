@@ -9,7 +9,7 @@ use super::replacements::{ReplacementRole, ReplacementTracker};
 /// The state of a lease as tracked by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaseState {
-    /// Not renewed since this node became leader, but not yet overdue.
+    /// Not renewed since this node became leader, or since its path broke, but not yet overdue.
     Inherited,
     Renewed,
     /// Expired or about to expire.

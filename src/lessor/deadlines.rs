@@ -1,14 +1,18 @@
 //! Lease deadlines, grouped into time buckets so that finding expired leases does not scan the live ones.
+//!
+//! A path fault postpones a lease's expiry. The lease becomes overdue relative to the postponed time, so it does not
+//! count toward self-preservation while the fault explains it. Both kinds of hold are limited from the original deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use foldhash::HashMap;
 use rs_registry_core::registry::{
-    AppName, InstanceKey, LaneApp, Lease, LeaseTerms, PreservationScope, Registration,
+    AppName, Heartbeat, InstanceKey, LaneApp, Lease, LeaseTerms, PathFault, PreservationScope, Registration,
 };
 
 use super::counts::{CountedLease, CountsByScope, LeaseState};
+use super::path_holds::{PathHolds, SuspectPaths};
 use super::replacements::ReplacementRole;
 
 /// An expired lease is reported again after this delay, in case its expiration was not committed.
@@ -36,6 +40,8 @@ pub(crate) struct Deadlines {
     /// When this leader first saw a renewal from each source.
     first_contact_ms: BTreeMap<RenewalSource, u64>,
     shortest_ms: u64,
+    path_holds: PathHolds,
+    suspect_paths: SuspectPaths,
 }
 
 /// The path over which renewals arrive. Each path can fail independently.
@@ -85,9 +91,14 @@ struct Deadline {
     /// When the instance became `UP` and when it was last renewed, in log time.
     up_ms: i64,
     renewed_ms: i64,
+    heartbeat: Option<Heartbeat>,
 }
 
 impl Deadline {
+    fn expiry_ms(&self, holds: &PathHolds) -> u64 {
+        holds.extend(self.at_ms, self.heartbeat, self.renewed_ms, self.terms())
+    }
+
     fn terms(&self) -> LeaseTerms {
         LeaseTerms { interval_ms: self.profile.interval_ms, duration_ms: self.duration_ms }
     }
@@ -168,6 +179,8 @@ impl Deadlines {
             held: BTreeMap::new(),
             first_contact_ms: BTreeMap::new(),
             shortest_ms: u64::MAX,
+            path_holds: PathHolds::default(),
+            suspect_paths: SuspectPaths::default(),
         }
     }
 
@@ -178,6 +191,35 @@ impl Deadlines {
         self.held = BTreeMap::new();
         self.first_contact_ms = BTreeMap::new();
         self.shortest_ms = u64::MAX;
+        self.path_holds = PathHolds::default();
+    }
+
+    /// Replaces the path faults, and rechecks the overdue leases whose hold has changed.
+    pub(crate) fn set_path_faults(&mut self, faults: &[PathFault], now_ms: u64) {
+        let Some(holds) = self.path_holds.updated(faults, now_ms) else { return };
+        let previous = std::mem::replace(&mut self.path_holds, holds);
+        let mut changed = Vec::new();
+        for (key, deadline) in
+            self.leases.iter().filter(|(_, deadline)| self.overdue_at_ms(deadline) <= now_ms)
+        {
+            if deadline.expiry_ms(&previous).max(now_ms) != deadline.expiry_ms(&self.path_holds).max(now_ms) {
+                changed.push((deadline.renew_seq, key.clone(), deadline.state));
+            }
+        }
+        // The order of a hash map would make the simulation nondeterministic.
+        changed.sort_unstable_by_key(|(renew_seq, ..)| *renew_seq);
+        for (_, key, state) in changed {
+            self.reschedule(&key, now_ms, state);
+        }
+    }
+
+    pub(crate) fn take_suspect_paths(&mut self) -> SuspectPaths {
+        std::mem::take(&mut self.suspect_paths)
+    }
+
+    /// Whether the deadline already reflects the lease's last renewal.
+    pub(crate) fn is_current(&self, key: &InstanceKey, lease: &Lease) -> bool {
+        self.leases.get(key).is_some_and(|deadline| deadline.renew_seq == lease.renew_seq)
     }
 
     /// Preallocates capacity. Growing incrementally would double the cost of inserting the leases.
@@ -248,6 +290,7 @@ impl Deadlines {
             },
             up_ms: lease.service_up_ms,
             renewed_ms: lease.renewed_ms,
+            heartbeat: lease.heartbeat,
         };
         let effective_ms = renewed.terms().effective_ms();
         self.shortest_ms = self.shortest_ms.min(effective_ms);
@@ -380,13 +423,25 @@ impl Deadlines {
         if deadline.provenance == Provenance::Restored {
             deadline = self.abandon_if_reachable(&key, deadline);
         }
+        if now_ms < self.overdue_at_ms(&deadline) {
+            self.reschedule(&key, self.next_check_ms(&deadline, now_ms), deadline.state);
+            return None;
+        }
+        let postponed = Deadline { at_ms: deadline.expiry_ms(&self.path_holds), ..deadline };
         let state = match deadline.state {
-            LeaseState::Held => LeaseState::Held,
-            _ if self.overdue_at_ms(&deadline) <= now_ms => LeaseState::Overdue,
-            unchanged => unchanged,
+            _ if now_ms < self.overdue_at_ms(&postponed) => LeaseState::Inherited,
+            LeaseState::Held | LeaseState::Overdue => deadline.state,
+            LeaseState::Inherited | LeaseState::Renewed => {
+                self.suspect_paths.nodes = true;
+                self.suspect_paths.issuers |= deadline.heartbeat.is_some_and(|last| last.issuer.is_some());
+                LeaseState::Overdue
+            }
         };
-        self.reschedule(&key, self.next_check_ms(&deadline, now_ms), state);
-        let overdue_ms = now_ms.checked_sub(deadline.at_ms)?;
+        self.reschedule(&key, self.next_check_ms(&postponed, now_ms), state);
+        if now_ms < postponed.at_ms {
+            return None;
+        }
+        let overdue_ms = now_ms - deadline.at_ms;
         Some(ExpiredLease { key, renew_seq: deadline.renew_seq, overdue_ms, exemption: deadline.exemption() })
     }
 

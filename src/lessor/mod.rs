@@ -1,12 +1,13 @@
 //! Lease expiration, which runs on the leader.
 //!
 //! Only the leader tracks deadlines. It proposes the expiration of leases that are due, unless
-//! self-preservation holds them. The state machine makes the final decision, because a renewal may be
+//! a path fault or self-preservation holds them. The state machine makes the final decision, because a renewal may be
 //! committed first.
 
 mod clock;
 mod counts;
 mod deadlines;
+mod path_holds;
 mod replacements;
 mod self_preservation;
 #[cfg(test)]
@@ -18,11 +19,12 @@ use std::time::Duration;
 use clock::{ExpiryPause, LeaseClock, PauseReason};
 use deadlines::{Deadlines, LeaseDiscovery, LeaseProfile};
 use foldhash::HashSet;
+pub use path_holds::SuspectPaths;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
     Change, ChangeCause, ClusterOutage, CommandOutcome, InstanceKey, Lease, LeaseTerms, OverdueStats,
-    PreservationScope, Registration, Registry,
+    PathFault, PreservationScope, Registration, Registry,
 };
 use rs_registry_support::runtime::lock;
 use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
@@ -124,6 +126,18 @@ impl Lessor {
         state.expiry_pause = ExpiryPause::default();
     }
 
+    /// Holds the leases that these faults cover. They need not be replicated yet.
+    pub fn set_path_faults(&self, faults: &[PathFault]) {
+        let mut state = self.state();
+        let now_ms = state.clock.at_last_pulse_ms();
+        state.deadlines.set_path_faults(faults, now_ms);
+    }
+
+    /// Returns the paths of the leases that have become overdue since the last call.
+    pub fn take_suspect_paths(&self) -> SuspectPaths {
+        self.state().deadlines.take_suspect_paths()
+    }
+
     /// Advances the lease clock, or pauses it if `reason` may be keeping clients from renewing.
     fn pulse(&self, reason: Option<PauseReason>) {
         let mut state = self.state();
@@ -174,7 +188,12 @@ impl StateObserver for Lessor {
         }
         for change in changes {
             match change {
-                Change::Put { cause: ChangeCause::AddressLost, .. } => {}
+                // Not every update renews the lease.
+                Change::Put { registration, previous: Some(previous), .. }
+                    if registration.lease.renew_seq == previous.lease.renew_seq => {}
+                Change::Renewed { key, lease, cause }
+                    if !matches!(cause, ChangeCause::Renewed(_))
+                        && state.deadlines.is_current(key, lease) => {}
                 Change::Put { key, registration, .. } => {
                     let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
                     let discovery = state.classify(lease, profile, state.discovery_of_write(lease));
@@ -279,19 +298,13 @@ impl LessorState {
     }
 }
 
-/// Advances the lease clock as long as renewals can be committed: this node can reach a quorum, its writes
-/// complete promptly, and no node turns clients away. Must run while this node is the leader; runs until dropped.
-pub async fn run(
-    lessor: &Lessor,
-    proposer: &Proposer,
-    has_quorum: impl Fn() -> bool,
-    is_overloaded: impl Fn() -> bool,
-) {
+/// Advances the lease clock as long as renewals can be committed: this node can reach a quorum, and its writes
+/// complete promptly. Must run while this node is the leader; runs until dropped.
+pub async fn run(lessor: &Lessor, proposer: &Proposer, has_quorum: impl Fn() -> bool) {
     let mut pulses = interval(PULSE_INTERVAL);
     loop {
         pulses.tick().await;
-        let reason = PauseReason::detect(has_quorum(), proposer.stalled_for());
-        lessor.pulse(reason.or_else(|| is_overloaded().then_some(PauseReason::Overload)));
+        lessor.pulse(PauseReason::detect(has_quorum(), proposer.stalled_for()));
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_core::registry::ClusterOutage;
-use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
+use rs_registry_support::metrics::WarningKind;
 use rs_registry_support::runtime::blocking;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -153,12 +153,8 @@ impl BackgroundTasks {
         // After this long without contact with a quorum, the node rejects writes, including renewals.
         let quorum_timeout = Duration::from_millis(config.election_timeout_max_ms);
         let has_quorum_contact = || consensus.last_contact() < quorum_timeout;
-        let is_overloaded = || {
-            state_machine.metrics().warnings.contains(WarningKind::Overload, RENEWALS_AT_RISK)
-                || peers.any_warns(WarningKind::Overload, RENEWALS_AT_RISK)
-        };
         let work = || async {
-            let clock_task = lessor::run(&lessor, &proposer, &has_quorum_contact, &is_overloaded);
+            let clock_task = lessor::run(&lessor, &proposer, &has_quorum_contact);
             let take_over = || state_machine.with_registry(|registry| lessor.take_over(registry));
             let expiry_task = async {
                 if state_machine.import_gate().awaits_import() {

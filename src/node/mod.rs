@@ -11,6 +11,7 @@ mod format_upgrade;
 mod initial_import;
 mod node_core;
 mod outage;
+mod path_monitor;
 mod peer_connections;
 mod preflight;
 mod recover;
@@ -150,7 +151,9 @@ impl Node {
             Some(tls) => Arc::new(TlsPeerConnector { tls: tls.clone(), resolver: Resolver::system() }),
         };
         let wall_clock = WallClock::system();
-        let dependencies = NodeDependencies { log, state_machine, lessor, outgoing, connector, wall_clock };
+        let issuers = guard.access_control.authenticator().map(|authenticator| authenticator.issuer_probe());
+        let dependencies =
+            NodeDependencies { log, state_machine, lessor, issuers, outgoing, connector, wall_clock };
         let mut core = NodeCore::start(config, dependencies).await?;
         if !address_changes.is_empty() {
             core.consensus().addresses().set_changes(address_changes);

@@ -15,7 +15,9 @@ use tonic::transport::server::{Connected, Server};
 
 use super::background::{BackgroundTasks, publish_warnings};
 use super::initial_import::InitialImporter;
+use super::path_monitor::PathMonitor;
 use super::supervisor::{TaskSupervisor, first_panic, unexpected_exit};
+use crate::auth::IssuerProbe;
 use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
 use crate::lessor::Lessor;
@@ -41,6 +43,7 @@ pub struct NodeDependencies<L> {
     pub log: L,
     pub state_machine: StateMachine,
     pub lessor: Arc<Lessor>,
+    pub issuers: Option<Arc<dyn IssuerProbe>>,
     pub outgoing: Outgoing,
     pub connector: Arc<dyn PeerConnector>,
     pub wall_clock: WallClock,
@@ -67,7 +70,7 @@ impl NodeCore {
         config: &Config,
         dependencies: NodeDependencies<L>,
     ) -> Result<Self, ConsensusError> {
-        let NodeDependencies { mut log, state_machine, lessor, outgoing, connector, wall_clock } =
+        let NodeDependencies { mut log, state_machine, lessor, issuers, outgoing, connector, wall_clock } =
             dependencies;
         let other_members = config.known_members().filter(|(id, _)| **id != config.node_id);
         let other_members = other_members.map(|(id, addr)| (*id, addr.to_string()));
@@ -107,7 +110,7 @@ impl NodeCore {
             state_machine.clone(),
             proposer.clone(),
             cluster_info,
-            wall_clock,
+            wall_clock.clone(),
             config,
             has_run_before,
         );
@@ -123,9 +126,12 @@ impl NodeCore {
         let mut supervisor = TaskSupervisor::new(state_machine.metrics().clone());
         background.start_delivery_tasks(&outgoing, &app_state.health, &mut supervisor);
         let (report_join_failure, join_failure) = mpsc::channel(1);
+        let path_monitor = PathMonitor::new(background.clone(), issuers, wall_clock);
+        let mut background = background.start(comparer, report_join_failure);
+        background.spawn(path_monitor.run());
         Ok(Self {
             supervisor,
-            background: background.start(comparer, report_join_failure),
+            background,
             join_failure: Arc::new(Mutex::new(join_failure)),
             recipient_check: RecipientCheck::new(identity, config.node_id),
             batcher: tokio::spawn(Batcher::run(batcher)),

@@ -299,18 +299,19 @@ impl StateMachine {
             }
             EntryContent::Commands(batch) => {
                 let (cluster_id, format) = (state.registry.cluster_id(), state.registry.format());
-                let (stamped_ms, commands) = batch.decode_with_authors().map_err(io::Error::other)?;
+                let (stamped_ms, commands) = batch.decode_with_senders().map_err(io::Error::other)?;
                 #[cfg(feature = "injected-bugs")]
                 let stamped_ms = crate::injected_bugs::apply_time(stamped_ms);
                 state.registry.advance_time(stamped_ms, &mut changes);
                 self.0.log_clock.set(state.registry.now_ms());
                 outcomes.reserve_exact(commands.len());
-                for (command, author) in commands {
+                for (command, author, path) in commands {
                     #[cfg(feature = "injected-bugs")]
                     let command = crate::injected_bugs::mutate_command(command, &state.registry);
                     let counter = command.properties().counter;
                     let (first_change, intent) = (changes.len(), Capture::intent(&command, &state.registry));
                     state.registry.set_author(author.clone());
+                    state.registry.set_client_path(path);
                     let outcome = command.apply(&mut state.registry, &mut changes);
                     capture.add_command(intent, &outcome, &changes[first_change..], &author);
                     counts.record(counter, &outcome);

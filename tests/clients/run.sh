@@ -14,7 +14,7 @@ if [ $# -gt 0 ]; then
 fi
 
 # These take minutes, in which they mostly wait. One at a time runs beside the others.
-waiting=(deployment:: change_delay::)
+waiting=(deployment:: change_delay:: frozen_node::)
 "${clients[@]}" --test-threads=1 "${waiting[@]}" >target/clients-waiting.log 2>&1 &
 waiting_tests=$!
 failed=0

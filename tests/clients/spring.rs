@@ -5,6 +5,7 @@
 
 mod calls;
 mod client_certificate;
+mod frozen_node;
 
 use super::client::{ClientLibrary, ReadOperation, unchanged_key};
 use super::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};

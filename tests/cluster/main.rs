@@ -31,6 +31,7 @@ mod history;
 mod identity;
 mod import;
 mod lanes;
+mod lease_holds;
 mod many_readers;
 mod membership;
 mod metrics;

@@ -108,12 +108,17 @@ fn shed_fetch_keeps_its_connection_and_is_not_delivered() {
 #[test]
 fn lease_outlives_overload_of_a_follower_and_expires_afterward() {
     const LEASE_SECS: u32 = 10;
-    let mut cluster =
-        Cluster::start_with(3, &["--max-requests-in-flight", "2", "--self-preservation", "false"]);
+    let mut cluster = Cluster::start_with(
+        3,
+        &["--max-requests-in-flight", "2", "--self-preservation-longest-hold-ms", "20000"],
+    );
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let (leader, follower) = (cluster.addrs()[leader], cluster.addrs()[follower]);
     let document = Document::new("LIVE", "i-1").lease_secs(LEASE_SECS);
     assert_eq!(document.register().expect(follower).status, 204);
+
+    let dead = Document::new("DEAD", "i-1").lease_secs(LEASE_SECS - 2);
+    assert_eq!(dead.register().expect(leader).status, 204);
 
     // A request with an incomplete body stays in flight until it times out.
     let mut incomplete = document.register().bytes(follower);
@@ -136,6 +141,7 @@ fn lease_outlives_overload_of_a_follower_and_expires_afterward() {
         is_long_enough.then_some(()).ok_or_else(String::new)
     });
     assert_eq!(document.read().expect(leader).status, 200, "a live lease expired");
+    assert_eq!(dead.read().expect(leader).status, 404, "a lease on a healthy node is held");
     drop(occupying);
 
     until("the follower accepts requests", || match Request::get("/eureka/apps").expect(follower).status {

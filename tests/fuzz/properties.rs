@@ -142,6 +142,7 @@ fn registration(instance: Instance, last_dirty_ms: Option<i64>) -> Registration 
             evicted_ms: 0,
             service_up_ms: 5,
             renew_seq: 1,
+            heartbeat: None,
             owner: LeaseOwner::Client,
         },
         instance: instance.into(),

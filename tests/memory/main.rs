@@ -104,6 +104,7 @@ fn registration(app: &AppName, round: u64) -> Registration {
         evicted_ms: 0,
         service_up_ms: 0,
         renew_seq: round,
+        heartbeat: None,
         owner: LeaseOwner::Client,
     };
     Registration { instance: instance.into(), lease, ..plain_registration(&key_of("MEMORY", "template")) }

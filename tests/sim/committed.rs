@@ -197,6 +197,8 @@ fn client_write(command: &Command) -> Option<(&InstanceKey, ClientWrite)> {
         | Command::AcknowledgeLegacyAlert { .. }
         | Command::SetSelfPreservation { .. }
         | Command::RecordOutage { .. }
+        | Command::SetPathFaults { .. }
+        | Command::StartDrain { .. }
         | Command::RecordClusterEvent { .. }
         | Command::AdvanceInitialImport { .. }
         | Command::ImportInstance { .. }

@@ -28,6 +28,10 @@ pub enum FaultKind {
     /// Restarts the process with an empty disk on which it cannot store its admission barrier.
     FailBarrierWrites(TargetNodes),
     StallDisk(TargetNodes),
+    /// The node turns away the clients of the [path model](super::path_model), and reports that.
+    Overload(TargetNodes),
+    /// Neither the nodes nor those clients reach the token issuer.
+    IssuerOutage,
     SlowDisks,
     SlowNetwork,
     ShiftWallClock(TargetNodes, i64),
@@ -169,8 +173,18 @@ pub const FAULT_GROUPS: &[FaultGroup] = &[
         kinds: &[FaultKind::AbandonedMemberChange],
     },
     FaultGroup { name: "corruption", enabled_by_default: true, kinds: CORRUPTION },
+    FaultGroup { name: "paths", enabled_by_default: true, kinds: PATH_FAULTS },
     FaultGroup { name: "operator", enabled_by_default: true, kinds: OPERATOR_ROUTINES },
     FaultGroup { name: "clients", enabled_by_default: true, kinds: CLIENT_FAULTS },
+];
+
+pub const PATH_FAULTS: &[FaultKind] = &[
+    FaultKind::Pause(TargetNodes::Follower),
+    FaultKind::Pause(TargetNodes::Leader),
+    FaultKind::Kill(TargetNodes::Follower),
+    FaultKind::Overload(TargetNodes::Follower),
+    FaultKind::Overload(TargetNodes::Leader),
+    FaultKind::IssuerOutage,
 ];
 
 pub const OPERATOR_ROUTINES: &[FaultKind] =

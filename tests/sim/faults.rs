@@ -130,6 +130,12 @@ impl FaultInjector {
         self.fault_free_since_ms
     }
 
+    /// The active faults, and the nodes that each affects.
+    pub fn active(&self) -> impl Iterator<Item = (FaultKind, &[NodeId])> {
+        let active = self.faults.iter().filter(|fault| fault.state == FaultState::Active);
+        active.map(|fault| (fault.kind, fault.nodes.as_slice()))
+    }
+
     /// Whether every active fault only cuts links.
     pub fn only_cuts_links(&self) -> bool {
         self.faults.iter().all(|fault| fault.state != FaultState::Active || !fault.links.is_empty())
@@ -233,6 +239,8 @@ impl FaultInjector {
             | FaultKind::DropInbound(_)
             | FaultKind::CutLinks(_)
             | FaultKind::StrandLeader
+            | FaultKind::Overload(_)
+            | FaultKind::IssuerOutage
             | FaultKind::StaggeredReturn
             | FaultKind::AbandonedMemberChange
             | FaultKind::RollingRestart
@@ -343,6 +351,8 @@ impl FaultInjector {
             | FaultKind::DropInbound(_)
             | FaultKind::CutLinks(_)
             | FaultKind::StrandLeader
+            | FaultKind::Overload(_)
+            | FaultKind::IssuerOutage
             | FaultKind::StaggeredReturn
             | FaultKind::AbandonedMemberChange
             | FaultKind::RollingRestart
@@ -513,6 +523,7 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
         | FaultKind::DropOutbound(target)
         | FaultKind::DropInbound(target)
         | FaultKind::StallDisk(target)
+        | FaultKind::Overload(target)
         | FaultKind::FailLogWrites(target)
         | FaultKind::FailBarrierWrites(target)
         | FaultKind::ShiftWallClock(target, _)
@@ -525,6 +536,7 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
         FaultKind::TransferLeadership | FaultKind::StrandLeader => TargetNodes::Leader,
         FaultKind::SwapClusters => return vec![3, NEIGHBOR_ID_OFFSET + 3],
         FaultKind::AbandonedMemberChange
+        | FaultKind::IssuerOutage
         | FaultKind::StaggeredReturn
         | FaultKind::RollingRestart
         | FaultKind::ReplaceMember

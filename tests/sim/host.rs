@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
@@ -14,6 +14,7 @@ use openraft::storage::RaftLogStorage;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rs_registry::auth::audit::Requester;
+use rs_registry::auth::{IssuerProbe, IssuerStatus, Principal};
 use rs_registry::config::{Config, ConfigFlags};
 use rs_registry::http::HttpService;
 use rs_registry::lessor::Lessor;
@@ -24,7 +25,8 @@ use rs_registry::raft::{Consensus, ConsensusError, StateDeviation};
 use rs_registry::state_machine::StateMachine;
 use rs_registry::storage::{self, SnapshotDir, StateStore};
 use rs_registry_core::cluster::StorageFormatRange;
-use rs_registry_support::runtime::WallClock;
+use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
+use rs_registry_support::runtime::{WallClock, lock};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
@@ -42,6 +44,34 @@ const DISCONNECT_DETECTION_DELAY: Duration = Duration::from_millis(5);
 
 const BARRIER_TEMP_FILE: &str = "required-log.tmp";
 
+const ISSUER_URL: &str = "https://issuer.example";
+
+/// Marks a request as authenticated by a token of the simulated issuer.
+#[derive(Clone, Copy)]
+pub struct HasToken;
+
+#[derive(Default)]
+struct SimIssuer {
+    is_down: AtomicBool,
+    /// Like a real node, this one knows only the result of its last check.
+    last_check: Mutex<Option<(tokio::time::Instant, bool)>>,
+}
+
+impl IssuerProbe for SimIssuer {
+    fn statuses(&self) -> Vec<IssuerStatus> {
+        // A failing issuer is retried continuously.
+        if lock(&self.last_check).is_none_or(|(_, is_failing)| is_failing) {
+            self.request_check();
+        }
+        let (checked_at, is_failing) = lock(&self.last_check).expect("a check");
+        vec![IssuerStatus { url: ISSUER_URL.into(), checked_at: Some(checked_at), is_failing }]
+    }
+
+    fn request_check(&self) {
+        *lock(&self.last_check) = Some((tokio::time::Instant::now(), self.is_down.load(Ordering::Relaxed)));
+    }
+}
+
 pub struct SimHost {
     pub id: NodeId,
     pub disk: SimDisk,
@@ -50,6 +80,7 @@ pub struct SimHost {
     config: Config,
     dir: TempDir,
     wall_ms: Arc<AtomicI64>,
+    issuer: Arc<SimIssuer>,
     process: Option<NodeProcess>,
     /// A process that has no usable state and must fetch a snapshot before it can start.
     restoring: Option<(Runtime, JoinHandle<Result<NodeCore, ConsensusError>>)>,
@@ -137,6 +168,7 @@ impl SimHost {
             config: config(id, nodes, dir.path(), settings),
             dir,
             wall_ms: Arc::new(AtomicI64::new(START_EPOCH_MS)),
+            issuer: Arc::default(),
             process: None,
             restoring: None,
             restores: 0,
@@ -162,6 +194,7 @@ impl SimHost {
         self.bug.activate_for(self.id, self.wall_ms.load(Ordering::Relaxed));
         let runtime = paused_runtime(self.rng.random());
         let wall_ms = self.wall_ms.clone();
+        *lock(&self.issuer.last_check) = None;
         let tick = Duration::from_millis(self.config.lease_tick_ms);
         let (dependencies, needs_peers) = runtime.block_on(async {
             let lessor = Arc::new(Lessor::new(tick, self.config.self_preservation_settings()));
@@ -181,6 +214,7 @@ impl SimHost {
                 state_machine: machine,
                 lessor,
                 outgoing: Outgoing::default(),
+                issuers: Some(self.issuer.clone()),
                 connector: Arc::new(SimConnector { network: self.network.clone(), from: self.id }),
                 wall_clock: WallClock::new(move || wall_ms.load(Ordering::Relaxed)),
             };
@@ -407,6 +441,18 @@ impl SimHost {
         }
     }
 
+    /// Publishes the warning of a node that sheds renewals.
+    pub fn set_overloaded(&self, is_overloaded: bool) {
+        if let Some(machine) = self.machine() {
+            let warning = is_overloaded.then(|| "overloaded".to_owned());
+            machine.metrics().warnings.set(WarningKind::Overload, RENEWALS_AT_RISK, warning);
+        }
+    }
+
+    pub fn set_issuer_down(&self, is_down: bool) {
+        self.issuer.is_down.store(is_down, Ordering::Relaxed);
+    }
+
     pub fn set_cpu(&mut self, cpu: CpuAllocation) {
         self.cpu = cpu;
     }
@@ -488,7 +534,9 @@ impl SimHost {
             return;
         };
         let connection = ClientConnection::new(&socket);
-        request.extensions_mut().insert(Requester { from, connection, ..Requester::default() });
+        let has_token = request.extensions().get::<HasToken>().is_some();
+        let principal = has_token.then(|| Arc::new(Principal::simulated(ISSUER_URL)));
+        request.extensions_mut().insert(Requester { from, connection, principal, ..Requester::default() });
         let http_service = process.http_service.clone();
         process.runtime.spawn(async move {
             let _open = socket;

@@ -10,7 +10,7 @@ use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, Registry};
 use super::client::APP;
 use super::host::SimHost;
 use super::latest_reports::{LatestReports, ReportedDetails};
-use super::lease_model::{ClusterCondition, LeaseModel};
+use super::lease_model::{ClusterCondition, HoldLimits, LeaseModel};
 use super::network::{NodeId, id_in_cluster};
 
 /// Maximum delay between a lease's expiry and the removal of its instance.
@@ -34,7 +34,7 @@ pub struct InvariantChecker(Arc<Mutex<Observations>>);
 
 #[derive(Default)]
 struct Observations {
-    /// Maximum time that self-preservation may hold a dead instance after its lease expires.
+    /// Maximum time that a dead instance may be held after its lease expires.
     hold_ms: u64,
     diverging_node: Option<NodeId>,
     now_ms: u64,
@@ -113,13 +113,13 @@ impl TrackedInstance {
 }
 
 impl InvariantChecker {
-    /// Creates a checker for a cluster whose self-preservation holds dead instances for at most `hold_ms`.
     /// `diverging_node` is exempt from the state consistency checks.
-    pub fn new(hold_ms: u64, diverging_node: Option<NodeId>) -> Self {
+    pub fn new(limits: HoldLimits, diverging_node: Option<NodeId>) -> Self {
         let checker = Self::default();
         let mut observations = checker.observations();
-        (observations.hold_ms, observations.diverging_node) = (hold_ms, diverging_node);
-        observations.lease_model = LeaseModel::new(hold_ms);
+        observations.hold_ms = limits.self_preservation_ms.max(limits.path_ms);
+        observations.diverging_node = diverging_node;
+        observations.lease_model = LeaseModel::new(limits);
         drop(observations);
         checker
     }
@@ -194,6 +194,15 @@ impl InvariantChecker {
 
     pub fn is_member(&self, node: NodeId) -> bool {
         self.observations().members.contains(&id_in_cluster(node))
+    }
+
+    pub fn elected_ms(&self) -> Option<u64> {
+        self.observations().latest_election.map(|(.., since_ms)| since_ms)
+    }
+
+    /// The highest log index that any node had applied at a check.
+    pub fn newest_index(&self) -> u64 {
+        self.observations().newest_index
     }
 
     pub fn record_rollback(&self, node: NodeId) {

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rs_registry_core::registry::{InstanceKey, Registry};
 
 use super::fleet::{LAPTOP_LANE, SITE_LANE};
+use super::path_model::FAULT_AFTERMATH_MS;
 
 const THRESHOLD_PERCENT: usize = 15;
 const MIN_LEASES: usize = 6;
@@ -19,6 +20,13 @@ const CONCURRENT_START_MS: i64 = 29_000;
 const TOLERANCE_MS: u64 = 300;
 /// Time for the leader to commit a decision while there is no fault.
 const COMMIT_DELAY_MS: u64 = 1000;
+
+/// The maximum length of each kind of hold, or 0 if it is disabled.
+#[derive(Clone, Copy)]
+pub struct HoldLimits {
+    pub self_preservation_ms: u64,
+    pub path_ms: u64,
+}
 
 /// The condition of the cluster at one instant.
 #[derive(Clone, Copy)]
@@ -63,6 +71,8 @@ struct ModelLease {
     long_stop: LongStop,
     /// Whether self-preservation has certainly applied without interruption since the lease ran out.
     is_protected: bool,
+    /// Whether a fault may have broken its path. [`super::path_model`] checks which faults do.
+    may_have_broken_path: bool,
     must_be_held_until_ms: u64,
     may_be_held_until_ms: u64,
 }
@@ -85,6 +95,7 @@ impl ModelLease {
 pub struct LeaseModel {
     /// The maximum hold, or 0 if self-preservation is disabled.
     max_hold_ms: u64,
+    max_path_hold_ms: u64,
     /// Includes removed instances.
     leases: BTreeMap<InstanceKey, ModelLease>,
     expirations: BTreeSet<(InstanceKey, u64)>,
@@ -97,8 +108,8 @@ pub struct LeaseModel {
 }
 
 impl LeaseModel {
-    pub fn new(max_hold_ms: u64) -> Self {
-        Self { max_hold_ms, ..Self::default() }
+    pub fn new(limits: HoldLimits) -> Self {
+        Self { max_hold_ms: limits.self_preservation_ms, max_path_hold_ms: limits.path_ms, ..Self::default() }
     }
 
     /// Records the leases of a committed expiry command.
@@ -140,6 +151,7 @@ impl LeaseModel {
                 up_ms: previous.map_or((up_ms, up_ms), |it| (it.up_ms.0.min(up_ms), it.up_ms.1.max(up_ms))),
                 long_stop: if may_predate_stop { LongStop::Possible } else { LongStop::No },
                 is_protected: true,
+                may_have_broken_path: false,
                 must_be_held_until_ms: 0,
                 may_be_held_until_ms: 0,
             };
@@ -157,6 +169,12 @@ impl LeaseModel {
             self.first_contact_ms.clear();
         }
         self.track_stops(cluster);
+        if self.max_path_hold_ms > 0 {
+            for lease in self.leases.values_mut() {
+                lease.may_have_broken_path |=
+                    stable_since_ms.is_none_or(|since_ms| lease.renewed_ms < since_ms + FAULT_AFTERMATH_MS);
+            }
+        }
         if self.max_hold_ms > 0 {
             self.track_possible_holds(cluster);
             self.track_certain_holds(cluster);
@@ -178,13 +196,18 @@ impl LeaseModel {
         let held_ms = expiry_ms.max(lease.may_be_held_until_ms.min(expiry_ms + self.max_hold_ms));
         let after_contact_ms =
             self.first_contact_ms.get(&lease.is_from_site()).map(|ms| ms + lease.duration_ms);
-        match (lease.long_stop, after_contact_ms) {
+        let due_ms = match (lease.long_stop, after_contact_ms) {
             (LongStop::No, _) | (_, None) => held_ms,
             (LongStop::Possible | LongStop::Unrecorded, Some(after_contact_ms)) => {
                 held_ms.max(after_contact_ms)
             }
             (LongStop::Certain, Some(after_contact_ms)) => after_contact_ms,
+        };
+        if !lease.may_have_broken_path {
+            return due_ms;
         }
+        let deadline_ms = if lease.long_stop == LongStop::No { expiry_ms } else { due_ms };
+        due_ms.max(deadline_ms + self.max_path_hold_ms)
     }
 
     fn reason_to_hold(&self, expired: &ModelLease, now_ms: u64) -> Option<String> {
@@ -212,6 +235,8 @@ impl LeaseModel {
         lease: &'l ModelLease,
         is_overdue: &impl Fn(&ModelLease) -> bool,
     ) -> Vec<&'l Scope> {
+        // A lease that its path explains does not count as overdue.
+        let is_overdue = |other: &ModelLease| is_overdue(other) && !other.may_have_broken_path;
         let scopes = lease.scopes.iter().filter(|scope| {
             let in_scope = || self.leases.values().filter(|other| other.scopes.contains(scope));
             let is_counted = |other: &&ModelLease| other.is_registered && other.long_stop == LongStop::No;
@@ -302,6 +327,7 @@ impl LeaseModel {
             let may_be_active =
                 |scope: &&Scope| self.may_be_active_until_ms.get(scope).is_some_and(|ms| now_ms <= *ms);
             !certain.is_empty()
+                && !lease.may_have_broken_path
                 && lease.scopes.iter().filter(may_be_active).all(|scope| certain.contains(&scope))
         };
         let due = self.leases.iter().filter(|(_, lease)| {

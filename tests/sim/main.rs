@@ -3,8 +3,8 @@
 //!
 //! Each run lasts two simulated minutes and checks the invariants in [`invariants`]: no live lease is lost, dead
 //! leases expire on time, acknowledged writes are durable, linearizable reads are current, each term has at
-//! most one leader, and all nodes have the same state. [`lease_model`] checks self-preservation, and
-//! [`fault_kinds`] lists the faults.
+//! most one leader, and all nodes have the same state. [`lease_model`] checks self-preservation,
+//! [`path_model`] the other holds, and [`fault_kinds`] lists the faults.
 //!
 //! Run it with `tests/sim/run.sh`, which makes an optimized, deterministic build:
 //! - `SIM_SEEDS=1000` sets the number of seeds, or `SIM_HOURS=100` the total simulated time.
@@ -28,6 +28,7 @@ mod lease_model;
 #[cfg(feature = "injected-bugs")]
 mod mutations;
 mod network;
+mod path_model;
 mod world;
 
 use std::num::NonZero;

@@ -65,6 +65,30 @@ fn lease_model_detects_bugs_in_both_directions() {
 }
 
 #[test]
+fn path_model_detects_bugs_in_both_directions_for_each_cause() {
+    let causes = [
+        FaultKind::Pause(TargetNodes::Follower),
+        FaultKind::Overload(TargetNodes::Follower),
+        FaultKind::IssuerOutage,
+    ];
+    for cause in causes {
+        for (bug, expected) in [
+            (InjectedBug::IgnoresPathFaults, "expired on the broken path"),
+            (InjectedBug::HoldsEveryPath, "is held on the healthy path"),
+        ] {
+            let is_detected = |seed: &u64| {
+                let run = world::run_with(*seed, BugInjection::AllNodes(bug), &[cause]);
+                run.violations.iter().any(|violation| violation.contains(expected))
+            };
+            // Even seeds enable the holds.
+            let seed = (2..=SEEDS).step_by(2).find(is_detected);
+            let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not detected with {cause:?}"));
+            assert_eq!(world::run_with(seed, BugInjection::None, &[cause]).violations, Vec::<String>::new());
+        }
+    }
+}
+
+#[test]
 fn invariants_detect_unsafe_admission_and_blocked_elections() {
     for (bug, fault, expected) in [
         (InjectedBug::BootstrapsOnSilence, FaultKind::StaggeredReturn, "applied a conflicting entry"),
@@ -72,6 +96,7 @@ fn invariants_detect_unsafe_admission_and_blocked_elections() {
     ] {
         let is_detected = |seed: &u64| {
             let run = world::run_with(*seed, BugInjection::AllNodes(bug), &[fault]);
+            println!("{bug:?} with seed {seed}: {:?}", run.violations.first());
             run.violations.iter().any(|violation| violation.contains(expected))
         };
         let seed = (1..=SEEDS).find(is_detected).unwrap_or_else(|| panic!("{bug:?} was not detected"));

@@ -19,7 +19,9 @@ use super::fault_kinds::{self, FaultKind};
 use super::faults::{FaultInjector, REPLACEMENT_NODE};
 use super::host::{SimHost, SimResponse, SimSocket};
 use super::invariants::{InvariantChecker, LATE_DISCONNECT_PREFIX, STEADY_PREFIX};
+use super::lease_model::HoldLimits;
 use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
+use super::path_model::PathModel;
 use super::{fleet, paused_runtime};
 
 const THREE_NODES: &[NodeId] = &[1, 2, 3];
@@ -42,7 +44,7 @@ pub const RUN_MS: u64 = 120_000;
 const CONVERGENCE_TIMEOUT_MS: u64 = 1000;
 /// Interval between invariant checks.
 const CHECK_INTERVAL_MS: u64 = 10;
-/// Maximum time that self-preservation holds a dead instance.
+/// Maximum time that a dead instance is held.
 const MAX_HOLD_MS: u64 = 15_000;
 
 pub struct RunResult {
@@ -69,6 +71,7 @@ struct World {
     clients: Runtime,
     client_network: ClientNetwork,
     faults: FaultInjector,
+    paths: Option<PathModel>,
 }
 
 /// A cluster's nodes and their invariant checks.
@@ -122,8 +125,13 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     };
     let may_change_members = nodes != SINGLE_NODE && !grows;
     let self_preservation = rng.random_bool(0.5);
-    let hold_ms = if self_preservation { MAX_HOLD_MS } else { 0 };
-    let checker = InvariantChecker::new(hold_ms, bug.diverging_node());
+    // Without these holds, the lease model's bounds stay tight after every fault.
+    let lease_holds = seed.is_multiple_of(2);
+    let limits = HoldLimits {
+        self_preservation_ms: if self_preservation { MAX_HOLD_MS } else { 0 },
+        path_ms: if lease_holds { MAX_HOLD_MS } else { 0 },
+    };
+    let checker = InvariantChecker::new(limits, bug.diverging_node());
     let network = SimNetwork::new(rng.random());
     let (outbox, received) = mpsc::unbounded_channel();
     let now_ms = Arc::new(AtomicU64::new(0));
@@ -151,10 +159,10 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     };
     let short_log =
         faults.includes(|kind| matches!(kind, FaultKind::PauseAcrossPurge(_) | FaultKind::Corrupt(..)));
-    let settings = settings(self_preservation, short_log);
+    let settings = settings(limits, short_log);
     let mut cluster = new_cluster(nodes, &settings, checker.clone());
     let neighbor = (nodes != SINGLE_NODE && faults.includes(|kind| kind == FaultKind::SwapClusters))
-        .then(|| new_cluster(NEIGHBOR_NODES, &settings, InvariantChecker::new(hold_ms, None)));
+        .then(|| new_cluster(NEIGHBOR_NODES, &settings, InvariantChecker::new(limits, None)));
     let clients = clients(&context, &mut rng);
     if let Some(neighbor) = &neighbor {
         let context = ClientContext {
@@ -194,9 +202,10 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         clients.spawn(SimClient::new("reader", &context, rng.random()).read_all_instances());
     }
     fleet::spawn(&clients, &context, rng.random(), RUN_MS, kinds);
+    let paths = lease_holds.then(|| PathModel::spawn(&clients, &context, rng.random(), MAX_HOLD_MS));
     let client_network =
         ClientNetwork { outbox: received, in_transit: BTreeMap::new(), next_seq: 0, in_flight: Vec::new() };
-    let mut world = World { now_ms, network, cluster, neighbor, clients, client_network, faults };
+    let mut world = World { now_ms, network, cluster, neighbor, clients, client_network, faults, paths };
     world.run();
     let (mut violations, trace) = checker.report();
     if let Some(neighbor) = &world.neighbor {
@@ -216,10 +225,12 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
 
 /// Settings for all nodes, tuned to create and install snapshots often. With `short_log`, nodes snapshot
 /// every 100 entries and purge the whole log.
-fn settings(self_preservation: bool, short_log: bool) -> Vec<(&'static str, String)> {
+fn settings(limits: HoldLimits, short_log: bool) -> Vec<(&'static str, String)> {
     let (entries, retained_entries) = if short_log { (100, 0) } else { (200, 50) };
     vec![
-        ("self_preservation", self_preservation.to_string()),
+        ("self_preservation", (limits.self_preservation_ms > 0).to_string()),
+        ("lease_holds", (limits.path_ms > 0).to_string()),
+        ("issuer_max_hold_ms", MAX_HOLD_MS.to_string()),
         ("self_preservation_longest_hold_ms", MAX_HOLD_MS.to_string()),
         ("snapshot_entries", entries.to_string()),
         ("snapshot_keep_entries", retained_entries.to_string()),
@@ -273,6 +284,9 @@ impl World {
                 );
                 for cluster in self.clusters() {
                     cluster.checker.check(now_ms, &cluster.hosts);
+                }
+                if let Some(paths) = &self.paths {
+                    paths.check(now_ms, &self.cluster.hosts, &self.faults, &self.cluster.checker);
                 }
                 if self.clusters().any(|cluster| cluster.checker.has_violations()) {
                     return;

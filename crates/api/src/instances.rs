@@ -1,4 +1,4 @@
-//! `/api/instances`, `/api/overrides` and `/api/prometheus`.
+//! `/api/instances`, `/api/holds`, `/api/overrides` and `/api/prometheus`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -102,6 +102,9 @@ pub struct InstanceRow<'a> {
     pub overdue_after_ms: u64,
     pub renewed_ms: i64,
     pub updated_ms: i64,
+    /// Omitted unless the lease is held past its expiry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<LeaseHold>,
 }
 
 /// One instance. Watches and webhooks send it too.
@@ -165,6 +168,52 @@ pub struct LeaseDetail {
     pub registered_ms: i64,
     pub renewed_ms: i64,
     pub up_since_ms: Option<i64>,
+    /// Omitted unless the lease is held past its expiry, and in watches and webhooks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<LeaseHold>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct LeaseHold {
+    pub cause: HoldCause,
+    /// The cause in words, with its node, issuer or scope.
+    pub reason: String,
+    /// An estimate of when the lease expires unless the cause ends or the instance renews first.
+    pub until_ms: i64,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum HoldCause {
+    NodeUnreachable,
+    NodeOverloaded,
+    IssuerUnreachable,
+    SelfPreservation,
+    #[default]
+    #[serde(other, skip_serializing)]
+    Unrecognized,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct HoldList {
+    pub now_ms: i64,
+    pub total: usize,
+    /// The first 1,000, ordered by application and ID.
+    pub holds: Vec<HeldInstance>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct HeldInstance {
+    pub app: String,
+    pub id: String,
+    pub hold: LeaseHold,
 }
 
 /// An instance that is not registered, with the events that may explain why.

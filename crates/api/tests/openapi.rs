@@ -36,6 +36,7 @@ use utoipa::OpenApi;
     dashboard::Tick,
     instances::InstanceNotFound,
     instances::InstancePage,
+    instances::HoldList,
     instances::OverrideList,
     instances::TargetGroup,
     readers::DrainRequest,

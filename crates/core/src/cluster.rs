@@ -151,6 +151,8 @@ impl StorageFormat {
     pub const ALERT_DELIVERIES: Self = Self(8);
     /// The log names each leader, unreachable nodes, and the operator behind a membership change.
     pub const CLUSTER_EVENTS: Self = Self(8);
+    /// Leases record their last heartbeat and its path, path faults are replicated, and operators do not renew leases.
+    pub const HEARTBEATS: Self = Self(9);
 
     /// Decodes a stored or received format number. The first format is encoded as 0.
     pub fn from_stored(number: u32) -> Self {
@@ -208,7 +210,7 @@ impl Default for StorageFormatRange {
 
 impl StorageFormatRange {
     /// The formats that this binary supports.
-    pub const SUPPORTED: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat(8) };
+    pub const SUPPORTED: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat(9) };
 
     /// Extends the range by one format to simulate a future version in upgrade tests.
     #[must_use]

@@ -6,7 +6,8 @@
 use crate::cluster::{ClusterId, StorageFormat};
 use crate::registry::{
     AlertUpdate, AppName, Change, ClusterOutage, CommandOutcome, EncodedInstance, InitialImport, InstanceKey,
-    LegacyAlertDetails, Metadata, Origin, OverdueStats, PeerProgress, PreservationScope, Registry, Status,
+    LegacyAlertDetails, Metadata, Origin, OverdueStats, PathFault, PeerProgress, PreservationScope, Registry,
+    Status,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +52,10 @@ pub enum Command {
         status: Option<Status>,
         last_dirty_ms: Option<i64>,
         origin: Origin,
+    },
+    /// Sets `OUT_OF_SERVICE` like a client's `SetStatus`, but does not renew the lease.
+    StartDrain {
+        key: InstanceKey,
     },
     /// Marks a drain as finished, so that the client's next registration clears the `OUT_OF_SERVICE`
     /// override.
@@ -101,6 +106,10 @@ pub enum Command {
     SetSelfPreservation {
         scope: PreservationScope,
         stats: Option<OverdueStats>,
+    },
+    /// Replaces the list of faults that keep clients from renewing.
+    SetPathFaults {
+        faults: Vec<PathFault>,
     },
     /// Records a stop of the whole cluster.
     RecordOutage {
@@ -282,6 +291,13 @@ impl Command {
                 format: RequiredFormat::Any,
                 counter: None,
             },
+            Command::StartDrain { key } => CommandProperties {
+                origin: Some(Origin::Client),
+                audit: Some(AuditEntry::change("set_status", key)),
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::HEARTBEATS),
+                counter: None,
+            },
             Command::FinishDrain { key } => CommandProperties {
                 origin: Some(Origin::Client),
                 audit: Some(AuditEntry::change("finish_drain", key)),
@@ -363,6 +379,13 @@ impl Command {
                 },
                 counter: None,
             },
+            Command::SetPathFaults { .. } => CommandProperties {
+                origin: None,
+                audit: None,
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::HEARTBEATS),
+                counter: None,
+            },
             Command::RecordOutage { .. } => CommandProperties {
                 origin: None,
                 audit: None,
@@ -434,6 +457,7 @@ impl Command {
             Command::RemoveStatus { key, status, last_dirty_ms, origin } => {
                 registry.remove_status(&key, status, last_dirty_ms, origin, changes)
             }
+            Command::StartDrain { key } => registry.start_drain(&key, changes),
             Command::FinishDrain { key } => registry.finish_drain(&key, changes),
             Command::PutMetadata { key, pairs } => registry.put_metadata(key, &pairs, changes),
             Command::Expire { leases } => registry.expire(&leases, changes),
@@ -453,6 +477,7 @@ impl Command {
             Command::SetSelfPreservation { scope, stats } => {
                 registry.set_self_preservation(scope, stats, changes)
             }
+            Command::SetPathFaults { faults } => registry.set_path_faults(faults),
             Command::RecordOutage { outage } => registry.record_outage(outage),
             Command::RecordClusterEvent { .. } => CommandOutcome::Done,
             Command::AdvanceInitialImport { to } => registry.advance_initial_import(to),

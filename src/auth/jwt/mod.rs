@@ -22,6 +22,7 @@ use rs_registry_support::input::{Reloading, Watched, format_time, printable};
 use rs_registry_support::metrics::{Metrics, WarningKind};
 use serde_json::{Map, Value};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::grants::{self, Grant};
 use super::sign_in::SignInClient;
@@ -281,6 +282,31 @@ fn explain(error: &ErrorKind, token: &[u8], audiences: &[String]) -> AuthError {
         }
         _ => "is malformed".to_owned(),
     })
+}
+
+/// Reports whether the issuers of clients' tokens are reachable. An issuer with a key file is never contacted.
+pub trait IssuerProbe: Send + Sync {
+    fn statuses(&self) -> Vec<IssuerStatus>;
+    /// Contacts the issuers again as soon as their rate limits allow.
+    fn request_check(&self);
+}
+
+#[derive(Debug, Clone)]
+pub struct IssuerStatus {
+    pub url: Box<str>,
+    /// When the last check ended, if there was one.
+    pub checked_at: Option<Instant>,
+    pub is_failing: bool,
+}
+
+impl IssuerProbe for Watched<Accounts> {
+    fn statuses(&self) -> Vec<IssuerStatus> {
+        self.current().issuers.providers().map(|provider| provider.status()).collect()
+    }
+
+    fn request_check(&self) {
+        self.current().issuers.providers().for_each(|provider| provider.request_check());
+    }
 }
 
 /// Refreshes the keys of the issuers in the current auth file, and prunes its token cache. Runs until dropped.

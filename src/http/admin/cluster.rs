@@ -291,7 +291,8 @@ async fn record_member_action(proposer: Proposer, change: MembershipChange, auth
     let (action, node_id) = change.action();
     let commands = &[Command::RecordClusterEvent { event: ClusterEvent::MemberAction { action, node_id } }];
     let (author, connection) = (&author, &ClientConnection::default());
-    let submission = Submission::Client { commands, author, connection, mode: WriteMode::Immediate };
+    let submission =
+        Submission::Client { commands, author, issuer: None, connection, mode: WriteMode::Immediate };
     if let Err(error) = proposer.propose(submission).await {
         tracing::debug!(%error, "failed to record the author of a membership change");
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::http::{HeaderValue, StatusCode, header};
 use rs_registry_api::InstanceRef;
 use rs_registry_api::applications::{ApplicationList, LaneApplicationSummary, LaneList, LaneSummary};
-use rs_registry_api::instances::InstanceNotFound;
+use rs_registry_api::instances::{HeldInstance, HoldList, InstanceNotFound};
 use rs_registry_api::readers::{Reader, ReaderList, RestartedNode, UnresponsiveNode};
 use rs_registry_core::registry::{AppName, Registry, Status};
 use rs_registry_core::view::View;
@@ -67,9 +67,38 @@ pub(crate) async fn get_instances(state: &Arc<AppState>, query: Option<&str>) ->
     listing(state, move |state| {
         let health = state.state_machine.with_registry(Registry::health);
         let (view, clock) = (state.state_machine.view(), state.health.lease_clock());
-        as_json(&list_instances(&view, &query, &health, &state.health.digests, clock))
+        let mut list = list_instances(&view, &query, &health, &state.health.digests, clock);
+        let holds = state.health.holds();
+        state.state_machine.with_registry(|registry| {
+            for row in &mut list.instances {
+                row.hold = request::key(&row.app, &row.id).ok().and_then(|key| holds.get(registry, &key));
+            }
+        });
+        as_json(&list)
     })
     .await
+}
+
+pub(crate) async fn list_holds(
+    state: &Arc<AppState>,
+    query: Option<&str>,
+) -> Result<HttpResponse, HttpError> {
+    const MAX_LISTED_HOLDS: usize = 1000;
+    let app = QueryParameters::new(query).first("app").map(|app| AppName::parse(&app)).transpose()?;
+    let response = listing(state, move |state| {
+        let estimator = state.health.holds();
+        let list = state.state_machine.with_registry(|registry| {
+            let mut held =
+                estimator.all(registry).filter(|(key, _)| app.as_ref().is_none_or(|app| key.app == *app));
+            let listed = held.by_ref().take(MAX_LISTED_HOLDS);
+            let holds: Vec<_> = listed
+                .map(|(key, hold)| HeldInstance { app: key.app.to_string(), id: key.id.to_string(), hold })
+                .collect();
+            HoldList { now_ms: estimator.clock.now_ms, total: holds.len() + held.count(), holds }
+        });
+        as_json(&list)
+    });
+    Ok(response.await)
 }
 
 pub(crate) async fn get_instance(
@@ -89,7 +118,11 @@ pub(crate) async fn get_instance(
     let response = listing(state, move |state| {
         let health = state.state_machine.with_registry(Registry::health);
         match detail(&view, &key, owner, &health, state.health.lease_clock(), history.clone()) {
-            Some(detail) => as_json(&detail),
+            Some(mut detail) => {
+                let holds = state.health.holds();
+                detail.lease.hold = state.state_machine.with_registry(|registry| holds.get(registry, &key));
+                as_json(&detail)
+            }
             None => json_response(
                 StatusCode::NOT_FOUND,
                 &InstanceNotFound { error: "no such instance".to_owned(), history },

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::http::{HeaderMap, StatusCode, header};
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
+use rs_registry_api::instances::HoldCause;
 use rs_registry_core::registry::Status;
 use rs_registry_support::logging;
 use rs_registry_support::metrics::{ExpositionFormat, LabeledFamily, ProcessStats, Scrape};
@@ -44,6 +45,7 @@ pub(crate) async fn handle(state: &AppState, headers: &HeaderMap) -> HttpRespons
     registry(&mut to, state);
     alerts(&mut to, firing);
     self_preservation(&mut to, &active_scopes(state));
+    held_leases(&mut to, state);
     eureka_peers(&mut to, &state.cluster.eureka_peers.statuses());
     if let Some(process) = process {
         process.register(&mut to);
@@ -117,6 +119,21 @@ fn active_scopes(state: &AppState) -> Vec<ActiveScope> {
         });
         scopes.collect()
     })
+}
+
+fn held_leases(to: &mut Scrape, state: &AppState) {
+    let holds = state.health.holds();
+    let causes: Vec<HoldCause> = state
+        .state_machine
+        .with_registry(|registry| holds.all(registry).map(|(_, hold)| hold.cause).collect());
+    let count = |cause| causes.iter().filter(|other| **other == cause).count() as u64;
+    let series = [
+        ("node_unreachable", count(HoldCause::NodeUnreachable)),
+        ("node_overloaded", count(HoldCause::NodeOverloaded)),
+        ("issuer_unreachable", count(HoldCause::IssuerUnreachable)),
+        ("self_preservation", count(HoldCause::SelfPreservation)),
+    ];
+    to.gauges("leases_held", "Leases held past their expiry", "cause", series);
 }
 
 fn self_preservation(to: &mut Scrape, active: &[ActiveScope]) {

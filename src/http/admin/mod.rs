@@ -65,6 +65,9 @@ pub(crate) async fn handle(
         NodeAction::StatusOverrides => {
             listings::overrides_by_instance(state, head.uri.query()).await.unwrap_or_else(HttpResponse::from)
         }
+        NodeAction::Holds => {
+            listings::list_holds(state, head.uri.query()).await.unwrap_or_else(HttpResponse::from)
+        }
         NodeAction::Overrides => {
             listings::list_overrides(state, head.uri.query()).await.unwrap_or_else(HttpResponse::from)
         }

@@ -342,8 +342,13 @@ impl<'s> PeerSender<'s> {
         }
         self.peer.health().update_counts(|counts| counts.adopted += adopted.len() as u64);
         let (author, connection) = (&Author::default(), &ClientConnection::default());
-        let submission =
-            Submission::Client { commands: &commands, author, connection, mode: WriteMode::Batch };
+        let submission = Submission::Client {
+            commands: &commands,
+            author,
+            issuer: None,
+            connection,
+            mode: WriteMode::Batch,
+        };
         if let Err(error) = self.proposer.propose(submission).await {
             // The response to the next renewal will carry the instance again.
             tracing::debug!(%error, "failed to adopt newer instances from Eureka peer");

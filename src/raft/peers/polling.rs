@@ -156,15 +156,18 @@ impl Peers {
         self.connections().into_iter().filter_map(result).collect()
     }
 
-    /// Whether any peer had this warning when it was last polled.
-    pub fn any_warns(&self, kind: WarningKind, subject: &str) -> bool {
+    /// Whether the peer had this warning when it was last polled.
+    pub fn warns(&self, id: NodeId, kind: WarningKind, subject: &str) -> bool {
         let warns = |report: &NodeReport| {
             report.warning_sources.iter().any(|source| source.0 == kind.as_str() && source.1 == subject)
         };
-        let poll_results = lock(&self.poll_results);
-        poll_results
-            .iter()
-            .any(|(id, result)| result.report().is_some_and(warns) && self.connection(*id).is_some())
+        lock(&self.poll_results).get(&id).and_then(PeerPollResult::report).is_some_and(warns)
+    }
+
+    /// Whether the peer's host is up but its process is not, so that its clients fail over immediately.
+    pub async fn refuses_connections(&self, id: NodeId, timeout: Duration) -> bool {
+        let Some(connection) = self.connection(id) else { return false };
+        tokio::time::timeout(timeout, connection.is_connection_refused()).await.unwrap_or(false)
     }
 
     /// The delay before the peers should be polled again.

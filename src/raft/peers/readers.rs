@@ -39,6 +39,8 @@ pub struct ClusterReaders {
     /// The `unresponsive` nodes that are up but run a version without reader tracking. Their readers do not
     /// fail over.
     pub older_versions: BTreeSet<NodeId>,
+    /// The `unresponsive` nodes that do not refuse connections. Their readers fail over only after a timeout.
+    pub frozen: BTreeSet<NodeId>,
     /// Recently restarted nodes, whose reader lists are incomplete, each with the time remaining until all of
     /// its readers have polled again.
     pub restarted: Vec<(NodeId, Duration)>,
@@ -101,6 +103,8 @@ impl Peers {
                     result.unresponsive.push((id, max_interval));
                     if status.code() == Code::Unimplemented {
                         result.older_versions.insert(id);
+                    } else if !self.refuses_connections(id, CONNECT_TIMEOUT).await {
+                        result.frozen.insert(id);
                     }
                 }
             }

@@ -22,7 +22,7 @@ use route::BatchRouter;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{Command, RetryPolicy};
 use rs_registry_core::encoding::EncodedCommands;
-use rs_registry_core::registry::{Author, CommandOutcome, InstanceKey, Origin};
+use rs_registry_core::registry::{Author, ClientPath, CommandOutcome, InstanceKey, IssuerId, Origin};
 use rs_registry_support::metrics::{FailedProposals, GaugeGuard, Metrics};
 use rs_registry_support::runtime::WallClock;
 use rs_registry_support::trace::TraceContext;
@@ -61,7 +61,13 @@ pub enum ProposeError {
 /// Commands to propose, classified by origin.
 pub enum Submission<'a> {
     /// Client or Eureka peer commands. Forwarded to the leader, and dropped if the client disconnects.
-    Client { commands: &'a [Command], author: &'a Author, connection: &'a ClientConnection, mode: WriteMode },
+    Client {
+        commands: &'a [Command],
+        author: &'a Author,
+        issuer: Option<IssuerId>,
+        connection: &'a ClientConnection,
+        mode: WriteMode,
+    },
     /// Commands from a leader-only task. They fail if this node is no longer the leader.
     Leader(&'a [Command]),
     /// Commands that import the initial registry. Forwarded to the leader, and never retried.
@@ -178,17 +184,23 @@ pub struct ProposalTimeouts {
     pub replication: Duration,
 }
 
-fn encode_all(commands: &[Command], author: &Author, format: StorageFormat) -> EncodedCommands {
+fn encode_all(
+    commands: &[Command],
+    author: &Author,
+    path: ClientPath,
+    format: StorageFormat,
+) -> EncodedCommands {
     let mut encoded = EncodedCommands::default();
     commands
         .iter()
-        .for_each(|command| encoded.append(&EncodedCommands::with_author(command, author, format)));
+        .for_each(|command| encoded.append(&EncodedCommands::with_sender(command, author, path, format)));
     encoded
 }
 
 /// A handle for proposing commands. Clones share one queue.
 #[derive(Clone)]
 pub struct Proposer {
+    node_id: u64,
     queue: mpsc::Sender<Proposal>,
     timeouts: ProposalTimeouts,
     stalled_since: watch::Receiver<Option<Instant>>,
@@ -207,6 +219,7 @@ impl Proposer {
         wall_clock: WallClock,
         timeouts: ProposalTimeouts,
     ) -> (Self, Batcher) {
+        let node_id = consensus.node_id();
         let (queue, proposals) = mpsc::channel(QUEUE_CAPACITY);
         let metrics = machine.metrics().clone();
         let format = machine.watch_format();
@@ -215,7 +228,7 @@ impl Proposer {
             BatchRouter { consensus, machine: machine.clone(), peers, wall_clock, queue: queue.downgrade() };
         let (stalled_since, stalled_rx) = watch::channel(None);
         let batcher = Batcher { queue: BatchQueue::new(proposals), flush_schedule, route, stalled_since };
-        (Self { queue, timeouts, stalled_since: stalled_rx, machine, format, metrics }, batcher)
+        (Self { node_id, queue, timeouts, stalled_since: stalled_rx, machine, format, metrics }, batcher)
     }
 
     /// How long proposals have been pending on this node without any being committed.
@@ -233,18 +246,21 @@ impl Proposer {
             | Submission::InitialImport([]) => {
                 return Ok(CommittedBatch { log_index: 0, term: 0, outcomes: Vec::new() });
             }
-            Submission::Client { commands: commands @ [first, ..], author, connection, mode } => {
-                let (commands, retry) = self.encode(commands, author, mode);
+            Submission::Client { commands: commands @ [first, ..], author, issuer, connection, mode } => {
+                let path = ClientPath { node_id: self.node_id, issuer };
+                let (commands, retry) = self.encode(commands, author, path, mode);
                 let request = self.request(commands, ProposalSource::of(first), connection);
                 ProposalRequest { retry, deferrable: mode == WriteMode::Deferrable, ..request }
             }
             Submission::Leader(commands) => {
-                let (commands, retry) = self.encode(commands, &Author::default(), WriteMode::Immediate);
+                let (commands, retry) =
+                    self.encode(commands, &Author::default(), ClientPath::default(), WriteMode::Immediate);
                 let request = self.request(commands, ProposalSource::Leader, &ClientConnection::default());
                 ProposalRequest { retry, ..request }
             }
             Submission::InitialImport(commands) => {
-                let commands = encode_all(commands, &Author::default(), self.machine.format());
+                let commands =
+                    encode_all(commands, &Author::default(), ClientPath::default(), self.machine.format());
                 self.request(commands, ProposalSource::Importer, &ClientConnection::default())
             }
             Submission::Forwarded(ForwardedBatch { commands, deferrable, span, .. }) => {
@@ -260,15 +276,16 @@ impl Proposer {
         &self,
         commands: &[Command],
         author: &Author,
+        path: ClientPath,
         mode: WriteMode,
     ) -> (EncodedCommands, RetryAction) {
         let format = self.machine.format();
         match commands {
             [command] if mode != WriteMode::Batch => {
                 let retry = RetryAction::of(command, author, &self.machine);
-                (EncodedCommands::with_author(command, author, format), retry)
+                (EncodedCommands::with_sender(command, author, path, format), retry)
             }
-            _ => (encode_all(commands, author, format), RetryAction::Never),
+            _ => (encode_all(commands, author, path, format), RetryAction::Never),
         }
     }
 
@@ -417,7 +434,7 @@ fn cancel_unrenewed(key: &InstanceKey, author: &Author, machine: &StateMachine) 
     let renew_seq = machine
         .with_registry(|registry| registry.get(key).map(|registration| registration.lease.renew_seq))?;
     let command = Command::CancelUnrenewed { key: key.clone(), renew_seq };
-    let cancel = EncodedCommands::with_author(&command, author, machine.format());
+    let cancel = EncodedCommands::with_sender(&command, author, Default::default(), machine.format());
     (cancel.required_format() <= Some(machine.format())).then_some(cancel)
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Names, Snapshot, files_below};
 
-const JSON_ROUTES: [&str; 17] = [
+const JSON_ROUTES: [&str; 18] = [
     "/actuator",
     "/actuator/health",
     "/actuator/info",
@@ -21,6 +21,7 @@ const JSON_ROUTES: [&str; 17] = [
     "/api/instances/ORDERS/a",
     "/api/lanes",
     "/api/overrides",
+    "/api/holds",
     "/api/prometheus",
     "/api/readers",
     "/api/troubles",

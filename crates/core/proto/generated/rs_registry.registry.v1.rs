@@ -154,6 +154,65 @@ pub struct Lease {
     /// Set by the address takeover rule of formats 5 and 6; has no effect.
     #[prost(bool, tag = "17")]
     pub lost_address: bool,
+    /// from format 9 on
+    #[prost(message, optional, tag = "18")]
+    pub heartbeat: ::core::option::Option<Heartbeat>,
+}
+/// The last request from the instance itself.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Heartbeat {
+    /// relative to the lease's renewed_ms, so usually 0
+    #[prost(sint64, tag = "1")]
+    pub before_renewal_ms: i64,
+    /// the node that received it; 0: unknown
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+    /// hash of the URL of its token's issuer; 0: none
+    #[prost(fixed32, tag = "3")]
+    pub issuer: u32,
+    #[prost(enumeration = "HeartbeatKind", tag = "4")]
+    pub kind: i32,
+}
+/// A fault that keeps clients from renewing.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PathFault {
+    /// The last period in which the path was known to work.
+    #[prost(sint64, tag = "4")]
+    pub worked_from_ms: i64,
+    #[prost(sint64, tag = "5")]
+    pub worked_until_ms: i64,
+    #[prost(sint64, tag = "6")]
+    pub since_ms: i64,
+    #[prost(sint64, optional, tag = "7")]
+    pub ended_ms: ::core::option::Option<i64>,
+    #[prost(uint64, tag = "8")]
+    pub max_hold_ms: u64,
+    #[prost(oneof = "path_fault::Cause", tags = "1, 2, 3")]
+    pub cause: ::core::option::Option<path_fault::Cause>,
+}
+/// Nested message and enum types in `PathFault`.
+pub mod path_fault {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Cause {
+        #[prost(uint64, tag = "1")]
+        UnreachableNode(u64),
+        #[prost(uint64, tag = "2")]
+        OverloadedNode(u64),
+        #[prost(string, tag = "3")]
+        UnreachableIssuer(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetPathFaults {
+    #[prost(message, repeated, tag = "1")]
+    pub faults: ::prost::alloc::vec::Vec<PathFault>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartDrain {
+    #[prost(string, tag = "1")]
+    pub app: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
 }
 /// When an override was set, by whom and why. Empty strings mean unknown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -775,9 +834,14 @@ pub struct Command {
     pub who: ::prost::alloc::string::String,
     #[prost(string, tag = "15")]
     pub reason: ::prost::alloc::string::String,
+    /// The node that received the request, and the issuer of its token, as in Heartbeat; from format 9 on.
+    #[prost(uint64, tag = "29")]
+    pub node_id: u64,
+    #[prost(fixed32, tag = "30")]
+    pub issuer: u32,
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -847,6 +911,12 @@ pub mod command {
         /// from format 8 on
         #[prost(message, tag = "26")]
         RecordClusterEvent(super::ClusterEvent),
+        /// from format 9 on
+        #[prost(message, tag = "27")]
+        SetPathFaults(super::SetPathFaults),
+        /// from format 9 on
+        #[prost(message, tag = "28")]
+        StartDrain(super::StartDrain),
     }
 }
 /// Batches are merged by concatenating their bytes; the leader appends the timestamp last.
@@ -1035,6 +1105,9 @@ pub struct StateHeader {
     /// from format 8 on
     #[prost(enumeration = "InitialImport", tag = "18")]
     pub initial_import: i32,
+    /// from format 9 on
+    #[prost(message, repeated, tag = "19")]
+    pub path_faults: ::prost::alloc::vec::Vec<PathFault>,
 }
 /// One block of the persisted state. If a record appears in several blocks, the last one wins.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1251,6 +1324,38 @@ impl Action {
             "ACTION_ADDED" => Some(Self::Added),
             "ACTION_MODIFIED" => Some(Self::Modified),
             "ACTION_DELETED" => Some(Self::Deleted),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum HeartbeatKind {
+    None = 0,
+    Registration = 1,
+    Repetition = 2,
+    Renewal = 3,
+}
+impl HeartbeatKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "HEARTBEAT_KIND_NONE",
+            Self::Registration => "HEARTBEAT_KIND_REGISTRATION",
+            Self::Repetition => "HEARTBEAT_KIND_REPETITION",
+            Self::Renewal => "HEARTBEAT_KIND_RENEWAL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "HEARTBEAT_KIND_NONE" => Some(Self::None),
+            "HEARTBEAT_KIND_REGISTRATION" => Some(Self::Registration),
+            "HEARTBEAT_KIND_REPETITION" => Some(Self::Repetition),
+            "HEARTBEAT_KIND_RENEWAL" => Some(Self::Renewal),
             _ => None,
         }
     }

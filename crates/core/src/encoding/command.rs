@@ -7,8 +7,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 
 use super::state::{
-    decode_initial_import, decode_outage, decode_peer_progress, encode_initial_import, encode_outage,
-    encode_peer_progress, overdue_stats, overdue_stats_to_message, scope,
+    decode_initial_import, decode_outage, decode_path_faults, decode_peer_progress, encode_initial_import,
+    encode_outage, encode_path_faults, encode_peer_progress, overdue_stats, overdue_stats_to_message, scope,
 };
 use super::{DecodeError, message, parse_key};
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat, StorageFormatRange};
@@ -16,7 +16,9 @@ use crate::command::{ClusterEvent, Command, MemberAction, RequiredFormat};
 use crate::registry::instance_message::{
     optional_status, pairs, pairs_to_message, status, status_to_message,
 };
-use crate::registry::{AppName, Author, EncodedInstance, InstanceKey, LegacyAlertDetails, Origin};
+use crate::registry::{
+    AppName, Author, ClientPath, EncodedInstance, InstanceKey, IssuerId, LegacyAlertDetails, Origin,
+};
 use crate::trace_context::TraceContext;
 
 /// An encoded `Batch` without its timestamp, which the leader adds.
@@ -37,16 +39,25 @@ impl EncodedCommands {
         Self::encoded(command, command.into())
     }
 
-    /// Encodes a command with its author if `format` supports authors. Renewals are too frequent to be worth
-    /// attributing, unless they carry an override from a Eureka peer.
-    pub fn with_author(command: &Command, author: &Author, format: StorageFormat) -> Self {
-        if is_renewal(command) || author.is_unknown() || format < StorageFormat::COMMAND_AUTHORS {
-            return Self::single(command);
+    /// Encodes a command with its author and path, as far as `format` supports them. Renewals are too frequent to be
+    /// worth an author, unless they carry an override from a Eureka peer.
+    pub fn with_sender(command: &Command, author: &Author, path: ClientPath, format: StorageFormat) -> Self {
+        let mut message = message::Command::from(command);
+        let has_author =
+            !is_renewal(command) && !author.is_unknown() && format >= StorageFormat::COMMAND_AUTHORS;
+        if has_author {
+            message.who = author.user.to_string();
+            message.reason = author.reason.to_string();
         }
-        let (who, reason) = (author.user.to_string(), author.reason.to_string());
-        let message = message::Command { who, reason, ..command.into() };
+        if format >= StorageFormat::HEARTBEATS {
+            message.node_id = path.node_id;
+            message.issuer = IssuerId::to_stored(path.issuer);
+        }
         let encoded = Self::encoded(command, message);
-        Self { min_format: encoded.min_format.max(Some(StorageFormat::COMMAND_AUTHORS)), ..encoded }
+        Self {
+            min_format: encoded.min_format.max(has_author.then_some(StorageFormat::COMMAND_AUTHORS)),
+            ..encoded
+        }
     }
 
     fn encoded(command: &Command, message: message::Command) -> Self {
@@ -70,9 +81,9 @@ impl EncodedCommands {
         formats: StorageFormatRange,
     ) -> Result<Self, DecodeError> {
         formats.check("the forwarded batch", format)?;
-        let (stamped_ms, attributed) = EncodedBatch::new(bytes.clone(), format).decode_with_authors()?;
-        let has_author = attributed.iter().any(|(_, author)| !author.is_unknown());
-        let commands: Vec<Command> = attributed.into_iter().map(|(command, _)| command).collect();
+        let (stamped_ms, attributed) = EncodedBatch::new(bytes.clone(), format).decode_with_senders()?;
+        let has_author = attributed.iter().any(|(_, author, _)| !author.is_unknown());
+        let commands: Vec<Command> = attributed.into_iter().map(|(command, ..)| command).collect();
         if stamped_ms != 0 || commands.len() != count as usize {
             return Err(DecodeError::Missing("some of its declared commands, or already has a timestamp"));
         }
@@ -138,6 +149,8 @@ fn raises_format(command: &Command) -> bool {
     matches!(command.properties().format, RequiredFormat::RaisesTo(_))
 }
 
+type AttributedCommand = (Command, Author, ClientPath);
+
 /// The payload of a log entry: an encoded `Batch` and its storage format.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EncodedBatch {
@@ -184,15 +197,16 @@ impl EncodedBatch {
         Ok((message.stamped_ms, commands.collect::<Result<_, _>>()?))
     }
 
-    /// Like [`Self::decode`], but also returns each command's author.
-    pub fn decode_with_authors(&self) -> Result<(i64, Vec<(Command, Author)>), DecodeError> {
+    /// Like [`Self::decode`], but also returns each command's author and path.
+    pub fn decode_with_senders(&self) -> Result<(i64, Vec<AttributedCommand>), DecodeError> {
         let message = message::Batch::decode(self.bytes.clone())?;
         let attributed = message.commands.into_iter().map(|mut command| {
             let author = Author {
                 user: std::mem::take(&mut command.who).into(),
                 reason: std::mem::take(&mut command.reason).into(),
             };
-            Ok::<_, DecodeError>((Command::try_from(command)?, author))
+            let path = ClientPath { node_id: command.node_id, issuer: IssuerId::from_stored(command.issuer) };
+            Ok::<_, DecodeError>((Command::try_from(command)?, author, path))
         });
         Ok((message.stamped_ms, attributed.collect::<Result<_, _>>()?))
     }
@@ -263,6 +277,10 @@ impl From<&Command> for message::Command {
                 let origin = origin_to_message(*origin);
                 Message::RemoveStatus(message::RemoveStatus { app, id, status, last_dirty_ms, origin })
             }
+            Command::StartDrain { key } => {
+                let (app, id) = key_strings(key);
+                Message::StartDrain(message::StartDrain { app, id })
+            }
             Command::FinishDrain { key } => {
                 let (app, id) = key_strings(key);
                 Message::FinishDrain(message::FinishDrain { app, id })
@@ -323,6 +341,9 @@ impl From<&Command> for message::Command {
                     silence: silence.map(overdue_stats_to_message),
                 })
             }
+            Command::SetPathFaults { faults } => {
+                Message::SetPathFaults(message::SetPathFaults { faults: encode_path_faults(faults) })
+            }
             Command::RecordOutage { outage } => Message::RecordOutage(encode_outage(outage)),
             Command::RecordClusterEvent { event } => {
                 Message::RecordClusterEvent(encode_cluster_event(*event))
@@ -346,7 +367,13 @@ impl From<&Command> for message::Command {
                 replaces: encode_cluster_id(*replaces),
             }),
         };
-        message::Command { command: Some(command), who: String::new(), reason: String::new() }
+        message::Command {
+            command: Some(command),
+            who: String::new(),
+            reason: String::new(),
+            node_id: 0,
+            issuer: 0,
+        }
     }
 }
 
@@ -462,6 +489,7 @@ impl TryFrom<message::Command> for Command {
                 last_dirty_ms: remove.last_dirty_ms,
                 origin: origin(remove.origin)?,
             },
+            Message::StartDrain(start) => Command::StartDrain { key: parse_key(&start.app, &start.id)? },
             Message::FinishDrain(finish) => Command::FinishDrain { key: parse_key(&finish.app, &finish.id)? },
             Message::PutMetadata(put) => {
                 Command::PutMetadata { key: parse_key(&put.app, &put.id)?, pairs: pairs(put.pairs) }
@@ -507,6 +535,9 @@ impl TryFrom<message::Command> for Command {
                 scope: scope(set.app.as_deref(), set.site.as_deref())?,
                 stats: set.silence.map(overdue_stats),
             },
+            Message::SetPathFaults(set) => {
+                Command::SetPathFaults { faults: decode_path_faults(&set.faults)? }
+            }
             Message::RecordOutage(outage) => Command::RecordOutage { outage: decode_outage(&outage) },
             Message::RecordClusterEvent(event) => {
                 Command::RecordClusterEvent { event: decode_cluster_event(event)? }

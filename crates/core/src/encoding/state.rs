@@ -9,10 +9,11 @@ use super::{DecodeError, decode_cluster_ids, encode_cluster_ids, message, parse_
 use crate::cluster::StorageFormat;
 use crate::registry::instance_message::{optional_status, status, status_to_message};
 use crate::registry::{
-    Action, AppName, Author, ClusterOutage, DeltaEntry, EncodedInstance, InitialImport, InstanceChurn,
-    InstanceId, InstanceKey, LaneName, Lease, LeaseOwner, LegacyAcknowledgment, LegacyAlert, LostInstance,
-    OperatorOverride, OverdueStats, OverrideLifetime, OverrideOrigin, PeerProgress, PreservationScope,
-    Registration, Registry, RegistrySnapshot, SelfPreservation,
+    Action, AppName, Author, ClusterOutage, DeltaEntry, EncodedInstance, Heartbeat, HeartbeatKind,
+    InitialImport, InstanceChurn, InstanceId, InstanceKey, IssuerId, LaneName, Lease, LeaseOwner,
+    LegacyAcknowledgment, LegacyAlert, LostInstance, OperatorOverride, OverdueStats, OverrideLifetime,
+    OverrideOrigin, PathFault, PathFaultCause, PeerProgress, PreservationScope, Registration, Registry,
+    RegistrySnapshot, SelfPreservation,
 };
 
 /// Encodes a registration without its document.
@@ -50,6 +51,10 @@ pub fn decode_lease(lease: message::Lease, instance: EncodedInstance) -> Result<
             service_up_ms: lease.service_up_ms,
             renew_seq: lease.renew_seq,
             owner: lease_owner(lease.lease_owner)?,
+            heartbeat: lease
+                .heartbeat
+                .map(|heartbeat| decode_heartbeat(heartbeat, lease.renewed_ms))
+                .transpose()?,
         },
     })
 }
@@ -152,7 +157,61 @@ fn lease_to_message(registration: &Registration) -> message::Lease {
         service_up_ms: lease.service_up_ms,
         renew_seq: lease.renew_seq,
         lease_owner: lease_owner_to_message(lease.owner),
+        heartbeat: lease.heartbeat.map(|heartbeat| message::Heartbeat {
+            before_renewal_ms: lease.renewed_ms.wrapping_sub(heartbeat.at_ms),
+            node_id: heartbeat.node_id,
+            issuer: IssuerId::to_stored(heartbeat.issuer),
+            kind: heartbeat.kind as i32,
+        }),
     }
+}
+
+fn decode_heartbeat(message: message::Heartbeat, renewed_ms: i64) -> Result<Heartbeat, DecodeError> {
+    let kind = match message::HeartbeatKind::try_from(message.kind) {
+        Ok(message::HeartbeatKind::Registration) => HeartbeatKind::Registration,
+        Ok(message::HeartbeatKind::Repetition) => HeartbeatKind::Repetition,
+        Ok(message::HeartbeatKind::Renewal) => HeartbeatKind::Renewal,
+        Ok(message::HeartbeatKind::None) | Err(_) => {
+            return Err(DecodeError::UnknownEnumValue { what: "heartbeat kind", value: message.kind });
+        }
+    };
+    let at_ms = renewed_ms.wrapping_sub(message.before_renewal_ms);
+    Ok(Heartbeat { at_ms, node_id: message.node_id, issuer: IssuerId::from_stored(message.issuer), kind })
+}
+
+pub(super) fn encode_path_faults(faults: &[PathFault]) -> Vec<message::PathFault> {
+    use message::path_fault::Cause;
+    let encode = |fault: &PathFault| message::PathFault {
+        cause: Some(match &fault.cause {
+            PathFaultCause::NodeUnreachable(id) => Cause::UnreachableNode(*id),
+            PathFaultCause::NodeOverloaded(id) => Cause::OverloadedNode(*id),
+            PathFaultCause::IssuerUnreachable(url) => Cause::UnreachableIssuer(url.to_string()),
+        }),
+        worked_from_ms: fault.worked_ms.start,
+        worked_until_ms: fault.worked_ms.end,
+        since_ms: fault.since_ms,
+        ended_ms: fault.ended_ms,
+        max_hold_ms: fault.max_hold_ms,
+    };
+    faults.iter().map(encode).collect()
+}
+
+pub(super) fn decode_path_faults(faults: &[message::PathFault]) -> Result<Vec<PathFault>, DecodeError> {
+    use message::path_fault::Cause;
+    let decode = |fault: &message::PathFault| {
+        Ok(PathFault {
+            cause: match fault.cause.as_ref().ok_or(DecodeError::Missing("the cause of a path fault"))? {
+                Cause::UnreachableNode(id) => PathFaultCause::NodeUnreachable(*id),
+                Cause::OverloadedNode(id) => PathFaultCause::NodeOverloaded(*id),
+                Cause::UnreachableIssuer(url) => PathFaultCause::IssuerUnreachable(url.as_str().into()),
+            },
+            worked_ms: fault.worked_from_ms..fault.worked_until_ms,
+            since_ms: fault.since_ms,
+            ended_ms: fault.ended_ms,
+            max_hold_ms: fault.max_hold_ms,
+        })
+    };
+    faults.iter().map(decode).collect()
 }
 
 /// Encodes an operator override, or a tombstone for `None`.
@@ -241,6 +300,7 @@ pub fn decode_header(header: &message::StateHeader) -> Result<RegistrySnapshot, 
         state_hash: header.state_hash,
         self_preservation: decode_self_preservation(&header.self_preservation)?,
         peer_progress: decode_peer_progress(&header.peer_progress),
+        path_faults: decode_path_faults(&header.path_faults)?,
         outages: header.outages.iter().map(decode_outage).collect(),
         initial_import: decode_initial_import(header.initial_import)?,
         format: StorageFormat::from_stored(header.format),
@@ -260,6 +320,7 @@ pub fn encode_header(registry: &Registry) -> message::StateHeader {
         delta_entries: registry.delta().entries().len() as u64,
         self_preservation: registry.self_preservation().map(encode_self_preservation).collect(),
         peer_progress: encode_peer_progress(registry.peer_progress()),
+        path_faults: encode_path_faults(registry.path_faults()),
         outages: registry.outages().iter().map(encode_outage).collect(),
         initial_import: encode_initial_import(registry.initial_import()),
         format: registry.format().to_stored(),

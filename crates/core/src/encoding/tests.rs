@@ -238,32 +238,37 @@ fn author_is_encoded_only_if_the_format_supports_it() {
     let key = key_of("APP", "a");
     let cancel = Command::Cancel { key: key.clone(), origin: Origin::Client };
     let author = Author { user: "oncall".into(), reason: "ticket 4711".into() };
-    let older = EncodedCommands::with_author(&cancel, &author, StorageFormat::DRAIN_COMPLETION);
+    let older =
+        EncodedCommands::with_sender(&cancel, &author, Default::default(), StorageFormat::DRAIN_COMPLETION);
     assert_eq!(older.required_format(), None);
     assert_eq!(older.into_bytes(), EncodedCommands::single(&cancel).into_bytes());
 
     let format = StorageFormat::COMMAND_AUTHORS;
-    let attributed = EncodedCommands::with_author(&cancel, &author, format);
+    let attributed = EncodedCommands::with_sender(&cancel, &author, Default::default(), format);
     assert_eq!(attributed.required_format(), Some(format));
     let forwarded =
         EncodedCommands::from_forwarded(&attributed.into_bytes(), 1, format, StorageFormatRange::SUPPORTED)
             .unwrap();
     assert_eq!(forwarded.required_format(), Some(format));
     assert_eq!(
-        forwarded.into_batch(1, format).decode_with_authors().unwrap(),
-        (1, vec![(cancel, author.clone())])
+        forwarded.into_batch(1, format).decode_with_senders().unwrap(),
+        (1, vec![(cancel, author.clone(), Default::default())])
     );
 
     let renewal = |overridden| {
         let (key, origin) = (key.clone(), Origin::Replication);
         Command::Renew { key, last_dirty_ms: None, overridden, reported: None, origin }
     };
-    assert_eq!(EncodedCommands::with_author(&renewal(None), &author, format).required_format(), None);
-    let overriding = renewal(Some(Status::OutOfService));
-    let attributed = EncodedCommands::with_author(&overriding, &author, format).into_batch(1, format);
     assert_eq!(
-        attributed.decode_with_authors().unwrap(),
-        (1, vec![(overriding, author)]),
+        EncodedCommands::with_sender(&renewal(None), &author, Default::default(), format).required_format(),
+        None
+    );
+    let overriding = renewal(Some(Status::OutOfService));
+    let attributed =
+        EncodedCommands::with_sender(&overriding, &author, Default::default(), format).into_batch(1, format);
+    assert_eq!(
+        attributed.decode_with_senders().unwrap(),
+        (1, vec![(overriding, author, Default::default())]),
         "a renewal that carries a peer's override keeps its author"
     );
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::instance::{Origin, Status, effective_status};
 use super::lease::{LeaseOwner, Registration};
-use super::mutation::UpdateOptions;
+use super::mutation::{LeaseEffect, UpdateOptions};
 use super::name::InstanceKey;
 use super::overrides::{Author, OverrideLifetime};
-use super::{Change, ChangeCause, Registry};
+use super::{Change, ChangeCause, HeartbeatKind, Registry};
 use crate::cluster::StorageFormat;
 
 impl Registry {
@@ -50,6 +50,7 @@ impl Registry {
         // Status precedence ignores the reported status: some clients echo the override in heartbeats.
         let reported = reported.filter(|_| self.clients_are_authoritative() && !uses_status_precedence);
         let new_origin = overridden.and_then(|_| self.override_origin(OverrideLifetime::UntilProcessExit));
+        let lease = self.heartbeat_effect(HeartbeatKind::Renewal);
         let Some(instance) = self.instance_mut(key) else {
             return CommandOutcome::NotFound;
         };
@@ -82,7 +83,7 @@ impl Registry {
         };
         let visible = status != existing.status || new_override.is_some();
         let previous_lease = existing.lease;
-        let update = UpdateOptions { cause: ChangeCause::Renewed(origin), owner, visible };
+        let update = UpdateOptions { cause: ChangeCause::Renewed(origin), lease, owner, visible };
         let renewed = instance.update(update, |registration| {
             registration.status = status;
             registration.lost_address = false;
@@ -114,8 +115,12 @@ impl Registry {
         if origin == Origin::Replication && self.is_migrated_client(key) {
             // The cancellation is stale, but other Eureka servers may have applied it. Emit a client
             // registration so that the instance is replicated to them again.
-            let update =
-                UpdateOptions { cause: ChangeCause::Registered(Origin::Client), owner: None, visible: false };
+            let update = UpdateOptions {
+                cause: ChangeCause::Registered(Origin::Client),
+                lease: LeaseEffect::Renewal,
+                owner: None,
+                visible: false,
+            };
             self.update(key, update, changes, |_| {});
             return CommandOutcome::Done;
         }

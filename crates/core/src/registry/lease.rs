@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::encoded_instance::EncodedInstance;
+use super::heartbeat::Heartbeat;
 use super::instance::{Instance, Origin, Status};
 use super::overrides::{OverrideLifetime, OverrideOrigin};
 
@@ -62,6 +63,15 @@ pub struct Lease {
     /// the sequence that the leader saw, so it cannot evict a lease that has since been renewed.
     pub renew_seq: u64,
     pub owner: LeaseOwner,
+    /// `None` until the first heartbeat in [`StorageFormat::HEARTBEATS`](crate::cluster::StorageFormat::HEARTBEATS).
+    pub heartbeat: Option<Heartbeat>,
+}
+
+impl Lease {
+    /// When the instance last showed that it is alive. Older formats know only the last renewal.
+    pub fn heartbeat_ms(&self) -> i64 {
+        self.heartbeat.map_or(self.renewed_ms, |heartbeat| heartbeat.at_ms)
+    }
 }
 
 /// An instance with its status and its lease.

@@ -8,8 +8,8 @@ use super::lease::Registration;
 use super::name::{AppName, InstanceKey};
 use super::state_hash::{delta_entry_hash, document_hash, registration_hash};
 use super::{
-    ClusterOutage, HealthState, InitialImport, InstanceChurn, LegacyAlert, OperatorOverride, PeerProgress,
-    PreservationScope, Registry, SelfPreservation,
+    ClusterOutage, HealthState, InitialImport, InstanceChurn, LegacyAlert, OperatorOverride, PathFault,
+    PeerProgress, PreservationScope, Registry, SelfPreservation,
 };
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 
@@ -26,6 +26,7 @@ pub struct RegistrySnapshot {
     pub churn_by_app: Vec<(AppName, InstanceChurn)>,
     pub legacy_alerts: Vec<(Box<str>, LegacyAlert)>,
     pub self_preservation: Vec<(PreservationScope, SelfPreservation)>,
+    pub path_faults: Vec<PathFault>,
     pub outages: Vec<ClusterOutage>,
     pub initial_import: InitialImport,
     pub peer_progress: PeerProgress,
@@ -91,6 +92,7 @@ impl Registry {
             churn_by_app: self.churn_by_app.clone().into_iter().collect(),
             legacy_alerts: self.legacy_alerts.clone().into_iter().collect(),
             self_preservation: self.self_preservation.clone().into_iter().collect(),
+            path_faults: self.path_faults.clone(),
             outages: self.outages.clone(),
             initial_import: self.initial_import,
             peer_progress: self.peer_progress.clone(),
@@ -122,6 +124,7 @@ impl Registry {
             sequence: snapshot.sequence,
             format: snapshot.format,
             cluster_ids: snapshot.cluster_ids.clone(),
+            path_faults: snapshot.path_faults.clone(),
             outages: snapshot.outages.clone(),
             initial_import: snapshot.initial_import,
             peer_progress: snapshot.peer_progress.clone(),

@@ -15,6 +15,7 @@ mod endpoint;
 mod format_6;
 mod health_message;
 mod health_state;
+mod heartbeat;
 mod initial_import;
 mod instance;
 pub mod instance_message;
@@ -27,6 +28,7 @@ mod mutation;
 mod name;
 mod outage;
 mod overrides;
+mod path_fault;
 mod register;
 mod secrets;
 mod self_preservation;
@@ -51,6 +53,7 @@ pub use endpoint::{Endpoint, Host, scoped_ipv6};
 use format_6::LegacyAlerts;
 pub use format_6::{LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES};
 pub use health_state::{HealthKey, HealthRecord, HealthState, MAX_ALERT_RECORDS};
+pub use heartbeat::{ClientPath, Heartbeat, HeartbeatKind, IssuerId};
 pub use initial_import::InitialImport;
 pub use instance::{Origin, Status, effective_status, *};
 pub use instance_message::DecodeError;
@@ -67,6 +70,7 @@ pub use overrides::{
     Author, MAX_OPERATOR_OVERRIDES, MAX_REASON_BYTES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES,
     OperatorOverride, OverrideLifetime, OverrideOrigin,
 };
+pub use path_fault::{MAX_BACKOFF_INTERVALS, MAX_PATH_FAULTS, PathFault, PathFaultCause};
 pub use secrets::{REDACTED, redact_urls, redact_value};
 pub use self_preservation::{OverdueStats, PreservationScope, SelfPreservation};
 pub use state_hash::StateHash;
@@ -86,6 +90,7 @@ pub struct Registry {
     lost_count: usize,
     legacy_alerts: LegacyAlerts,
     self_preservation: BTreeMap<PreservationScope, SelfPreservation>,
+    path_faults: Vec<PathFault>,
     outages: Vec<ClusterOutage>,
     initial_import: InitialImport,
     /// The replication checkpoint of each Eureka peer.
@@ -93,8 +98,9 @@ pub struct Registry {
     /// The cluster's active storage format.
     format: StorageFormat,
     cluster_ids: ClusterIds,
-    /// The author of the command being applied. Not part of the replicated state.
+    /// The author and the path of the command being applied. Not part of the replicated state.
     author: Author,
+    client_path: ClientPath,
     /// Log time in epoch milliseconds. Monotonic.
     now_ms: i64,
     /// The counter that issues unique, increasing lease and delta sequences.
@@ -165,6 +171,7 @@ impl Registry {
         hash.add(state_hash::clock_hash(self.now_ms, self.sequence));
         hash.add(state_hash::format_hash(self.format));
         hash.add(state_hash::peer_progress_hash(&self.peer_progress));
+        hash.add(state_hash::path_faults_hash(&self.path_faults));
         hash.add(state_hash::outages_hash(&self.outages));
         hash.add(state_hash::initial_import_hash(self.initial_import));
         hash.add(state_hash::cluster_ids_hash(&self.cluster_ids));

@@ -7,6 +7,7 @@ use super::Registry;
 use super::alert_record::AlertEvent;
 use super::delta::{DELTA_RETENTION_MS, DeltaEntry, DroppedDeltaEntry};
 use super::health_state::HealthKey;
+use super::heartbeat::{Heartbeat, HeartbeatKind};
 use super::instance::Origin;
 use super::instances::InstanceEntry;
 use super::lease::{Action, Lease, LeaseOwner, Registration};
@@ -16,10 +17,20 @@ use super::self_preservation::{PreservationScope, SelfPreservation};
 use super::state_hash::{StateHash, delta_entry_hash};
 use crate::cluster::StorageFormat;
 
-/// The parameters of an in-place update. Every update also renews the lease.
+/// What an update means for the lease.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LeaseEffect {
+    None,
+    Renewal,
+    /// A renewal that shows that the instance is alive.
+    Heartbeat(Heartbeat),
+}
+
+/// The parameters of an in-place update.
 #[derive(Clone, Copy)]
 pub(super) struct UpdateOptions {
     pub cause: ChangeCause,
+    pub lease: LeaseEffect,
     /// The new lease owner; `None` keeps the current one.
     pub owner: Option<LeaseOwner>,
     /// Whether the update is visible to readers.
@@ -48,10 +59,10 @@ impl InstanceHandle<'_> {
         &self.entry.registration
     }
 
-    /// Renews the lease and applies `change`. No event is emitted until [`Registry::publish`].
+    /// Updates the lease and applies `change`. No event is emitted until [`Registry::publish`].
     pub(super) fn update(
         self,
-        UpdateOptions { owner, visible, .. }: UpdateOptions,
+        UpdateOptions { lease, owner, visible, .. }: UpdateOptions,
         change: impl FnOnce(&mut Registration),
     ) -> AppliedUpdate {
         let InstanceHandle { entry, hash, sequence, now_ms } = self;
@@ -60,8 +71,13 @@ impl InstanceHandle<'_> {
         // This update may clear `lost_address`, which must be emitted as a `Put`.
         let previous = (visible || entry.registration.lost_address).then(|| entry.registration.clone());
         let registration = Arc::make_mut(&mut entry.registration);
-        registration.lease.renewed_ms = now_ms;
-        registration.lease.renew_seq = *sequence;
+        if lease != LeaseEffect::None {
+            registration.lease.renewed_ms = now_ms;
+            registration.lease.renew_seq = *sequence;
+        }
+        if let LeaseEffect::Heartbeat(heartbeat) = lease {
+            registration.lease.heartbeat = Some(heartbeat);
+        }
         registration.lease.owner = owner.unwrap_or(registration.lease.owner);
         change(registration);
         if visible {
@@ -73,6 +89,15 @@ impl InstanceHandle<'_> {
 }
 
 impl Registry {
+    pub(super) fn heartbeat_effect(&self, kind: HeartbeatKind) -> LeaseEffect {
+        self.heartbeat(kind).map_or(LeaseEffect::Renewal, LeaseEffect::Heartbeat)
+    }
+
+    /// An operator's action is no sign of life, but older formats renew the lease on every update.
+    pub(super) fn operator_effect(&self) -> LeaseEffect {
+        if self.records_heartbeats() { LeaseEffect::None } else { LeaseEffect::Renewal }
+    }
+
     pub(super) fn put(
         &mut self,
         key: InstanceKey,
@@ -93,7 +118,7 @@ impl Registry {
         self.add_to_delta(key, registration, None, changes);
     }
 
-    /// Renews the lease and applies `change`. Does nothing if the instance is not registered.
+    /// Updates the lease and applies `change`. Does nothing if the instance is not registered.
     pub(super) fn update(
         &mut self,
         key: &InstanceKey,
@@ -257,7 +282,7 @@ pub enum Change {
     },
     /// The instance was removed. `previous` is its last registration.
     Removed { key: InstanceKey, previous: Arc<Registration>, cause: ChangeCause },
-    /// The lease was renewed. Readers see only a new renewal timestamp.
+    /// An update in which readers see at most a new renewal timestamp. It renewed the lease if `renew_seq` changed.
     Renewed { key: InstanceKey, lease: Lease, cause: ChangeCause },
     /// Emitted after a renewal whose `lastDirtyTimestamp` is older than the stored registration's, which
     /// suggests a second process with the same instance ID. Diagnostic only: it changes no state.

@@ -16,11 +16,17 @@ use std::sync::Arc;
 
 use super::instance::{Origin, Status};
 use super::lease::Registration;
-use super::mutation::UpdateOptions;
+use super::mutation::{LeaseEffect, UpdateOptions};
 use super::name::InstanceKey;
 use super::state_hash::operator_override_hash;
-use super::{Change, ChangeCause, CommandOutcome, Registry};
+use super::{Change, ChangeCause, CommandOutcome, HeartbeatKind, Registry};
 use crate::cluster::StorageFormat;
+
+struct NewOverride {
+    status: Status,
+    override_origin: Option<Arc<OverrideOrigin>>,
+    lease: LeaseEffect,
+}
 
 impl Registry {
     /// Whether the precedence rules above apply instead of Eureka's.
@@ -54,7 +60,28 @@ impl Registry {
         let is_operator = until_removed && origin == Origin::Client && self.uses_status_precedence();
         let lifetime =
             if is_operator { OverrideLifetime::UntilRemoved } else { OverrideLifetime::UntilProcessExit };
-        self.set_override(key, status, last_dirty_ms, self.override_origin(lifetime), origin, changes)
+        let lease = if is_operator { self.operator_effect() } else { self.status_call_effect(key, status) };
+        let new = NewOverride { status, override_origin: self.override_origin(lifetime), lease };
+        self.set_override(key, new, last_dirty_ms, origin, changes)
+    }
+
+    /// Eureka's status call renews the lease for any caller. It counts as a heartbeat only for a client that sends no
+    /// real ones, and only if it repeats that client's status.
+    fn status_call_effect(&self, key: &InstanceKey, status: Status) -> LeaseEffect {
+        let is_substitute = self.get(key).is_some_and(|existing| {
+            let sends_renewals =
+                existing.lease.heartbeat.is_some_and(|last| last.kind == HeartbeatKind::Renewal);
+            !sends_renewals && (existing.status == status || existing.is_pinned())
+        });
+        if is_substitute { self.heartbeat_effect(HeartbeatKind::Repetition) } else { LeaseEffect::Renewal }
+    }
+
+    /// Takes an instance out of service until its process exits.
+    pub fn start_drain(&mut self, key: &InstanceKey, changes: &mut Vec<Change>) -> CommandOutcome {
+        let override_origin = self.override_origin(OverrideLifetime::UntilProcessExit);
+        let new =
+            NewOverride { status: Status::OutOfService, override_origin, lease: self.operator_effect() };
+        self.set_override(key, new, None, Origin::Client, changes)
     }
 
     /// Sets an operator override that [`Self::expire_override`] removes after `duration_ms`.
@@ -67,14 +94,9 @@ impl Registry {
     ) -> CommandOutcome {
         let expires_ms = Some(self.now_ms.saturating_add_unsigned(duration_ms));
         let timed = |origin| Arc::new(OverrideOrigin { expires_ms, ..Arc::unwrap_or_clone(origin) });
-        self.set_override(
-            key,
-            status,
-            None,
-            self.override_origin(OverrideLifetime::UntilRemoved).map(timed),
-            Origin::Client,
-            changes,
-        )
+        let override_origin = self.override_origin(OverrideLifetime::UntilRemoved).map(timed);
+        let new = NewOverride { status, override_origin, lease: self.operator_effect() };
+        self.set_override(key, new, None, Origin::Client, changes)
     }
 
     /// A no-op unless the override has expired: an operator may have replaced it since the leader's check.
@@ -96,9 +118,8 @@ impl Registry {
     fn set_override(
         &mut self,
         key: &InstanceKey,
-        status: Status,
+        NewOverride { status, override_origin, lease }: NewOverride,
         last_dirty_ms: Option<i64>,
-        override_origin: Option<Arc<OverrideOrigin>>,
         origin: Origin,
         changes: &mut Vec<Change>,
     ) -> CommandOutcome {
@@ -138,7 +159,7 @@ impl Registry {
         let is_visible = is_set && (differs || existing.overridden != Some(status));
         let now_ms = self.now_ms;
         let cause = ChangeCause::StatusSet(origin);
-        let update = UpdateOptions { cause, owner: None, visible: is_visible };
+        let update = UpdateOptions { cause, lease, owner: None, visible: is_visible };
         self.update(key, update, changes, |registration| {
             registration.drained = false;
             if is_set {
@@ -200,8 +221,13 @@ impl Registry {
         let is_changed = (existing.overridden.is_some() || is_inconsistent) && !is_preserved;
         let stamps_up = status.is_none() || self.uses_status_precedence();
         let now_ms = self.now_ms;
-        let update =
-            UpdateOptions { cause: ChangeCause::StatusRemoved(origin), owner: None, visible: is_changed };
+        let lease = if had_operator_override { self.operator_effect() } else { LeaseEffect::Renewal };
+        let update = UpdateOptions {
+            cause: ChangeCause::StatusRemoved(origin),
+            lease,
+            owner: None,
+            visible: is_changed,
+        };
         self.update(key, update, changes, |registration| {
             if is_changed {
                 registration.overridden = None;
@@ -234,7 +260,12 @@ impl Registry {
         if !self.get(key).is_some_and(is_out_of_service) {
             return CommandOutcome::NotFound;
         }
-        let update = UpdateOptions { cause: ChangeCause::DrainFinished, owner: None, visible: false };
+        let update = UpdateOptions {
+            cause: ChangeCause::DrainFinished,
+            lease: self.operator_effect(),
+            owner: None,
+            visible: false,
+        };
         self.update(key, update, changes, |registration| registration.drained = true);
         CommandOutcome::Done
     }

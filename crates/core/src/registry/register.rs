@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::encoded_instance::{DeclaredStatus, EncodedInstance};
 use super::instance::{MAX_DIRTY_MS, MAX_INSTANCE_BYTES, Metadata, Origin, Status, effective_status};
 use super::lease::{Action, Lease, LeaseOwner, Registration};
-use super::mutation::UpdateOptions;
+use super::mutation::{LeaseEffect, UpdateOptions};
 use super::name::InstanceKey;
 use super::overrides::{OverrideLifetime, OverrideOrigin};
-use super::{Change, ChangeCause, CommandOutcome, Registry};
+use super::{Change, ChangeCause, CommandOutcome, Heartbeat, HeartbeatKind, Registry};
 use crate::cluster::StorageFormat;
 
 /// A document to register. The other fields take precedence over the values in the document.
@@ -25,6 +25,7 @@ struct NewRegistration {
     duration_secs: u32,
     /// `None` derives the owner from the request's origin.
     owner: Option<LeaseOwner>,
+    heartbeat: Option<Heartbeat>,
 }
 
 /// An override with its origin.
@@ -42,6 +43,16 @@ impl Registry {
         if self.is_protected_from(&key, origin) || self.is_stale_import(&key, last_dirty_ms, origin) {
             return CommandOutcome::Conflict(None);
         }
+        // A new process sends a new timestamp, if it sends one at all.
+        let is_repetition = self.get(&key).is_some_and(|existing| {
+            existing.instance == instance
+                && last_dirty_ms.is_none_or(|dirty_ms| dirty_ms == existing.client_dirty_ms())
+        });
+        let heartbeat = self.heartbeat(if is_repetition {
+            HeartbeatKind::Repetition
+        } else {
+            HeartbeatKind::Registration
+        });
         let mut last_dirty_ms = last_dirty_ms.unwrap_or(self.now_ms);
         let mut client_dirty_ms = None;
         let DeclaredStatus { status, overridden_status, duration_secs, .. } = instance.declared();
@@ -73,6 +84,7 @@ impl Registry {
                 lost_address: false,
                 duration_secs,
                 owner: None,
+                heartbeat,
             },
         };
         self.store_registration(key, new, origin, changes);
@@ -162,6 +174,7 @@ impl Registry {
                 service_up_ms: existing.as_ref().map_or(0, |existing| existing.lease.service_up_ms),
                 renew_seq,
                 owner,
+                heartbeat: new.heartbeat,
             },
         };
         registration.status = match overridden.filter(|_| registration.is_pinned()) {
@@ -174,7 +187,8 @@ impl Registry {
         if origin != Origin::Client
             && existing.as_ref().is_some_and(|existing| existing.eq_ignoring_timestamps(&registration))
         {
-            let update = UpdateOptions { cause, owner: Some(owner), visible: false };
+            let lease = new.heartbeat.map_or(LeaseEffect::Renewal, LeaseEffect::Heartbeat);
+            let update = UpdateOptions { cause, lease, owner: Some(owner), visible: false };
             self.update(&key, update, changes, |_| {});
             return;
         }
@@ -263,6 +277,7 @@ fn reregistration(existing: &Registration) -> NewRegistration {
         lost_address: existing.lost_address,
         duration_secs: existing.instance.declared().duration_secs,
         owner: None,
+        heartbeat: existing.lease.heartbeat,
     }
 }
 

@@ -7,7 +7,6 @@
 use prost::Message;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::PeerProgress;
 use super::churn::LostInstance;
 use super::delta::DeltaEntry;
 use super::encoded_instance::EncodedInstance;
@@ -19,6 +18,7 @@ use super::name::{AppName, InstanceId, InstanceKey};
 use super::outage::ClusterOutage;
 use super::overrides::{OperatorOverride, OverrideOrigin};
 use super::self_preservation::{PreservationScope, SelfPreservation};
+use super::{Heartbeat, IssuerId, PathFault, PathFaultCause, PeerProgress};
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 use crate::encoding::message;
 
@@ -73,7 +73,13 @@ pub(super) fn registration_hash(document: u64, registration: &Registration) -> u
             lease.renew_seq,
         ],
     );
-    // Older formats have neither field, and their hashes must not change.
+    // Older formats have none of these fields, and their hashes must not change.
+    let hash = lease.heartbeat.map_or(hash, |Heartbeat { at_ms, node_id, issuer, kind }| {
+        words_hash(
+            hash,
+            [at_ms.cast_unsigned(), node_id, u64::from(IssuerId::to_stored(issuer)) << 8 | kind as u64],
+        )
+    });
     let hash = registration.client_dirty_ms.map_or(hash, |ms| words_hash(hash, [ms.cast_unsigned()]));
     registration.override_origin.as_ref().map_or(hash, |origin| override_origin_hash(hash, origin))
 }
@@ -164,6 +170,19 @@ pub(super) fn peer_progress_hash(progress: &PeerProgress) -> u64 {
     let parts =
         progress.iter().map(|(url, at_ms)| words_hash(xxh3_64(url.as_bytes()), [at_ms.cast_unsigned()]));
     parts.fold(0, u64::wrapping_add)
+}
+
+/// 0 without faults, to match the state hashes of older formats.
+pub(super) fn path_faults_hash(faults: &[PathFault]) -> u64 {
+    faults.iter().fold(0, |hash, PathFault { cause, worked_ms, since_ms, ended_ms, max_hold_ms }| {
+        let (kind, subject) = match cause {
+            PathFaultCause::NodeUnreachable(id) => (1, *id),
+            PathFaultCause::NodeOverloaded(id) => (2, *id),
+            PathFaultCause::IssuerUnreachable(url) => (3, xxh3_64(url.as_bytes())),
+        };
+        let times = [worked_ms.start, worked_ms.end, *since_ms, ended_ms.unwrap_or(i64::MAX)];
+        words_hash(words_hash(hash, [kind, subject, *max_hold_ms]), times.map(i64::cast_unsigned))
+    })
 }
 
 /// 0 without outages, to match the state hashes of older formats.

@@ -27,7 +27,7 @@ pub struct GetArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// An application name, or one of: apps, instances, nodes, alerts, readers, changes, overrides, lanes, troubles
+    /// An application name, or one of: apps, instances, nodes, alerts, readers, changes, overrides, holds, lanes, troubles
     /// (alerts in the older format). Write a name in uppercase if it matches one of these
     app: Option<String>,
 
@@ -192,13 +192,16 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
         (Some("overrides"), _) => (format!("/api/overrides?{}", filter_param("app")), |body| {
             Ok(tables::override_table(&parse(body)?))
         }),
+        (Some("holds"), _) => {
+            (format!("/api/holds?{}", filter_param("app")), |body| Ok(tables::hold_table(&parse(body)?)))
+        }
         (Some("lanes"), None) => ("/api/lanes".to_owned(), |body| Ok(tables::lane_table(&parse(body)?))),
         (None, _) => ("/eureka/apps".to_owned(), as_table),
         (Some(app), None) => (format!("/eureka/apps/{}", encode_segment(app)), as_table),
         (Some(app), Some(instance)) => (instance_path(app, instance), as_table),
     };
     let subject = match (app, instance) {
-        (Some("troubles" | "overrides") | None, _) | (Some("lanes"), None) => RequestSubject::Nodes,
+        (Some("troubles" | "overrides" | "holds") | None, _) | (Some("lanes"), None) => RequestSubject::Nodes,
         (Some(app), None) => RequestSubject::Application(app),
         (Some(app), Some(instance)) => RequestSubject::Instance(app, instance),
     };

@@ -312,6 +312,7 @@ impl SourceInstance {
                 evicted_ms: 0,
                 service_up_ms: 0,
                 renew_seq: 0,
+                heartbeat: None,
                 owner: LeaseOwner::Import,
             },
             instance: accepted.instance.into(),

@@ -179,6 +179,7 @@ pub fn registration() -> impl Strategy<Value = Registration> {
                 evicted_ms: times.3,
                 service_up_ms: times.4,
                 renew_seq: 1,
+                heartbeat: None,
                 owner,
             },
             instance: instance.into(),

@@ -93,6 +93,7 @@ pub fn from_request(request: &str) -> Registration {
             evicted_ms: 0,
             service_up_ms: 1_700_000_000_000,
             renew_seq: 1,
+            heartbeat: None,
             owner: LeaseOwner::Client,
         },
         instance: accepted.instance.into(),

@@ -6,6 +6,7 @@ mod bounds;
 mod churn;
 mod drains;
 mod health;
+mod heartbeats;
 mod model;
 mod newer_documents;
 mod replay;

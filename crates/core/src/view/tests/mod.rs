@@ -119,6 +119,7 @@ impl TestInstance {
                 evicted_ms: 0,
                 service_up_ms: 1_700_000_000_000,
                 renew_seq: 1,
+                heartbeat: None,
                 owner: LeaseOwner::Client,
             },
             ..plain_registration(&key_of("APP", "template"))

@@ -2,7 +2,7 @@
 
 use rs_registry_api::alerts::{LegacyAlert, LegacyAlertList};
 use rs_registry_api::applications::{LaneApplicationSummary, LaneList, LaneSummary};
-use rs_registry_api::instances::{OverrideEnd, OverrideList, OverrideRow};
+use rs_registry_api::instances::{HeldInstance, HoldList, OverrideEnd, OverrideList, OverrideRow};
 use rs_registry_api::readers::{Reader, ReaderList};
 
 use crate::cli::{plain, table};
@@ -79,6 +79,18 @@ pub(crate) fn override_table(OverrideList { now_ms, total, overrides }: &Overrid
     let more = total.saturating_sub(overrides.len());
     if more > 0 {
         text.push_str(&format!("and {more} more\n"));
+    }
+    text
+}
+
+pub(crate) fn hold_table(HoldList { now_ms, total, holds }: &HoldList) -> String {
+    let mut lines = vec![["application", "instance", "held because of", "expires in"].map(str::to_owned)];
+    for HeldInstance { app, id, hold } in holds {
+        lines.push([plain(app), plain(id), plain(&hold.reason), format_duration(hold.until_ms - now_ms)]);
+    }
+    let mut text = table(&lines, "");
+    if *total > holds.len() {
+        text.push_str(&format!("and {} more\n", total - holds.len()));
     }
     text
 }

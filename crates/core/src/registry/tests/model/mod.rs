@@ -185,6 +185,8 @@ impl RegistryModel {
             | Command::UpdateAlert { .. }
             | Command::ClearApplication { .. }
             | Command::RecordOutage { .. }
+            | Command::SetPathFaults { .. }
+            | Command::StartDrain { .. }
             | Command::RecordClusterEvent { .. }
             | Command::AdvanceInitialImport { .. }
             | Command::ImportInstance { .. }

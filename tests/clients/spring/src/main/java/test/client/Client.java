@@ -60,9 +60,11 @@ public class Client {
         properties.put("eureka.instance.ip-address", Optional.ofNullable(System.getenv("IP_ADDRESS")).orElse("127.0.0.1"));
         properties.put("eureka.instance.virtual-host-name", vip);
         properties.put("eureka.instance.secure-virtual-host-name", vip + "-secure");
-        properties.put("eureka.instance.lease-renewal-interval-in-seconds", secs("RENEWAL_SECS", 1));
-        properties.put("eureka.instance.lease-expiration-duration-in-seconds", secs("LEASE_SECS", 4));
-        properties.put("eureka.client.registry-fetch-interval-seconds", secs("FETCH_SECS", 1));
+        if (!Boolean.getBoolean("test.default-intervals")) {
+            properties.put("eureka.instance.lease-renewal-interval-in-seconds", secs("RENEWAL_SECS", 1));
+            properties.put("eureka.instance.lease-expiration-duration-in-seconds", secs("LEASE_SECS", 4));
+            properties.put("eureka.client.registry-fetch-interval-seconds", secs("FETCH_SECS", 1));
+        }
         properties.put("eureka.client.service-url.defaultZone", urls);
         Map<String, String> pairs = new ObjectMapper().readValue(metadata, new TypeReference<>() { });
         pairs.forEach((key, value) -> properties.put("eureka.instance.metadata-map[" + key + "]", value));

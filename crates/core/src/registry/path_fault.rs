@@ -1,0 +1,102 @@
+//! Faults that keep clients from renewing, and the rule for which leases they hold.
+//!
+//! The leader observes the faults and replicates them, so that its successor and every other node apply the same
+//! rule. The lessor measures the length of a hold on its own clock.
+
+use std::fmt;
+use std::ops::Range;
+
+use super::{CommandOutcome, Heartbeat, IssuerId, LeaseTerms, Registry};
+
+/// The leader drops the oldest ended faults beyond this number.
+pub const MAX_PATH_FAULTS: usize = 64;
+/// After a timeout, Netflix's client doubles its delay up to this many intervals.
+pub const MAX_BACKOFF_INTERVALS: u32 = 10;
+/// A node that resumes commits the heartbeats that queued in its sockets. Their clients may have timed out.
+const QUEUED_HEARTBEAT_MS: i64 = 3000;
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PathFaultCause {
+    /// The node neither responds to the leader nor refuses connections.
+    NodeUnreachable(u64),
+    /// The node rejects connections or renewals.
+    NodeOverloaded(u64),
+    /// Clients cannot refresh their tokens at this URL.
+    IssuerUnreachable(Box<str>),
+}
+
+impl PathFaultCause {
+    fn affects(&self, heartbeat: Option<Heartbeat>) -> bool {
+        // A lease from an older format, or from the initial registry, may use any node.
+        let Some(heartbeat) = heartbeat.filter(|heartbeat| heartbeat.node_id != 0) else {
+            return matches!(self, Self::NodeOverloaded(_));
+        };
+        match self {
+            Self::NodeUnreachable(node_id) | Self::NodeOverloaded(node_id) => heartbeat.node_id == *node_id,
+            Self::IssuerUnreachable(url) => heartbeat.issuer == Some(IssuerId::of(url)),
+        }
+    }
+}
+
+impl fmt::Display for PathFaultCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NodeUnreachable(node_id) => write!(f, "outage of node {node_id}"),
+            Self::NodeOverloaded(node_id) => write!(f, "overload of node {node_id}"),
+            Self::IssuerUnreachable(url) => write!(f, "outage of issuer {url}"),
+        }
+    }
+}
+
+/// All times are log time in epoch milliseconds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PathFault {
+    pub cause: PathFaultCause,
+    /// The last uninterrupted period in which the path was known to work. Empty if there is none.
+    pub worked_ms: Range<i64>,
+    pub since_ms: i64,
+    pub ended_ms: Option<i64>,
+    /// How long a lease may be held past its expiry; 0 if holds are disabled.
+    pub max_hold_ms: u64,
+}
+
+impl PathFault {
+    /// Whether this fault may be the reason why a lease has not been renewed. `renewed_ms` stands in for a heartbeat
+    /// that an older format did not record.
+    pub fn covers(&self, heartbeat: Option<Heartbeat>, renewed_ms: i64, terms: LeaseTerms) -> bool {
+        let heartbeat_ms = heartbeat.map_or(renewed_ms, |heartbeat| heartbeat.at_ms);
+        let overdue_ms =
+            heartbeat_ms.max(self.worked_ms.start).saturating_add_unsigned(terms.overdue_after_ms());
+        let was_overdue_before = overdue_ms <= self.worked_ms.end;
+        let has_returned =
+            self.ended_ms.is_some_and(|ended_ms| heartbeat_ms > ended_ms + QUEUED_HEARTBEAT_MS);
+        self.max_hold_ms > 0 && !was_overdue_before && !has_returned && self.cause.affects(heartbeat)
+    }
+
+    /// `None` while the fault lasts.
+    pub fn duration_ms(&self) -> Option<u64> {
+        Some(u64::try_from(self.ended_ms? - self.since_ms).unwrap_or(0))
+    }
+
+    /// How long after its end the fault still holds a lease: one lease, plus the client's backoff. That backoff
+    /// doubles with each failure, so it grows with the length of the fault.
+    pub fn grace_ms(&self, terms: LeaseTerms) -> u64 {
+        let max_backoff_ms = terms.interval_ms.saturating_mul(MAX_BACKOFF_INTERVALS.into());
+        let backoff_ms =
+            self.duration_ms().map_or(max_backoff_ms, |duration_ms| duration_ms.min(max_backoff_ms));
+        terms.effective_ms().saturating_add(backoff_ms)
+    }
+}
+
+impl Registry {
+    /// The current and the recently ended faults, oldest first.
+    pub fn path_faults(&self) -> &[PathFault] {
+        &self.path_faults
+    }
+
+    pub fn set_path_faults(&mut self, faults: Vec<PathFault>) -> CommandOutcome {
+        self.path_faults = faults;
+        self.path_faults.truncate(MAX_PATH_FAULTS);
+        CommandOutcome::Done
+    }
+}

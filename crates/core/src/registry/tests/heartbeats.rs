@@ -1,0 +1,134 @@
+//! Which commands renew a lease, which of them count as heartbeats, and which leases a fault covers.
+
+use crate::cluster::StorageFormat;
+use crate::command::Command;
+use crate::encoding::{decode_header, decode_registration, encode_header, encode_registration};
+use crate::registry::arbitrary::{key_of, plain_instance};
+use crate::registry::*;
+
+fn key() -> InstanceKey {
+    key_of("ORDERS", "o-1")
+}
+
+fn register(last_dirty_ms: Option<i64>) -> Command {
+    let instance = EncodedInstance::from(&plain_instance(&key()));
+    Command::Register { key: key(), instance, last_dirty_ms, origin: Origin::Client }
+}
+
+fn renew(origin: Origin) -> Command {
+    Command::Renew { key: key(), last_dirty_ms: None, overridden: None, reported: None, origin }
+}
+
+fn set_status(status: Status, until_removed: bool) -> Command {
+    Command::SetStatus { key: key(), status, last_dirty_ms: None, until_removed, origin: Origin::Client }
+}
+
+fn remove_status() -> Command {
+    Command::RemoveStatus { key: key(), status: None, last_dirty_ms: None, origin: Origin::Client }
+}
+
+/// Registers at time 1 through node 1, and applies each further command one millisecond and one node later.
+fn apply(format: StorageFormat, commands: &[Command]) -> Registry {
+    let mut registry = Registry::default();
+    registry.raise_format(format);
+    for (step, command) in (1..).zip([register(Some(1))].iter().chain(commands)) {
+        registry.advance_time(step, &mut Vec::new());
+        registry
+            .set_client_path(ClientPath { node_id: step as u64, issuer: Some(IssuerId::of("https://sso")) });
+        assert_eq!(
+            command.clone().apply(&mut registry, &mut Vec::new()),
+            CommandOutcome::Done,
+            "{command:?}"
+        );
+    }
+    registry
+}
+
+#[test]
+fn only_the_instance_sends_heartbeats_and_operators_do_not_renew() {
+    use HeartbeatKind::{Registration, Renewal, Repetition};
+    let timed = Command::SetTimedOverride { key: key(), status: Status::OutOfService, duration_ms: 1 };
+    let metadata = Command::PutMetadata { key: key(), pairs: Metadata::default() };
+    for (commands, renewed_ms, heartbeat_ms, kind) in [
+        (vec![renew(Origin::Client)], 2, 2, Renewal),
+        (vec![renew(Origin::Replication)], 2, 2, Renewal),
+        (vec![register(Some(1))], 2, 2, Repetition),
+        (vec![register(None)], 2, 2, Repetition),
+        (vec![renew(Origin::Client), register(Some(2))], 3, 3, Registration),
+        (vec![set_status(Status::Up, false)], 2, 2, Repetition),
+        (vec![renew(Origin::Client), set_status(Status::Up, false)], 3, 2, Renewal),
+        (vec![set_status(Status::OutOfService, false), remove_status()], 3, 1, Registration),
+        (vec![metadata], 2, 1, Registration),
+        (vec![set_status(Status::OutOfService, true), remove_status()], 1, 1, Registration),
+        (vec![timed, Command::ExpireOverride { key: key() }], 1, 1, Registration),
+        (vec![Command::StartDrain { key: key() }, Command::FinishDrain { key: key() }], 1, 1, Registration),
+    ] {
+        let lease = apply(StorageFormat::HEARTBEATS, &commands).get(&key()).unwrap().lease;
+        let heartbeat = lease.heartbeat.unwrap();
+        assert_eq!(
+            (lease.renewed_ms, heartbeat.at_ms, heartbeat.kind),
+            (renewed_ms, heartbeat_ms, kind),
+            "{commands:?}"
+        );
+        assert_eq!(heartbeat.node_id, heartbeat_ms as u64);
+
+        let older = apply(StorageFormat::CLUSTER_EVENTS, &commands).get(&key()).unwrap().lease;
+        assert_eq!((older.renewed_ms, older.heartbeat), (commands.len() as i64 + 1, None));
+    }
+}
+
+fn fault(cause: PathFaultCause) -> PathFault {
+    PathFault {
+        cause,
+        worked_ms: 0..100_000,
+        since_ms: 101_000,
+        ended_ms: Some(200_000),
+        max_hold_ms: 600_000,
+    }
+}
+
+#[test]
+fn heartbeats_and_faults_are_stored_and_hashed() {
+    use PathFaultCause::*;
+    let faults = [NodeUnreachable(1), NodeOverloaded(2), IssuerUnreachable("https://sso".into())].map(fault);
+    let registry = apply(StorageFormat::HEARTBEATS, &[Command::SetPathFaults { faults: faults.to_vec() }]);
+    assert_eq!(decode_header(&encode_header(&registry)).unwrap().path_faults, faults);
+    let registration = registry.get(&key()).unwrap();
+    assert_eq!(decode_registration(encode_registration(&key(), registration)).unwrap().1, **registration);
+
+    assert!(registry.snapshot().verify_hash().is_ok());
+    let mut snapshot = registry.snapshot();
+    snapshot.path_faults[2].ended_ms = None;
+    assert!(snapshot.verify_hash().is_err());
+    let mut snapshot = registry.snapshot();
+    std::sync::Arc::make_mut(&mut snapshot.registrations[0].1).lease.heartbeat.as_mut().unwrap().issuer =
+        None;
+    assert!(snapshot.verify_hash().is_err());
+}
+
+#[test]
+fn fault_covers_the_leases_on_its_path_that_were_not_overdue() {
+    let terms = LeaseTerms::from_secs(30, 90);
+    let covers = |fault: &PathFault, node_id, at_ms| {
+        fault.covers(
+            Some(Heartbeat { at_ms, node_id, issuer: None, kind: HeartbeatKind::Renewal }),
+            99_000,
+            terms,
+        )
+    };
+    let frozen = fault(PathFaultCause::NodeUnreachable(2));
+    assert!(covers(&frozen, 2, 40_001) && covers(&frozen, 2, 201_000));
+    assert!(!covers(&frozen, 1, 90_000), "another node");
+    assert!(!covers(&frozen, 2, 40_000), "already overdue");
+    assert!(!covers(&frozen, 2, 204_000), "renewed after the fault");
+    assert!(
+        covers(&PathFault { worked_ms: 50_000..100_000, ..frozen.clone() }, 2, 0),
+        "could not renew earlier"
+    );
+    assert!(!covers(&fault(PathFaultCause::IssuerUnreachable("https://sso".into())), 2, 90_000), "no token");
+    assert!(!frozen.covers(None, 99_000, terms));
+    assert!(fault(PathFaultCause::NodeOverloaded(2)).covers(None, 99_000, terms));
+
+    assert_eq!(frozen.grace_ms(terms), 90_000 + 99_000);
+    assert_eq!(PathFault { ended_ms: Some(900_000), ..frozen }.grace_ms(terms), 90_000 + 300_000);
+}

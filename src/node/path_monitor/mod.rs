@@ -1,0 +1,227 @@
+//! Watches the nodes and token issuers that clients need in order to renew.
+//!
+//! The leader passes their faults to its lessor immediately, and then replicates them. A follower observes only
+//! the leader, so that it knows until when that node worked if it has to replace it.
+
+mod tracker;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{PathFault, PathFaultCause};
+use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
+use rs_registry_support::runtime::{WallClock, lock, millis};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tracker::{Dependency, FaultTracker, Observation};
+
+use super::background::BackgroundTasks;
+use crate::auth::IssuerProbe;
+use crate::raft::propose::Submission;
+use crate::raft::{NodeId, RaftStatus, Role};
+
+const TICK: Duration = Duration::from_millis(200);
+/// A longer gap between ticks, in either clock, or a longer write interrupts the working periods.
+const MAX_GAP: Duration = Duration::from_secs(1);
+/// After a pause of this process for this long, clients of any node may have timed out.
+const LONG_PAUSE: Duration = Duration::from_secs(5);
+/// How long such a pause counts as a fault afterward. An election may have to finish first.
+const PAUSE_AFTERMATH: Duration = Duration::from_secs(2);
+const MIN_VERIFY_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) struct PathMonitor {
+    node: BackgroundTasks,
+    issuers: Option<Arc<dyn IssuerProbe>>,
+    wall_clock: WallClock,
+    /// When each node last refused a connection.
+    refused_at: Mutex<BTreeMap<NodeId, Instant>>,
+    /// When the last completed poll of the peers began.
+    polled_at: Mutex<Instant>,
+    /// The faults to replicate; `None` if the log has them.
+    unreplicated: watch::Sender<Option<Vec<PathFault>>>,
+}
+
+impl PathMonitor {
+    pub(super) fn new(
+        node: BackgroundTasks,
+        issuers: Option<Arc<dyn IssuerProbe>>,
+        wall_clock: WallClock,
+    ) -> Self {
+        let polled_at = Mutex::new(Instant::now());
+        Self {
+            node,
+            issuers,
+            wall_clock,
+            refused_at: Mutex::default(),
+            polled_at,
+            unreplicated: watch::Sender::new(None),
+        }
+    }
+
+    /// Runs until dropped.
+    pub(super) async fn run(self) {
+        let lead = || async {
+            tokio::join!(self.probe_unresponsive_nodes(), self.verify_suspect_paths(), self.replicate());
+        };
+        tokio::join!(self.track_faults(), self.node.consensus.while_leading(lead));
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.node.state_machine.log_clock().estimate_ms(self.wall_clock.epoch_ms())
+    }
+
+    async fn track_faults(&self) {
+        let BackgroundTasks { config, consensus, state_machine, proposer, lessor, .. } = &self.node;
+        let mut tracker = FaultTracker::new(config.path_hold_limits());
+        // The term in which this node leads, and since when.
+        let mut leadership: Option<(u64, Instant)> = None;
+        let mut pause = None;
+        let mut last_tick = Instant::now();
+        let mut last_tick_ms = self.now_ms();
+        loop {
+            sleep(TICK).await;
+            let now = Instant::now();
+            let now_ms = self.now_ms();
+            let gap = now - last_tick;
+            let is_continuous = gap < MAX_GAP && now_ms.abs_diff(last_tick_ms) < millis(MAX_GAP);
+            let accepts_renewals = consensus.knows_leader() && proposer.stalled_for() < MAX_GAP;
+            if gap > LONG_PAUSE {
+                pause = Some(last_tick..now + PAUSE_AFTERMATH);
+            }
+            pause.take_if(|pause| !pause.contains(&now));
+            last_tick = now;
+            last_tick_ms = now_ms;
+
+            let status = consensus.status();
+            let recorded = state_machine.with_registry(|registry| registry.path_faults().to_vec());
+            let is_leader = status.role == Role::Leader && consensus.caught_up();
+            if !is_leader || leadership.is_none_or(|(term, _)| term != status.term) {
+                tracker.inherit(&recorded);
+                leadership = is_leader.then_some((status.term, now));
+            }
+            let paused_at = pause.as_ref().map(|pause| pause.start);
+            let observations = self.observe(&status, leadership.map(|(_, since)| since), paused_at);
+            if is_continuous && accepts_renewals {
+                tracker.record_periods(&observations, now_ms);
+            } else {
+                tracker.interrupt();
+            }
+            if is_leader {
+                tracker.reconcile(&observations, now_ms);
+                let faults = tracker.faults();
+                lessor.set_path_faults(&faults);
+                self.unreplicated.send_replace((faults != recorded).then_some(faults));
+            }
+        }
+    }
+
+    fn observe(
+        &self,
+        status: &RaftStatus,
+        leads_since: Option<Instant>,
+        paused_at: Option<Instant>,
+    ) -> BTreeMap<Dependency, Observation> {
+        let mut observations = BTreeMap::new();
+        for id in status.nodes.keys().copied() {
+            let observation = match (leads_since, paused_at) {
+                (_, Some(at)) => {
+                    Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age: at.elapsed() }
+                }
+                (Some(since), None) => self.observe_member(id, status, since),
+                (None, None) if status.leader_id == Some(id) => {
+                    Observation::Working { age: status.last_contact }
+                }
+                (None, None) => Observation::Unknown,
+            };
+            observations.insert(Dependency::Node(id), observation);
+        }
+        for issuer in self.issuers.iter().flat_map(|issuers| issuers.statuses()) {
+            let observation = match issuer.checked_at {
+                Some(at) if issuer.is_failing => {
+                    let cause = PathFaultCause::IssuerUnreachable(issuer.url.clone());
+                    Observation::Broken { cause, age: at.elapsed() }
+                }
+                Some(at) => Observation::Working { age: at.elapsed() },
+                None => Observation::Unknown,
+            };
+            observations.insert(Dependency::Issuer(issuer.url), observation);
+        }
+        observations
+    }
+
+    fn observe_member(&self, id: NodeId, status: &RaftStatus, leads_since: Instant) -> Observation {
+        let overloaded =
+            Observation::Broken { cause: PathFaultCause::NodeOverloaded(id), age: Duration::ZERO };
+        if id == status.node_id {
+            let warnings = &self.node.state_machine.metrics().warnings;
+            let is_overloaded = warnings.contains(WarningKind::Overload, RENEWALS_AT_RISK);
+            return if is_overloaded { overloaded } else { Observation::Working { age: Duration::ZERO } };
+        }
+        // The clients of a node that refuses connections fail over immediately, so that counts as a response.
+        let refusal_age = lock(&self.refused_at).get(&id).map(Instant::elapsed);
+        let ack_age = status.last_ack.get(&id).copied().flatten();
+        let age = [ack_age, refusal_age].into_iter().flatten().min().unwrap_or(Duration::MAX);
+        if age < status.unresponsive_after {
+            if self.node.peers.warns(id, WarningKind::Overload, RENEWALS_AT_RISK) {
+                return overloaded;
+            }
+            return Observation::Working { age: age.max(lock(&self.polled_at).elapsed()) };
+        }
+        // A new leader needs time to collect its first responses.
+        if leads_since.elapsed() < status.unresponsive_after {
+            return Observation::Unknown;
+        }
+        Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age: status.unresponsive_after }
+    }
+
+    async fn probe_unresponsive_nodes(&self) {
+        loop {
+            let status = self.node.consensus.status();
+            let interval = status.unresponsive_after / 4;
+            let is_late =
+                |id: &&NodeId| status.last_ack.get(*id).copied().flatten().is_none_or(|age| age > interval);
+            let probes = status.nodes.keys().filter(is_late).map(|id| async move {
+                if self.node.peers.refuses_connections(*id, interval).await {
+                    lock(&self.refused_at).insert(*id, Instant::now());
+                }
+            });
+            tokio::join!(join_all(probes), sleep(interval));
+        }
+    }
+
+    /// Checks the paths of overdue leases before they expire. The regular polls are too rare for short leases.
+    async fn verify_suspect_paths(&self) {
+        loop {
+            sleep(MIN_VERIFY_INTERVAL).await;
+            let suspects = self.node.lessor.take_suspect_paths();
+            if suspects.issuers
+                && let Some(issuers) = &self.issuers
+            {
+                issuers.request_check();
+            }
+            if suspects.nodes {
+                let started_at = Instant::now();
+                self.node.peers.poll_all().await;
+                *lock(&self.polled_at) = started_at;
+            }
+        }
+    }
+
+    async fn replicate(&self) {
+        let mut unreplicated = self.unreplicated.subscribe();
+        while unreplicated.changed().await.is_ok() {
+            let Some(faults) = unreplicated.borrow_and_update().clone() else { continue };
+            if self.node.state_machine.format() < StorageFormat::HEARTBEATS {
+                continue;
+            }
+            let command = Command::SetPathFaults { faults };
+            if let Err(error) = self.node.proposer.propose(Submission::Leader(&[command])).await {
+                tracing::debug!(%error, "path faults were not replicated");
+            }
+        }
+    }
+}

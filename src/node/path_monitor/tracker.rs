@@ -1,0 +1,221 @@
+//! Turns observations of nodes and issuers into the list of path faults.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use rs_registry_core::registry::{MAX_PATH_FAULTS, PathFault, PathFaultCause};
+use rs_registry_support::runtime::millis;
+use tokio::time::Instant;
+
+use crate::config::PathHoldLimits;
+
+/// How long an ended fault is retained. Exceeds the grace period of a default client, which is 6.5 minutes.
+const RETENTION: Duration = Duration::from_secs(30 * 60);
+
+/// A node or an issuer that clients depend on.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Dependency {
+    Node(u64),
+    Issuer(Box<str>),
+}
+
+impl Dependency {
+    fn of(cause: &PathFaultCause) -> Self {
+        match cause {
+            PathFaultCause::NodeUnreachable(id) | PathFaultCause::NodeOverloaded(id) => Self::Node(*id),
+            PathFaultCause::IssuerUnreachable(url) => Self::Issuer(url.clone()),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Observation {
+    /// No fault is known. The last proof of that has this age.
+    Working {
+        age: Duration,
+    },
+    /// The fault began at least `age` ago.
+    Broken {
+        cause: PathFaultCause,
+        age: Duration,
+    },
+    Unknown,
+}
+
+#[derive(Debug)]
+struct WorkingPeriod {
+    range_ms: Range<i64>,
+    is_interrupted: bool,
+}
+
+#[derive(Debug)]
+struct TrackedFault {
+    fault: PathFault,
+    /// When the fault was last observed, or inherited.
+    observed_at: Instant,
+}
+
+#[derive(Debug)]
+pub(super) struct FaultTracker {
+    limits: PathHoldLimits,
+    periods: BTreeMap<Dependency, WorkingPeriod>,
+    faults: Vec<TrackedFault>,
+}
+
+impl FaultTracker {
+    pub(super) fn new(limits: PathHoldLimits) -> Self {
+        Self { limits, periods: BTreeMap::new(), faults: Vec::new() }
+    }
+
+    pub(super) fn faults(&self) -> Vec<PathFault> {
+        self.faults.iter().map(|tracked| tracked.fault.clone()).collect()
+    }
+
+    /// Replaces the list with that of another leader.
+    pub(super) fn inherit(&mut self, faults: &[PathFault]) {
+        let track = |fault: &PathFault| TrackedFault { fault: fault.clone(), observed_at: Instant::now() };
+        self.faults = faults.iter().map(track).collect();
+    }
+
+    /// Ends all working periods, because clients may have been unable to renew.
+    pub(super) fn interrupt(&mut self) {
+        self.periods.values_mut().for_each(|period| period.is_interrupted = true);
+    }
+
+    /// Extends the period of each dependency that works, and interrupts the others.
+    pub(super) fn record_periods(&mut self, observations: &BTreeMap<Dependency, Observation>, now_ms: i64) {
+        self.periods.retain(|dependency, _| observations.contains_key(dependency));
+        for (dependency, observation) in observations {
+            let has_fault = self.faults.iter().any(|tracked| is_open_fault_of(&tracked.fault, dependency));
+            let new_period = || WorkingPeriod { range_ms: now_ms..now_ms, is_interrupted: false };
+            let period = self.periods.entry(dependency.clone()).or_insert_with(new_period);
+            match observation {
+                Observation::Working { age } if !has_fault => {
+                    if period.is_interrupted {
+                        *period = new_period();
+                    }
+                    period.range_ms.end =
+                        period.range_ms.end.max(now_ms.saturating_sub_unsigned(millis(*age)));
+                }
+                _ => period.is_interrupted = true,
+            }
+        }
+    }
+
+    /// Opens and ends faults until they match the leader's observations.
+    pub(super) fn reconcile(&mut self, observations: &BTreeMap<Dependency, Observation>, now_ms: i64) {
+        for TrackedFault { fault, observed_at } in &mut self.faults {
+            if fault.ended_ms.is_some() {
+                continue;
+            }
+            let has_ended = match observations.get(&Dependency::of(&fault.cause)) {
+                Some(Observation::Working { .. }) => true,
+                Some(Observation::Broken { .. } | Observation::Unknown) => false,
+                // Removing a frozen member does not release the clients that are waiting for it.
+                None if matches!(fault.cause, PathFaultCause::NodeUnreachable(_))
+                    && observed_at.elapsed() < RETENTION =>
+                {
+                    continue;
+                }
+                None => true,
+            };
+            *observed_at = Instant::now();
+            if has_ended {
+                tracing::info!(cause = %fault.cause, "renewal path recovered");
+                fault.ended_ms = Some(now_ms);
+            }
+        }
+        for (dependency, observation) in observations {
+            if let Observation::Broken { cause, age } = observation {
+                self.open(dependency, cause, now_ms.saturating_sub_unsigned(millis(*age)));
+            }
+        }
+        self.prune();
+        // The limits of the current leader apply.
+        for TrackedFault { fault, .. } in &mut self.faults {
+            fault.max_hold_ms = millis(match Dependency::of(&fault.cause) {
+                Dependency::Node(_) => self.limits.node,
+                Dependency::Issuer(_) => self.limits.issuer,
+            });
+        }
+    }
+
+    fn open(&mut self, dependency: &Dependency, cause: &PathFaultCause, since_ms: i64) {
+        if let Some(open) =
+            self.faults.iter_mut().find(|tracked| is_open_fault_of(&tracked.fault, dependency))
+        {
+            open.fault.cause = cause.clone();
+            return;
+        }
+        tracing::info!(%cause, "renewal path is broken");
+        let worked_ms = self.periods.get(dependency).map_or(0..0, |period| period.range_ms.clone());
+        let fault = PathFault { cause: cause.clone(), worked_ms, since_ms, ended_ms: None, max_hold_ms: 0 };
+        self.faults.push(TrackedFault { fault, observed_at: Instant::now() });
+    }
+
+    fn prune(&mut self) {
+        self.faults
+            .retain(|tracked| tracked.observed_at.elapsed() <= RETENTION || tracked.fault.ended_ms.is_none());
+        while self.faults.len() > MAX_PATH_FAULTS {
+            let oldest_ended = self.faults.iter().position(|tracked| tracked.fault.ended_ms.is_some());
+            self.faults.remove(oldest_ended.unwrap_or(MAX_PATH_FAULTS));
+        }
+    }
+}
+
+fn is_open_fault_of(fault: &PathFault, dependency: &Dependency) -> bool {
+    fault.ended_ms.is_none() && Dependency::of(&fault.cause) == *dependency
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WORKING: Observation = Observation::Working { age: Duration::ZERO };
+    const FROZEN: Observation =
+        Observation::Broken { cause: PathFaultCause::NodeUnreachable(2), age: Duration::ZERO };
+
+    fn tracker() -> FaultTracker {
+        FaultTracker::new(PathHoldLimits { node: Duration::from_secs(600), issuer: Duration::ZERO })
+    }
+
+    fn observe(tracker: &mut FaultTracker, observation: Observation, now_ms: i64) {
+        let observations = BTreeMap::from([(Dependency::Node(2), observation)]);
+        tracker.record_periods(&observations, now_ms);
+        tracker.reconcile(&observations, now_ms);
+    }
+
+    #[test]
+    fn fault_records_the_last_uninterrupted_working_period() {
+        let mut tracker = tracker();
+        observe(&mut tracker, WORKING, 0);
+        tracker.interrupt();
+        let observations =
+            [WORKING, WORKING, Observation::Unknown, FROZEN, Observation::Unknown, FROZEN, WORKING];
+        for (now_ms, observation) in (1..).zip(observations) {
+            observe(&mut tracker, observation, now_ms);
+        }
+        let cause = PathFaultCause::NodeUnreachable(2);
+        let expected =
+            PathFault { cause, worked_ms: 1..2, since_ms: 4, ended_ms: Some(7), max_hold_ms: 600_000 };
+        assert_eq!(tracker.faults(), [expected]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn faults_are_bounded_and_outlast_the_removal_of_a_frozen_node() {
+        let mut tracker = tracker();
+        for now_ms in 0..100 {
+            observe(&mut tracker, WORKING, now_ms);
+            observe(&mut tracker, FROZEN, now_ms);
+        }
+        tracker.reconcile(&BTreeMap::new(), 100);
+        assert_eq!(tracker.faults().len(), MAX_PATH_FAULTS);
+        assert_eq!(tracker.faults().last().unwrap().ended_ms, None);
+        for remaining in [1, 0] {
+            tokio::time::advance(RETENTION + Duration::from_secs(1)).await;
+            tracker.reconcile(&BTreeMap::new(), 100);
+            assert_eq!(tracker.faults().len(), remaining);
+        }
+    }
+}

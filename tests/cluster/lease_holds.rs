@@ -1,0 +1,140 @@
+//! A lease is held while the path that it last used is broken, and expires on time otherwise.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use axum::routing::get;
+use rs_registry_testkit::test_issuer::TestIssuer;
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
+use rs_registry_testkit::{
+    Cluster, Document, MetricSamples, Request, client_runtime, free_addr, run_ok, until,
+};
+use serde_json::json;
+
+use super::drain::{self, PollingReader};
+
+const LEASE_SECS: u32 = 6;
+
+fn register(id: &str, addr: SocketAddr) -> Document {
+    let document = Document::new("ORDERS", id).lease_secs(LEASE_SECS);
+    document.register().expect_eventually(addr, 204);
+    document
+}
+
+/// Returns once every earlier lease that is not held has expired.
+fn outlive_leases(addr: SocketAddr) {
+    let dead = Document::new("MAIL", "dead").lease_secs(LEASE_SECS + 1);
+    dead.register().expect_eventually(addr, 204);
+    dead.read().expect_eventually(addr, 404);
+}
+
+#[test]
+fn frozen_follower_holds_only_its_own_leases_and_explains_them() {
+    let mut cluster = Cluster::start(3);
+    let frozen = cluster.follower();
+    let healthy = cluster.addrs()[(frozen + 1) % 3];
+    let stuck = register("stuck", cluster.addrs()[frozen]);
+    cluster.nodes[frozen].pause();
+    outlive_leases(healthy);
+
+    let reason = format!("outage of node {}", cluster.nodes[frozen].spec.id);
+    let holds = Request::get("/api/holds").expect(healthy).value();
+    let hold = &holds["holds"][0]["hold"];
+    assert_eq!((&holds["total"], &hold["reason"]), (&json!(1), &json!(reason)), "{holds}");
+    let remaining_ms = hold["until_ms"].as_i64().unwrap() - holds["now_ms"].as_i64().unwrap();
+    assert!((500_000..=610_000).contains(&remaining_ms), "{holds}");
+    let detail = Request::get("/api/instances/ORDERS/stuck").expect(healthy).value();
+    assert_eq!(detail["lease"]["hold"]["cause"], "node_unreachable", "{detail}");
+    assert_eq!(
+        MetricSamples::scrape(healthy).value("rs_registry_leases_held{cause=\"node_unreachable\"}"),
+        1.0
+    );
+    let table = run_ok(&["get", "holds", "--urls", &format!("http://{healthy}")]);
+    assert!(table.contains("stuck") && table.contains(&reason), "{table}");
+
+    assert_eq!(stuck.renew().expect(healthy).status, 200);
+    assert_eq!(Request::get("/api/holds").expect(healthy).value()["total"], 0);
+}
+
+#[test]
+fn next_leader_holds_the_leases_of_a_frozen_leader_up_to_the_limit() {
+    let mut cluster = Cluster::start_with(3, &["--self-preservation-longest-hold-ms", "12000"]);
+    let frozen = cluster.leader();
+    let healthy = cluster.addrs()[(frozen + 1) % 3];
+    let started_at = Instant::now();
+    let stuck = register("stuck", cluster.addrs()[frozen]);
+    stuck.read().expect_eventually(healthy, 200);
+    cluster.nodes[frozen].pause();
+    stuck.read().expect_eventually(healthy, 404);
+    assert!(started_at.elapsed() >= Duration::from_secs(18), "expired after {:?}", started_at.elapsed());
+}
+
+#[test]
+fn closed_port_and_disabled_holds_hold_nothing() {
+    for lease_holds in [true, false] {
+        let mut cluster = Cluster::start_with(3, &["--lease-holds", &lease_holds.to_string()]);
+        let failed = cluster.follower();
+        let healthy = cluster.addrs()[(failed + 1) % 3];
+        let dead = register("dead", cluster.addrs()[failed]);
+        dead.read().expect_eventually(healthy, 200);
+        if lease_holds {
+            cluster.nodes[failed].kill();
+        } else {
+            cluster.nodes[failed].pause();
+        }
+        dead.read().expect_eventually(healthy, 404);
+    }
+}
+
+#[test]
+fn issuer_outage_holds_only_the_leases_with_its_tokens() {
+    let issuer_addr = free_addr();
+    let issuer = TestIssuer::new(&format!("http://{issuer_addr}"));
+    let discovery = json!({"issuer": issuer.url, "jwks_uri": format!("{}/keys", issuer.url)});
+    let routes = Router::new()
+        .route("/.well-known/openid-configuration", get(discovery.to_string()))
+        .route("/keys", get(issuer.jwks().to_string()));
+    let provider = client_runtime();
+    let listener = provider.block_on(tokio::net::TcpListener::bind(issuer_addr)).unwrap();
+    provider.spawn(axum::serve(listener, routes).into_future());
+
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("auth.toml");
+    write_auth_file(&file, PASSWORD);
+    fs::write(&file, fs::read_to_string(&file).unwrap() + &issuer.auth_entry_with("")).unwrap();
+    let cluster = Cluster::start_prepared(1, |specs| enable_auth(&mut specs[0], &file));
+    let addr = cluster.addrs()[0];
+    let admin = basic("admin", PASSWORD);
+
+    let with_token = Document::new("ORDERS", "with-token").lease_secs(LEASE_SECS);
+    with_token.register().with(&bearer(&issuer.token(json!({})))).expect_eventually(addr, 204);
+    drop(provider);
+    let dead = Document::new("ORDERS", "dead").lease_secs(LEASE_SECS + 1);
+    dead.register().with(&admin).expect_eventually(addr, 204);
+    dead.read().with(&admin).expect_eventually(addr, 404);
+
+    let holds = Request::get("/api/holds").with(&admin).expect(addr).value();
+    assert_eq!(holds["holds"][0]["hold"]["cause"], "issuer_unreachable", "{holds}");
+    let expired_token = bearer(&issuer.token(json!({"iat": 1, "exp": 2})));
+    assert_eq!(with_token.renew().with(&expired_token).expect(addr).status, 401);
+}
+
+#[test]
+fn drain_is_not_confirmed_while_a_caller_may_hang_on_a_frozen_node() {
+    let mut cluster = Cluster::start(3);
+    let frozen = cluster.follower();
+    let healthy = cluster.addrs()[(frozen + 1) % 3];
+    let old = drain::register(healthy);
+    let _reader = PollingReader::start(&[cluster.addrs()[frozen]], Duration::from_secs(1));
+    until("the reader's interval is known", || {
+        let body = Request::get("/api/readers").expect(healthy).value();
+        if body["readers"][0]["interval_ms"].is_u64() { Ok(()) } else { Err(body.to_string()) }
+    });
+    cluster.nodes[frozen].pause();
+    // A reader with short timeouts would have failed over after 6 s.
+    let response = drain::drain(&old, "&settle=0s&timeout=12s").expect(healthy);
+    cluster.nodes[frozen].resume();
+    assert_eq!(response.value()["state"], "timed_out", "{}", response.text());
+}

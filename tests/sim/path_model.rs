@@ -1,0 +1,288 @@
+//! Clients with default timeouts, and a model of the leases that a broken path must and must not hold.
+//!
+//! The model knows which clients are alive and which faults are injected. The clients are in a lane, so that
+//! self-preservation never holds them.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Method, Request, header};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use rs_registry_core::registry::{AppName, InstanceId, InstanceKey};
+use rs_registry_support::runtime::lock;
+use serde_json::json;
+use tokio::runtime::Runtime;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use super::client::{ClientContext, ClientRequest};
+use super::fault_kinds::{FaultKind, TargetNodes};
+use super::faults::FaultInjector;
+use super::fleet::LAPTOP_LANE;
+use super::host::{HasToken, SimHost};
+use super::invariants::InvariantChecker;
+use super::network::NodeId;
+
+const CLIENTS: usize = 12;
+const APP: &str = "STICKY";
+const LEASE_MS: u64 = 6000;
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(LEASE_MS / 3);
+/// Spring's default.
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(180);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// Maximum delay between a lease's expiry and its removal.
+const EXPIRY_LAG_MS: u64 = 1000;
+/// A path that breaks this long after the last heartbeat was seen to work while the lease was overdue.
+const VERIFIED_AFTER_MS: u64 = 5500;
+/// How long after its end a fault may still explain a missing heartbeat: the leader polls its peers every 5 s, and
+/// does not trust the heartbeats of the next 3 s.
+pub const FAULT_AFTERMATH_MS: u64 = 9000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Dependency {
+    Node(NodeId),
+    Issuer,
+}
+
+/// A client's last acknowledged heartbeat.
+struct PathLease {
+    path: Vec<Dependency>,
+    sent_ms: u64,
+    acknowledged_ms: u64,
+    /// The log index that the client's node had applied by then, at most.
+    index: Option<u64>,
+    is_alive: bool,
+    /// The client has tried another node since, which the cluster cannot know.
+    has_failed_over: bool,
+    may_be_held: bool,
+}
+
+#[derive(Default)]
+struct PathState {
+    leases: BTreeMap<String, PathLease>,
+    /// The overloaded nodes and the issuer, while they turn clients away.
+    rejecting: Vec<Dependency>,
+    /// When each dependency was last broken.
+    broken_ms: BTreeMap<Dependency, u64>,
+    /// When the leader's lease clock may last have paused or restarted.
+    disturbed_ms: u64,
+}
+
+#[derive(Clone)]
+pub struct PathModel {
+    max_hold_ms: u64,
+    state: Arc<Mutex<PathState>>,
+}
+
+impl PathModel {
+    /// Starts the clients. Half of them have a token, and two thirds crash repeatedly.
+    pub fn spawn(runtime: &Runtime, context: &ClientContext, seed: u64, max_hold_ms: u64) -> Self {
+        let model = Self { max_hold_ms, state: Arc::default() };
+        let mut rng = StdRng::seed_from_u64(seed);
+        for number in 0..CLIENTS {
+            let client = StickyClient {
+                number,
+                has_token: number % 2 == 0,
+                crash_probability: if number % 3 == 0 { 0.0 } else { 0.2 },
+                node_index: rng.random_range(0..context.nodes.len()),
+                context: context.clone(),
+                model: model.clone(),
+                rng: StdRng::seed_from_u64(rng.random()),
+            };
+            runtime.spawn(client.run());
+        }
+        model
+    }
+
+    pub fn check(&self, now_ms: u64, hosts: &[SimHost], faults: &FaultInjector, checker: &InvariantChecker) {
+        let mut state = lock(&self.state);
+        state.observe_faults(now_ms, hosts, faults, checker);
+        let Some(newest) = hosts.iter().filter_map(SimHost::machine).max_by_key(|state| state.last_applied())
+        else {
+            return;
+        };
+        let PathState { leases, broken_ms, disturbed_ms, .. } = &mut *state;
+        leases.retain(|id, lease| {
+            // After a restart, no running node may have the heartbeat yet.
+            if newest.last_applied() < *lease.index.get_or_insert(checker.newest_index()) {
+                return true;
+            }
+            let may_explain = |fault_ms: &u64| fault_ms + FAULT_AFTERMATH_MS > lease.sent_ms;
+            let is_path_broken = lease.path.iter().filter_map(|part| broken_ms.get(part)).any(may_explain);
+            lease.may_be_held |= may_explain(disturbed_ms)
+                || (is_path_broken && now_ms < lease.acknowledged_ms + VERIFIED_AFTER_MS);
+
+            let is_listed = newest.with_registry(|registry| registry.get(&key(id)).is_some());
+            let must_be_listed = lease.is_alive
+                && !lease.has_failed_over
+                && now_ms < lease.sent_ms + LEASE_MS + self.max_hold_ms;
+            let must_be_removed = !lease.is_alive
+                && !lease.may_be_held
+                && now_ms > lease.acknowledged_ms + LEASE_MS + EXPIRY_LAG_MS;
+            if must_be_listed && !is_listed {
+                checker.record_violation(format!("{id} expired on the broken path {:?}", lease.path));
+            }
+            if must_be_removed && is_listed {
+                checker.record_violation(format!("{id} is held on the healthy path {:?}", lease.path));
+            }
+            is_listed
+        });
+    }
+}
+
+impl PathState {
+    fn observe_faults(
+        &mut self,
+        now_ms: u64,
+        hosts: &[SimHost],
+        faults: &FaultInjector,
+        checker: &InvariantChecker,
+    ) {
+        self.rejecting.clear();
+        let mut impaired_nodes = 0;
+        for (kind, nodes) in faults.active() {
+            let nodes = nodes.iter().copied().map(Dependency::Node);
+            match kind {
+                FaultKind::IssuerOutage => self.rejecting.push(Dependency::Issuer),
+                FaultKind::Overload(_) => self.rejecting.extend(nodes),
+                FaultKind::Pause(TargetNodes::Follower) => {
+                    impaired_nodes += 1;
+                    self.broken_ms.extend(nodes.map(|node| (node, now_ms)));
+                }
+                // A closed port is no broken path.
+                FaultKind::Kill(TargetNodes::Follower) => impaired_nodes += 1,
+                _ => self.disturbed_ms = now_ms,
+            }
+        }
+        self.broken_ms.extend(self.rejecting.iter().map(|part| (*part, now_ms)));
+        let has_quorum = checker.voters().iter().all(|voters| 2 * impaired_nodes < voters.len());
+        let elected_ms = checker.elected_ms().unwrap_or(now_ms);
+        self.disturbed_ms = if has_quorum { self.disturbed_ms.max(elected_ms) } else { now_ms };
+        for host in hosts {
+            host.set_overloaded(self.rejecting.contains(&Dependency::Node(host.id)));
+            host.set_issuer_down(self.rejecting.contains(&Dependency::Issuer));
+            if host.is_running() && host.consensus().is_none_or(|consensus| !consensus.was_caught_up()) {
+                self.broken_ms.insert(Dependency::Node(host.id), now_ms);
+            }
+        }
+    }
+}
+
+fn key(id: &str) -> InstanceKey {
+    let app = AppName::parse(&format!("{APP}-LANE-{LAPTOP_LANE}")).expect("a valid application name");
+    InstanceKey::new(app, InstanceId::parse(id).expect("a valid instance ID"))
+}
+
+/// A client that waits for a frozen node, keeps trying an overloaded one, and sends nothing without a fresh token.
+struct StickyClient {
+    number: usize,
+    has_token: bool,
+    /// Per heartbeat. The next process has a new ID.
+    crash_probability: f64,
+    node_index: usize,
+    context: ClientContext,
+    model: PathModel,
+    rng: StdRng,
+}
+
+impl StickyClient {
+    async fn run(mut self) {
+        sleep(RENEWAL_INTERVAL.mul_f64(self.rng.random())).await;
+        for process in 0.. {
+            let id = format!("sticky-{}-{process}", self.number);
+            loop {
+                self.heartbeat(&id).await;
+                if self.rng.random_bool(self.crash_probability) {
+                    break;
+                }
+                sleep(RENEWAL_INTERVAL).await;
+            }
+            self.context.checker.trace(format!("{id} dies"));
+            lock(&self.model.state).leases.entry(id).and_modify(|lease| lease.is_alive = false);
+            self.node_index = self.rng.random_range(0..self.context.nodes.len());
+        }
+    }
+
+    /// Returns once a renewal or a registration has succeeded.
+    async fn heartbeat(&mut self, id: &str) {
+        let mut is_registered = true;
+        loop {
+            let node = self.context.nodes[self.node_index];
+            let mut path = vec![Dependency::Node(node)];
+            path.extend(self.has_token.then_some(Dependency::Issuer));
+            if lock(&self.model.state).rejecting.iter().any(|part| path.contains(part)) {
+                sleep(RENEWAL_INTERVAL).await;
+                continue;
+            }
+            let sent_ms = self.now_ms();
+            // A replaced node's address leads to its replacement, which these clients do not model.
+            let status = if self.context.checker.is_member(node) {
+                self.send(node, id, is_registered).await
+            } else {
+                None
+            };
+            match status {
+                Some(200 | 204) => return self.record_heartbeat(id, path, sent_ms),
+                Some(404) => is_registered = false,
+                _ => {
+                    self.node_index = (self.node_index + 1) % self.context.nodes.len();
+                    lock(&self.model.state)
+                        .leases
+                        .entry(id.to_owned())
+                        .and_modify(|lease| lease.has_failed_over = true);
+                    sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    fn record_heartbeat(&self, id: &str, path: Vec<Dependency>, sent_ms: u64) {
+        self.context.checker.trace(format!("{id} renews through {path:?}"));
+        let lease = PathLease {
+            path,
+            sent_ms,
+            acknowledged_ms: self.now_ms(),
+            index: None,
+            is_alive: true,
+            has_failed_over: false,
+            may_be_held: false,
+        };
+        lock(&self.model.state).leases.insert(id.to_owned(), lease);
+    }
+
+    async fn send(&self, to: NodeId, id: &str, is_registered: bool) -> Option<u16> {
+        let app_path = format!("/eureka/lane-{LAPTOP_LANE}/apps/{APP}");
+        let mut builder = Request::builder().header(header::CONTENT_TYPE, "application/json");
+        if self.has_token {
+            builder = builder.extension(HasToken);
+        }
+        let request = if is_registered {
+            builder.method(Method::PUT).uri(format!("{app_path}/{id}")).body(Body::empty())
+        } else {
+            let document = json!({"instance": {
+                "instanceId": id, "app": APP, "hostName": id, "ipAddr": "127.0.0.1", "status": "UP",
+                "dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"},
+                "leaseInfo": {"durationInSecs": LEASE_MS / 1000, "renewalIntervalInSecs": RENEWAL_INTERVAL.as_secs()},
+            }});
+            builder.method(Method::POST).uri(app_path).body(Body::from(document.to_string()))
+        };
+        let request = request.expect("a request");
+        let (reply, response) = oneshot::channel();
+        drop(self.context.outbox.send(ClientRequest {
+            from: None,
+            to,
+            request,
+            reply,
+            disconnect_delay_ms: 0,
+        }));
+        Some(timeout(SOCKET_TIMEOUT, response).await.ok()?.ok()?.status)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.context.now_ms.load(Ordering::Relaxed)
+    }
+}
