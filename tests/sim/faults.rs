@@ -166,6 +166,10 @@ impl FaultInjector {
     }
 
     fn inject(&mut self, now_ms: u64, index: usize, hosts: &mut [SimHost]) {
+        // A node that has recovered from its loss may be stopped during the next one.
+        if self.may_lose_disk(hosts) {
+            self.lost_disk = None;
+        }
         let kind = self.faults[index].kind;
         let mut nodes = match kind {
             FaultKind::ReplaceMember if hosts.iter().any(|host| host.id == REPLACEMENT_NODE) => {
