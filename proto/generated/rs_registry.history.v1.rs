@@ -48,9 +48,18 @@ pub struct Event {
     /// present if this is the newest of several collapsed events
     #[prost(message, optional, tag = "21")]
     pub repeats: ::core::option::Option<Repeats>,
+    /// of a new registration
+    #[prost(string, tag = "22")]
+    pub status: ::prost::alloc::string::String,
+    /// of a new registration
+    #[prost(string, tag = "23")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(sint64, optional, tag = "24")]
+    pub quorum_lost_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InstanceCounts {
+    /// from storage format 9 on, only those that are not overdue
     #[prost(uint32, tag = "1")]
     pub up: u32,
     #[prost(uint32, tag = "2")]
@@ -192,6 +201,9 @@ pub enum EventKind {
     Leader = 15,
     Node = 16,
     Membership = 17,
+    Overdue = 18,
+    HeartbeatsResumed = 19,
+    QuorumRestored = 20,
 }
 impl EventKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -218,6 +230,9 @@ impl EventKind {
             Self::Leader => "EVENT_KIND_LEADER",
             Self::Node => "EVENT_KIND_NODE",
             Self::Membership => "EVENT_KIND_MEMBERSHIP",
+            Self::Overdue => "EVENT_KIND_OVERDUE",
+            Self::HeartbeatsResumed => "EVENT_KIND_HEARTBEATS_RESUMED",
+            Self::QuorumRestored => "EVENT_KIND_QUORUM_RESTORED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -241,6 +256,9 @@ impl EventKind {
             "EVENT_KIND_LEADER" => Some(Self::Leader),
             "EVENT_KIND_NODE" => Some(Self::Node),
             "EVENT_KIND_MEMBERSHIP" => Some(Self::Membership),
+            "EVENT_KIND_OVERDUE" => Some(Self::Overdue),
+            "EVENT_KIND_HEARTBEATS_RESUMED" => Some(Self::HeartbeatsResumed),
+            "EVENT_KIND_QUORUM_RESTORED" => Some(Self::QuorumRestored),
             _ => None,
         }
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::http::Extensions;
 use rs_registry_core::command::{AuditEntry, Command};
-use rs_registry_core::registry::{AlertUpdate, Author, CommandOutcome, Severity};
+use rs_registry_core::registry::{AlertUpdate, Author, CommandOutcome, Severity, redact_text};
 use rs_registry_support::logging::AUDIT_TARGET;
 
 use crate::auth::{ANONYMOUS, IdentitySource, Principal};
@@ -32,7 +32,8 @@ impl Requester {
 
     #[must_use]
     pub fn with_reason(&self, reason: Option<Arc<str>>) -> Self {
-        Self { reason, ..self.clone() }
+        // The reason is stored, logged and shown to every reader.
+        Self { reason: reason.map(|reason| redact_text(&reason).into()), ..self.clone() }
     }
 
     /// Detaches the requester from its connection, for writes that must complete even if the client

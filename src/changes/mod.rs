@@ -29,6 +29,7 @@ pub(crate) struct OutageDetector(HashMap<AppName, InstanceCounts, RandomState>);
 pub(crate) struct InstanceCounts {
     pub registered: usize,
     pub up: usize,
+    pub healthy: usize,
 }
 
 impl InstanceCounts {
@@ -38,6 +39,11 @@ impl InstanceCounts {
             |count: usize, old: bool, new: bool| (count + usize::from(new)).saturating_sub(usize::from(old));
         self.registered = adjust(self.registered, old.is_some(), new.is_some());
         self.up = adjust(self.up, is_up(old), is_up(new));
+        self.healthy = adjust(
+            self.healthy,
+            old.is_some_and(Registration::is_healthy),
+            new.is_some_and(Registration::is_healthy),
+        );
     }
 }
 
@@ -46,6 +52,7 @@ impl OutageDetector {
         let count = |count: InstanceCounts, registration: &Registration| InstanceCounts {
             registered: count.registered + 1,
             up: count.up + usize::from(is_up(Some(registration))),
+            healthy: count.healthy + usize::from(registration.is_healthy()),
         };
         let applications = registry.applications().map(|(app, instances)| {
             (app.clone(), instances.fold(InstanceCounts::default(), |total, (_, it)| count(total, it)))
@@ -63,6 +70,9 @@ impl OutageDetector {
                     (key, previous.as_deref(), Some(&**registration))
                 }
                 Change::Removed { key, previous, .. } => (key, Some(&**previous), None),
+                Change::Liveness { key, previous, registration } => {
+                    (key, Some(&**previous), Some(&**registration))
+                }
                 _ => continue,
             };
             self.0.entry(key.app.clone()).or_default().replace(before, after);

@@ -11,7 +11,7 @@ use rs_registry_core::registry::{AppName, ExpiredInstance, HealthState};
 use rs_registry_core::view::{AppView, View};
 
 use crate::health::reachability::{LookupNameCounter, is_local, warnings};
-use crate::health::scan::{LeaseClock, RecordedAlerts, ScannedApplication, ScannedInstance, scan};
+use crate::health::scan::{LeaseClock, ScannedApplication, ScannedInstance, scan};
 
 /// Response size limits: metadata can differ on every instance.
 const MAX_METADATA_KEYS: usize = 100;
@@ -30,9 +30,8 @@ pub(crate) fn application_detail(
     clock: LeaseClock,
 ) -> Option<ApplicationDetail> {
     let app_instances = view.application(app).into_iter().flat_map(AppView::named_instances);
-    let recorded = RecordedAlerts::new(health, clock.now_ms);
     let scanned: Vec<ScannedInstance<'_>> =
-        app_instances.map(|named| recorded.mark(ScannedInstance::new(named, clock))).collect();
+        app_instances.map(|named| ScannedInstance::new(named, clock)).collect();
     let group = ScannedApplication::new(app, &scanned, health, clock.now_ms)?;
     let app = app.as_str();
     let mut names = LookupNameCounter::of(app, &scanned);

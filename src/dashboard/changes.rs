@@ -3,11 +3,12 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
+use std::sync::LazyLock;
 
 use rs_registry_api::changes::{
     self as api, ChangeDetails, ChangeKind, ChangeList, ChangeRow, ChangedAlert, FieldDiff, HistoryGap,
 };
-use rs_registry_core::registry::Author;
+use rs_registry_core::registry::{Author, redact_text};
 use rs_registry_support::input::PointInTime;
 
 use super::instance_list::QueryError;
@@ -21,6 +22,9 @@ const GROUPING_WINDOW_MS: i64 = 60_000;
 /// Maximum number of instance IDs or application names listed in a row.
 const MAX_LISTED_NAMES: usize = 20;
 const PARAMETERS: &str = "app, id, zone, who, kind, since, until, causes, before or limit";
+
+static KIND_NAMES: LazyLock<String> =
+    LazyLock::new(|| format!("{}, gone or alert_ended", EventKind::names().collect::<Vec<_>>().join(", ")));
 
 /// Filters and pagination for the change list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -88,10 +92,7 @@ impl ChangesQuery {
             "alert_ended" => self.has_ended_alerts = true,
             name => match serde_json::from_value(name.into()) {
                 Ok(ChangeKind::Other(_)) | Err(_) => {
-                    let wanted = "registered, registered_again, cancelled, expired, gone, taken_out, drained, \
-                                  put_back, overridden, status, metadata, document, self_preservation, alert, \
-                                  alert_ended, alert_action, leader, node or membership";
-                    return Err(QueryError::InvalidValue { name: "kind", wanted });
+                    return Err(QueryError::InvalidValue { name: "kind", wanted: KIND_NAMES.as_str() });
                 }
                 Ok(kind) => self.kinds.push(kind),
             },
@@ -100,7 +101,7 @@ impl ChangesQuery {
     }
 
     fn matches(&self, event: &Event) -> bool {
-        let kind = api_kind(event.kind());
+        let kind = event.kind().api_kind();
         let is_ending = kind == ChangeKind::Alert && matches!(event.action.as_str(), "resolved" | "dropped");
         let has_kind = match (&self.kinds[..], self.has_ended_alerts) {
             ([], false) => kind != ChangeKind::RegisteredAgain,
@@ -227,7 +228,7 @@ pub(super) fn non_empty(text: &str) -> Option<String> {
 
 /// Returns the author's name and reason, mapping empty strings to `None`.
 pub(super) fn author_and_reason(author: &Author) -> (Option<String>, Option<String>) {
-    (non_empty(&author.user), non_empty(&author.reason))
+    (non_empty(&author.user), non_empty(&redact_text(&author.reason)))
 }
 
 fn row(event: &Event) -> ChangeRow {
@@ -238,7 +239,7 @@ fn row(event: &Event) -> ChangeRow {
         index: event.index(),
         at_ms: event.at_ms,
         first_ms: event.first_ms(),
-        kind: api_kind(event.kind()),
+        kind: event.kind().api_kind(),
         app: non_empty(&event.app),
         zone: non_empty(&event.zone).filter(|_| ids.len() <= 1),
         instances: ids.len() as u64 + u64::from(repeats.is_some_and(|it| it.has_more_ids)),
@@ -246,10 +247,12 @@ fn row(event: &Event) -> ChangeRow {
         application_count: usize::from(!event.app.is_empty()),
         applications: Vec::new(),
         who: non_empty(&event.who),
-        reason: non_empty(&event.reason),
+        reason: non_empty(&redact_text(&event.reason)),
         repeats: repeats.map(|repeats| repeats.count),
         last_heartbeat_ms: event.last_heartbeat_ms,
         until_ms: event.until_ms,
+        address: non_empty(&event.address),
+        quorum_lost_ms: event.quorum_lost_ms,
         details: details(event),
     }
 }
@@ -271,6 +274,7 @@ fn details(event: &Event) -> ChangeDetails {
         node_id: event.node_id.map(Some),
         answers: event.is_reachable,
         version: non_empty(&event.version).filter(|_| event.kind() == EventKind::Registered),
+        initial_status: non_empty(&event.status),
         action: non_empty(&event.action),
         alert,
         members: members.map(|it| api::Members { voters: it.voters, learners: it.learners }),
@@ -281,8 +285,9 @@ pub(super) fn api_diff(diff: &InstanceDiff) -> api::InstanceDiff {
     let fields = diff.fields.iter().cloned().map(|field| FieldDiff {
         name: field.name,
         is_metadata: field.is_metadata,
-        old: field.old,
-        new: field.new,
+        // Earlier versions stored values with fewer redactions.
+        old: field.old.map(|value| redact_text(&value).into_owned()),
+        new: field.new.map(|value| redact_text(&value).into_owned()),
     });
     api::InstanceDiff {
         status: non_empty(&diff.old_status).zip(non_empty(&diff.new_status)),
@@ -293,29 +298,6 @@ pub(super) fn api_diff(diff: &InstanceDiff) -> api::InstanceDiff {
 
 pub(super) fn api_gaps(gaps: Vec<Gap>) -> Vec<HistoryGap> {
     gaps.into_iter().map(|Gap { from_ms, to_ms, cause }| HistoryGap { from_ms, to_ms, cause }).collect()
-}
-
-fn api_kind(kind: EventKind) -> ChangeKind {
-    match kind {
-        EventKind::Unspecified => ChangeKind::Other(String::new()),
-        EventKind::Registered => ChangeKind::Registered,
-        EventKind::RegisteredAgain => ChangeKind::RegisteredAgain,
-        EventKind::Cancelled => ChangeKind::Cancelled,
-        EventKind::Expired => ChangeKind::Expired,
-        EventKind::TakenOut => ChangeKind::TakenOut,
-        EventKind::Drained => ChangeKind::Drained,
-        EventKind::PutBack => ChangeKind::PutBack,
-        EventKind::Overridden => ChangeKind::Overridden,
-        EventKind::Status => ChangeKind::Status,
-        EventKind::Metadata => ChangeKind::Metadata,
-        EventKind::Document => ChangeKind::Document,
-        EventKind::SelfPreservation => ChangeKind::SelfPreservation,
-        EventKind::Alert => ChangeKind::Alert,
-        EventKind::AlertAction => ChangeKind::AlertAction,
-        EventKind::Leader => ChangeKind::Leader,
-        EventKind::Node => ChangeKind::Node,
-        EventKind::Membership => ChangeKind::Membership,
-    }
 }
 
 #[cfg(test)]

@@ -7,13 +7,11 @@ use std::ops::ControlFlow;
 use rs_registry_api::changes::{InstanceEvent, InstanceHistory};
 use rs_registry_api::instances::{InstanceDetail, LeaseDetail};
 use rs_registry_core::eureka::{WireFormat, instance_document};
-use rs_registry_core::registry::{
-    HealthState, Instance, InstanceKey, InstanceSummary, LeaseOwner, Port, Registration,
-};
+use rs_registry_core::registry::{Instance, InstanceKey, InstanceSummary, LeaseOwner, Port, Registration};
 use rs_registry_core::view::{AppView, View};
 
 use super::changes::{api_diff, api_gaps, author_and_reason, non_empty};
-use crate::health::scan::{LeaseClock, RecordedAlerts, ScannedInstance};
+use crate::health::scan::LeaseClock;
 use crate::history::message::{Event, EventKind};
 use crate::history::{EventRange, HistoryReader};
 
@@ -26,7 +24,6 @@ pub(crate) fn detail(
     view: &View,
     key: &InstanceKey,
     owner: Option<LeaseOwner>,
-    health: &HealthState,
     clock: LeaseClock,
     history: InstanceHistory,
 ) -> Option<InstanceDetail> {
@@ -35,10 +32,9 @@ pub(crate) fn detail(
     let mut registration = instance_view.registration().redacted();
     registration.lease.renewed_ms = instance_view.renewed_ms();
     let detail = base_detail(key, &registration, owner);
-    let scanned = ScannedInstance::new((&key.app, &key.id, instance_view), clock);
     Some(InstanceDetail {
         now_ms: Some(clock.now_ms),
-        health: Some(RecordedAlerts::new(health, clock.now_ms).mark(scanned).health),
+        health: Some(clock.health(instance_view)),
         override_expires_ms: registration.override_origin.as_ref().and_then(|origin| origin.expires_ms),
         usual: usual(app, &registration.instance.decode()),
         history: Some(history),
@@ -216,8 +212,7 @@ mod tests {
         let health_at = |now_ms| {
             let clock = LeaseClock::new(now_ms, Some(0));
             let detail =
-                detail(&view, &key, None, &HealthState::default(), clock, InstanceHistory::default())
-                    .expect("instance should exist");
+                detail(&view, &key, None, clock, InstanceHistory::default()).expect("instance should exist");
             json!(detail)["standing"].clone()
         };
         assert_eq!((health_at(60_000), health_at(60_001)), (json!("UP"), json!("SILENT")));

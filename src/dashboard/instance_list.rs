@@ -12,13 +12,13 @@ use std::net::IpAddr;
 
 pub(crate) use query::{InstanceQuery, QueryError};
 use rs_registry_api::instances::{ApplicationCounts, InstanceHealth, InstancePage, InstanceRow};
-use rs_registry_core::registry::{HealthState, InstanceId, Status};
+use rs_registry_core::registry::{InstanceId, Status};
 use rs_registry_core::view::{AppView, View};
 
 use self::natural::NaturalKey;
 use super::changes::author_and_reason;
 use crate::health::DigestCache;
-use crate::health::scan::{LeaseClock, RecordedAlerts, ScannedInstance};
+use crate::health::scan::{LeaseClock, ScannedInstance};
 
 /// Maximum number of zones in a response. Most registries have only a few.
 const MAX_ZONES: usize = 100;
@@ -94,11 +94,9 @@ enum SortKey {
 pub(crate) fn list_instances<'v>(
     view: &'v View,
     query: &InstanceQuery,
-    health: &HealthState,
     digests: &DigestCache,
     clock: LeaseClock,
 ) -> InstancePage<'v> {
-    let recorded = RecordedAlerts::new(health, clock.now_ms);
     let mut zones: BTreeMap<String, usize> = BTreeMap::new();
     let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|health| (health, 0)));
     let mut matches = Vec::new();
@@ -114,7 +112,7 @@ pub(crate) fn list_instances<'v>(
         digest.row.zones.iter().for_each(|(zone, (_, total))| count_zone(&mut zones, zone, *total));
     }
     for named in to_decode.into_iter().flat_map(|app| app.named_instances()) {
-        let scanned = recorded.mark(ScannedInstance::new(named, clock));
+        let scanned = ScannedInstance::new(named, clock);
         if query.hides_lane(scanned.app)
             && view.application(scanned.app.as_str()).is_some_and(|app| app.lane().is_some())
         {
@@ -145,7 +143,7 @@ pub(crate) fn list_instances<'v>(
     let mut labels: BTreeMap<&str, IdShortener> = BTreeMap::new();
     let mut applications = BTreeMap::new();
     let mut instances = Vec::new();
-    for scanned in page.map(|(_, _, named)| recorded.mark(ScannedInstance::new(named, clock))) {
+    for scanned in page.map(|(_, _, named)| ScannedInstance::new(named, clock)) {
         let name = scanned.app.as_str();
         if let Some(app) = view.application(name).filter(|_| !labels.contains_key(name)) {
             labels.insert(name, IdShortener::for_app(app));

@@ -5,14 +5,14 @@ use std::ops::{ControlFlow, Range};
 
 use rs_registry_api::changes::{Timeline, TimelineBucket, TimelineVersion};
 use rs_registry_api::instances::InstanceHealth;
-use rs_registry_core::registry::{AppName, HealthState};
+use rs_registry_core::registry::AppName;
 use rs_registry_core::view::{AppView, View};
 
 use super::changes::{MAX_LIMIT, RowBuilder, api_gaps, parse_time};
 use super::instance_list::QueryError;
-use crate::health::scan::{LeaseClock, RecordedAlerts, ScannedInstance};
+use crate::health::scan::{LeaseClock, ScannedInstance};
 use crate::history::message::{Event, EventKind, Gap, InstanceCounts};
-use crate::history::{EventRange, HistoryReader};
+use crate::history::{EventRange, HistoryReader, TimelineRole};
 
 const BUCKETS: i64 = 180;
 const DEFAULT_PERIOD_MS: i64 = 3_600_000;
@@ -41,20 +41,21 @@ pub(crate) fn timeline_period(
 #[derive(Debug, Default)]
 pub(crate) struct CurrentInstances {
     counts: InstanceCounts,
-    /// The last heartbeat of each overdue instance.
+    /// The last heartbeat of each overdue instance from an older storage format, which has no event for that.
     overdue_since_ms: Vec<i64>,
     /// Each instance's version and registration time.
     versions: Vec<(String, i64)>,
 }
 
 impl CurrentInstances {
-    pub(crate) fn new(app: &AppName, view: &View, health: &HealthState, clock: LeaseClock) -> Self {
-        let (recorded, mut current) = (RecordedAlerts::new(health, clock.now_ms), Self::default());
+    pub(crate) fn new(app: &AppName, view: &View, clock: LeaseClock) -> Self {
+        let mut current = Self::default();
         for named in view.application(app.as_str()).into_iter().flat_map(AppView::named_instances) {
-            let it = recorded.mark(ScannedInstance::new(named, clock));
+            let it = ScannedInstance::new(named, clock);
             current.counts.registered += 1;
-            current.counts.up += u32::from(it.health.is_called());
-            current.overdue_since_ms.extend((it.health == InstanceHealth::Overdue).then(|| it.changed_ms()));
+            let is_unrecorded = it.health == InstanceHealth::Overdue && it.instance.is_overdue().is_none();
+            current.counts.up += u32::from(it.health == InstanceHealth::Up || is_unrecorded);
+            current.overdue_since_ms.extend(is_unrecorded.then(|| it.changed_ms()));
             let registered_ms = it.registration().lease.registered_ms;
             current.versions.extend(it.summary.version().map(|version| (version.to_owned(), registered_ms)));
         }
@@ -97,7 +98,7 @@ pub(crate) fn timeline(
     });
     events.reverse();
     let mut timeline = Timeline {
-        since_ms: history.since_ms(),
+        since_ms: history.first_ms(),
         marks: marks.finish(),
         has_more_marks,
         gaps: api_gaps(history.gaps(from_ms, period.end)),
@@ -109,13 +110,10 @@ pub(crate) fn timeline(
 }
 
 fn is_mark(event: &Event) -> bool {
-    match event.kind() {
-        EventKind::Alert | EventKind::AlertAction | EventKind::SelfPreservation => true,
+    match event.kind().timeline_role() {
         // A registration also sets and clears overrides.
-        EventKind::TakenOut | EventKind::PutBack | EventKind::Overridden => {
-            !event.diff.as_ref().is_some_and(|diff| diff.is_reregistration)
-        }
-        _ => !event.reason.is_empty(),
+        TimelineRole::Mark => !event.diff.as_ref().is_some_and(|diff| diff.is_reregistration),
+        TimelineRole::MarkWithReason => !event.reason.is_empty(),
     }
 }
 
@@ -125,7 +123,7 @@ struct CountChange {
     at_ms: i64,
     before: InstanceCounts,
     after: InstanceCounts,
-    /// If an `UP` instance expired, its last heartbeat.
+    /// If a healthy instance became overdue or expired, its last heartbeat.
     failed_ms: Option<i64>,
     /// The start of collapsed repeats, and the fewest and most instances that were `UP`.
     repeats: Option<(i64, u32, u32)>,
@@ -174,13 +172,16 @@ fn fill_buckets(timeline: &mut Timeline, events: &[CountChange], current: &Curre
     let mut steps = steps(events, current, gaps, from_ms).into_iter().peekable();
     let (mut counts, mut unresponsive) = (InstanceCounts::default(), 0);
     let mut advance_to = |end_ms: i64| {
-        let step = steps.next_if(|step| step.at_ms <= end_ms);
-        counts = step.and_then(|it| it.counts).unwrap_or(counts);
-        unresponsive += step.map_or(0, |it| it.unresponsive);
+        // Simultaneous steps are one change: a registration may also be that instance's last heartbeat.
+        let next_ms = steps.peek().map(|step| step.at_ms).filter(|at_ms| *at_ms <= end_ms);
+        while let Some(step) = steps.next_if(|step| Some(step.at_ms) == next_ms) {
+            counts = step.counts.unwrap_or(counts);
+            unresponsive += step.unresponsive;
+        }
         let healthy = u32::try_from(i64::from(counts.up) - unresponsive).unwrap_or(0);
         let level =
             TimelineBucket { min_healthy: healthy, max_healthy: healthy, max_registered: counts.registered };
-        (level, step.is_some())
+        (level, next_ms.is_some())
     };
     for (start_ms, bucket) in (0..).map(|index| from_ms + index * bucket_ms).zip(&mut timeline.buckets) {
         let end_ms = start_ms + bucket_ms - 1;

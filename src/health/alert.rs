@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use rs_registry_core::registry::{APPLICATION_LABEL, Author, Notification, Severity};
+use rs_registry_core::registry::{APPLICATION_LABEL, Author, Notification, Severity, redact_text};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) const MAX_KEY_BYTES: usize = 400;
@@ -125,8 +125,18 @@ pub struct Alert {
     pub affected: usize,
     /// This condition's key in version 0.3, if different. Acknowledgments stored under that key still apply.
     pub legacy_key: Option<String>,
-    /// Whether a broader alert explains this one. Unless it is already recorded, it is not listed or announced.
-    pub is_inhibited: bool,
+    /// Has no effect on an alert that is already recorded.
+    pub(super) inhibition: Inhibition,
+}
+
+/// Whether a broader failure explains an alert or a failed instance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Inhibition {
+    None,
+    /// That failure is clearing. The alert is listed, but not announced yet.
+    Deferred,
+    /// The alert is neither listed nor announced.
+    Inhibited,
 }
 
 /// Builds an alert key from its subject. Keys that existed in version 0.3 keep their format.
@@ -186,7 +196,7 @@ impl Alert {
             expired: 0,
             affected: 0,
             legacy_key: None,
-            is_inhibited: false,
+            inhibition: Inhibition::None,
         }
     }
 
@@ -220,7 +230,7 @@ impl Alert {
         let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         Self {
             who: author.and_then(|it| text(&it.user)),
-            reason: author.and_then(|it| text(&it.reason)),
+            reason: author.and_then(|it| text(&redact_text(&it.reason))),
             ..self
         }
     }

@@ -1,10 +1,14 @@
-//! Application availability alerts. They depend only on the current instances and the last outage, not on
-//! which instance replaced which. The rules are listed in `docs/monitoring.md`.
+//! Application availability alerts. The rules are listed in `docs/monitoring.md`.
+//!
+//! Only the instances that are meant to serve count, so a job or a standby never lowers a severity. An instance that
+//! expires still counts as missing, so losing it does not either.
+
+use std::cmp::Reverse;
 
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{HealthState, RECENT_WINDOW_MS, STARTUP_GRACE_MS, Severity};
 
-use super::alert::{Alert, AlertKind, abbreviated_list, key, plural};
+use super::alert::{Alert, AlertKind, Inhibition, abbreviated_list, key, plural};
 use super::configuration::{DRAIN_NEXT_STEP, is_drain};
 use super::failure_domains::FailureDomains;
 use super::scan::{LeaseClock, ScannedApplication, ScannedInstance};
@@ -14,7 +18,7 @@ const DEGRADED_THRESHOLD_DIVISOR: usize = 5;
 /// The time that the leader may take to remove an instance whose lease has expired.
 const EXPIRY_TOLERANCE_MS: u64 = 2000;
 /// How long an instance that shuts down gracefully may report DOWN before it deregisters.
-const SHUTDOWN_GRACE_MS: i64 = 15_000;
+const SHUTDOWN_GRACE_MS: i64 = 45_000;
 
 /// All availability alerts of an application share one key, so that a warning escalates instead of resolving.
 pub(crate) fn availability_key(app: &str) -> String {
@@ -27,19 +31,21 @@ pub(crate) fn alerts(
     state: &HealthState,
     clock: LeaseClock,
 ) -> Vec<Alert> {
-    if app.is_lane || app.is_job() {
+    if app.is_lane {
         return Vec::new();
     }
     let key = availability_key(app.name);
     let recorded =
         state.alerts.get(key.as_str()).and_then(|it| it.notification.as_ref()).map(|it| it.severity);
     let was_critical = recorded == Some(Severity::Critical);
-    let availability = match (app.instances, app.counts.up) {
-        ([], _) => without_instances(app, was_critical, clock.now_ms),
+    let availability = match (app.in_service.len(), app.serving()) {
+        (0, _) => out_of_service(app, was_critical, clock.now_ms)
+            .or_else(|| without_instances(app, was_critical, clock.now_ms)),
         (_, 0) => Some(no_healthy_instances(app, domains, was_critical, clock.now_ms)),
         _ => {
-            let alerts = [degraded(app, domains, recorded, clock), below_minimum(app, clock.now_ms)];
-            alerts.into_iter().flatten().max_by_key(|it| it.severity)
+            let failures = Failures::of(app, domains, clock);
+            let alerts = [degraded(app, &failures, recorded), below_minimum(app, &failures, clock.now_ms)];
+            alerts.into_iter().flatten().max_by_key(|alert| (alert.severity, Reverse(alert.inhibition)))
         }
     };
     let availability = availability.map(|alert| Alert {
@@ -51,9 +57,62 @@ pub(crate) fn alerts(
     availability.into_iter().chain(instances_expired(app, domains)).collect()
 }
 
+/// Whether the application's new instances must send a heartbeat before they count as healthy.
+pub(super) fn is_failing(app: &ScannedApplication<'_>, alerts: &[Alert], clock: LeaseClock) -> bool {
+    let is_failure = |alert: &Alert| {
+        alert.severity == Severity::Critical
+            || (alert.severity == Severity::Warning
+                && alert.kind != AlertKind::Outage
+                && has_failed_instances(app))
+    };
+    alerts.iter().any(is_failure) || (!app.is_lane && is_crash_looping(app, clock))
+}
+
+fn has_failed_instances(app: &ScannedApplication<'_>) -> bool {
+    !app.missing.is_empty() || app.in_service.iter().any(|scanned| scanned.health.is_failed())
+}
+
+/// Whether an instance has recently died before its first heartbeat, and no later one has sent any.
+fn is_crash_looping(app: &ScannedApplication<'_>, clock: LeaseClock) -> bool {
+    let vacancies = app.history.iter().flat_map(|history| history.vacancies.recent(clock.now_ms));
+    let mut failed_start_ms =
+        vacancies.filter(|vacancy| vacancy.is_failed_start).map(|vacancy| vacancy.fillable_from_ms).max();
+    let mut successful_start_ms = None;
+    for scanned in &app.in_service {
+        let lease = &scanned.registration().lease;
+        if scanned.instance.has_renewed() {
+            successful_start_ms = successful_start_ms.max(Some(lease.service_up_ms));
+        } else if scanned.health == InstanceHealth::Overdue && scanned.is_late {
+            failed_start_ms = failed_start_ms.max(Some(lease.service_up_ms));
+        }
+    }
+    failed_start_ms > successful_start_ms.max(Some(clock.now_ms - STARTUP_GRACE_MS))
+}
+
+/// `None` unless overrides are the reason why no instance serves.
+fn out_of_service(app: &ScannedApplication<'_>, was_critical: bool, now_ms: i64) -> Option<Alert> {
+    let disabled = || app.instances.iter().filter(|scanned| !scanned.is_job());
+    let newest = disabled().max_by_key(|scanned| scanned.changed_ms())?;
+    let since_ms = app.history.and_then(|history| history.down_since_ms).unwrap_or(newest.changed_ms());
+    let was_on_standby = newest.changed_ms() < since_ms - STARTUP_GRACE_MS;
+    let outage =
+        without_instances(app, was_critical, now_ms).filter(|outage| outage.severity > Severity::Info);
+    let has_crashed = app.history.and_then(|history| history.last_exit).is_some_and(|exit| exit.is_crash);
+    if outage.is_some() && (has_crashed || was_critical || was_on_standby) {
+        return None;
+    }
+    let is_drain = disabled().all(|scanned| is_drain(scanned.registration()));
+    let next_step =
+        if is_drain { DRAIN_NEXT_STEP } else { "Return the instances to service when the work is done." };
+    let description = format!("0 of {} UP; {}.", app.total(), app.counts.describe());
+    let alert =
+        Alert::for_application(AlertKind::OutOfService, Severity::Info, app.name, "is out of service");
+    Some(alert.explain(description, next_step).since(Some(since_ms)).by(newest.override_author()))
+}
+
 fn without_instances(app: &ScannedApplication<'_>, was_critical: bool, now_ms: i64) -> Option<Alert> {
     let history = app.history?;
-    let exit = history.last_exit?;
+    let exit = history.last_exit.filter(|exit| exit.min_instances != Some(0))?;
     let has_served = history.serving_since_ms.is_some();
     let is_failed_start = !has_served && history.was_established();
     // Deregistering the failed instances does not end an outage.
@@ -73,7 +132,8 @@ fn without_instances(app: &ScannedApplication<'_>, was_critical: bool, now_ms: i
         (true, false) => "Its last instance deregistered, and none has been UP since.",
     };
     let next_step = "Start it again. If it is retired, clear the alert; if it is a job, set the metadata min-instances to 0.";
-    let alert = Alert::for_application(AlertKind::Outage, severity, app.name, "has no instances");
+    let predicate = if app.instances.is_empty() { "has no instances" } else { "has no instances in service" };
+    let alert = Alert::for_application(AlertKind::Outage, severity, app.name, predicate);
     Some(alert.explain(description, next_step).since(history.down_since_ms))
 }
 
@@ -83,24 +143,17 @@ fn no_healthy_instances(
     was_critical: bool,
     now_ms: i64,
 ) -> Alert {
-    let newest = app.instances.iter().max_by_key(|it| it.changed_ms());
-    let since_ms = app.history.and_then(|it| it.down_since_ms).or(newest.map(ScannedInstance::changed_ms));
+    let changed_ms = app.in_service.iter().map(|scanned| scanned.changed_ms()).max();
+    let since_ms = app.history.and_then(|history| history.down_since_ms).or(changed_ms);
     let description = format!("0 of {} UP; {}.", app.total(), app.counts.describe());
     let alert = |kind, severity, predicate: &str, next_step: &str| {
         Alert::for_application(kind, severity, app.name, predicate)
             .explain(&description, next_step)
             .since(since_ms)
     };
-    if app.instances.iter().all(ScannedInstance::is_overridden_out_of_service) {
-        let is_drain = app.instances.iter().all(|it| is_drain(it.registration()));
-        let next_step =
-            if is_drain { DRAIN_NEXT_STEP } else { "Return the instances to service when the work is done." };
-        let alert = alert(AlertKind::OutOfService, Severity::Info, "is out of service", next_step);
-        return alert.by(newest.and_then(ScannedInstance::override_author));
-    }
     let is_first_start = !was_critical
         && app.history.is_none_or(|it| it.serving_since_ms.is_none())
-        && app.instances.iter().all(|it| it.registration().lease.service_up_ms == 0);
+        && app.in_service.iter().all(|scanned| scanned.registration().lease.service_up_ms == 0);
     let grace_end_ms = since_ms.unwrap_or(now_ms).saturating_add(STARTUP_GRACE_MS);
     if is_first_start && app.counts.starting > 0 && now_ms < grace_end_ms {
         let next_step = "Wait. This becomes critical if no instance is UP within 10 minutes.";
@@ -111,70 +164,110 @@ fn no_healthy_instances(
     }
     let next_step = "Check the instances' logs and health checks. If a release caused this, roll it back.";
     Alert {
-        is_inhibited: domains.are_heartbeats_lost && app.counts.overdue > 0,
+        inhibition: app
+            .in_service
+            .iter()
+            .map(|scanned| domains.explains_silence(scanned))
+            .fold(Inhibition::None, Ord::max),
         ..alert(AlertKind::Outage, Severity::Critical, "has no healthy instances", next_step)
     }
 }
 
-fn may_be_shutting_down(it: &ScannedInstance<'_>, now_ms: i64) -> bool {
-    it.health == InstanceHealth::Down && now_ms.saturating_sub(it.changed_ms()) < SHUTDOWN_GRACE_MS
+/// The unhealthy and missing instances of an application that still serves.
+struct Failures<'s> {
+    unhealthy: Vec<&'s ScannedInstance<'s>>,
+    /// When each failure began, oldest first.
+    since_ms: Vec<i64>,
+    /// How far a wider failure explains each, least first.
+    inhibitions: Vec<Inhibition>,
+    /// The failures that have lasted too long to be part of a deployment.
+    lasting: usize,
 }
 
-fn below_minimum(app: &ScannedApplication<'_>, now_ms: i64) -> Option<Alert> {
-    let minimum = app.min_instances.filter(|minimum| app.counts.up < *minimum)?;
+impl<'s> Failures<'s> {
+    fn of(app: &ScannedApplication<'s>, domains: &FailureDomains<'_>, clock: LeaseClock) -> Self {
+        let mut failures = Self {
+            unhealthy: Vec::new(),
+            since_ms: app.missing.iter().map(|vacancy| vacancy.expired_ms).collect(),
+            inhibitions: app.missing.iter().map(|vacancy| domains.explains_vacancy(vacancy)).collect(),
+            lasting: app.missing.len(),
+        };
+        for scanned in &app.in_service {
+            let age_ms = clock.now_ms.saturating_sub(scanned.changed_ms());
+            // A deployment either kills an instance, which is then overdue until it expires, or lets it report DOWN.
+            let is_lasting = match scanned.health {
+                InstanceHealth::Overdue => {
+                    let lease_ms = scanned.registration().lease_terms().effective_ms();
+                    clock.has_not_renewed_for(scanned.instance, lease_ms.saturating_add(EXPIRY_TOLERANCE_MS))
+                }
+                InstanceHealth::Down => age_ms >= SHUTDOWN_GRACE_MS,
+                InstanceHealth::Starting if age_ms > STARTUP_GRACE_MS => true,
+                _ => continue,
+            };
+            failures.unhealthy.push(scanned);
+            failures.since_ms.push(scanned.changed_ms());
+            failures.inhibitions.push(domains.explains(scanned));
+            failures.lasting += usize::from(is_lasting);
+        }
+        failures.unhealthy.sort_by_key(|scanned| scanned.changed_ms());
+        failures.since_ms.sort_unstable();
+        failures.inhibitions.sort_unstable();
+        failures
+    }
+}
+
+fn below_minimum(app: &ScannedApplication<'_>, failures: &Failures<'_>, now_ms: i64) -> Option<Alert> {
+    let serving = app.serving();
+    let minimum = app.min_instances.filter(|minimum| serving < *minimum)?;
     // Instances that are out of service or being replaced are routine work.
     let is_recent = |at_ms: i64| now_ms.saturating_sub(at_ms) <= STARTUP_GRACE_MS;
-    let starting =
-        app.instances.iter().filter(|it| it.health == InstanceHealth::Starting && is_recent(it.changed_ms()));
-    let departed =
-        app.history.map(|it| it.departures).filter(|it| is_recent(it.1)).map_or(0, |it| it.0 as usize);
-    let deregistered = departed.saturating_sub(app.expired.iter().filter(|it| is_recent(it.at_ms)).count());
-    let stopping = app.instances.iter().filter(|it| may_be_shutting_down(it, now_ms)).count();
-    let planned = app.counts.out_of_service + stopping + starting.count().max(deregistered);
-    let severity = if app.counts.up + planned < minimum { Severity::Warning } else { Severity::Info };
-    let predicate = format!("has {} of {minimum} required instances UP", app.counts.up);
+    let departures = app.history.map(|history| history.departures).filter(|(_, at_ms)| is_recent(*at_ms));
+    let deregistered = departures.map_or(0, |(count, _)| count as usize);
+    let planned = app.counts.out_of_service + app.counts.down + app.counts.starting.max(deregistered);
+    let has_failure = failures.lasting > 0
+        || failures.unhealthy.iter().any(|scanned| scanned.health == InstanceHealth::Overdue);
+    let severity =
+        if has_failure || serving + planned < minimum { Severity::Warning } else { Severity::Info };
+    // The alert is explained if the explained failures make up the whole shortfall.
+    let inhibition =
+        failures.inhibitions.iter().rev().nth(minimum - serving - 1).copied().unwrap_or(Inhibition::None);
+    let predicate = format!("has {serving} of {minimum} required instances UP");
     let last_departure_ms = app.history.map(|it| it.departures.1).filter(|ms| *ms > 0);
     let since_ms = app.instances.iter().map(ScannedInstance::changed_ms).chain(last_departure_ms).max();
     let next_step = "Start more instances, lower the metadata min-instances, or clear the alert.";
     let alert = Alert::for_application(AlertKind::BelowMinimum, severity, app.name, predicate);
-    Some(alert.explain(describe(app), next_step).since(since_ms))
+    Some(Alert { inhibition, ..alert.explain(describe(app), next_step).since(since_ms) })
 }
 
 fn degraded(
     app: &ScannedApplication<'_>,
-    domains: &FailureDomains<'_>,
+    failures: &Failures<'_>,
     recorded: Option<Severity>,
-    clock: LeaseClock,
 ) -> Option<Alert> {
-    let is_unhealthy = |it: &&ScannedInstance<'_>| match it.health {
-        InstanceHealth::Starting => clock.now_ms.saturating_sub(it.changed_ms()) > STARTUP_GRACE_MS,
-        health => health.is_failed(),
+    let Failures { unhealthy, since_ms, inhibitions, lasting } = failures;
+    let expected = app.serving() + since_ms.len();
+    let threshold = expected.div_ceil(DEGRADED_THRESHOLD_DIVISOR);
+    let since_ms = *since_ms.get(threshold - 1)?;
+    let is_continued =
+        recorded > Some(Severity::Info) || app.history.is_some_and(|history| history.is_failing);
+    let severity = if is_continued || *lasting >= threshold { Severity::Warning } else { Severity::Info };
+    let predicate = format!("has {} of {expected} instances UP", app.serving());
+    let next_step = if unhealthy.is_empty() {
+        "Replace the expired instances. If they were stopped on purpose, clear the alert.".to_owned()
+    } else {
+        format!("Check {}.", abbreviated_list(unhealthy.iter().map(|scanned| scanned.id)))
     };
-    let mut unhealthy: Vec<_> =
-        app.instances.iter().filter(is_unhealthy).filter(|it| !it.is_overridden_out_of_service()).collect();
-    unhealthy.sort_by_key(|it| it.changed_ms());
-    let threshold = app.instances.len().div_ceil(DEGRADED_THRESHOLD_DIVISOR);
-    let since_ms = unhealthy.get(threshold - 1)?.changed_ms();
-    // A deployment either kills an instance, which is then overdue until it expires, or lets it report DOWN first.
-    let may_be_leaving = |it: &ScannedInstance<'_>| {
-        let lease_ms = it.registration().lease_terms().effective_ms().saturating_add(EXPIRY_TOLERANCE_MS);
-        may_be_shutting_down(it, clock.now_ms)
-            || (it.health == InstanceHealth::Overdue && !clock.has_not_renewed_for(it.instance, lease_ms))
-    };
-    let is_lasting = recorded > Some(Severity::Info)
-        || unhealthy.iter().filter(|it| !may_be_leaving(it)).count() >= threshold;
-    let severity = if is_lasting { Severity::Warning } else { Severity::Info };
-    let is_inhibited = unhealthy.iter().filter(|it| !domains.explains(it)).count() < threshold;
-    let predicate = format!("has {} of {} instances UP", app.counts.up, app.instances.len());
-    let next_step = format!("Check {}.", abbreviated_list(unhealthy.iter().map(|it| it.id)));
-    let description = describe(app) + &describe_shared_attribute(app, &unhealthy).unwrap_or_default();
+    let description = describe(app) + &describe_shared_attribute(app, unhealthy).unwrap_or_default();
     let alert = Alert::for_application(AlertKind::Degraded, severity, app.name, predicate);
-    Some(Alert { is_inhibited, ..alert.explain(description, next_step).since(Some(since_ms)) })
+    Some(Alert {
+        inhibition: inhibitions[threshold - 1],
+        ..alert.explain(description, next_step).since(Some(since_ms))
+    })
 }
 
 fn instances_expired(app: &ScannedApplication<'_>, domains: &FailureDomains<'_>) -> Option<Alert> {
     let is_explained = app.expired.iter().all(|it| domains.is_zone_down(it.zone.as_deref()));
-    if app.counts.up == 0 || is_explained {
+    if app.serving() == 0 || is_explained {
         return None;
     }
     let predicate = format!("lost {} without deregistration", plural(app.counts.expired, "instance"));

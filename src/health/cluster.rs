@@ -13,6 +13,7 @@ const UNREACHABLE_AFTER_MS: i64 = 2000;
 /// Startup grace period: a node that has been unready for less than this may still be starting.
 const NOT_READY_AFTER_MS: i64 = 15_000;
 const LEADER_CHANGE_WINDOW_MS: i64 = 600_000;
+const HOLDS_HINT: &str = "rs-registry get holds lists any leases that wait for this node.";
 const MAX_LEADER_CHANGES: usize = 3;
 pub(crate) const NODE_LABEL: &str = "node";
 
@@ -190,8 +191,9 @@ fn peer_readiness(cluster: &ClusterSnapshot, id: NodeId, node: &NodeSnapshot) ->
     ));
     let alert =
         node_alert(AlertKind::NodeUnreachable, Severity::Warning, id, "is unreachable").keyed("node_lost");
-    node.is_unreachable
-        .then(|| alert.explain(format!("The cluster still has a quorum. {tolerance}"), next_step))
+    node.is_unreachable.then(|| {
+        alert.explain(format!("The cluster still has a quorum; {HOLDS_HINT} {tolerance}"), next_step)
+    })
 }
 
 fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_node: bool) -> Alert {
@@ -230,7 +232,8 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             AlertKind::IdentityProviderUnreachable,
             Severity::Warning,
             "cannot reach an identity provider",
-            "Check the provider, and the issuer's url, ca_file and proxy_url. Until then, sign in with a password.",
+            "Check the provider, and the issuer's url, ca_file and proxy_url. Until then, sign in with a password. \
+             rs-registry get holds lists the clients that cannot renew.",
         ),
         WarningKind::History => (
             AlertKind::NodeWarning,

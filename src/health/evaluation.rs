@@ -9,16 +9,18 @@ use rs_registry_api::applications::Overview;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
     APPLICATION_LABEL, Acknowledgment, AlertRecord, AlertSilence, HealthState, InstanceKey, Notification,
-    OperatorOverride, Registry, Severity,
+    OperatorOverride, Registry, Severity, redact_text,
 };
 use rs_registry_core::view::{AppView, View};
 
-use super::alert::{ALL_INSTANCES, Alert, AlertKind, Scope, application_silence_key, plural, scope};
+use super::alert::{
+    ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, application_silence_key, plural, scope,
+};
 use super::failure_domains::{FailureDomains, Preservation};
 use super::overview::{overview, row, with_history};
 use super::scan::{LeaseClock, applications, history};
 use super::steady::{Digest, Selection, select};
-use super::{availability, configuration};
+use super::{availability, configuration, holds};
 use crate::raft::NodeId;
 use crate::state_machine::DuplicateId;
 
@@ -38,12 +40,16 @@ pub(super) struct RegistryFacts {
 }
 
 impl RegistryFacts {
-    pub(super) fn of(registry: &Registry, max_hold_ms: u64) -> Self {
+    pub(super) fn of(registry: &Registry, max_hold_ms: u64, now_ms: i64) -> Self {
         let scopes = registry.self_preservation().map(|(scope, active)| (scope.clone(), *active)).collect();
         Self {
             health: registry.health(),
             unregistered_overrides: registry.pending_overrides(),
-            preservation: Preservation { scopes, max_hold_ms },
+            preservation: Preservation {
+                scopes,
+                max_hold_ms,
+                on_broken_paths: holds::on_broken_paths(registry, now_ms),
+            },
             duplicate_ids: Vec::new(),
             events_since_ms: 0,
         }
@@ -55,6 +61,10 @@ impl RegistryFacts {
 pub struct InstanceReport {
     alerts: Vec<Arc<Alert>>,
     pub overview: Overview,
+    /// The applications whose new instances are not to be trusted.
+    pub(super) failing: BTreeSet<String>,
+    /// The expired instances that nothing has replaced, in applications that still have others.
+    missing: usize,
     /// By the label name and value of each scope that has a firing or recorded availability alert.
     tallies: BTreeMap<(&'static str, String), Tally>,
 }
@@ -63,8 +73,9 @@ pub struct InstanceReport {
 pub(super) struct Tally {
     pub registered: usize,
     pub healthy: usize,
-    pub has_overdue: bool,
-    /// Whether an instance counts as healthy only because the cluster could not accept its renewal.
+    pub overdue: usize,
+    /// Whether an instance counts as healthy only because the cluster could not accept its renewal. An alert does not
+    /// end on that basis.
     pub is_unconfirmed: bool,
 }
 
@@ -78,11 +89,16 @@ impl InstanceReport {
     ) -> Self {
         let Selection { instances, steady } = select(view, &facts.health, clock, digest);
         let applications = applications(view, &instances, &facts.health, clock.now_ms);
-        let domains = FailureDomains::find(&applications, &steady, &facts.preservation, clock);
-        let mut alerts: Vec<Alert> = applications
-            .iter()
-            .flat_map(|app| availability::alerts(app, &domains, &facts.health, clock))
-            .collect();
+        let domains = FailureDomains::find(&applications, &steady, &facts.preservation, &facts.health, clock);
+        let mut alerts = Vec::new();
+        let mut failing = BTreeSet::new();
+        for app in &applications {
+            let own = availability::alerts(app, &domains, &facts.health, clock);
+            if availability::is_failing(app, &own, clock) {
+                failing.insert(app.name.to_owned());
+            }
+            alerts.extend(own);
+        }
         let unregistered = &facts.unregistered_overrides;
         alerts.extend(configuration::overrides(&instances, unregistered, &domains, clock.now_ms));
         let has_remote_instances = steady.iter().any(|it| it.has_remote_instances);
@@ -98,13 +114,18 @@ impl InstanceReport {
             .chain(recorded)
             .flat_map(|it| [scope(it), it.application().map(|app| (APPLICATION_LABEL, app))]);
         let mut tallies: BTreeMap<_, _> = scopes.flatten().map(|scope| (scope, Tally::default())).collect();
-        for (instance, scope) in instances.iter().flat_map(|it| it.scopes().map(move |scope| (it, scope))) {
+        let services = instances.iter().filter(|scanned| !scanned.is_job());
+        for (instance, scope) in
+            services.flat_map(|scanned| scanned.scopes().map(move |scope| (scanned, scope)))
+        {
             let Some(tally) = tallies.get_mut(&scope) else { continue };
             let is_healthy = instance.health == InstanceHealth::Up;
             tally.registered += 1;
             tally.healthy += usize::from(is_healthy);
-            tally.has_overdue |= instance.health == InstanceHealth::Overdue;
-            tally.is_unconfirmed |= is_healthy && instance.due_ms() < clock.now_ms;
+            tally.overdue += usize::from(instance.health == InstanceHealth::Overdue);
+            tally.is_unconfirmed |= is_healthy
+                && instance.due_ms() < clock.now_ms
+                && !clock.has_missed_heartbeats(instance.instance);
         }
         for Digest { row, .. } in steady.iter().map(Arc::as_ref) {
             let zones = row.zones.iter().map(|(zone, (up, _))| (("zone", zone.as_str()), *up));
@@ -121,6 +142,12 @@ impl InstanceReport {
         let rows = applications.iter().filter(|app| !app.is_lane).map(row).chain(steady_rows).collect();
         Self {
             alerts: alerts.into_iter().map(Arc::new).collect(),
+            failing,
+            missing: applications
+                .iter()
+                .filter(|app| !app.instances.is_empty())
+                .map(|app| app.missing.len())
+                .sum(),
             overview: overview(view, rows, facts.events_since_ms, clock),
             tallies: tallies.into_iter().map(|((name, value), it)| ((name, value.to_owned()), it)).collect(),
         }
@@ -138,7 +165,7 @@ pub struct ActiveAlert {
     pub since_ms: i64,
     pub acknowledgment: Option<Acknowledgment>,
     pub silence: Option<AlertSilence>,
-    pub(super) is_inhibited: bool,
+    pub(super) inhibition: Inhibition,
 }
 
 impl ActiveAlert {
@@ -182,6 +209,7 @@ fn api_severity(severity: Severity) -> api::Severity {
 
 fn api_silence(silence: &AlertSilence) -> api::Silence {
     let AlertSilence { who, reason, since_ms, until_ms, .. } = silence.clone();
+    let reason = redact_text(&reason).into_owned();
     api::Silence { who, reason, since_ms, until_ms, max_severity: silence.max_severity.map(api_severity) }
 }
 
@@ -226,7 +254,11 @@ impl Evaluation {
             ActiveAlert {
                 since_ms,
                 acknowledgment: acknowledgment.filter(is_current),
-                is_inhibited: alert.is_inhibited && (recorded.is_none() || is_escalating),
+                inhibition: if recorded.is_none() || is_escalating {
+                    alert.inhibition
+                } else {
+                    Inhibition::None
+                },
                 silence,
                 alert,
             }
@@ -242,7 +274,7 @@ impl Evaluation {
 
     /// Most important first.
     pub fn alerts(&self) -> impl Iterator<Item = &ActiveAlert> {
-        self.all.iter().filter(|it| !it.is_inhibited)
+        self.all.iter().filter(|it| it.inhibition < Inhibition::Inhibited)
     }
 
     pub fn record(&self, key: &str) -> Option<&AlertRecord> {
@@ -272,8 +304,9 @@ impl Evaluation {
     /// With `app`, only that application's alerts are listed and counted, including an inhibited outage.
     pub fn list(&self, app: Option<&str>, limit: usize) -> AlertList {
         let is_selected = |own: Option<&str>| app.is_none() || own == app;
-        let is_shown =
-            |it: &&ActiveAlert| !it.is_inhibited || (app.is_some() && it.alert.kind == AlertKind::Outage);
+        let is_shown = |it: &&ActiveAlert| {
+            it.inhibition < Inhibition::Inhibited || (app.is_some() && it.alert.kind == AlertKind::Outage)
+        };
         let selected: Vec<&ActiveAlert> =
             self.all.iter().filter(is_shown).filter(|it| is_selected(it.alert.application())).collect();
         let count = |severity| {
@@ -304,7 +337,7 @@ impl Evaluation {
     fn baseline(&self) -> Headline {
         let (counts, without_instances) =
             (self.instances.overview.counts, self.instances.overview.without_instances);
-        let (up, registered) = (counts.up, counts.registered());
+        let (up, registered) = (counts.up, counts.registered() + self.instances.missing);
         let mut text = match registered {
             0 => "No instances registered".to_owned(),
             _ if up == registered => "All instances healthy".to_owned(),
@@ -336,7 +369,8 @@ impl Evaluation {
             let labels = [&it.kind, it.severity.as_str(), app, subject].map(str::to_owned);
             *series.entry(labels).or_default() += 1;
         };
-        for ActiveAlert { alert, .. } in self.alerts() {
+        for ActiveAlert { alert, .. } in self.alerts().filter(|active| active.inhibition == Inhibition::None)
+        {
             let last = alert.keys().filter_map(|key| recorded.remove(key)).max_by_key(|it| it.severity);
             add(&alert.key, last.filter(|it| it.severity > alert.severity).unwrap_or(&alert.notification(0)));
         }

@@ -1,14 +1,19 @@
 //! Failures that span applications: a zone, a host, or the network to this cluster. Each raises a single
 //! alert, which inhibits the alerts of the affected applications.
+//!
+//! Heartbeats stop and resume over a whole interval. A wide alert therefore counts late instances, so that it fires as
+//! soon as the first one is overdue, and it defers narrower alerts until its ending is recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rs_registry_api::applications::Counts;
 use rs_registry_api::instances::InstanceHealth;
-use rs_registry_core::registry::{APPLICATION_LABEL, PreservationScope, SelfPreservation, Severity};
+use rs_registry_core::registry::{
+    APPLICATION_LABEL, HealthState, InstanceKey, PreservationScope, SelfPreservation, Severity, Vacancy,
+};
 
-use super::alert::{Alert, AlertKind, key, plural};
+use super::alert::{ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, key, plural, scope};
 use super::scan::{LeaseClock, ScannedApplication, ScannedInstance};
 use super::steady::Digest;
 
@@ -21,14 +26,14 @@ const HOST_KEY_PREFIX: &str = "host_lost";
 pub(crate) struct Preservation {
     pub scopes: Vec<(PreservationScope, SelfPreservation)>,
     pub max_hold_ms: u64,
+    /// The overdue instances that are held for a node or an issuer instead.
+    pub on_broken_paths: BTreeSet<InstanceKey>,
 }
 
 pub(crate) struct FailureDomains<'s> {
     pub alerts: Vec<Alert>,
-    /// Almost all heartbeats are missing, which indicates a network failure, not an application failure.
-    pub are_heartbeats_lost: bool,
-    zones: BTreeSet<&'s str>,
-    hosts: BTreeSet<&'s str>,
+    /// The domains that are down or recovering. [`ALL_INSTANCES`] stands for the network to this cluster.
+    failed: BTreeMap<Scope<'s>, Inhibition>,
     zones_out_of_service: BTreeSet<&'s str>,
     preservation: &'s Preservation,
     clock: LeaseClock,
@@ -43,15 +48,34 @@ struct Domain<'s> {
     first_app: &'s str,
     spans_applications: bool,
     last_failure_ms: Option<i64>,
+    /// False while instances are only late.
+    is_confirmed: bool,
 }
 
 impl<'s> Domain<'s> {
     fn add(&mut self, instance: &'s ScannedInstance<'s>) {
         self.instances.push(instance);
-        instance.add_to(&mut self.counts);
-        if instance.health.is_failed() {
-            self.add_failure(instance.app.as_str(), instance.changed_ms());
+        match instance.health {
+            InstanceHealth::Up | InstanceHealth::Overdue if instance.is_late => {
+                self.counts.overdue += 1;
+                self.is_confirmed |= instance.health == InstanceHealth::Overdue;
+                self.add_failure(instance.app.as_str(), instance.instance.heartbeat_ms());
+            }
+            // It has just registered, so it reaches the cluster.
+            InstanceHealth::Overdue => self.counts.starting += 1,
+            InstanceHealth::Down => {
+                self.counts.down += 1;
+                self.is_confirmed = true;
+                self.add_failure(instance.app.as_str(), instance.changed_ms());
+            }
+            _ => instance.add_to(&mut self.counts),
         }
+    }
+
+    fn add_expired(&mut self, app: &'s str, at_ms: i64) {
+        self.counts.expired += 1;
+        self.is_confirmed = true;
+        self.add_failure(app, at_ms);
     }
 
     fn add_failure(&mut self, app: &'s str, at_ms: i64) {
@@ -73,6 +97,7 @@ impl<'s> Domain<'s> {
     fn is_down(&self, all: &Self) -> bool {
         let others_failed = all.counts.down + all.counts.overdue - self.counts.down - self.counts.overdue;
         self.spans_applications
+            && self.is_confirmed
             && self.failed() >= 9 * (self.counts.up + self.counts.starting + self.counts.unknown)
             && all.counts.up - self.counts.up > others_failed
     }
@@ -83,30 +108,26 @@ impl<'s> FailureDomains<'s> {
         applications: &'s [ScannedApplication<'s>],
         steady: &'s [Arc<Digest>],
         preservation: &'s Preservation,
+        state: &'s HealthState,
         clock: LeaseClock,
     ) -> Self {
-        let (alerts, zones, hosts, zones_out_of_service) = Default::default();
-        let mut found = Self {
-            alerts,
-            are_heartbeats_lost: false,
-            zones,
-            hosts,
-            zones_out_of_service,
-            preservation,
-            clock,
-        };
+        let recorded = state.alerts.values().filter_map(|record| record.notification.as_ref());
+        let outages = recorded.filter(|last| last.severity == Severity::Critical).filter_map(scope);
+        let failed = outages.map(|scope| (scope, Inhibition::Deferred)).collect();
+        let mut found =
+            Self { alerts: Vec::new(), failed, zones_out_of_service: BTreeSet::new(), preservation, clock };
         let (mut all, mut zones) = (Domain::default(), BTreeMap::<&str, Domain<'_>>::new());
-        for app in applications.iter().filter(|app| !app.is_lane && !app.is_job()) {
-            for instance in app.instances {
+        for app in applications.iter().filter(|app| !app.is_lane) {
+            for instance in
+                app.instances.iter().filter(|scanned| !scanned.is_job() && !found.has_broken_path(scanned))
+            {
                 all.add(instance);
                 if let Some(zone) = &instance.summary.zone {
                     zones.entry(zone).or_default().add(instance);
                 }
             }
             for (zone, at_ms) in app.expired.iter().filter_map(|it| Some((it.zone.as_deref()?, it.at_ms))) {
-                let domain = zones.entry(zone).or_default();
-                domain.counts.expired += 1;
-                domain.add_failure(app.name, at_ms);
+                zones.entry(zone).or_default().add_expired(app.name, at_ms);
             }
         }
         for digest in steady {
@@ -118,6 +139,10 @@ impl<'s> FailureDomains<'s> {
         if all.counts.overdue >= MIN_FAILED_INSTANCES
             && all.counts.overdue >= 9 * all.counts.up
             && all.spans_applications
+            && all
+                .instances
+                .iter()
+                .any(|scanned| scanned.is_late && scanned.health == InstanceHealth::Overdue)
         {
             found.report_lost_heartbeats(&all);
         } else {
@@ -128,14 +153,43 @@ impl<'s> FailureDomains<'s> {
         found
     }
 
-    pub(crate) fn explains(&self, instance: &ScannedInstance<'_>) -> bool {
-        (self.are_heartbeats_lost && instance.health == InstanceHealth::Overdue)
-            || self.is_zone_down(instance.summary.zone.as_deref())
-            || self.hosts.contains(instance.summary.ip_addr.as_str())
+    fn inhibition(&self, scope: Scope<'_>) -> Inhibition {
+        self.failed.get(&scope).copied().unwrap_or(Inhibition::None)
+    }
+
+    fn has_broken_path(&self, instance: &ScannedInstance<'_>) -> bool {
+        instance.is_late
+            && self
+                .preservation
+                .on_broken_paths
+                .contains(&InstanceKey::new(instance.app.clone(), instance.id.clone()))
+    }
+
+    /// Whether the instance may be alive, but cut off from the cluster.
+    pub(super) fn explains_silence(&self, instance: &ScannedInstance<'_>) -> Inhibition {
+        match instance.health {
+            InstanceHealth::Overdue if self.has_broken_path(instance) => Inhibition::Inhibited,
+            InstanceHealth::Overdue => self.inhibition(ALL_INSTANCES),
+            _ => Inhibition::None,
+        }
+    }
+
+    pub(super) fn explains(&self, instance: &ScannedInstance<'_>) -> Inhibition {
+        let summary = &instance.summary;
+        self.explains_silence(instance).max(self.explains_location(summary.zone.as_deref(), &summary.ip_addr))
+    }
+
+    pub(super) fn explains_vacancy(&self, vacancy: &Vacancy) -> Inhibition {
+        self.inhibition(ALL_INSTANCES).max(self.explains_location(vacancy.zone.as_deref(), &vacancy.ip_addr))
+    }
+
+    fn explains_location(&self, zone: Option<&str>, ip_addr: &str) -> Inhibition {
+        let by_zone = zone.map_or(Inhibition::None, |zone| self.inhibition(("zone", zone)));
+        by_zone.max(self.inhibition(("host", ip_addr)))
     }
 
     pub(crate) fn is_zone_down(&self, zone: Option<&str>) -> bool {
-        zone.is_some_and(|zone| self.zones.contains(zone))
+        zone.is_some_and(|zone| self.inhibition(("zone", zone)) == Inhibition::Inhibited)
     }
 
     pub(crate) fn is_zone_out_of_service(&self, zone: Option<&str>) -> bool {
@@ -180,7 +234,7 @@ impl<'s> FailureDomains<'s> {
         );
         let next_step = "Check the network, DNS and load balancer between the clients and this cluster.";
         self.alerts.push(Alert { affected: 0, ..self.outage(alert.keyed("all_silent"), all, next_step) });
-        self.are_heartbeats_lost = true;
+        self.failed.insert(ALL_INSTANCES, Inhibition::Inhibited);
     }
 
     fn check_zone(&mut self, zone: &'s str, domain: &Domain<'_>, all: &Domain<'_>) {
@@ -194,7 +248,7 @@ impl<'s> FailureDomains<'s> {
             && domain.instances.iter().all(|it| it.is_overridden_out_of_service())
         {
             let first = domain.instances.iter().min_by_key(|it| it.changed_ms());
-            let renewing = domain.instances.iter().filter(|it| !it.is_overdue).count();
+            let renewing = domain.instances.iter().filter(|scanned| !scanned.is_late).count();
             let description = format!("{renewing} of its {size} instances still send heartbeats.");
             let alert =
                 alert(AlertKind::ZoneOutOfService, Severity::Info, "is out of service").keyed("zone_out");
@@ -210,17 +264,28 @@ impl<'s> FailureDomains<'s> {
             } else {
                 "Check the zone, and take its instances out of service until it recovers."
             };
-            self.alerts.push(self.outage(alert, domain, next_step));
-            self.zones.insert(zone);
+            let inhibition = self.inhibition(ALL_INSTANCES);
+            self.alerts.push(Alert { inhibition, ..self.outage(alert, domain, next_step) });
+            self.failed.insert(("zone", zone), Inhibition::Inhibited);
         }
     }
 
-    fn check_hosts(&mut self, applications: &[ScannedApplication<'_>], all: &Domain<'s>) {
-        let failed = all.instances.iter().filter(|it| it.health.is_failed() && !self.explains(it));
-        let mut hosts: BTreeMap<&str, Domain<'_>> =
-            failed.map(|it| (it.summary.ip_addr.as_str(), Domain::default())).collect();
+    fn check_hosts(&mut self, applications: &[ScannedApplication<'s>], all: &Domain<'s>) {
+        let mut hosts: BTreeMap<&str, Domain<'_>> = BTreeMap::new();
+        let mut zones = BTreeMap::new();
+        for failed in all.instances.iter().filter(|scanned| scanned.health.is_failed()) {
+            hosts.entry(&failed.summary.ip_addr).or_default();
+            zones.insert(failed.summary.ip_addr.as_str(), failed.summary.zone.as_deref());
+        }
+        for app in applications {
+            for vacancy in &app.missing {
+                hosts.entry(&vacancy.ip_addr).or_default().add_expired(app.name, vacancy.expired_ms);
+                zones.insert(&vacancy.ip_addr, vacancy.zone.as_deref());
+            }
+        }
+        hosts.retain(|address, _| !self.is_zone_down(zones[address]));
         // A heartbeat proves that the host is up, whatever the instance's status.
-        for renewing in applications.iter().flat_map(|app| app.instances).filter(|it| !it.is_overdue) {
+        for renewing in applications.iter().flat_map(|app| app.instances).filter(|scanned| !scanned.is_late) {
             hosts.remove(renewing.summary.ip_addr.as_str());
         }
         for instance in &all.instances {
@@ -229,8 +294,11 @@ impl<'s> FailureDomains<'s> {
             }
         }
         for (address, domain) in hosts.iter().filter(|(_, domain)| domain.is_down(all)) {
-            let subject = format!("Host {}", domain.instances[0].summary.host_name);
+            let name = domain.instances.first().map_or(*address, |scanned| &scanned.summary.host_name);
+            let subject = format!("Host {name}");
+            let by_zone = zones[address].map_or(Inhibition::None, |zone| self.inhibition(("zone", zone)));
             let alert = Alert {
+                inhibition: by_zone.max(self.inhibition(ALL_INSTANCES)),
                 key: key(HOST_KEY_PREFIX, format_args!("Host {address}")),
                 legacy_key: Some(key(HOST_KEY_PREFIX, &subject)),
                 ..Alert::new(AlertKind::HostOutage, Severity::Critical, subject, "is down")
@@ -241,7 +309,7 @@ impl<'s> FailureDomains<'s> {
                 domain,
                 "Check the host, and take its instances out of service until it recovers.",
             ));
-            self.hosts.insert(address);
+            self.failed.insert(("host", address), Inhibition::Inhibited);
         }
     }
 
@@ -264,7 +332,8 @@ impl<'s> FailureDomains<'s> {
                 PreservationScope::Site(site) => alert(format!("Site {site}")).label("site", site),
                 PreservationScope::Application(app) => alert(app.to_string()).label(APPLICATION_LABEL, app),
             };
-            alert.is_inhibited = !held.is_empty() && held.iter().all(|it| self.explains(it));
+            alert.inhibition =
+                held.iter().map(|scanned| self.explains(scanned)).min().unwrap_or(Inhibition::None);
             alert.until_ms = self.held_until_ms(held.into_iter());
             let description = format!(
                 "{} of {} stopped renewing together. They stay listed, so clients still call them.",

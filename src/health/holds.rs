@@ -2,6 +2,8 @@
 //!
 //! Any node derives this from the replicated state. The times are estimates, because the leader's lease clock decides.
 
+use std::collections::BTreeSet;
+
 use rs_registry_api::instances::{HoldCause, LeaseHold};
 use rs_registry_core::registry::{AppName, InstanceKey, PathFaultCause, Registration, Registry};
 
@@ -63,6 +65,30 @@ impl HoldEstimator {
             until_ms: expiry_ms.saturating_add_unsigned(self.max_hold_ms),
         })
     }
+}
+
+/// The overdue instances whose heartbeats a path fault may be blocking. They belong to that node's or issuer's alert.
+pub(super) fn on_broken_paths(registry: &Registry, now_ms: i64) -> BTreeSet<InstanceKey> {
+    let faults = registry.path_faults();
+    let mut keys = BTreeSet::new();
+    if faults.is_empty() {
+        return keys;
+    }
+    for (app, instances) in registry.applications() {
+        for (id, registration) in instances.filter(|(_, registration)| registration.lease.is_overdue()) {
+            let lease = &registration.lease;
+            let terms = registration.lease_terms();
+            let is_covered = faults.iter().any(|fault| {
+                let grace_end_ms =
+                    fault.ended_ms.unwrap_or(now_ms).saturating_add_unsigned(fault.grace_ms(terms));
+                now_ms < grace_end_ms && fault.covers(lease.heartbeat, lease.renewed_ms, terms)
+            });
+            if is_covered {
+                keys.insert(InstanceKey::new(app.clone(), id.clone()));
+            }
+        }
+    }
+    keys
 }
 
 fn hold_cause(cause: &PathFaultCause) -> HoldCause {

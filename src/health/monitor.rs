@@ -34,10 +34,15 @@ const MAX_AGE_IF_CHANGED: Duration = Duration::from_millis(900);
 const MAX_AGE: Duration = Duration::from_secs(5);
 /// Background scan interval as a multiple of the last scan's duration. Bounds the CPU usage of scans.
 const SCAN_INTERVAL_MULTIPLIER: u32 = 100;
-const MIN_INTERVAL: Duration = Duration::from_secs(2);
+const TICKS_PER_ROUND: u32 = 2;
 const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// A node that was paused for longer than this cannot know whether the cluster kept its quorum.
 const MAX_PAUSE_MS: i64 = 3000;
+
+/// A shorter time without a leader is an election, and not recorded as a quorum loss.
+const MIN_QUORUM_LOSS_MS: i64 = 5000;
+/// Bounds the size of a log entry.
+const MAX_MARKS_PER_ENTRY: usize = 200;
 
 struct CachedReport {
     report: Arc<InstanceReport>,
@@ -144,7 +149,7 @@ impl HealthMonitor {
         let (started, clock) = (Instant::now(), self.lease_clock());
         // The view is published under the registry's lock, so both are from the same log entry.
         let (view, facts) = self.machine.with_registry(|registry| {
-            (self.machine.view(), RegistryFacts::of(registry, millis(self.max_hold)))
+            (self.machine.view(), RegistryFacts::of(registry, millis(self.max_hold), clock.now_ms))
         });
         let (duplicate_ids, events_since_ms) = (
             self.machine.duplicate_ids().active(clock.now_ms),
@@ -220,7 +225,7 @@ impl HealthMonitor {
                 self.record_cluster_events(&proposer)
             );
         };
-        tokio::join!(self.watch(), self.consensus.while_leading(lead));
+        tokio::join!(self.watch(), self.record_quorum_losses(&proposer), self.consensus.while_leading(lead));
     }
 
     /// Polls even when there are no requests, because durations must not have gaps.
@@ -240,13 +245,22 @@ impl HealthMonitor {
     async fn notify(self: &Arc<Self>, proposer: &Proposer) {
         let mut notifier = Notifier::default();
         loop {
-            sleep(MIN_INTERVAL).await;
+            for _ in 0..TICKS_PER_ROUND {
+                sleep(TICK).await;
+                self.mark_overdue(proposer).await;
+            }
             let monitor = self.clone();
-            let planned =
-                blocking(move || (notifier.plan(&monitor.evaluate_in_background()), notifier)).await;
-            let updates;
-            (updates, notifier) = planned.unwrap_or_default();
+            let planned = blocking(move || {
+                let evaluation = monitor.evaluate_in_background();
+                (notifier.plan_failing(&evaluation), notifier.plan(&evaluation), notifier)
+            });
+            let (failing, updates);
+            (failing, updates, notifier) = planned.await.unwrap_or_default();
             let format = self.machine.format();
+            if format >= StorageFormat::HEARTBEATS && !failing.is_empty() {
+                // A failure is retried in the next round.
+                drop(proposer.propose(Submission::Leader(&failing)).await);
+            }
             for command in
                 updates.into_iter().filter_map(|(key, update)| update_command(format, &key, update))
             {
@@ -256,6 +270,46 @@ impl HealthMonitor {
                     break;
                 }
             }
+        }
+    }
+
+    async fn mark_overdue(&self, proposer: &Proposer) {
+        let clock = self.lease_clock();
+        let view = self.machine.view();
+        let overdue = blocking(move || clock.newly_overdue(&view)).await.unwrap_or_default();
+        for leases in overdue.chunks(MAX_MARKS_PER_ENTRY) {
+            let command = Command::MarkOverdue { leases: leases.to_vec() };
+            if proposer.propose(Submission::Leader(&[command])).await.is_err() {
+                break;
+            }
+        }
+    }
+
+    /// If this node is the leader that ends a long period without one, writes that period to the log.
+    async fn record_quorum_losses(&self, proposer: &Proposer) {
+        // When this node last knew a leader.
+        let mut last_contact = None;
+        loop {
+            sleep(TICK).await;
+            if !self.consensus.knows_leader() || !self.consensus.caught_up() {
+                continue;
+            }
+            let now_ms = self.now_ms();
+            let status = self.consensus.status();
+            // An earlier leader may have worked while this node was stopped or partitioned.
+            let last_entry_ms = self.machine.log_clock().previous_term_end_ms();
+            let contact_ms =
+                last_contact.map_or(0, |at: Instant| now_ms.saturating_sub_unsigned(millis(at.elapsed())));
+            let lost_ms = last_entry_ms.max(contact_ms);
+            let is_reportable =
+                status.role == Role::Leader && self.machine.format() >= StorageFormat::HEARTBEATS;
+            if is_reportable && lost_ms > 0 && now_ms - lost_ms >= MIN_QUORUM_LOSS_MS {
+                let command = Command::RecordClusterEvent { event: ClusterEvent::QuorumRestored { lost_ms } };
+                if proposer.propose(Submission::Leader(&[command])).await.is_err() {
+                    continue;
+                }
+            }
+            last_contact = Some(Instant::now());
         }
     }
 

@@ -4,11 +4,12 @@
 use std::collections::{BTreeSet, HashMap};
 use std::mem::{Discriminant, discriminant, take};
 
+use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, AlertRecord, AlertUpdate, AppHistory, Notification, Severity,
+    APPLICATION_LABEL, AlertRecord, AlertUpdate, AppHistory, AppName, Notification, Severity,
 };
 
-use super::alert::{AlertKind, scope};
+use super::alert::{AlertKind, Inhibition, scope};
 use super::availability::availability_key;
 use super::cluster::NODE_LABEL;
 use super::evaluation::{ActiveAlert, Evaluation};
@@ -27,9 +28,52 @@ pub(crate) struct Notifier {
     pending_since_ms: HashMap<(String, Discriminant<AlertUpdate>), i64>,
     /// The fewest healthy instances that this leader has seen during each availability alert above `info`.
     min_healthy: HashMap<String, usize>,
+    /// The fewest overdue instances since each wide alert stopped firing.
+    min_overdue: HashMap<String, usize>,
+    /// Since when each application has been failing without that being recorded.
+    failing_since_ms: HashMap<AppName, i64>,
 }
 
 impl Notifier {
+    /// Returns the commands that record which applications are failing.
+    pub(crate) fn plan_failing(&mut self, evaluation: &Evaluation) -> Vec<Command> {
+        let previous = take(&mut self.failing_since_ms);
+        let mut commands = Vec::new();
+        for (app, history) in &evaluation.state.applications {
+            let is_failing = evaluation.instances.failing.contains(app.as_str());
+            if is_failing == history.is_failing {
+                continue;
+            }
+            if is_failing {
+                // Waiting for a heartbeat would prolong an interruption that is too brief to notify.
+                let since_ms = previous.get(app).copied().unwrap_or(evaluation.now_ms);
+                self.failing_since_ms.insert(app.clone(), since_ms);
+                if evaluation.now_ms - since_ms < CRITICAL_DELAY_MS {
+                    continue;
+                }
+            }
+            commands.push(Command::SetFailing { app: app.clone(), is_failing });
+        }
+        commands.truncate(MAX_UPDATES_PER_ROUND);
+        commands
+    }
+
+    /// Restarts the delay of a wide alert's ending while instances keep returning, because its record defers the
+    /// alerts of those that have yet to.
+    fn postpone_wide_endings(&mut self, updates: &[(String, AlertUpdate)], evaluation: &Evaluation) {
+        let previous = take(&mut self.min_overdue);
+        for (key, update) in updates.iter().filter(|(_, update)| matches!(update, AlertUpdate::End { .. })) {
+            let wide = evaluation.notification(key).filter(|last| last.application().is_none());
+            let Some(scope) = wide.and_then(scope) else { continue };
+            let overdue = evaluation.instances.tally(scope).overdue;
+            let min_overdue = previous.get(key).copied().unwrap_or(overdue);
+            if overdue < min_overdue {
+                self.pending_since_ms.remove(&(key.clone(), discriminant(update)));
+            }
+            self.min_overdue.insert(key.clone(), overdue.min(min_overdue));
+        }
+    }
+
     /// Returns the updates that are due, by alert key.
     pub(crate) fn plan(&mut self, evaluation: &Evaluation) -> Vec<(String, AlertUpdate)> {
         let firing: BTreeSet<&str> = evaluation.all.iter().flat_map(|it| it.alert.keys()).collect();
@@ -60,6 +104,7 @@ impl Notifier {
         let changes =
             evaluation.alerts().filter_map(|it| Some((it.alert.key.clone(), change(it, evaluation)?)));
         let mut updates: Vec<_> = endings.chain(changes).collect();
+        self.postpone_wide_endings(&updates, evaluation);
         let (now_ms, previous) = (evaluation.now_ms, take(&mut self.pending_since_ms));
         updates.retain(|(key, update)| {
             let id = (key.clone(), discriminant(update));
@@ -106,7 +151,7 @@ impl Notifier {
             .filter(|(app, _)| last.application().is_none_or(|own| own == app.as_str()));
         let has_expired = |it: &AppHistory| it.expired.back().is_some_and(|it| it.at_ms > last.since_ms);
         let was_released = kind == Some(AlertKind::SelfPreservation)
-            && (tally.has_overdue || histories.any(|(_, it)| has_expired(it)));
+            && (tally.overdue > 0 || histories.any(|(_, it)| has_expired(it)));
         (tally.healthy > min_healthy && !is_cleared && !was_released).then(|| match scope {
             (_, app) if key == availability_key(app) => {
                 format!("{app} has {} of {} instances UP", tally.healthy, tally.registered)
@@ -139,15 +184,16 @@ fn change(active: &ActiveAlert, evaluation: &Evaluation) -> Option<AlertUpdate> 
         None => alert.keys().all(|key| evaluation.notification(key).is_none()),
     };
     // A quorum loss could only be committed once it is over.
-    let can_fire = active.needs_attention() && alert.kind != AlertKind::QuorumLost;
+    let can_fire = active.needs_attention()
+        && active.inhibition == Inhibition::None
+        && alert.kind != AlertKind::QuorumLost;
     let update = match last {
         Some(last) if last.severity > alert.severity => AlertUpdate::Downgrade,
         _ if is_worse && can_fire => AlertUpdate::Fire,
         _ => return None,
     };
     let notification = Box::new(alert.notification(active.since_ms));
-    (!is_uncertain(&notification, evaluation) || (is_worse && alert.kind.is_cluster_alert()))
-        .then(|| update(notification))
+    (is_worse || !is_uncertain(&notification, evaluation)).then(|| update(notification))
 }
 
 /// Whether this node currently lacks the information to determine if the condition holds.

@@ -5,15 +5,26 @@ use std::collections::BTreeMap;
 use rs_registry_api::applications::Counts;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, AppHistory, AppName, Author, ExpiredInstance, HealthState, InstanceId,
-    InstanceSummary, LaneApp, MIN_INSTANCES_KEY, Registration, Status,
+    APPLICATION_LABEL, AppHistory, AppName, Author, ExpiredInstance, HealthState, InstanceId, InstanceKey,
+    InstanceSummary, LaneApp, LeaseTerms, MIN_INSTANCES_KEY, Registration, Status, Successor, Vacancy,
 };
 use rs_registry_core::view::{AppView, InstanceView, NamedInstance, View};
 
-use super::alert::{ALL_INSTANCES, Scope, scope};
+use super::alert::{ALL_INSTANCES, Scope};
 
 /// Only the earlier periods that no later one outlasted are retained, and at most this many.
 const MAX_EARLIER_PERIODS: usize = 6;
+
+/// A heartbeat is late once its interval has been exceeded by this fraction.
+const JITTER_DIVISOR: u64 = 20;
+
+/// When an instance has missed a heartbeat, and is at most one interval from being overdue. Once a fault makes the
+/// first instance overdue, all others that it affects are late.
+pub(super) fn late_after_ms(terms: LeaseTerms) -> u64 {
+    let overdue_ms = terms.overdue_after_ms();
+    let missed_ms = terms.interval_ms + terms.interval_ms / JITTER_DIVISOR;
+    missed_ms.max(overdue_ms.saturating_sub(terms.interval_ms)).min(overdue_ms)
+}
 
 /// This node's estimate of log time, and of when clients were able to renew.
 ///
@@ -53,6 +64,7 @@ impl LeaseClock {
         self.earlier_periods.iter().map(|(_, end)| *end).fold(self.now_ms, i64::max)
     }
 
+    /// The health that every surface reports. `Up` is [`Registration::is_healthy`], which the history counts.
     pub fn health(self, instance: &InstanceView) -> InstanceHealth {
         match instance.registration().status {
             Status::Down => InstanceHealth::Down,
@@ -64,15 +76,41 @@ impl LeaseClock {
         }
     }
 
+    /// Older storage formats have no overdue mark, so each node uses its own clock for their leases.
     fn is_overdue(&self, instance: &InstanceView) -> bool {
+        instance.is_overdue().unwrap_or_else(|| self.has_missed_heartbeats(instance))
+    }
+
+    /// The instances that the leader must mark as overdue, and their last heartbeats.
+    pub(super) fn newly_overdue(&self, view: &View) -> Vec<(InstanceKey, i64)> {
+        let latest_ms = self.latest_ms();
+        let mut overdue = Vec::new();
+        for (app, id, instance) in view.applications().flat_map(AppView::named_instances) {
+            // Read first, so that a concurrent heartbeat voids the mark.
+            let heartbeat_ms = instance.heartbeat_ms();
+            // A lower bound that needs no decoding.
+            let earliest_ms =
+                heartbeat_ms.saturating_add_unsigned(instance.registration().lease.duration_ms / 2);
+            if earliest_ms < latest_ms
+                && instance.is_overdue() == Some(false)
+                && self.has_missed_heartbeats(instance)
+            {
+                overdue.push((InstanceKey::new(app.clone(), id.clone()), heartbeat_ms));
+            }
+        }
+        overdue
+    }
+
+    pub(super) fn has_missed_heartbeats(&self, instance: &InstanceView) -> bool {
         self.has_not_renewed_for(instance, instance.registration().lease_terms().overdue_after_ms())
     }
 
     pub(super) fn has_not_renewed_for(&self, instance: &InstanceView, duration_ms: u64) -> bool {
         let current = self.leases_restarted_ms.map(|since_ms| (since_ms, self.now_ms));
         let mut periods = current.iter().chain(&self.earlier_periods).filter(|(start, end)| start < end);
-        periods
-            .any(|(start, end)| instance.renewed_ms().max(*start).saturating_add_unsigned(duration_ms) < *end)
+        periods.any(|(start, end)| {
+            instance.heartbeat_ms().max(*start).saturating_add_unsigned(duration_ms) < *end
+        })
     }
 
     /// Returns the lease expiry time, ignoring self-preservation.
@@ -90,8 +128,8 @@ pub(crate) struct ScannedInstance<'v> {
     /// Secrets are redacted.
     pub summary: InstanceSummary,
     pub health: InstanceHealth,
-    /// Whatever its status.
-    pub(super) is_overdue: bool,
+    /// See [`late_after_ms`]. Independent of the status, and false while a new instance awaits its first heartbeat.
+    pub(super) is_late: bool,
 }
 
 impl<'v> ScannedInstance<'v> {
@@ -107,8 +145,13 @@ impl<'v> ScannedInstance<'v> {
         let mut summary = instance.registration().instance.summary();
         summary.metadata.retain(|(name, _)| keep(name));
         summary.metadata.shrink_to_fit();
-        let (health, is_overdue) = (clock.health(instance), clock.is_overdue(instance));
-        Self { app, id, instance, summary: summary.redacted(), health, is_overdue }
+        let late_ms = late_after_ms(instance.registration().lease_terms());
+        let is_late = if instance.is_overdue() == Some(true) {
+            instance.heartbeat_ms().saturating_add_unsigned(late_ms) < clock.now_ms
+        } else {
+            clock.has_not_renewed_for(instance, late_ms)
+        };
+        Self { app, id, instance, summary: summary.redacted(), health: clock.health(instance), is_late }
     }
 
     pub(super) fn scopes(&self) -> impl Iterator<Item = Scope<'_>> {
@@ -121,7 +164,7 @@ impl<'v> ScannedInstance<'v> {
     /// When it becomes overdue if the cluster accepts renewals throughout.
     pub(super) fn due_ms(&self) -> i64 {
         self.instance
-            .renewed_ms()
+            .heartbeat_ms()
             .saturating_add_unsigned(self.registration().lease_terms().overdue_after_ms())
     }
 
@@ -144,7 +187,7 @@ impl<'v> ScannedInstance<'v> {
     /// When it entered its current state.
     pub(crate) fn changed_ms(&self) -> i64 {
         if self.health == InstanceHealth::Overdue {
-            self.instance.renewed_ms()
+            self.instance.heartbeat_ms()
         } else {
             self.registration().last_updated_ms
         }
@@ -154,6 +197,10 @@ impl<'v> ScannedInstance<'v> {
     pub(super) fn is_overridden_out_of_service(&self) -> bool {
         let registration = self.registration();
         registration.status != Status::Up && registration.overridden == Some(registration.status)
+    }
+
+    pub(super) fn is_job(&self) -> bool {
+        self.summary.min_instances() == Some(0)
     }
 
     pub(super) fn override_author(&self) -> Option<&'v Author> {
@@ -184,37 +231,6 @@ pub(super) fn history<'s>(app: &AppName, state: &'s HealthState, now_ms: i64) ->
     state.applications.get(app).map(AsRef::as_ref).filter(|it: &&AppHistory| !it.is_obsolete(now_ms))
 }
 
-/// A restarted node has no earlier periods, so the records stand in for them: the notifier records an alert only
-/// while every instance in its scope that is past [`ScannedInstance::due_ms`] is known to be overdue.
-pub(crate) struct RecordedAlerts<'s> {
-    recorded_ms: BTreeMap<Scope<'s>, i64>,
-    now_ms: i64,
-}
-
-impl<'s> RecordedAlerts<'s> {
-    pub(crate) fn new(state: &'s HealthState, now_ms: i64) -> Self {
-        let mut recorded_ms = BTreeMap::new();
-        for (scope, at_ms) in
-            state.alerts.values().filter_map(|it| Some((scope(it.notification.as_ref()?)?, it.notified_ms)))
-        {
-            recorded_ms.entry(scope).and_modify(|ms| *ms = at_ms.max(*ms)).or_insert(at_ms);
-        }
-        Self { recorded_ms, now_ms }
-    }
-
-    /// Marks the instance as overdue if a record shows that it is.
-    pub(crate) fn mark<'v>(&self, mut it: ScannedInstance<'v>) -> ScannedInstance<'v> {
-        let (is_up, due_ms) = (it.health == InstanceHealth::Up, it.due_ms());
-        // Only a host alert depends on the heartbeats of instances that are not UP.
-        let is_proof =
-            |scope: Scope<'_>| (is_up || scope.0 == "host") && self.recorded_ms.get(&scope) > Some(&due_ms);
-        if due_ms < self.now_ms && it.scopes().any(is_proof) {
-            (it.is_overdue, it.health) = (true, if is_up { InstanceHealth::Overdue } else { it.health });
-        }
-        it
-    }
-}
-
 /// An application's instances and history. It may have no instances left.
 #[derive(Debug)]
 pub(crate) struct ScannedApplication<'s> {
@@ -222,6 +238,10 @@ pub(crate) struct ScannedApplication<'s> {
     pub instances: &'s [ScannedInstance<'s>],
     pub history: Option<&'s AppHistory>,
     pub expired: Vec<&'s ExpiredInstance>,
+    /// The instances that are meant to serve: neither jobs nor taken out of service.
+    pub(super) in_service: Vec<&'s ScannedInstance<'s>>,
+    /// The expired instances that nothing has replaced.
+    pub(super) missing: Vec<&'s Vacancy>,
     pub counts: Counts,
     pub min_instances: Option<usize>,
     pub is_lane: bool,
@@ -247,27 +267,47 @@ impl<'s> ScannedApplication<'s> {
         let declared = |instance: &ScannedInstance<'_>| {
             let is_cleared =
                 history.is_some_and(|it| instance.registration().lease.registered_ms <= it.cleared_ms);
-            instance.summary.min_instances().filter(|minimum| *minimum == 0 || !is_cleared)
+            instance.summary.min_instances().filter(|minimum| *minimum > 0 && !is_cleared)
         };
-        let min_instances = match instances {
-            [] => history.and_then(AppHistory::last_min_instances),
-            _ => instances.iter().filter_map(declared).max(),
-        };
+        let in_service: Vec<_> = instances
+            .iter()
+            .filter(|scanned| !scanned.is_job() && !scanned.is_overridden_out_of_service())
+            .collect();
+        let mut min_instances = instances.iter().filter_map(declared).max();
+        if in_service.is_empty() {
+            min_instances = min_instances.max(history.and_then(AppHistory::last_min_instances));
+        }
+        let successors = in_service
+            .iter()
+            .filter(|scanned| scanned.health != InstanceHealth::OutOfService)
+            .map(|scanned| Successor::new(scanned.id, scanned.registration()));
+        let missing = history.map(|history| history.vacancies.open(successors, now_ms)).unwrap_or_default();
         let is_in_lane =
             |it: &ScannedInstance<'_>| LaneApp::from_instance(app, &it.registration().instance).is_some();
         let is_lane = !instances.is_empty() && instances.iter().all(is_in_lane);
         let min_instances = min_instances.map(|minimum| minimum as usize);
-        Some(Self { name: app.as_str(), instances, history, expired, counts, min_instances, is_lane })
+        Some(Self {
+            name: app.as_str(),
+            instances,
+            history,
+            expired,
+            in_service,
+            missing,
+            counts,
+            min_instances,
+            is_lane,
+        })
     }
 
     /// The N in "2 of N UP". An application that is down reports its size before the outage.
     pub(crate) fn total(&self) -> usize {
         let previous = self.history.filter(|_| self.counts.up == 0).map_or(0, |it| it.departures.0 as usize);
-        self.instances.len().max(previous).max(self.min_instances.unwrap_or(0)).max(1)
+        (self.instances.len() + self.missing.len()).max(previous).max(self.min_instances.unwrap_or(0)).max(1)
     }
 
-    pub(super) fn is_job(&self) -> bool {
-        self.min_instances == Some(0)
+    /// The healthy instances other than jobs.
+    pub(super) fn serving(&self) -> usize {
+        self.in_service.iter().filter(|scanned| scanned.health == InstanceHealth::Up).count()
     }
 }
 

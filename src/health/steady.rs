@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, Weak};
 use foldhash::fast::FixedState;
 use foldhash::{HashMap, HashSet};
 use rs_registry_api::applications::ApplicationRow;
+use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{AppName, HealthState, Registration, Status};
 use rs_registry_core::view::{AppView, View};
 use rs_registry_support::runtime::lock;
@@ -18,7 +19,7 @@ use super::alert::scope;
 use super::configuration::client_misconfigurations;
 use super::overview;
 use super::reachability::is_local;
-use super::scan::{LeaseClock, RecordedAlerts, ScannedApplication, ScannedInstance, scan_application};
+use super::scan::{LeaseClock, ScannedApplication, ScannedInstance, late_after_ms, scan_application};
 
 /// What an evaluation needs to know about a steady application.
 #[derive(Debug)]
@@ -27,8 +28,8 @@ pub(crate) struct Digest {
     /// Does not reflect the application's history.
     pub row: ApplicationRow,
     pub(super) has_remote_instances: bool,
-    /// The shortest time after which one of the instances is overdue.
-    overdue_after_ms: u64,
+    /// The shortest time after which one of the instances is late.
+    late_after_ms: u64,
     /// Hashes, to save memory. A collision only causes an application to be decoded.
     hosts: Box<[u64]>,
     addresses: Box<[u64]>,
@@ -57,21 +58,22 @@ impl Digest {
         if !app.instances().all(|(_, instance)| is_up(instance.registration())) {
             return None;
         }
-        // No instance is overdue by this clock.
-        let instances: Vec<_> = scan_application(app, LeaseClock::default()).collect();
+        // The digest is used only while no instance is overdue, which can change without a new view.
+        let mut instances: Vec<_> = scan_application(app, LeaseClock::default()).collect();
+        instances.iter_mut().for_each(|scanned| scanned.health = InstanceHealth::Up);
         let no_history = HealthState::default();
         let scanned = ScannedApplication::new(app.name(), &instances, &no_history, 0)?;
         let is_enough = |minimum: u32| (1..=instances.len()).contains(&(minimum as usize));
         let is_steady = !scanned.is_lane
             && instances.iter().filter_map(|it| it.summary.min_instances()).all(is_enough)
             && client_misconfigurations(std::slice::from_ref(&scanned), true).is_empty();
-        let overdue_after_ms = instances.iter().map(|it| it.registration().lease_terms().overdue_after_ms());
-        let overdue_after_ms = overdue_after_ms.min()?;
+        let late_after_ms =
+            instances.iter().map(|scanned| late_after_ms(scanned.registration().lease_terms())).min()?;
         is_steady.then(|| Self {
             name: app.name().clone(),
             row: overview::row(&scanned),
             has_remote_instances: instances.iter().any(|it| !is_local(&it.summary)),
-            overdue_after_ms,
+            late_after_ms,
             hosts: instances.iter().map(|it| hash(it.summary.ip_addr.as_str())).collect(),
             addresses: instances.iter().filter_map(address).collect(),
         })
@@ -89,8 +91,11 @@ impl DigestCache {
             lock(&self.0).insert(app.name().clone(), entry);
             digest
         })?;
-        let renewed_ms = app.instances().map(|(_, instance)| instance.renewed_ms()).min()?;
-        (renewed_ms.saturating_add_unsigned(digest.overdue_after_ms) >= clock.latest_ms()).then_some(digest)
+        let on_time_from_ms = clock.latest_ms().saturating_sub_unsigned(digest.late_after_ms);
+        let is_on_time = app.instances().all(|(_, instance)| {
+            instance.is_overdue() != Some(true) && instance.heartbeat_ms() >= on_time_from_ms
+        });
+        is_on_time.then_some(digest)
     }
 
     /// Drops the digests of applications that have changed or were removed.
@@ -106,10 +111,10 @@ pub(super) fn select<'v>(
     clock: LeaseClock,
     digest: impl Fn(&Arc<AppView>) -> Option<Arc<Digest>>,
 ) -> Selection<'v> {
-    let recorded = RecordedAlerts::new(state, clock.now_ms);
-    let decode = |app: &'v AppView| scan_application(app, clock).map(|it| recorded.mark(it));
+    let decode = |app: &'v AppView| scan_application(app, clock);
     let has_expired_instances = |app: &AppView| {
-        ScannedApplication::new(app.name(), &[], state, clock.now_ms).is_some_and(|it| it.counts.expired > 0)
+        let past = ScannedApplication::new(app.name(), &[], state, clock.now_ms);
+        past.is_some_and(|past| past.counts.expired > 0 || !past.missing.is_empty())
     };
     let (mut instances, mut candidates) = (Vec::new(), Vec::new());
     for app in view.shared_applications() {
@@ -121,8 +126,12 @@ pub(super) fn select<'v>(
 
     let recorded_scopes = state.alerts.values().filter_map(|it| scope(it.notification.as_ref()?));
     let recorded_hosts = recorded_scopes.filter(|(label, _)| *label == "host").map(|(_, host)| host);
-    let overdue_hosts = instances.iter().filter(|it| it.is_overdue).map(|it| it.summary.ip_addr.as_str());
-    let suspect_hosts: HashSet<u64> = recorded_hosts.chain(overdue_hosts).map(hash).collect();
+    let late_hosts =
+        instances.iter().filter(|scanned| scanned.is_late).map(|scanned| scanned.summary.ip_addr.as_str());
+    let vacancies = state.applications.values().flat_map(|history| history.vacancies.recent(clock.now_ms));
+    let vacated_hosts = vacancies.map(|vacancy| &*vacancy.ip_addr);
+    let suspect_hosts: HashSet<u64> =
+        recorded_hosts.chain(late_hosts).chain(vacated_hosts).map(hash).collect();
     let mut addresses: Vec<u64> = instances.iter().filter_map(address).collect();
     addresses.extend(candidates.iter().flat_map(|(_, digest)| digest.addresses.iter()));
     addresses.sort_unstable();

@@ -73,7 +73,10 @@ impl Capture {
         let is_event = |change: &&Change| match change {
             Change::Put { cause, .. } => *cause != ChangeCause::AddressLost,
             Change::Renewed { cause, .. } => *cause == ChangeCause::DrainFinished,
-            Change::Removed { .. } | Change::SelfPreservation { .. } | Change::Alert(Some(_)) => true,
+            Change::Removed { .. }
+            | Change::Liveness { .. }
+            | Change::SelfPreservation { .. }
+            | Change::Alert(Some(_)) => true,
             // If the instance is registered, its own change describes the override.
             Change::OperatorOverrideChanged { .. } => !has_put(),
             _ => false,
@@ -103,7 +106,10 @@ impl Capture {
     /// Call this once the whole entry is applied.
     pub(crate) fn count_instances(&mut self, count: impl Fn(&AppName) -> InstanceCounts) {
         for (occurrence, _) in &self.occurrences {
-            if let Occurrence::Change(Change::Put { key, .. } | Change::Removed { key, .. }) = occurrence {
+            if let Occurrence::Change(
+                Change::Put { key, .. } | Change::Removed { key, .. } | Change::Liveness { key, .. },
+            ) = occurrence
+            {
                 self.counts.entry(key.app.clone()).or_insert_with_key(&count);
             }
         }
@@ -120,7 +126,9 @@ impl Capture {
                 Occurrence::Change(Change::Put { registration, previous, .. }) => {
                     size(registration) + previous.as_deref().map_or(0, size)
                 }
-                Occurrence::Change(Change::Removed { previous, .. }) => size(previous),
+                Occurrence::Change(Change::Removed { previous, .. } | Change::Liveness { previous, .. }) => {
+                    size(previous)
+                }
                 _ => size_of::<AlertRecord>(),
             };
         self.occurrences.push((occurrence, author));

@@ -9,7 +9,8 @@ use std::mem::take;
 
 use foldhash::HashMap;
 
-use super::message::{Event, EventKind, Repeats};
+use super::kinds::EventClass;
+use super::message::{Event, Repeats};
 
 pub(super) const WINDOW_MS: i64 = 600_000;
 const HOUR_MS: i64 = 3_600_000;
@@ -21,29 +22,9 @@ const MAX_REPEAT_IDS: usize = 5;
 const MAX_OPEN_REPEATS: usize = 5000;
 const MAX_TRACKED_ALLOWANCES: usize = 100_000;
 
-/// Each class has its own allowance, so that a crash loop hides neither its alerts nor the response to them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum EventClass {
-    Lifecycle,
-    Reregistration,
-    Action,
-    Alert,
-}
-
 impl EventClass {
     fn of(event: &Event) -> Self {
-        match event.kind() {
-            EventKind::TakenOut
-            | EventKind::Drained
-            | EventKind::PutBack
-            | EventKind::Overridden
-            | EventKind::AlertAction
-            | EventKind::Membership => Self::Action,
-            _ if !event.reason.is_empty() => Self::Action,
-            EventKind::Alert | EventKind::SelfPreservation => Self::Alert,
-            EventKind::RegisteredAgain => Self::Reregistration,
-            _ => Self::Lifecycle,
-        }
+        if event.reason.is_empty() { event.kind().class() } else { Self::Action }
     }
 
     /// A deployment takes about four events per instance. Some clients register again with every heartbeat.
@@ -61,13 +42,31 @@ struct Usage {
     instances: u32,
 }
 
-/// The application, kind and user, and the resulting status or the action with its alert and node.
-type RepeatKey = (String, i32, String, String, String, Option<u64>);
+/// What the events of one row of repeats have in common.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct RepeatKey {
+    app: String,
+    kind: i32,
+    who: String,
+    /// The resulting status, or the action.
+    result: String,
+    alert: String,
+    node_id: Option<u64>,
+    version: String,
+}
 
 fn repeat_key(event: &Event) -> RepeatKey {
     let result = event.diff.as_ref().map_or(&event.action, |diff| &diff.new_status);
     let alert = event.alert.as_ref().map(|alert| alert.key.clone()).unwrap_or_default();
-    (event.app.clone(), event.kind, event.who.clone(), result.clone(), alert, event.node_id)
+    RepeatKey {
+        app: event.app.clone(),
+        kind: event.kind,
+        who: event.who.clone(),
+        result: result.clone(),
+        alert,
+        node_id: event.node_id,
+        version: event.version.clone(),
+    }
 }
 
 fn instances(event: &Event) -> u32 {

@@ -3,7 +3,7 @@
 
 use rs_registry_core::command::ClusterEvent;
 use rs_registry_core::registry::{
-    AlertUpdate, Change, ChangeCause, InstanceKey, Notification, Registration, Status, redact_urls,
+    AlertUpdate, Change, ChangeCause, InstanceKey, Notification, Registration, Status, redact_text,
 };
 
 use super::capture::{AlertAction, Capture, Occurrence};
@@ -31,7 +31,7 @@ pub(super) fn events(position: AppliedPosition, capture: Capture) -> Vec<Event> 
             .unzip();
         let Some(mut event) = event(occurrence, position.at_ms) else { continue };
         if let Some(author) = author {
-            event.reason = redact_urls(&author.reason).into_owned();
+            event.reason = redact_text(&author.reason).into_owned();
             if !author.user.is_empty() {
                 event.who = author.user.to_string();
             }
@@ -53,13 +53,16 @@ fn instance_change(occurrence: &Occurrence) -> Option<InstanceChange<'_>> {
             Some((key, previous.as_deref(), Some(registration)))
         }
         Occurrence::Change(Change::Removed { key, previous, .. }) => Some((key, Some(previous), None)),
+        Occurrence::Change(Change::Liveness { key, previous, registration }) => {
+            Some((key, Some(previous), Some(registration)))
+        }
         _ => None,
     }
 }
 
-fn counts_message(InstanceCounts { up, registered }: InstanceCounts) -> message::InstanceCounts {
+fn counts_message(InstanceCounts { healthy, registered, .. }: InstanceCounts) -> message::InstanceCounts {
     let narrow = |count| u32::try_from(count).unwrap_or(u32::MAX);
-    message::InstanceCounts { up: narrow(up), registered: narrow(registered) }
+    message::InstanceCounts { up: narrow(healthy), registered: narrow(registered) }
 }
 
 fn of_kind(kind: EventKind) -> Event {
@@ -77,6 +80,9 @@ fn event(occurrence: &Occurrence, at_ms: i64) -> Option<Event> {
         Occurrence::Cluster(event) => match *event {
             ClusterEvent::Elected { node_id } => {
                 Event { node_id: Some(node_id), ..of_kind(EventKind::Leader) }
+            }
+            ClusterEvent::QuorumRestored { lost_ms } => {
+                Event { quorum_lost_ms: Some(lost_ms.min(at_ms)), ..of_kind(EventKind::QuorumRestored) }
             }
             ClusterEvent::Reachability { node_id, is_reachable } => {
                 Event { node_id: Some(node_id), is_reachable: Some(is_reachable), ..of_kind(EventKind::Node) }
@@ -106,6 +112,13 @@ fn change_event(change: &Change, at_ms: i64) -> Option<Event> {
             ..instance_event(EventKind::Expired, key, Some(previous))
         },
         Change::Removed { key, previous, .. } => instance_event(EventKind::Cancelled, key, Some(previous)),
+        Change::Liveness { key, registration, .. } if registration.lease.is_overdue() => Event {
+            last_heartbeat_ms: Some(registration.lease.heartbeat_ms().max(registration.lease.service_up_ms)),
+            ..instance_event(EventKind::Overdue, key, Some(registration))
+        },
+        Change::Liveness { key, registration, .. } => {
+            instance_event(EventKind::HeartbeatsResumed, key, Some(registration))
+        }
         Change::Renewed { key, .. } => instance_event(EventKind::Drained, key, None),
         Change::OperatorOverrideChanged { key, record } => {
             let status = record.as_ref().map(|it| it.status);
@@ -144,14 +157,26 @@ fn override_kind(status: Option<Status>) -> EventKind {
 
 fn instance_event(kind: EventKind, key: &InstanceKey, registration: Option<&Registration>) -> Event {
     let summary = registration.map(|it| it.instance.summary());
-    let text = |text: Option<&str>| truncate(&redact_urls(text.unwrap_or_default()));
-    Event {
+    let text = |text: Option<&str>| truncate(&redact_text(text.unwrap_or_default()));
+    let mut event = Event {
         app: key.app.to_string(),
         id: key.id.to_string(),
         zone: text(summary.as_ref().and_then(|it| it.zone.as_deref())),
         version: text(summary.as_ref().and_then(|it| it.version())),
         ..of_kind(kind)
+    };
+    if kind == EventKind::Registered
+        && let Some((registration, summary)) = registration.zip(summary)
+    {
+        event.status = name(registration.status);
+        let host = text(Some(&summary.ip_addr));
+        event.address = match summary.endpoint().port {
+            Some(port) if host.contains(':') => format!("[{host}]:{port}"),
+            Some(port) => format!("{host}:{port}"),
+            None => host,
+        };
     }
+    event
 }
 
 fn update_event(
@@ -168,6 +193,7 @@ fn update_event(
     let kind = match &fields[..] {
         _ if is_override => override_kind(new.overridden),
         _ if old.status != new.status => EventKind::Status,
+        [] if old.lease.is_overdue() && !new.lease.is_overdue() => EventKind::HeartbeatsResumed,
         [] if is_reregistration => EventKind::RegisteredAgain,
         [] => return None,
         fields if fields.iter().all(|field| field.is_metadata) => EventKind::Metadata,
@@ -191,14 +217,14 @@ fn alert_event(kind: EventKind, key: &str, notification: Option<&Notification>) 
         key: String::new(),
         kind: it.kind.clone(),
         severity: it.severity.as_str().to_owned(),
-        summary: redact_urls(&it.summary).into_owned(),
+        summary: redact_text(&it.summary).into_owned(),
         since_ms: it.since_ms,
     });
     let label = |name: &str| notification.and_then(|it| it.labels.get(name)).cloned().unwrap_or_default();
     Event {
         app: notification.and_then(Notification::application).unwrap_or_default().to_owned(),
         zone: label("zone"),
-        alert: Some(message::Alert { key: redact_urls(key).into_owned(), ..alert }),
+        alert: Some(message::Alert { key: redact_text(key).into_owned(), ..alert }),
         ..of_kind(kind)
     }
 }

@@ -11,12 +11,14 @@
 //!   lacks. The store skips the entries that it already has.
 //! - Every period that may lack events is recorded as a gap.
 //!
-//! To add a kind of event, capture it in `capture.rs`, derive it in `derive.rs`, and list it in `dashboard/changes.rs`.
+//! To add a kind of event, give it a number in `history.proto` and a row in `kinds.rs`, and derive it in `derive.rs`.
+//! The compiler and the tests then name each place that needs a text for it.
 
 mod capture;
 mod collapse;
 mod derive;
 mod fields;
+mod kinds;
 #[allow(unreachable_pub, dead_code, reason = "generated")]
 pub(crate) mod message;
 mod reader;
@@ -32,6 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use capture::Capture;
+pub(crate) use kinds::TimelineRole;
 pub(crate) use reader::{EventRange, HistoryReader};
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::millis;
@@ -67,6 +70,8 @@ pub(crate) enum GapCause {
     NotRecorded,
     Disk,
     Corrupt,
+    /// No node has events for this period.
+    NoQuorum,
 }
 
 impl GapCause {
@@ -76,6 +81,7 @@ impl GapCause {
             Self::NotRecorded => "not_recorded",
             Self::Disk => "disk",
             Self::Corrupt => "corrupt",
+            Self::NoQuorum => "no_quorum",
         };
         message::Gap { from_ms, to_ms, cause: cause.to_owned() }
     }

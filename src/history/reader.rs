@@ -84,6 +84,14 @@ impl HistoryReader {
         self.since_ms
     }
 
+    /// Like [`Self::since_ms`], but the time of the first event instead of 0.
+    pub(crate) fn first_ms(&self) -> i64 {
+        if self.since_ms > 0 {
+            return self.since_ms;
+        }
+        self.contents.segments.first().map_or(self.now_ms, |segment| segment.first_ms)
+    }
+
     /// The gaps that overlap a period, newest first, including the corruption that reads have found so far.
     pub(crate) fn gaps(&self, since_ms: i64, until_ms: i64) -> Vec<Gap> {
         let overlaps = |gap: &&Gap| gap.to_ms >= since_ms && gap.from_ms <= until_ms;

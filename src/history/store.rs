@@ -93,6 +93,9 @@ impl Store {
         }
         let mut collapser = take(&mut self.collapser);
         for event in events() {
+            if let Some(lost_ms) = event.quorum_lost_ms {
+                self.add_gap(lost_ms, event.at_ms, GapCause::NoQuorum);
+            }
             collapser.push(event, |event| self.encode(event));
         }
         self.collapser = collapser;

@@ -215,6 +215,7 @@ impl StateObserver for Lessor {
                 | Change::DeltaDropped { .. }
                 | Change::OperatorOverrideChanged { .. }
                 | Change::StaleHeartbeat { .. }
+                | Change::Liveness { .. }
                 | Change::ChurnUpdated { .. }
                 | Change::HealthRecord(_)
                 | Change::Alert(_) => {}

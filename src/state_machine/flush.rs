@@ -149,7 +149,10 @@ impl DirtySet {
                     self.health.insert(key.clone());
                 }
                 // These are either part of the header, which every flush writes, or not persisted at all.
-                Change::SelfPreservation { .. } | Change::Alert(_) | Change::StaleHeartbeat { .. } => {}
+                Change::SelfPreservation { .. }
+                | Change::Alert(_)
+                | Change::StaleHeartbeat { .. }
+                | Change::Liveness { .. } => {}
             }
         }
     }

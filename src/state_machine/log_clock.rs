@@ -49,6 +49,7 @@ struct ClockAnchors {
     /// Whether `applied` comes from the current leader. If not, it may be arbitrarily old, as after a
     /// restart.
     is_current: bool,
+    previous_term_end_ms: i64,
     /// The anchor for this node's timestamps in the current term. It moves only when another clock overtakes
     /// it: re-anchoring at `applied` for each batch would drop the commit latency every time, which under
     /// load is nearly all of the elapsed time.
@@ -72,13 +73,18 @@ impl LogClock {
             applied: ClockAnchor::new(log_ms),
             is_current: false,
             stamp_base: None,
+            previous_term_end_ms: log_ms,
         }))
     }
 
     /// Restarts from the log time of an installed snapshot.
     pub(crate) fn reset(&self, log_ms: i64) {
-        *lock(&self.0) =
-            ClockAnchors { applied: ClockAnchor::new(log_ms), is_current: false, stamp_base: None };
+        *lock(&self.0) = ClockAnchors {
+            applied: ClockAnchor::new(log_ms),
+            is_current: false,
+            stamp_base: None,
+            previous_term_end_ms: log_ms,
+        };
     }
 
     /// Records the log time of an entry that is being applied.
@@ -94,6 +100,12 @@ impl LogClock {
         let mut anchors = lock(&self.0);
         anchors.is_current = false;
         anchors.stamp_base = None;
+        anchors.previous_term_end_ms = anchors.applied.log_ms;
+    }
+
+    /// The log time of the last entry before the current leader's first, or of the loaded state if that is later.
+    pub(crate) fn previous_term_end_ms(&self) -> i64 {
+        lock(&self.0).previous_term_end_ms
     }
 
     /// Returns the timestamp for a batch that this node appends as leader.

@@ -318,7 +318,7 @@ impl StateMachine {
                     outcomes.push(outcome);
                 }
                 limit_conflict_documents(&mut outcomes);
-                if format < StorageFormat::ALERTS && state.registry.format() >= StorageFormat::ALERTS {
+                if format < state.registry.format() && state.registry.format() >= StorageFormat::ALERTS {
                     // The migration rewrote records.
                     state.dirty = DirtySet::all_dirty();
                 }

@@ -19,6 +19,8 @@ fn register(addr: SocketAddr, app: &str, id: u8, status: &str) {
         Document::new(app, &format!("i-{id}")).set("ipAddr", json!(format!("10.1.{}.{id}", app.len())));
     let document = document.set("status", json!(status));
     document.register().expect_eventually(addr, 204);
+    // After a failure, only a heartbeat makes it healthy.
+    document.renew().expect_eventually(addr, 200);
 }
 
 fn until_alert(addr: SocketAddr, key: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
@@ -390,6 +392,20 @@ fn a_silence_in_advance_covers_an_outage_and_is_listed() {
     run_ok(&["alert", "unsilence", "ORDERS", &urls]);
     assert_eq!(alerts_exit_code(addr, "ORDERS"), Some(4));
     assert_eq!(Request::get("/api/alerts").expect(addr).value()["silences"], json!([]));
+}
+
+#[test]
+fn a_silence_after_taking_an_application_out_of_service_covers_its_outage() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let urls = format!("--urls=http://{addr}");
+    register(addr, "ORDERS", 1, "UP");
+    run_ok(&["put-status", "ORDERS", "i-1", "OUT_OF_SERVICE", &urls]);
+    until_alert(addr, "application ORDERS", |alert| alert["severity"] == "info");
+    run_ok(&["alert", "silence", "ORDERS", "--for", "1h", "--reason", "maintenance", &urls]);
+    register(addr, "ORDERS", 2, "DOWN");
+    let outage = until_alert(addr, "application ORDERS", |alert| alert["severity"] == "critical");
+    assert_eq!(outage["silence"]["reason"], "maintenance");
 }
 
 #[test]

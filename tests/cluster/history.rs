@@ -33,13 +33,18 @@ fn every_node_tells_the_same_story_after_restarts() {
     cluster.nodes[lost].restart();
     assert!(cluster.nodes[leader].terminate().success());
     cluster.nodes.iter_mut().for_each(|node| node.kill());
+    // Shorter stops are not recorded.
+    std::thread::sleep(std::time::Duration::from_secs(5));
     cluster.start_nodes();
 
     addrs.iter().copied().for_each(night::wait_for_story);
-    until("all nodes list the same events, without gaps", || {
+    let stop = until_changes(addrs[0], "kind=quorum_restored", |list| list["changes"][0].is_object());
+    assert_eq!(stop["gaps"][0]["from_ms"], stop["changes"][0]["quorum_lost_ms"]);
+    assert!(stop["gaps"].as_array().unwrap().iter().all(|gap| gap["cause"] == "no_quorum"), "{stop}");
+    until("all nodes list the same events, with only that gap", || {
         let lists = addrs.iter().map(|addr| changes(*addr, ""));
         let lists: Vec<Value> = lists.map(|it| json!([it["changes"], it["gaps"], it["since_ms"]])).collect();
-        let is_same = lists.iter().all(|list| *list == json!([lists[0][0], [], 0]));
+        let is_same = lists.iter().all(|list| *list == json!([lists[0][0], stop["gaps"], 0]));
         is_same.then_some(()).ok_or_else(|| format!("{lists:#?}"))
     });
     let get = |addr: &SocketAddr, flags: &[&str]| {
@@ -52,7 +57,10 @@ fn every_node_tells_the_same_story_after_restarts() {
             assert!(table.contains(text), "{text}:\n{table}");
         }
     }
-    assert_eq!(get(&addrs[0], &["--kind", "expired,taken-out"]).lines().count(), 3);
+    assert_eq!(
+        get(&addrs[0], &["--kind", "expired,taken-out"]).lines().filter(|line| !line.contains("GAP")).count(),
+        3
+    );
     assert_eq!(get(&addrs[0], &["--until", "2020-01-01T03:00:00+01:00"]).lines().count(), 1);
     assert!(
         String::from_utf8_lossy(&run(&["get", "changes", "--since", "03:00"]).stderr).contains("RFC 3339")
@@ -149,4 +157,27 @@ fn corrupt_or_disabled_history_does_not_affect_the_registry() {
     assert_eq!(changes(addr, "")["is_disabled"], true);
     let output = run(&["get", "changes", &format!("--urls=http://{addr}")]);
     assert!(String::from_utf8_lossy(&output.stderr).contains("stores no history"));
+}
+
+#[test]
+fn a_quorum_loss_is_recorded_and_a_reason_is_redacted() {
+    let mut cluster = Cluster::start(3);
+    let leader = cluster.leader();
+    let addr = cluster.addrs()[leader];
+    let document = Document::new("ORDERS", "o-1");
+    document.register().expect_eventually(addr, 204);
+    let path =
+        format!("{}/status?value=DOWN&until=removed&reason=see+https://ann:hunter2@wiki/", document.path());
+    Request::put(&path).expect_eventually(addr, 200);
+    for shown in ["/api/overrides", "/api/alerts", "/api/changes"] {
+        let text = Request::get(shown).expect(addr).text();
+        assert!(!text.contains("hunter2"), "{text}");
+    }
+    cluster.nodes[leader].wait_for_log("https://******@wiki/");
+
+    let followers = [1, 2].map(|offset| &cluster.nodes[(leader + offset) % 3]);
+    followers.iter().for_each(|node| node.pause());
+    std::thread::sleep(std::time::Duration::from_secs(8));
+    followers.iter().for_each(|node| node.resume());
+    until_changes(addr, "kind=quorum_restored", |list| list["gaps"][0]["cause"] == "no_quorum");
 }

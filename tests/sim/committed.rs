@@ -198,6 +198,8 @@ fn client_write(command: &Command) -> Option<(&InstanceKey, ClientWrite)> {
         | Command::SetSelfPreservation { .. }
         | Command::RecordOutage { .. }
         | Command::SetPathFaults { .. }
+        | Command::MarkOverdue { .. }
+        | Command::SetFailing { .. }
         | Command::StartDrain { .. }
         | Command::RecordClusterEvent { .. }
         | Command::AdvanceInitialImport { .. }

@@ -30,8 +30,8 @@ pub struct HistoryGap {
     /// 0 if the gap reaches back to the start of the cluster.
     pub from_ms: i64,
     pub to_ms: i64,
-    /// `snapshot` (the node caught up from one), `not_recorded` (it ran without history), `disk` (slow or full) or
-    /// `corrupt`.
+    /// `snapshot` (the node caught up from one), `not_recorded` (it ran without history), `disk` (slow or full),
+    /// `corrupt` or `no_quorum` (the cluster could record nothing).
     pub cause: String,
 }
 
@@ -48,9 +48,7 @@ pub struct ChangeRow {
     pub at_ms: i64,
     /// The time of the oldest event.
     pub first_ms: i64,
-    /// `registered`, `registered_again`, `cancelled`, `expired`, `taken_out`, `drained`, `put_back`, `overridden`,
-    /// `status`, `metadata`, `document`, `self_preservation`, `alert`, `alert_action`, `leader`, `node` or
-    /// `membership`.
+    /// One of the values of the `kind` parameter, other than the aliases `gone` and `alert_ended`.
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub kind: ChangeKind,
     /// Null for cluster events and for rows that span several applications.
@@ -69,12 +67,18 @@ pub struct ChangeRow {
     /// details are those of the newest. Omitted for other rows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repeats: Option<u64>,
-    /// The last heartbeat of the instance in the newest event. Omitted except for `expired`.
+    /// The last heartbeat of the instance in the newest event. Omitted except for `overdue` and `expired`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_heartbeat_ms: Option<i64>,
     /// When a timed override or a silence expires. Omitted otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<i64>,
+    /// The address of the instance in the newest event. Omitted except for `registered`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
+    /// Omitted except for `quorum_restored`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quorum_lost_ms: Option<i64>,
     #[serde(flatten)]
     pub details: ChangeDetails,
 }
@@ -100,6 +104,9 @@ pub enum ChangeKind {
     Alert,
     AlertAction,
     Membership,
+    Overdue,
+    HeartbeatsResumed,
+    QuorumRestored,
     /// A value from a newer server.
     #[serde(untagged)]
     Other(String),
@@ -129,6 +136,9 @@ pub struct ChangeDetails {
     /// The `version` metadata. Omitted except for `registered` instances that have it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// Omitted except for `registered`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub initial_status: Option<String>,
     /// For `alert`: `started`, `escalated`, `downgraded`, `resolved` or `dropped`. For `alert_action`: `acknowledged`,
     /// `unacknowledged`, `silenced`, `unsilenced`, `silence_expired` or `cleared`. For an operator's `membership`
     /// change: `add_learner`, `promote`, `remove`, `set_address` or `transfer_leader`. Omitted otherwise.
@@ -187,7 +197,7 @@ pub struct Timeline {
     pub is_disabled: bool,
 }
 
-/// An instance is healthy while it is `UP`. One that expired, or is overdue now, counts until its last heartbeat.
+/// An instance is healthy while it is `UP`. One that became overdue counts until its last heartbeat.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]

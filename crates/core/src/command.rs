@@ -107,6 +107,15 @@ pub enum Command {
         scope: PreservationScope,
         stats: Option<OverdueStats>,
     },
+    /// Marks each instance as overdue, unless it has sent a heartbeat after the given one.
+    MarkOverdue {
+        leases: Vec<(InstanceKey, i64)>,
+    },
+    /// Sets whether an application's new instances need a heartbeat to count as healthy.
+    SetFailing {
+        app: AppName,
+        is_failing: bool,
+    },
     /// Replaces the list of faults that keep clients from renewing.
     SetPathFaults {
         faults: Vec<PathFault>,
@@ -149,6 +158,10 @@ pub enum Command {
 pub enum ClusterEvent {
     Elected {
         node_id: u64,
+    },
+    /// The cluster accepts writes again, after it had no leader or was stopped.
+    QuorumRestored {
+        lost_ms: i64,
     },
     /// As seen by the leader.
     Reachability {
@@ -379,13 +392,18 @@ impl Command {
                 },
                 counter: None,
             },
-            Command::SetPathFaults { .. } => CommandProperties {
-                origin: None,
-                audit: None,
-                retry: RetryPolicy::Never,
-                format: RequiredFormat::AtLeast(StorageFormat::HEARTBEATS),
-                counter: None,
-            },
+            Command::SetPathFaults { .. }
+            | Command::MarkOverdue { .. }
+            | Command::SetFailing { .. }
+            | Command::RecordClusterEvent { event: ClusterEvent::QuorumRestored { .. } } => {
+                CommandProperties {
+                    origin: None,
+                    audit: None,
+                    retry: RetryPolicy::Never,
+                    format: RequiredFormat::AtLeast(StorageFormat::HEARTBEATS),
+                    counter: None,
+                }
+            }
             Command::RecordOutage { .. } => CommandProperties {
                 origin: None,
                 audit: None,
@@ -477,6 +495,8 @@ impl Command {
             Command::SetSelfPreservation { scope, stats } => {
                 registry.set_self_preservation(scope, stats, changes)
             }
+            Command::MarkOverdue { leases } => registry.mark_overdue(&leases, changes),
+            Command::SetFailing { app, is_failing } => registry.set_failing(&app, is_failing, changes),
             Command::SetPathFaults { faults } => registry.set_path_faults(faults),
             Command::RecordOutage { outage } => registry.record_outage(outage),
             Command::RecordClusterEvent { .. } => CommandOutcome::Done,

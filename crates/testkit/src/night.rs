@@ -58,6 +58,8 @@ fn story(addr: SocketAddr) -> Vec<String> {
     // A row can group several instances, so each is requested separately.
     let queries = ["id=orders-1", "id=orders-2", "id=orders-3", "kind=alert_action"];
     let mut rows: Vec<Value> = queries.into_iter().flat_map(events).collect();
+    // A lease of one second may expire before the leader marks it.
+    rows.retain(|row| row["kind"] != "overdue");
     rows.sort_by_key(|row| row["seq"].as_u64());
     let line = |row: &Value| {
         let parts = [&row["kind"], &row["ids"][0], &row["version"], &row["action"], &row["reason"]];

@@ -1,4 +1,6 @@
-use rs_registry_core::registry::{AppName, Registry, Status};
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::{ClusterEvent, Command};
+use rs_registry_core::registry::{AppName, Status};
 use serde_json::{Value, json};
 
 use super::*;
@@ -117,8 +119,8 @@ fn timeline_shows_a_deployment_a_crash_and_a_rollback() {
     node.apply(100 * MINUTE, "", [start("d", "1")]);
     node.apply(110 * MINUTE, "ann: leak", [take_out("A", "d", true)]);
     node.apply(120 * MINUTE, "", []);
-    let (now_ms, health) = (node.now_ms(), node.machine.with_registry(Registry::health));
-    let current = CurrentInstances::new(&app, &node.machine.view(), &health, LeaseClock::new(now_ms, None));
+    let now_ms = node.now_ms();
+    let current = CurrentInstances::new(&app, &node.machine.view(), LeaseClock::new(now_ms, None));
     let timeline = timeline(&app, now_ms - 60 * MINUTE..now_ms, &current, Some(node.reader()), now_ms);
     let minute = |at_ms: i64| (at_ms - EPOCH_MS) / MINUTE;
     let mut levels: Vec<_> = (0..)
@@ -135,4 +137,39 @@ fn timeline_shows_a_deployment_a_crash_and_a_rollback() {
     assert_eq!(versions, [(80, "2"), (100, "1")]);
     let marks: Vec<_> = timeline.marks.iter().map(|it| (minute(it.at_ms), it.reason.as_deref())).collect();
     assert_eq!(marks, [(110, Some("leak"))]);
+}
+
+#[test]
+fn timeline_has_no_data_before_the_first_event_and_without_a_quorum() {
+    let node = TestNode::new();
+    node.apply(0, "", [Command::RaiseFormat { to: StorageFormat::HEARTBEATS }]);
+    node.apply(60_000, "", [register("A", "1", Status::Up, &[])]);
+    let event = ClusterEvent::QuorumRestored { lost_ms: EPOCH_MS + 100_000 };
+    node.apply(140_000, "", [Command::RecordClusterEvent { event }]);
+    let now_ms = EPOCH_MS + 180_000;
+    let app = AppName::parse("A").unwrap();
+    let current = CurrentInstances::new(&app, &node.machine.view(), LeaseClock::new(now_ms, None));
+    let buckets = timeline(&app, EPOCH_MS..now_ms, &current, Some(node.reader()), now_ms).buckets;
+    let healthy = [30, 80, 120, 160].map(|second| buckets[second].map(|bucket| bucket.min_healthy));
+    assert_eq!(healthy, [None, Some(1), None, Some(1)]);
+}
+
+#[test]
+fn collapsed_registrations_keep_a_rollback_visible() {
+    let node = TestNode::new();
+    for attempt in 0..200 {
+        let version = if attempt < 190 { "2" } else { "1" };
+        node.apply(
+            attempt,
+            "",
+            [register("A", "1", Status::Starting, &[("version", version)]), cancel("A", "1")],
+        );
+    }
+    let query = ChangesQuery { kinds: vec![ChangeKind::Registered], ..ChangesQuery::default() };
+    let rows = json!(changes(Some(node.reader()), &query, node.now_ms()).changes);
+    let fields = |row: &Value| json!([row["version"], row["repeats"], row["initial_status"]]);
+    assert_eq!(
+        [fields(&rows[0]), fields(&rows[1])],
+        [json!(["1", 10, "STARTING"]), json!(["2", 134, "STARTING"])]
+    );
 }

@@ -1,6 +1,7 @@
 //! A registry, its clients and the leader's notifier under simulated time.
 
 mod cluster;
+mod ground_truth;
 mod model;
 mod scenarios;
 
@@ -39,7 +40,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let mut registry = Registry::default();
-        registry.raise_format(StorageFormat::ALERT_DELIVERIES);
+        registry.raise_format(StorageFormat::HEARTBEATS);
         registry.advance_time(START_MS, &mut Vec::new());
         let (notifier, dead, addresses, notifications) = Default::default();
         Self {
@@ -83,7 +84,11 @@ impl World {
         });
     }
 
+    /// Each sends a last heartbeat, so that this is no failed start.
     fn kill(&mut self, app: &str, ids: &str) {
+        for key in keys(app, ids) {
+            self.registry.renew(&key, None, None, None, Origin::Client, &mut Vec::new());
+        }
         self.dead.extend(keys(app, ids));
     }
 
@@ -160,6 +165,14 @@ impl World {
                 self.registry.expire(&[(key, lease.renew_seq)], &mut changes);
             }
         }
+        let overdue = self.clock.newly_overdue(&View::from_registry(&self.registry, 1));
+        self.registry.mark_overdue(&overdue, &mut changes);
+    }
+
+    fn record_failing(&mut self, evaluation: &Evaluation) {
+        for command in self.notifier.plan_failing(evaluation) {
+            command.apply(&mut self.registry, &mut Vec::new());
+        }
     }
 
     fn step(&mut self, step_ms: i64) {
@@ -168,6 +181,7 @@ impl World {
             return;
         }
         let (evaluation, mut changes) = (self.evaluate(), Vec::new());
+        self.record_failing(&evaluation);
         for (key, update) in self.notifier.plan(&evaluation) {
             self.registry.update_alert(&key, update, &mut changes);
         }
@@ -183,7 +197,7 @@ impl World {
 
     fn evaluate(&self) -> Evaluation {
         let clock = self.clock;
-        let facts = RegistryFacts::of(&self.registry, 600_000);
+        let facts = RegistryFacts::of(&self.registry, 600_000, clock.now_ms);
         let (view, digests) = (View::from_registry(&self.registry, 1), DigestCache::default());
         let report = InstanceReport::new(&view, &facts, clock, |app| digests.get(app, clock));
         assert_eq!(report, InstanceReport::new(&view, &facts, clock, |_| None), "digests change the result");

@@ -17,6 +17,7 @@ use rs_registry_testkit::env_value;
 
 use super::*;
 use crate::dashboard::{InstanceQuery, list_instances};
+use crate::health::alert::Inhibition;
 use crate::health::{AlertKind, application_silence_key};
 use crate::outgoing::webhooks::reconcile::pending;
 
@@ -296,7 +297,7 @@ impl Model {
             // Without a drain, a Spring client reports DOWN while it shuts down.
             if u32::from(old).is_multiple_of(2) {
                 self.drain(old);
-                self.wait(4 * STEP_MS)?;
+                self.wait(12 * STEP_MS)?;
             } else {
                 self.register_routine_instance(old, Status::Down, "blue");
                 self.wait(2 * STEP_MS)?;
@@ -365,6 +366,7 @@ impl Model {
         self.check_outages(&evaluation)?;
         self.check_alerts(&evaluation)?;
         if self.world.has_quorum {
+            self.world.record_failing(&evaluation);
             self.record_transitions(&evaluation)?;
             let records = self.world.registry.health();
             evaluation = Evaluation::new(evaluation.instances, Vec::new(), BTreeSet::new(), records, now_ms);
@@ -427,20 +429,16 @@ impl Model {
             let row = evaluation.instances.overview.applications.iter().find(|row| row.name == app);
             ensure(row.is_some_and(|row| row.counts.up == 0), || violation("the overview"))?;
             let view = View::from_registry(&self.world.registry, 1);
-            let listed = list_instances(
-                &view,
-                &InstanceQuery::default(),
-                &evaluation.state,
-                &Default::default(),
-                self.world.clock,
-            );
+            let listed =
+                list_instances(&view, &InstanceQuery::default(), &Default::default(), self.world.clock);
             let mut rows = listed.instances.iter().filter(|row| row.app == app);
             ensure(rows.all(|row| row.health != InstanceHealth::Up), || violation("the instance list"))?;
             if alert.silence.is_none() {
                 let headline = list.headline.severity.map(|it| it.as_str());
                 ensure(headline == Some("critical"), || violation("the headline"))?;
-                let is_exported =
-                    |[kind, severity, ..]: &[String; 4]| *kind == alert.kind && severity == "critical";
+                let is_exported = |[kind, severity, ..]: &[String; 4]| {
+                    (*kind == alert.kind || kind == "heartbeats_lost") && severity == "critical"
+                };
                 ensure(series.keys().any(is_exported), || violation("the metrics"))?;
             }
             // Only the replicated record outlives a restart of all nodes.
@@ -558,7 +556,7 @@ impl Model {
         for active in &evaluation.all {
             let alert = &active.alert;
             // Silenced and inhibited alerts have not ended, but are not sent either.
-            if active.silence.is_some() || active.is_inhibited {
+            if active.silence.is_some() || active.inhibition != Inhibition::None {
                 current.remove(&alert.key);
             } else {
                 current.insert(alert.key.clone(), Some(alert.severity));

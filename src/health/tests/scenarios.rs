@@ -203,7 +203,9 @@ const RULES: &[Scenario] = &[
             w.start(app, "ab", Up);
             w.start_with(app, "c", Up, |it| (it.ip_addr, it.host_name, it.port.number) = ("10.9.9.9".into(), "box".into(), port));
             w.kill(app, "c");
-        }, 80, &["critical host_outage Host box"])],
+        }, 80, &["critical host_outage Host box"]),
+            (NOTHING, 5 * MINUTE, &["critical host_outage Host 10.9.9.9", "info instances_expired A", "info instances_expired B"]),
+        ],
         notifications: &["Started critical: Host box is down"],
     },
     Scenario {
@@ -287,9 +289,18 @@ const REALISTIC_SCENARIOS: &[Scenario] = &[
             (|w| w.start("A", "cdefgh", Up), HOUR, &[]),
             // Spring reports DOWN while it shuts down.
             (|w| { w.start("A", "cde", Down); w.wait(10); w.deregister("A", "cde"); }, MINUTE, &[]),
-            (|w| w.kill("A", "fgh"), 2 * MINUTE, &["info instances_expired A"]),
         ],
         notifications: &[],
+    },
+    Scenario {
+        name: "crashed instances are missing until each is replaced",
+        steps: &[
+            (|w| { w.start("A", "abcde", Up); w.kill("A", "abcd"); }, 3 * MINUTE, &["warning degraded A", "info instances_expired A"]),
+            (|w| w.start("A", "abx", Up), 3 * MINUTE, &["warning degraded A", "info instances_expired A"]),
+            (|w| w.start("A", "y", Up), MINUTE, &["info instances_expired A"]),
+            (|w| w.deregister("A", "xy"), MINUTE, &["info instances_expired A"]),
+        ],
+        notifications: &["Started warning: A has 1 of 5 instances UP", "Resolved warning: A has 5 of 5 instances UP"],
     },
     Scenario {
         name: "zone retired by draining",
@@ -338,8 +349,8 @@ const OVERLAPPING_INCIDENTS: &[Scenario] = &[
         ],
         notifications: &[
             "Started critical: All instances are missing heartbeats",
-            "Started critical: A has no healthy instances",
             "Resolved critical: All instances are missing heartbeats",
+            "Started critical: A has no healthy instances",
         ],
     },
     Scenario {
@@ -365,7 +376,8 @@ const ENDINGS: &[Scenario] = &[
         name: "five of six die and expire",
         steps: &[
             (|w| { w.start("A", "abcdef", Up); w.kill("A", "abcde"); w.holds_leases = true; }, 3 * MINUTE, &["warning degraded A"]),
-            (|w| w.holds_leases = false, MINUTE, &["info instances_expired A"]),
+            (|w| w.holds_leases = false, 59 * MINUTE, &["warning degraded A", "info instances_expired A"]),
+            (NOTHING, 5 * MINUTE, &[]),
         ],
         notifications: &["Started warning: A has 1 of 6 instances UP", "Dropped warning: A has 1 of 6 instances UP"],
     },
@@ -485,8 +497,8 @@ fn a_record_is_no_evidence_against_an_instance_that_could_not_renew() {
     world.set_quorum(true);
     world.start("A", "a", Down);
     // Its next heartbeat is still to come.
-    world.kill("A", "b");
-    world.wait(25);
+    world.dead.insert(key_of("A", "b"));
+    world.wait(50);
     assert_eq!(world.alerts(), ["warning degraded A"]);
 }
 
@@ -661,7 +673,7 @@ fn headline_matches_counts() {
     world.start("A", "b", Down);
     // They may be shutting down.
     assert_eq!(world.headline(), "7 of 9 instances healthy");
-    world.wait(15);
+    world.wait(45);
     assert_eq!(world.headline(), "A has 4 of 6 instances UP");
     world.kill("B", "abc");
     world.wait(2 * MINUTE);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use rs_registry_api::changes::{HistoryGap, InstanceHistory};
-use rs_registry_core::registry::{AppName, InstanceKey, Registry};
+use rs_registry_core::registry::{AppName, InstanceKey};
 use rs_registry_support::runtime::blocking;
 use tokio::time::timeout;
 
@@ -65,9 +65,7 @@ pub(super) async fn get_timeline(
         Err(error) => return Ok(json_error(StatusCode::BAD_REQUEST, error)),
     };
     let response = read(state, QUERY_TIMEOUT, move |state, history, now_ms| {
-        let (view, health) =
-            (state.state_machine.view(), state.state_machine.with_registry(Registry::health));
-        let current = CurrentInstances::new(&app, &view, &health, state.health.lease_clock());
+        let current = CurrentInstances::new(&app, &state.state_machine.view(), state.health.lease_clock());
         as_json(&timeline(&app, period, &current, history, now_ms))
     });
     Ok(response.await.unwrap_or_else(identity))

@@ -65,9 +65,8 @@ pub(crate) async fn get_instances(state: &Arc<AppState>, query: Option<&str>) ->
         Err(error) => return json_error(StatusCode::BAD_REQUEST, error),
     };
     listing(state, move |state| {
-        let health = state.state_machine.with_registry(Registry::health);
         let (view, clock) = (state.state_machine.view(), state.health.lease_clock());
-        let mut list = list_instances(&view, &query, &health, &state.health.digests, clock);
+        let mut list = list_instances(&view, &query, &state.health.digests, clock);
         let holds = state.health.holds();
         state.state_machine.with_registry(|registry| {
             for row in &mut list.instances {
@@ -116,8 +115,7 @@ pub(crate) async fn get_instance(
         machine.with_registry(|registry| registry.get(&key).map(|registration| registration.lease.owner));
     let history = history::of_instance(state, key.clone()).await;
     let response = listing(state, move |state| {
-        let health = state.state_machine.with_registry(Registry::health);
-        match detail(&view, &key, owner, &health, state.health.lease_clock(), history.clone()) {
+        match detail(&view, &key, owner, state.health.lease_clock(), history.clone()) {
             Some(mut detail) => {
                 let holds = state.health.holds();
                 detail.lease.hold = state.state_machine.with_registry(|registry| holds.get(registry, &key));

@@ -172,6 +172,29 @@ pub struct Heartbeat {
     pub issuer: u32,
     #[prost(enumeration = "HeartbeatKind", tag = "4")]
     pub kind: i32,
+    #[prost(bool, tag = "5")]
+    pub is_overdue: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OverdueLease {
+    #[prost(string, tag = "1")]
+    pub app: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(sint64, tag = "3")]
+    pub heartbeat_ms: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MarkOverdue {
+    #[prost(message, repeated, tag = "1")]
+    pub leases: ::prost::alloc::vec::Vec<OverdueLease>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetFailing {
+    #[prost(string, tag = "1")]
+    pub app: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_failing: bool,
 }
 /// A fault that keeps clients from renewing.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -324,6 +347,28 @@ pub struct AppHistory {
     pub more_expired: u32,
     #[prost(sint64, tag = "10")]
     pub cleared_ms: i64,
+    /// from format 9 on
+    #[prost(bool, tag = "11")]
+    pub is_failing: bool,
+    /// from format 9 on
+    #[prost(message, repeated, tag = "12")]
+    pub vacancies: ::prost::alloc::vec::Vec<Vacancy>,
+}
+/// An expired instance that a newer one may replace.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Vacancy {
+    #[prost(sint64, tag = "1")]
+    pub expired_ms: i64,
+    #[prost(sint64, tag = "2")]
+    pub fillable_from_ms: i64,
+    #[prost(bool, tag = "3")]
+    pub is_failed_start: bool,
+    #[prost(string, optional, tag = "4")]
+    pub zone: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "5")]
+    pub ip_addr: ::prost::alloc::string::String,
+    #[prost(fixed64, optional, tag = "6")]
+    pub successor: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Exit {
@@ -736,9 +781,12 @@ pub struct ClusterOutage {
 pub struct ClusterEvent {
     #[prost(enumeration = "cluster_event::Kind", tag = "1")]
     pub kind: i32,
-    /// absent only for a transfer to any node
+    /// absent for a transfer to any node, and for a restored quorum
     #[prost(uint64, optional, tag = "2")]
     pub node_id: ::core::option::Option<u64>,
+    /// when the quorum was lost
+    #[prost(sint64, tag = "3")]
+    pub lost_ms: i64,
 }
 /// Nested message and enum types in `ClusterEvent`.
 pub mod cluster_event {
@@ -764,6 +812,8 @@ pub mod cluster_event {
         Remove = 6,
         SetAddress = 7,
         TransferLeader = 8,
+        /// from format 9 on
+        QuorumRestored = 9,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -781,6 +831,7 @@ pub mod cluster_event {
                 Self::Remove => "KIND_REMOVE",
                 Self::SetAddress => "KIND_SET_ADDRESS",
                 Self::TransferLeader => "KIND_TRANSFER_LEADER",
+                Self::QuorumRestored => "KIND_QUORUM_RESTORED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -795,6 +846,7 @@ pub mod cluster_event {
                 "KIND_REMOVE" => Some(Self::Remove),
                 "KIND_SET_ADDRESS" => Some(Self::SetAddress),
                 "KIND_TRANSFER_LEADER" => Some(Self::TransferLeader),
+                "KIND_QUORUM_RESTORED" => Some(Self::QuorumRestored),
                 _ => None,
             }
         }
@@ -841,7 +893,7 @@ pub struct Command {
     pub issuer: u32,
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 31, 32"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -917,6 +969,12 @@ pub mod command {
         /// from format 9 on
         #[prost(message, tag = "28")]
         StartDrain(super::StartDrain),
+        /// from format 9 on
+        #[prost(message, tag = "31")]
+        MarkOverdue(super::MarkOverdue),
+        /// from format 9 on
+        #[prost(message, tag = "32")]
+        SetFailing(super::SetFailing),
     }
 }
 /// Batches are merged by concatenating their bytes; the leader appends the timestamp last.
@@ -1335,6 +1393,7 @@ pub enum HeartbeatKind {
     Registration = 1,
     Repetition = 2,
     Renewal = 3,
+    Reregistration = 4,
 }
 impl HeartbeatKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1347,6 +1406,7 @@ impl HeartbeatKind {
             Self::Registration => "HEARTBEAT_KIND_REGISTRATION",
             Self::Repetition => "HEARTBEAT_KIND_REPETITION",
             Self::Renewal => "HEARTBEAT_KIND_RENEWAL",
+            Self::Reregistration => "HEARTBEAT_KIND_REREGISTRATION",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1356,6 +1416,7 @@ impl HeartbeatKind {
             "HEARTBEAT_KIND_REGISTRATION" => Some(Self::Registration),
             "HEARTBEAT_KIND_REPETITION" => Some(Self::Repetition),
             "HEARTBEAT_KIND_RENEWAL" => Some(Self::Renewal),
+            "HEARTBEAT_KIND_REREGISTRATION" => Some(Self::Reregistration),
             _ => None,
         }
     }

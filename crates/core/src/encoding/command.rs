@@ -341,6 +341,16 @@ impl From<&Command> for message::Command {
                     silence: silence.map(overdue_stats_to_message),
                 })
             }
+            Command::MarkOverdue { leases } => {
+                let overdue = |(key, heartbeat_ms): &(InstanceKey, i64)| {
+                    let (app, id) = key_strings(key);
+                    message::OverdueLease { app, id, heartbeat_ms: *heartbeat_ms }
+                };
+                Message::MarkOverdue(message::MarkOverdue { leases: leases.iter().map(overdue).collect() })
+            }
+            Command::SetFailing { app, is_failing } => {
+                Message::SetFailing(message::SetFailing { app: app.to_string(), is_failing: *is_failing })
+            }
             Command::SetPathFaults { faults } => {
                 Message::SetPathFaults(message::SetPathFaults { faults: encode_path_faults(faults) })
             }
@@ -401,6 +411,9 @@ fn decode_cluster_id(bytes: &[u8]) -> Result<Option<ClusterId>, DecodeError> {
 fn encode_cluster_event(event: ClusterEvent) -> message::ClusterEvent {
     use message::cluster_event::Kind;
     let (kind, node_id) = match event {
+        ClusterEvent::QuorumRestored { lost_ms } => {
+            return message::ClusterEvent { kind: Kind::QuorumRestored.into(), node_id: None, lost_ms };
+        }
         ClusterEvent::Elected { node_id } => (Kind::Elected, Some(node_id)),
         ClusterEvent::Reachability { node_id, is_reachable: false } => (Kind::Unreachable, Some(node_id)),
         ClusterEvent::Reachability { node_id, is_reachable: true } => (Kind::Reachable, Some(node_id)),
@@ -412,7 +425,7 @@ fn encode_cluster_event(event: ClusterEvent) -> message::ClusterEvent {
             MemberAction::TransferLeader => (Kind::TransferLeader, node_id),
         },
     };
-    message::ClusterEvent { kind: kind.into(), node_id }
+    message::ClusterEvent { kind: kind.into(), node_id, lost_ms: 0 }
 }
 
 fn decode_cluster_event(event: message::ClusterEvent) -> Result<ClusterEvent, DecodeError> {
@@ -421,6 +434,7 @@ fn decode_cluster_event(event: message::ClusterEvent) -> Result<ClusterEvent, De
     let by_operator = |action| ClusterEvent::MemberAction { action, node_id: event.node_id };
     Ok(match event.kind() {
         Kind::None => return Err(DecodeError::UnknownEnumValue { what: "cluster event", value: event.kind }),
+        Kind::QuorumRestored => ClusterEvent::QuorumRestored { lost_ms: event.lost_ms },
         Kind::Elected => ClusterEvent::Elected { node_id: node_id? },
         Kind::Unreachable => ClusterEvent::Reachability { node_id: node_id?, is_reachable: false },
         Kind::Reachable => ClusterEvent::Reachability { node_id: node_id?, is_reachable: true },
@@ -535,6 +549,15 @@ impl TryFrom<message::Command> for Command {
                 scope: scope(set.app.as_deref(), set.site.as_deref())?,
                 stats: set.silence.map(overdue_stats),
             },
+            Message::MarkOverdue(mark) => {
+                let lease = |lease: message::OverdueLease| {
+                    Ok::<_, DecodeError>((parse_key(&lease.app, &lease.id)?, lease.heartbeat_ms))
+                };
+                Command::MarkOverdue { leases: mark.leases.into_iter().map(lease).collect::<Result<_, _>>()? }
+            }
+            Message::SetFailing(set) => {
+                Command::SetFailing { app: AppName::parse(&set.app)?, is_failing: set.is_failing }
+            }
             Message::SetPathFaults(set) => {
                 Command::SetPathFaults { faults: decode_path_faults(&set.faults)? }
             }

@@ -162,6 +162,7 @@ fn lease_to_message(registration: &Registration) -> message::Lease {
             node_id: heartbeat.node_id,
             issuer: IssuerId::to_stored(heartbeat.issuer),
             kind: heartbeat.kind as i32,
+            is_overdue: heartbeat.is_overdue,
         }),
     }
 }
@@ -171,12 +172,19 @@ fn decode_heartbeat(message: message::Heartbeat, renewed_ms: i64) -> Result<Hear
         Ok(message::HeartbeatKind::Registration) => HeartbeatKind::Registration,
         Ok(message::HeartbeatKind::Repetition) => HeartbeatKind::Repetition,
         Ok(message::HeartbeatKind::Renewal) => HeartbeatKind::Renewal,
+        Ok(message::HeartbeatKind::Reregistration) => HeartbeatKind::Reregistration,
         Ok(message::HeartbeatKind::None) | Err(_) => {
             return Err(DecodeError::UnknownEnumValue { what: "heartbeat kind", value: message.kind });
         }
     };
     let at_ms = renewed_ms.wrapping_sub(message.before_renewal_ms);
-    Ok(Heartbeat { at_ms, node_id: message.node_id, issuer: IssuerId::from_stored(message.issuer), kind })
+    Ok(Heartbeat {
+        at_ms,
+        node_id: message.node_id,
+        issuer: IssuerId::from_stored(message.issuer),
+        kind,
+        is_overdue: message.is_overdue,
+    })
 }
 
 pub(super) fn encode_path_faults(faults: &[PathFault]) -> Vec<message::PathFault> {

@@ -9,6 +9,7 @@ use super::instance::Status;
 use super::lane::LaneApp;
 use super::lease::Registration;
 use super::name::{AppName, InstanceId};
+use super::vacancy::Vacancies;
 
 const MINUTE_MS: i64 = 60_000;
 /// Grace period for a newly started application to get its first `UP` instance.
@@ -34,8 +35,13 @@ impl InstanceSummary {
 impl Registration {
     /// Whether losing this instance can cause an outage. False for jobs and lane instances.
     pub fn is_monitored(&self, app: &AppName) -> bool {
-        LaneApp::from_instance(app, &self.instance).is_none()
-            && self.instance.summary().min_instances() != Some(0)
+        LaneApp::from_instance(app, &self.instance).is_none() && !self.is_job()
+    }
+
+    pub(super) fn is_job(&self) -> bool {
+        // Few documents have the key, and searching for it is much cheaper than decoding.
+        memchr::memmem::find(self.instance.bytes(), MIN_INSTANCES_KEY.as_bytes()).is_some()
+            && self.instance.summary().min_instances() == Some(0)
     }
 }
 
@@ -43,6 +49,7 @@ impl Registration {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AppHistory {
     pub registered: u32,
+    /// The healthy instances.
     pub up: u32,
     /// Start of the latest period of availability. `None` during the application's initial startup.
     pub serving_since_ms: Option<i64>,
@@ -58,6 +65,9 @@ pub struct AppHistory {
     pub more_expired: u32,
     /// When an operator last cleared this history. `min-instances` from earlier registrations is ignored.
     pub cleared_ms: i64,
+    /// Set by the leader. An instance that becomes `UP` meanwhile is overdue until its next heartbeat.
+    pub is_failing: bool,
+    pub vacancies: Vacancies,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -171,6 +181,10 @@ impl AppHistory {
             self.departures = (earlier.saturating_add(1), now_ms);
         }
         if is_crash && has_served && !is_job {
+            // Older formats record neither heartbeats nor vacancies.
+            if last.lease.heartbeat.is_some() {
+                self.vacancies.add(last, &summary, now_ms);
+            }
             let zone = summary.zone.filter(|zone| zone.len() <= MAX_ZONE_BYTES).map(String::into_boxed_str);
             self.push_expired(ExpiredInstance { id: id.clone(), zone, at_ms: now_ms });
         }
@@ -187,17 +201,20 @@ impl AppHistory {
 
     pub(super) fn needs_pruning(&self, now_ms: i64) -> bool {
         self.recently_expired(now_ms).count() < self.expired.len()
+            || self.vacancies.recent(now_ms).count() < self.vacancies.0.len()
     }
 
     pub(super) fn prune(&mut self, now_ms: i64) {
         if self.expired.is_empty() || self.needs_pruning(now_ms) {
             self.expired = self.recently_expired(now_ms).cloned().collect();
+            self.vacancies = Vacancies(self.vacancies.recent(now_ms).cloned().collect());
             self.more_expired = 0;
         }
     }
 
     pub(super) fn clear(&mut self, now_ms: i64) {
         self.expired.clear();
+        self.vacancies = Vacancies::default();
         (self.more_expired, self.departures, self.last_exit, self.cleared_ms) = (0, (0, 0), None, now_ms);
     }
 }

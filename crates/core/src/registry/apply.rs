@@ -168,6 +168,9 @@ impl Registry {
         if self.format < StorageFormat::ALERT_DELIVERIES && to >= StorageFormat::ALERT_DELIVERIES {
             self.migrate_to_deliveries();
         }
+        if self.format < StorageFormat::HEARTBEATS && to >= StorageFormat::HEARTBEATS {
+            self.remove_jobs_from_histories();
+        }
         self.format = self.format.max(to);
         if self.format >= StorageFormat::SHARED_ADDRESSES {
             self.instances.retire_address_index();

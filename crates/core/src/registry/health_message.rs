@@ -10,6 +10,7 @@ use super::app_history::{AppHistory, Exit, ExpiredInstance};
 use super::health_state::HealthRecord;
 use super::instance_message::DecodeError;
 use super::name::{AppName, InstanceId};
+use super::vacancy::{Vacancies, Vacancy};
 use crate::encoding::message;
 use crate::encoding::message::update_alert::Update;
 
@@ -66,7 +67,26 @@ impl From<&AppHistory> for message::AppHistory {
             expired: history.expired.iter().map(expired).collect(),
             more_expired: history.more_expired,
             cleared_ms: history.cleared_ms,
+            is_failing: history.is_failing,
+            vacancies: history.vacancies.0.iter().cloned().map(Into::into).collect(),
         }
+    }
+}
+
+impl From<Vacancy> for message::Vacancy {
+    fn from(vacancy: Vacancy) -> Self {
+        let Vacancy { expired_ms, fillable_from_ms, is_failed_start, zone, ip_addr, successor } = vacancy;
+        let zone = zone.map(Into::into);
+        Self { expired_ms, fillable_from_ms, is_failed_start, zone, ip_addr: ip_addr.into(), successor }
+    }
+}
+
+impl From<message::Vacancy> for Vacancy {
+    fn from(vacancy: message::Vacancy) -> Self {
+        let message::Vacancy { expired_ms, fillable_from_ms, is_failed_start, zone, ip_addr, successor } =
+            vacancy;
+        let zone = zone.map(Into::into);
+        Self { expired_ms, fillable_from_ms, is_failed_start, zone, ip_addr: ip_addr.into(), successor }
     }
 }
 
@@ -92,6 +112,8 @@ impl TryFrom<message::AppHistory> for AppHistory {
             expired: history.expired.into_iter().map(expired).collect::<Result<_, _>>()?,
             more_expired: history.more_expired,
             cleared_ms: history.cleared_ms,
+            is_failing: history.is_failing,
+            vacancies: Vacancies(history.vacancies.into_iter().map(Into::into).collect()),
         })
     }
 }

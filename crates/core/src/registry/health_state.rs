@@ -10,7 +10,7 @@ use super::lane::LaneApp;
 use super::lease::Registration;
 use super::name::{AppName, InstanceKey};
 use super::state_hash::health_record_hash;
-use super::{Change, ChangeCause, CommandOutcome, Registry, WEBHOOK_PROGRESS_PREFIX};
+use super::{Change, ChangeCause, CommandOutcome, Registry, Successor, WEBHOOK_PROGRESS_PREFIX};
 use crate::cluster::StorageFormat;
 
 pub const MAX_ALERT_RECORDS: usize = 10_000;
@@ -146,7 +146,18 @@ impl Registry {
         CommandOutcome::Done
     }
 
-    /// Records that an instance arrived, left or changed status. Instances in lanes are not tracked.
+    pub fn set_failing(
+        &mut self,
+        app: &AppName,
+        is_failing: bool,
+        changes: &mut Vec<Change>,
+    ) -> CommandOutcome {
+        self.update_history(app, changes, |history, _| history.is_failing = is_failing);
+        CommandOutcome::Done
+    }
+
+    /// Records that an instance arrived, left or changed its health. Instances in lanes are not tracked, nor are
+    /// jobs from [`StorageFormat::HEARTBEATS`] on.
     pub(super) fn track_availability(
         &mut self,
         key: &InstanceKey,
@@ -157,9 +168,16 @@ impl Registry {
         if self.format < StorageFormat::ALERTS {
             return;
         }
-        let is_tracked = |it: &&Registration| LaneApp::from_instance(&key.app, &it.instance).is_none();
-        let (before, after) = (before.filter(is_tracked), after.filter(is_tracked));
-        let [was_up, is_up] = [before, after].map(|it| it.is_some_and(|it| it.status == Status::Up));
+        let has_heartbeats = self.records_heartbeats();
+        let is_tracked = |registration: &&Registration| {
+            LaneApp::from_instance(&key.app, &registration.instance).is_none()
+                && !(has_heartbeats && registration.is_job())
+        };
+        let job = after.filter(|after| has_heartbeats && after.is_job());
+        let before = before.filter(is_tracked);
+        let after = after.filter(is_tracked);
+        let was_up = before.is_some_and(Registration::is_healthy);
+        let is_up = after.is_some_and(Registration::is_healthy);
         if before.is_some() == after.is_some() && was_up == is_up {
             return;
         }
@@ -170,10 +188,19 @@ impl Registry {
             match (was_up, is_up) {
                 (false, true) => history.on_up(now_ms),
                 (true, false) => history.on_no_longer_up(now_ms),
+                // Each attempt of a crash loop takes the place of an earlier one.
+                _ if after.is_some_and(|after| after.status == Status::Up) => {
+                    history.departures.0 = history.departures.0.saturating_sub(1);
+                }
                 _ => {}
             }
-            if let (Some(last), None) = (before, after) {
-                history.on_departure(&key.id, last, cause == ChangeCause::Expired, now_ms);
+            let Some(last) = before else { return };
+            if !is_up && last.lease.has_renewed() && last.status == Status::Up {
+                history.vacancies.settle(Successor::new(&key.id, last));
+            }
+            if after.is_none() {
+                // An instance that declares itself a job leaves as one.
+                history.on_departure(&key.id, job.unwrap_or(last), cause == ChangeCause::Expired, now_ms);
             }
         });
         let idle = self.health.applications.len().saturating_sub(self.instances.application_count());
@@ -234,6 +261,23 @@ impl Registry {
         self.hash.remove(health_record_hash(&self.health.record(&record.key())));
         self.hash.add(health_record_hash(&record));
         self.health.put(record);
+    }
+
+    pub(super) fn remove_jobs_from_histories(&mut self) {
+        let mut jobs = Vec::new();
+        for (key, registration) in self.registrations() {
+            if registration.is_job() && LaneApp::from_instance(&key.app, &registration.instance).is_none() {
+                jobs.push((key.app, registration.is_healthy()));
+            }
+        }
+        for (app, is_up) in jobs {
+            self.update_history(&app, &mut Vec::new(), |history, now_ms| {
+                history.registered = history.registered.saturating_sub(1);
+                if is_up {
+                    history.on_no_longer_up(now_ms);
+                }
+            });
+        }
     }
 
     /// Derives the deliveries of firing alerts from the webhooks' checkpoints, so that their endings are sent.

@@ -1,13 +1,22 @@
 //! Evidence that an instance is alive: when it last spoke, and by which path.
 //!
 //! This is separate from the lease's renewal, because Eureka's status and metadata routes renew a lease for any caller.
+//!
+//! Health is part of the replicated state, so every node reports the same. The leader marks an instance as overdue, and
+//! only proof of life clears that mark. A registration is no proof: a process in a crash loop gets that far.
 
 use std::num::NonZeroU32;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::Registry;
+use super::mutation::{LeaseEffect, UpdateOptions};
+use super::{
+    Change, ChangeCause, CommandOutcome, InstanceKey, Lease, Origin, Registration, Registry, Status,
+};
 use crate::cluster::StorageFormat;
+
+/// Requests that follow each other faster are duplicates rather than periodic.
+const MIN_REPETITION_GAP_MS: u64 = 500;
 
 /// A hash of a token issuer's URL. After a collision, an outage of either issuer would hold the leases of both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,9 +50,18 @@ pub struct ClientPath {
 pub enum HeartbeatKind {
     /// A new or changed registration, which may come from a process that has just started.
     Registration = 1,
-    /// A registration or status call that changed nothing. Some clients renew only in this way.
+    /// A periodic registration or status call with the same status, from a client that renews only in this way.
     Repetition = 2,
     Renewal = 3,
+    /// A registration under an ID that has sent renewals.
+    Reregistration = 4,
+}
+
+impl HeartbeatKind {
+    /// Whether the request shows that a process has kept running.
+    pub fn is_proof_of_life(self) -> bool {
+        matches!(self, Self::Repetition | Self::Renewal)
+    }
 }
 
 /// The last request from the instance itself, or from the Eureka server or import that relays its heartbeats.
@@ -51,14 +69,104 @@ pub enum HeartbeatKind {
 /// The fields of [`ClientPath`] are inlined, which saves 8 bytes of padding per lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Log time in epoch milliseconds.
+    /// Log time in epoch milliseconds. Of several requests in a row that prove nothing, the first one counts.
     pub at_ms: i64,
     pub node_id: u64,
     pub issuer: Option<IssuerId>,
     pub kind: HeartbeatKind,
+    /// The instance has missed heartbeats, or became `UP` while its application was failing.
+    pub is_overdue: bool,
+}
+
+impl Lease {
+    pub fn is_overdue(&self) -> bool {
+        self.heartbeat.is_some_and(|heartbeat| heartbeat.is_overdue)
+    }
+
+    /// Whether the instance got further than its registration. Assumed for a lease from an older format.
+    pub fn has_renewed(&self) -> bool {
+        self.heartbeat.is_none_or(|heartbeat| heartbeat.kind != HeartbeatKind::Registration)
+    }
+}
+
+impl Registration {
+    pub fn is_healthy(&self) -> bool {
+        self.status == Status::Up && !self.lease.is_overdue()
+    }
 }
 
 impl Registry {
+    pub fn mark_overdue(
+        &mut self,
+        leases: &[(InstanceKey, i64)],
+        changes: &mut Vec<Change>,
+    ) -> CommandOutcome {
+        for (key, heartbeat_ms) in leases {
+            let last = self.get(key).and_then(|registration| registration.lease.heartbeat);
+            if last.is_some_and(|last| last.at_ms == *heartbeat_ms && !last.is_overdue) {
+                let update = UpdateOptions {
+                    cause: ChangeCause::Overdue,
+                    lease: LeaseEffect::Overdue,
+                    owner: None,
+                    visible: false,
+                };
+                self.update(key, update, changes, |_| {});
+            }
+        }
+        CommandOutcome::Done
+    }
+
+    /// The evidence after a registration with this status.
+    pub(super) fn registration_heartbeat(
+        &self,
+        key: &InstanceKey,
+        status: Status,
+        origin: Origin,
+    ) -> Option<Heartbeat> {
+        // The source of an import has received the instance's heartbeats.
+        if origin == Origin::Import {
+            return self.heartbeat(HeartbeatKind::Repetition);
+        }
+        let existing = self.get(key);
+        let is_same_status = existing.is_some_and(|existing| existing.instance.declared().status == status);
+        let mut heartbeat = match existing {
+            Some(existing) => self.repeated_heartbeat(existing, is_same_status)?,
+            None => self.heartbeat(HeartbeatKind::Registration)?,
+        };
+        if status == Status::Up && !is_same_status {
+            heartbeat.is_overdue |=
+                self.health.applications.get(&key.app).is_some_and(|history| history.is_failing);
+        }
+        Some(heartbeat)
+    }
+
+    /// The evidence after another registration or status call from a registered instance.
+    pub(super) fn repeated_heartbeat(
+        &self,
+        existing: &Registration,
+        is_same_status: bool,
+    ) -> Option<Heartbeat> {
+        let mut heartbeat = self.heartbeat(HeartbeatKind::Registration)?;
+        let Some(last) = existing.lease.heartbeat else { return Some(heartbeat) };
+        let gap_ms = self.now_ms.abs_diff(existing.lease.renewed_ms);
+        let is_periodic = is_same_status && gap_ms <= existing.lease_terms().overdue_after_ms();
+        heartbeat.kind = match last.kind {
+            HeartbeatKind::Renewal | HeartbeatKind::Reregistration => HeartbeatKind::Reregistration,
+            HeartbeatKind::Repetition if is_periodic => HeartbeatKind::Repetition,
+            HeartbeatKind::Registration if is_periodic && gap_ms >= MIN_REPETITION_GAP_MS => {
+                HeartbeatKind::Repetition
+            }
+            HeartbeatKind::Repetition | HeartbeatKind::Registration => HeartbeatKind::Registration,
+        };
+        if !heartbeat.kind.is_proof_of_life() {
+            heartbeat.is_overdue = last.is_overdue;
+            if !last.kind.is_proof_of_life() {
+                heartbeat.at_ms = last.at_ms;
+            }
+        }
+        Some(heartbeat)
+    }
+
     /// Sets the path by which the subsequent commands arrived.
     pub fn set_client_path(&mut self, path: ClientPath) {
         self.client_path = path;
@@ -71,6 +179,12 @@ impl Registry {
     /// The current command as a heartbeat. `None` if the format does not record heartbeats.
     pub(super) fn heartbeat(&self, kind: HeartbeatKind) -> Option<Heartbeat> {
         let ClientPath { node_id, issuer } = self.client_path;
-        self.records_heartbeats().then_some(Heartbeat { at_ms: self.now_ms, node_id, issuer, kind })
+        self.records_heartbeats().then_some(Heartbeat {
+            at_ms: self.now_ms,
+            node_id,
+            issuer,
+            kind,
+            is_overdue: false,
+        })
     }
 }

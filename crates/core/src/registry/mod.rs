@@ -35,6 +35,7 @@ mod self_preservation;
 mod state_hash;
 #[cfg(test)]
 mod tests;
+mod vacancy;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -71,9 +72,10 @@ pub use overrides::{
     OperatorOverride, OverrideLifetime, OverrideOrigin,
 };
 pub use path_fault::{MAX_BACKOFF_INTERVALS, MAX_PATH_FAULTS, PathFault, PathFaultCause};
-pub use secrets::{REDACTED, redact_urls, redact_value};
+pub use secrets::{REDACTED, redact_text, redact_value};
 pub use self_preservation::{OverdueStats, PreservationScope, SelfPreservation};
 pub use state_hash::StateHash;
+pub use vacancy::{Successor, Vacancies, Vacancy};
 
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 

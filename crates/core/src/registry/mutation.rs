@@ -21,6 +21,7 @@ use crate::cluster::StorageFormat;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LeaseEffect {
     None,
+    Overdue,
     Renewal,
     /// A renewal that shows that the instance is alive.
     Heartbeat(Heartbeat),
@@ -52,6 +53,8 @@ pub(super) struct AppliedUpdate {
     previous: Option<Arc<Registration>>,
     /// Whether the update is visible in instance documents.
     is_in_delta: bool,
+    /// The lease before the update, if that set or cleared its overdue mark.
+    previous_lease: Option<Box<Lease>>,
 }
 
 impl InstanceHandle<'_> {
@@ -71,7 +74,17 @@ impl InstanceHandle<'_> {
         // This update may clear `lost_address`, which must be emitted as a `Put`.
         let previous = (visible || entry.registration.lost_address).then(|| entry.registration.clone());
         let registration = Arc::make_mut(&mut entry.registration);
-        if lease != LeaseEffect::None {
+        let is_overdue = match lease {
+            LeaseEffect::Overdue => true,
+            LeaseEffect::Heartbeat(heartbeat) => heartbeat.is_overdue,
+            LeaseEffect::None | LeaseEffect::Renewal => registration.lease.is_overdue(),
+        };
+        let previous_lease =
+            (is_overdue != registration.lease.is_overdue()).then(|| Box::new(registration.lease));
+        if let Some(heartbeat) = &mut registration.lease.heartbeat {
+            heartbeat.is_overdue = is_overdue;
+        }
+        if matches!(lease, LeaseEffect::Renewal | LeaseEffect::Heartbeat(_)) {
             registration.lease.renewed_ms = now_ms;
             registration.lease.renew_seq = *sequence;
         }
@@ -84,7 +97,12 @@ impl InstanceHandle<'_> {
             registration.action = Action::Modified;
         }
         hash.add(entry.hash());
-        AppliedUpdate { registration: entry.registration.clone(), previous, is_in_delta: visible }
+        AppliedUpdate {
+            registration: entry.registration.clone(),
+            previous,
+            is_in_delta: visible,
+            previous_lease,
+        }
     }
 }
 
@@ -143,7 +161,7 @@ impl Registry {
     pub(super) fn publish(
         &mut self,
         key: &InstanceKey,
-        AppliedUpdate { registration, previous, is_in_delta }: AppliedUpdate,
+        AppliedUpdate { registration, previous, is_in_delta, previous_lease }: AppliedUpdate,
         cause: ChangeCause,
         changes: &mut Vec<Change>,
     ) {
@@ -160,6 +178,11 @@ impl Registry {
             }
         } else {
             changes.push(Change::Renewed { key: key.clone(), lease: registration.lease, cause });
+            if let Some(lease) = previous_lease {
+                let previous = Arc::new(Registration { lease: *lease, ..Registration::clone(&registration) });
+                self.track_availability(key, [Some(&previous), Some(&registration)], cause, changes);
+                changes.push(Change::Liveness { key: key.clone(), registration, previous });
+            }
         }
     }
 
@@ -267,6 +290,8 @@ pub enum ChangeCause {
     DrainFinished,
     /// Formats 5 and 6 set [`Registration::lost_address`]. Not a renewal, and not visible to readers.
     AddressLost,
+    /// Not a renewal, and not visible to Eureka clients.
+    Overdue,
     Cancelled(Origin),
     Expired,
 }
@@ -284,6 +309,8 @@ pub enum Change {
     Removed { key: InstanceKey, previous: Arc<Registration>, cause: ChangeCause },
     /// An update in which readers see at most a new renewal timestamp. It renewed the lease if `renew_seq` changed.
     Renewed { key: InstanceKey, lease: Lease, cause: ChangeCause },
+    /// Emitted after a `Renewed` that set or cleared the overdue mark.
+    Liveness { key: InstanceKey, registration: Arc<Registration>, previous: Arc<Registration> },
     /// Emitted after a renewal whose `lastDirtyTimestamp` is older than the stored registration's, which
     /// suggests a second process with the same instance ID. Diagnostic only: it changes no state.
     StaleHeartbeat { key: InstanceKey, previous_seq: u64, renew_seq: u64 },

@@ -19,7 +19,7 @@ use super::lease::Registration;
 use super::mutation::{LeaseEffect, UpdateOptions};
 use super::name::InstanceKey;
 use super::state_hash::operator_override_hash;
-use super::{Change, ChangeCause, CommandOutcome, HeartbeatKind, Registry};
+use super::{Change, ChangeCause, CommandOutcome, Registry};
 use crate::cluster::StorageFormat;
 
 struct NewOverride {
@@ -68,12 +68,11 @@ impl Registry {
     /// Eureka's status call renews the lease for any caller. It counts as a heartbeat only for a client that sends no
     /// real ones, and only if it repeats that client's status.
     fn status_call_effect(&self, key: &InstanceKey, status: Status) -> LeaseEffect {
-        let is_substitute = self.get(key).is_some_and(|existing| {
-            let sends_renewals =
-                existing.lease.heartbeat.is_some_and(|last| last.kind == HeartbeatKind::Renewal);
-            !sends_renewals && (existing.status == status || existing.is_pinned())
-        });
-        if is_substitute { self.heartbeat_effect(HeartbeatKind::Repetition) } else { LeaseEffect::Renewal }
+        let repeated = self.get(key).filter(|existing| existing.status == status || existing.is_pinned());
+        match repeated.and_then(|existing| self.repeated_heartbeat(existing, true)) {
+            Some(heartbeat) if heartbeat.kind.is_proof_of_life() => LeaseEffect::Heartbeat(heartbeat),
+            _ => LeaseEffect::Renewal,
+        }
     }
 
     /// Takes an instance out of service until its process exits.

@@ -62,9 +62,10 @@ pub struct PathFault {
 
 impl PathFault {
     /// Whether this fault may be the reason why a lease has not been renewed. `renewed_ms` stands in for a heartbeat
-    /// that an older format did not record.
+    /// that an older format did not record, and for the latest of several registrations.
     pub fn covers(&self, heartbeat: Option<Heartbeat>, renewed_ms: i64, terms: LeaseTerms) -> bool {
-        let heartbeat_ms = heartbeat.map_or(renewed_ms, |heartbeat| heartbeat.at_ms);
+        let proof = heartbeat.filter(|heartbeat| heartbeat.kind.is_proof_of_life());
+        let heartbeat_ms = proof.map_or(renewed_ms, |heartbeat| heartbeat.at_ms);
         let overdue_ms =
             heartbeat_ms.max(self.worked_ms.start).saturating_add_unsigned(terms.overdue_after_ms());
         let was_overdue_before = overdue_ms <= self.worked_ms.end;

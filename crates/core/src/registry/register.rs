@@ -8,7 +8,7 @@ use super::lease::{Action, Lease, LeaseOwner, Registration};
 use super::mutation::{LeaseEffect, UpdateOptions};
 use super::name::InstanceKey;
 use super::overrides::{OverrideLifetime, OverrideOrigin};
-use super::{Change, ChangeCause, CommandOutcome, Heartbeat, HeartbeatKind, Registry};
+use super::{Change, ChangeCause, CommandOutcome, Heartbeat, Registry};
 use crate::cluster::StorageFormat;
 
 /// A document to register. The other fields take precedence over the values in the document.
@@ -43,19 +43,10 @@ impl Registry {
         if self.is_protected_from(&key, origin) || self.is_stale_import(&key, last_dirty_ms, origin) {
             return CommandOutcome::Conflict(None);
         }
-        // A new process sends a new timestamp, if it sends one at all.
-        let is_repetition = self.get(&key).is_some_and(|existing| {
-            existing.instance == instance
-                && last_dirty_ms.is_none_or(|dirty_ms| dirty_ms == existing.client_dirty_ms())
-        });
-        let heartbeat = self.heartbeat(if is_repetition {
-            HeartbeatKind::Repetition
-        } else {
-            HeartbeatKind::Registration
-        });
         let mut last_dirty_ms = last_dirty_ms.unwrap_or(self.now_ms);
         let mut client_dirty_ms = None;
         let DeclaredStatus { status, overridden_status, duration_secs, .. } = instance.declared();
+        let heartbeat = self.registration_heartbeat(&key, status, origin);
         let mut newer = self.get(&key).filter(|existing| existing.last_dirty_ms > last_dirty_ms);
         if let Some(existing) = newer
             && origin == Origin::Client

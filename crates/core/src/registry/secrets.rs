@@ -35,35 +35,59 @@ fn is_secret_name(name: &str) -> bool {
 
 /// The value of a metadata entry as it may be displayed.
 pub fn redact_value<'v>(name: &str, value: &'v str) -> Cow<'v, str> {
-    if !value.is_empty() && is_secret_name(name) { Cow::Borrowed(REDACTED) } else { redact_urls(value) }
+    if !value.is_empty() && is_secret_name(name) { Cow::Borrowed(REDACTED) } else { redact_text(value) }
 }
 
-/// Redacts the user information and secret query parameters of any URLs in `text`.
-pub fn redact_urls(text: &str) -> Cow<'_, str> {
-    if !text.contains("://") {
+/// Redacts the user information of URLs, and secret assignments as in query strings, connection strings and JVM options.
+pub fn redact_text(text: &str) -> Cow<'_, str> {
+    if !text.contains(['@', '=']) {
         return Cow::Borrowed(text);
     }
+    let redacted = redact_assignments(&redact_user_info(text));
+    if redacted == text { Cow::Borrowed(text) } else { Cow::Owned(redacted) }
+}
+
+fn redact_user_info(text: &str) -> String {
     let mut urls = text.split("://");
     let mut redacted = urls.next().unwrap_or_default().to_owned();
     for url in urls {
-        redacted.push_str("://");
         let authority = url.split(['/', '?', '#', ' ']).next().unwrap_or_default();
-        let from_host = authority.rfind('@').map_or(url, |at| {
-            redacted.push_str(REDACTED);
-            &url[at..]
-        });
-        // JDBC URLs separate parameters with semicolons.
-        for part in from_host.split_inclusive(['?', '&', ';']) {
-            match part.split_once('=').filter(|(name, _)| is_secret_name(name)) {
-                Some((name, value)) => {
-                    let separator = &value[value.trim_end_matches(['?', '&', ';']).len()..];
-                    redacted.extend([name, "=", REDACTED, separator]);
-                }
-                None => redacted.push_str(part),
-            }
+        match authority.rfind('@') {
+            Some(at) => redacted.extend(["://", REDACTED, &url[at..]]),
+            None => redacted.extend(["://", url]),
         }
     }
-    if redacted == text { Cow::Borrowed(text) } else { Cow::Owned(redacted) }
+    redacted
+}
+
+fn redact_assignments(text: &str) -> String {
+    let mut redacted = String::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once('=') {
+        redacted.extend([before, "="]);
+        rest = after;
+        let is_in_name = |character: char| character.is_alphanumeric() || "._-[]".contains(character);
+        let prefix = before.trim_end().trim_end_matches(is_in_name);
+        if is_secret_name(&before[prefix.len()..]) {
+            let is_option = before[prefix.len()..].starts_with('-');
+            let value = after.trim_start();
+            redacted.push_str(REDACTED);
+            rest = &value[secret_length(value, prefix.ends_with(['?', '&']), is_option)..];
+        }
+    }
+    redacted + rest
+}
+
+/// A value in a connection string may contain spaces and ampersands, so only a semicolon ends it.
+fn secret_length(value: &str, is_in_query: bool, is_option: bool) -> usize {
+    let end = match value.chars().next() {
+        Some(quote @ ('"' | '\'')) => value[1..].rfind(quote).map(|index| index + 2),
+        Some('{') => value.rfind('}').map(|index| index + 1),
+        _ if is_in_query => value.find(['&', ' ']),
+        _ if is_option => value.find(" -"),
+        _ => value.find(';'),
+    };
+    end.unwrap_or(value.len())
 }
 
 impl Metadata {
@@ -86,7 +110,7 @@ impl Instance {
             &mut self.secure_health_check_url,
         ];
         for url in urls.into_iter().flatten() {
-            *url = redact_urls(url).into();
+            *url = redact_text(url).into();
         }
         self
     }
@@ -135,13 +159,18 @@ mod tests {
     }
 
     #[test]
-    fn credentials_in_urls_are_redacted() {
+    fn credentials_inside_values_are_redacted() {
         for (text, expected) in [
             ("https://ops:p@ss@host:1/health", "https://******@host:1/health"),
             ("http://host/a@b?x=1", "http://host/a@b?x=1"),
             ("http://host/?token=abc&x=1", "http://host/?token=******&x=1"),
             ("jdbc:sqlserver://db;user=a;password=b", "jdbc:sqlserver://db;user=a;password=******"),
             ("http://a:b@one/,http://c:d@two/", "http://******@one/,http://******@two/"),
+            ("Server=db;Password=a b&c;Pooling=true", "Server=db;Password=******;Pooling=true"),
+            ("Uid=a; PWD = {x;y}; Port=1", "Uid=a; PWD =******; Port=1"),
+            ("-Xmx1g -Ddb.password=a;b=ż -Dport=1", "-Xmx1g -Ddb.password=****** -Dport=1"),
+            ("--api-key='a -b' --debug", "--api-key=****** --debug"),
+            ("token rotation, ticket=7", "token rotation, ticket=7"),
             ("team@example.com", "team@example.com"),
         ] {
             assert_eq!(redact_value("management.url", text), expected);

@@ -19,6 +19,10 @@ pub struct InstanceView {
     /// Does not synchronize other data, so relaxed ordering is sufficient.
     renewed_ms: AtomicI64,
     renew_seq: AtomicU64,
+    heartbeat_ms: AtomicI64,
+    has_heartbeat: AtomicBool,
+    has_renewed: AtomicBool,
+    is_overdue: AtomicBool,
     /// Updated in place, because finishing a drain is not a visible change and creates no new view.
     is_drained: AtomicBool,
     /// Boxed, because few instances are fetched individually.
@@ -32,7 +36,12 @@ impl InstanceView {
         let renewed_ms = AtomicI64::new(registration.lease.renewed_ms);
         let renew_seq = AtomicU64::new(registration.lease.renew_seq);
         let is_drained = AtomicBool::new(registration.drained);
+        let lease = registration.lease;
         Self {
+            heartbeat_ms: lease.heartbeat_ms().into(),
+            has_heartbeat: lease.heartbeat.is_some().into(),
+            has_renewed: lease.has_renewed().into(),
+            is_overdue: lease.is_overdue().into(),
             registration,
             renewed_ms,
             renew_seq,
@@ -42,8 +51,8 @@ impl InstanceView {
         }
     }
 
-    /// The registration as of the last visible change. Its renewal time and drain flag may be stale; use
-    /// [`Self::renewed_ms`] and [`Self::is_drained`] instead.
+    /// The registration as of the last visible change. Its renewal, heartbeat and drain flag may be stale; use
+    /// the methods of this type instead.
     pub fn registration(&self) -> &Registration {
         &self.registration
     }
@@ -51,6 +60,21 @@ impl InstanceView {
     /// Log time of the last renewal, in epoch milliseconds.
     pub fn renewed_ms(&self) -> i64 {
         self.renewed_ms.load(Ordering::Relaxed)
+    }
+
+    /// See [`Lease::heartbeat_ms`].
+    pub fn heartbeat_ms(&self) -> i64 {
+        self.heartbeat_ms.load(Ordering::Relaxed)
+    }
+
+    /// See [`Lease::has_renewed`].
+    pub fn has_renewed(&self) -> bool {
+        self.has_renewed.load(Ordering::Relaxed)
+    }
+
+    /// `None` for a lease from an older format, which has no such mark.
+    pub fn is_overdue(&self) -> Option<bool> {
+        self.has_heartbeat.load(Ordering::Relaxed).then(|| self.is_overdue.load(Ordering::Relaxed))
     }
 
     /// The sequence of the last renewal. Use this to detect renewals: several can share a timestamp.
@@ -74,6 +98,10 @@ impl InstanceView {
     pub(super) fn renew(&self, lease: &Lease, cause: ChangeCause) {
         self.renewed_ms.store(lease.renewed_ms, Ordering::Relaxed);
         self.renew_seq.store(lease.renew_seq, Ordering::Relaxed);
+        self.heartbeat_ms.store(lease.heartbeat_ms(), Ordering::Relaxed);
+        self.has_heartbeat.store(lease.heartbeat.is_some(), Ordering::Relaxed);
+        self.has_renewed.store(lease.has_renewed(), Ordering::Relaxed);
+        self.is_overdue.store(lease.is_overdue(), Ordering::Relaxed);
         match cause {
             ChangeCause::DrainFinished => self.is_drained.store(true, Ordering::Relaxed),
             // The status was set again explicitly, so it must outlive the drain.

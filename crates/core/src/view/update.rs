@@ -76,6 +76,7 @@ impl View {
                 Change::DeltaDropped { seq, key } => next.delta.drop_entry(*seq, &key.app),
                 Change::OperatorOverrideChanged { .. }
                 | Change::StaleHeartbeat { .. }
+                | Change::Liveness { .. }
                 | Change::ChurnUpdated { .. }
                 | Change::HealthRecord(_)
                 | Change::Alert(_)
@@ -211,6 +212,7 @@ fn visible_key(change: &Change) -> Option<&InstanceKey> {
         Change::Renewed { .. }
         | Change::OperatorOverrideChanged { .. }
         | Change::StaleHeartbeat { .. }
+        | Change::Liveness { .. }
         | Change::ChurnUpdated { .. }
         | Change::HealthRecord(_)
         | Change::Alert(_)

@@ -21,6 +21,10 @@ pub(super) struct Target {
 }
 
 impl Target {
+    fn for_alert(alert: &Alert) -> Self {
+        Self::new(&alert.key, alert.application(), Some(alert.severity))
+    }
+
     fn new(key: &str, application: Option<&str>, max_severity: Option<Severity>) -> Self {
         let application = application.map(str::to_owned);
         Self { key: key.to_owned(), application, max_severity, format: StorageFormat::LEGACY_ALERTS }
@@ -49,31 +53,25 @@ pub(super) fn resolve(
     is_known: impl Fn(&str) -> bool,
 ) -> Result<Vec<Target>, TargetError> {
     // A version 0.3 key can map to several alerts.
-    let alerts = evaluation.alerts().map(|it| &*it.alert);
-    let firing: Vec<&Alert> =
-        alerts.filter(|alert| alert.key == key || alert.legacy_key.as_deref() == Some(key)).collect();
-    let mut targets: Vec<Target> =
-        firing.iter().map(|it| Target::new(&it.key, it.application(), Some(it.severity))).collect();
+    let firing: Vec<&Alert> = evaluation
+        .alerts()
+        .map(|active| &*active.alert)
+        .filter(|alert| alert.key == key || alert.legacy_key.as_deref() == Some(key))
+        .collect();
+    let mut targets: Vec<Target> = firing.iter().copied().map(Target::for_alert).collect();
     match update {
-        AlertUpdate::Acknowledge { who: None } => targets.extend(firing.iter().filter_map(|alert| {
-            let legacy_key = alert.legacy_key.as_deref().filter(|key| evaluation.record(key).is_some())?;
-            Some(Target::new(legacy_key, alert.application(), None))
-        })),
-        AlertUpdate::Silence { .. } if targets.is_empty() => {
-            targets.extend(silence_without_alert(evaluation, key, format, is_known)?);
+        AlertUpdate::Acknowledge { who: None } => {
+            targets.extend(firing.iter().filter_map(|alert| legacy_record(evaluation, alert)));
+        }
+        AlertUpdate::Silence { .. } if firing.is_empty() || is_maintenance(evaluation, key, format) => {
+            targets = Vec::from_iter(silence_without_alert(evaluation, key, format, is_known)?);
         }
         AlertUpdate::Unsilence => {
-            let own = stored_silence(evaluation, key);
-            // Also end the application's silence if the key names the application, or has no silence of its own.
-            let named = named_application(key);
-            let covered = firing.first().filter(|_| own.is_none()).and_then(|it| it.application());
-            let app = named.as_ref().map(AppName::as_str).or(covered);
-            let all = app.and_then(|app| stored_silence(evaluation, &application_silence_key(app)));
-            if targets.is_empty() {
-                targets.extend(own);
+            if firing.is_empty() {
+                targets.extend(stored_silence(evaluation, key));
             }
-            targets.extend(all);
-            targets.dedup_by(|a, b| a.key == b.key);
+            targets.extend(covering_silence(evaluation, key, &firing));
+            targets.dedup_by(|one, other| one.key == other.key);
         }
         _ => {}
     }
@@ -81,6 +79,31 @@ pub(super) fn resolve(
         return Err(TargetError::UnknownKey(key.chars().take(MAX_KEY_BYTES).collect()));
     }
     Ok(targets)
+}
+
+/// Whether the key names an application with no alert above `info`. A silence up to that severity would do nothing.
+fn is_maintenance(evaluation: &Evaluation, key: &str, format: StorageFormat) -> bool {
+    let Some(app) = named_application(key) else { return false };
+    let mut own = evaluation.alerts().filter(|active| active.alert.application() == Some(app.as_str()));
+    format >= StorageFormat::ALERT_DELIVERIES && own.all(|active| active.alert.severity == Severity::Info)
+}
+
+fn legacy_record(evaluation: &Evaluation, alert: &Alert) -> Option<Target> {
+    let key = alert.legacy_key.as_deref()?;
+    evaluation.record(key)?;
+    Some(Target::new(key, alert.application(), None))
+}
+
+/// The application's silence, if the key names that application or has no silence of its own.
+fn covering_silence(evaluation: &Evaluation, key: &str, firing: &[&Alert]) -> Option<Target> {
+    if let Some(app) = named_application(key) {
+        return stored_silence(evaluation, &application_silence_key(app.as_str()));
+    }
+    if stored_silence(evaluation, key).is_some() {
+        return None;
+    }
+    let app = firing.first()?.application()?;
+    stored_silence(evaluation, &application_silence_key(app))
 }
 
 fn named_application(key: &str) -> Option<AppName> {
@@ -100,7 +123,11 @@ fn silence_without_alert(
     is_known: impl Fn(&str) -> bool,
 ) -> Result<Option<Target>, TargetError> {
     // Receivers still consider a recorded alert firing, as between two failures of a flapping application.
-    if let Some(last) = evaluation.record(key).and_then(|it| it.notification.as_ref()) {
+    let recorded = evaluation.record(key).and_then(|record| record.notification.as_ref());
+    let is_firing = evaluation.alerts().any(|active| active.alert.key == key);
+    if let Some(last) = recorded
+        && !is_firing
+    {
         return Ok(Some(Target::new(key, last.application(), Some(last.severity))));
     }
     let stored = stored_silence(evaluation, key);

@@ -27,12 +27,12 @@ fn remove_status() -> Command {
     Command::RemoveStatus { key: key(), status: None, last_dirty_ms: None, origin: Origin::Client }
 }
 
-/// Registers at time 1 through node 1, and applies each further command one millisecond and one node later.
+/// Registers at second 1 through node 1, and applies each further command one second and one node later.
 fn apply(format: StorageFormat, commands: &[Command]) -> Registry {
     let mut registry = Registry::default();
     registry.raise_format(format);
     for (step, command) in (1..).zip([register(Some(1))].iter().chain(commands)) {
-        registry.advance_time(step, &mut Vec::new());
+        registry.advance_time(step * 1000, &mut Vec::new());
         registry
             .set_client_path(ClientPath { node_id: step as u64, issuer: Some(IssuerId::of("https://sso")) });
         assert_eq!(
@@ -46,15 +46,16 @@ fn apply(format: StorageFormat, commands: &[Command]) -> Registry {
 
 #[test]
 fn only_the_instance_sends_heartbeats_and_operators_do_not_renew() {
-    use HeartbeatKind::{Registration, Renewal, Repetition};
+    use HeartbeatKind::{Registration, Renewal, Repetition, Reregistration};
     let timed = Command::SetTimedOverride { key: key(), status: Status::OutOfService, duration_ms: 1 };
     let metadata = Command::PutMetadata { key: key(), pairs: Metadata::default() };
-    for (commands, renewed_ms, heartbeat_ms, kind) in [
+    for (commands, renewed_s, heartbeat_s, kind) in [
         (vec![renew(Origin::Client)], 2, 2, Renewal),
         (vec![renew(Origin::Replication)], 2, 2, Renewal),
         (vec![register(Some(1))], 2, 2, Repetition),
         (vec![register(None)], 2, 2, Repetition),
-        (vec![renew(Origin::Client), register(Some(2))], 3, 3, Registration),
+        (vec![renew(Origin::Client), register(Some(2))], 3, 3, Reregistration),
+        (vec![renew(Origin::Client), register(Some(2)), register(Some(3))], 4, 3, Reregistration),
         (vec![set_status(Status::Up, false)], 2, 2, Repetition),
         (vec![renew(Origin::Client), set_status(Status::Up, false)], 3, 2, Renewal),
         (vec![set_status(Status::OutOfService, false), remove_status()], 3, 1, Registration),
@@ -66,14 +67,14 @@ fn only_the_instance_sends_heartbeats_and_operators_do_not_renew() {
         let lease = apply(StorageFormat::HEARTBEATS, &commands).get(&key()).unwrap().lease;
         let heartbeat = lease.heartbeat.unwrap();
         assert_eq!(
-            (lease.renewed_ms, heartbeat.at_ms, heartbeat.kind),
-            (renewed_ms, heartbeat_ms, kind),
+            (lease.renewed_ms / 1000, heartbeat.at_ms / 1000, heartbeat.kind),
+            (renewed_s, heartbeat_s, kind),
             "{commands:?}"
         );
-        assert_eq!(heartbeat.node_id, heartbeat_ms as u64);
+        assert_eq!(heartbeat.node_id, if kind == Reregistration { renewed_s } else { heartbeat_s } as u64);
 
         let older = apply(StorageFormat::CLUSTER_EVENTS, &commands).get(&key()).unwrap().lease;
-        assert_eq!((older.renewed_ms, older.heartbeat), (commands.len() as i64 + 1, None));
+        assert_eq!((older.renewed_ms / 1000, older.heartbeat), (commands.len() as i64 + 1, None));
     }
 }
 
@@ -111,7 +112,7 @@ fn fault_covers_the_leases_on_its_path_that_were_not_overdue() {
     let terms = LeaseTerms::from_secs(30, 90);
     let covers = |fault: &PathFault, node_id, at_ms| {
         fault.covers(
-            Some(Heartbeat { at_ms, node_id, issuer: None, kind: HeartbeatKind::Renewal }),
+            Some(Heartbeat { at_ms, node_id, issuer: None, kind: HeartbeatKind::Renewal, is_overdue: false }),
             99_000,
             terms,
         )

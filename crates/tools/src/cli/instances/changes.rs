@@ -120,6 +120,7 @@ fn gap_cells(HistoryGap { from_ms, cause, .. }: &HistoryGap) -> [String; 4] {
         "not_recorded" => "this node recorded none",
         "disk" => "this node's disk was slow or full",
         "corrupt" => "a file on this node is corrupt",
+        "no_quorum" => "the cluster had no quorum or was stopped",
         other => other,
     };
     let period =
@@ -135,14 +136,18 @@ fn gap_cells(HistoryGap { from_ms, cause, .. }: &HistoryGap) -> [String; 4] {
 fn change_cells(change: &ChangeRow) -> [String; 4] {
     let instances = match (change.instances, change.ids.first()) {
         (0, _) | (_, None) => String::new(),
-        (1, Some(id)) => plain(id),
+        (1, Some(id)) => {
+            plain(&change.address.as_ref().map_or(id.clone(), |address| format!("{id} at {address}")))
+        }
         (_, Some(id)) if change.repeats.is_some() => format!("{} and others", plain(id)),
         (number, Some(id)) => format!("{number}, {} and others", plain(id)),
     };
+    let count = change.repeats.unwrap_or(change.instances);
     let details = [
+        change.quorum_lost_ms.map(|ms| format!("; lost at {}", format_time(ms))),
         change.last_heartbeat_ms.map(|ms| format!("; last heartbeat at {}", format_time(ms))),
         change.until_ms.map(|ms| format!(" until {}", format_time(ms))),
-        change.repeats.map(|count| format!(" ({count} times since {})", format_time(change.first_ms))),
+        (count > 1).then(|| format!(" ({count} times since {})", format_time(change.first_ms))),
     ];
     [
         change.app.as_deref().map(plain).unwrap_or_default(),
@@ -158,10 +163,14 @@ fn describe(kind: &ChangeKind, details: &ChangeDetails) -> String {
     let action = details.action.as_deref().unwrap_or_default().replace(['_'], " ");
     let alert = details.alert.as_ref().map(|it| it.summary.as_ref().unwrap_or(&it.key));
     match (kind, details.node_id) {
-        (ChangeKind::Registered, _) => match &details.version {
-            Some(version) => format!("registered, version {version}"),
-            None => "registered".to_owned(),
-        },
+        (ChangeKind::Registered, _) => {
+            let version = details.version.as_ref().map(|version| format!(", version {version}"));
+            let status = details.initial_status.as_ref().map(|status| format!(", {status}"));
+            format!("registered{}{}", version.unwrap_or_default(), status.unwrap_or_default())
+        }
+        (ChangeKind::Overdue, _) => "missing heartbeats".to_owned(),
+        (ChangeKind::HeartbeatsResumed, _) => "heartbeats resumed".to_owned(),
+        (ChangeKind::QuorumRestored, _) => "quorum restored".to_owned(),
         (ChangeKind::RegisteredAgain, _) => "registered again".to_owned(),
         (ChangeKind::Cancelled, _) => "deregistered".to_owned(),
         (ChangeKind::Expired, _) => "lease expired".to_owned(),
@@ -214,7 +223,7 @@ mod tests {
         let changes = json!([
             {"at_ms": 9_999_000, "kind": "node", "node_id": 3, "answers": false, "instances": 0, "ids": []},
             {
-                "at_ms": 9_880_000, "kind": "metadata", "app": "ORDERS", "who": null, "instances": 3,
+                "at_ms": 9_880_000, "first_ms": 9_850_000, "kind": "metadata", "app": "ORDERS", "who": null, "instances": 3,
                 "ids": ["o-1", "o-2", "o-3"],
                 "fields": [{"name": "drain", "former": null, "new": "yes\u{7}"}],
             },
@@ -234,7 +243,7 @@ mod tests {
             [
                 "time|ago|application|what|by|instances",
                 "1970-01-01T02:46:39Z|1 s|node 3 is unreachable",
-                "1970-01-01T02:44:40Z|2 min|ORDERS|drain: none -> yes\u{fffd}|3, o-1 and others",
+                "1970-01-01T02:44:40Z|2 min|ORDERS|drain: none -> yes\u{fffd} (3 times since 1970-01-01T02:44:10Z)|3, o-1 and others",
                 "1970-01-01T00:01:00Z|2 h|GAP: events since 1970-01-01T00:00:01Z may be missing; this node caught up \
                  from a snapshot",
                 "1970-01-01T00:00:00Z|2 h|ORDERS|taken out of service|oncall (ticket 4711)|o-1",

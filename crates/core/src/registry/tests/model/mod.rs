@@ -187,6 +187,8 @@ impl RegistryModel {
             | Command::RecordOutage { .. }
             | Command::SetPathFaults { .. }
             | Command::StartDrain { .. }
+            | Command::MarkOverdue { .. }
+            | Command::SetFailing { .. }
             | Command::RecordClusterEvent { .. }
             | Command::AdvanceInitialImport { .. }
             | Command::ImportInstance { .. }

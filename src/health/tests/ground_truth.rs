@@ -1,0 +1,466 @@
+//! Checks notifications and the timeline against a world that knows which processes are alive.
+//!
+//! Processes send real commands to a state machine, each at its own moment of the default 30 s interval. The
+//! expectations are the bounds in `docs/monitoring.md`, and use nothing from `src/health`.
+//!
+//! `ALERT_SEEDS=2000 ALERT_FIRST_SEED=1` selects the seeds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
+use rs_registry_core::registry::{
+    AlertUpdate, Instance, InstanceKey, Metadata, Origin, PathFault, PathFaultCause, Severity, Status,
+};
+use rs_registry_testkit::env_value;
+
+use crate::dashboard::{CurrentInstances, timeline};
+use crate::health::DigestCache;
+use crate::health::evaluation::{Evaluation, InstanceReport, RegistryFacts};
+use crate::health::notifier::Notifier;
+use crate::health::scan::LeaseClock;
+use crate::history::tests::{EPOCH_MS, TestNode};
+
+const QUICK_SEEDS: u64 = 40;
+const STEP_S: i64 = 2;
+const INTERVAL_S: i64 = 30;
+const LEASE_S: i64 = 90;
+const OUTAGE_BOUND_S: i64 = 70;
+const PARTIAL_BOUND_S: i64 = 116;
+const CRASH_LOOP_BOUND_S: i64 = 200;
+/// The application that things happen to. The others only renew.
+const APP: &str = "ORDERS";
+
+type Checked = Result<(), String>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Service,
+    Standby,
+    Job,
+}
+
+struct Process {
+    role: Role,
+    status: Status,
+    next_heartbeat_s: i64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Message {
+    Firing(Severity),
+    Downgraded,
+    Resolved,
+    Dropped,
+}
+
+/// The system under test.
+struct Leader {
+    node: TestNode,
+    clock: LeaseClock,
+    notifier: Notifier,
+    digests: DigestCache,
+}
+
+impl Leader {
+    /// Runs one round, and returns the notifications.
+    fn evaluate(&mut self, at_ms: i64) -> Vec<(String, Message)> {
+        let machine = &self.node.machine;
+        self.clock.advance(EPOCH_MS + at_ms, true, true);
+        let clock = self.clock;
+        let has_heartbeats = machine.format() >= StorageFormat::HEARTBEATS;
+        if has_heartbeats {
+            self.node.apply(
+                at_ms,
+                "",
+                [Command::MarkOverdue { leases: clock.newly_overdue(&machine.view()) }],
+            );
+        }
+        let facts = machine.with_registry(|registry| RegistryFacts::of(registry, 600_000, clock.now_ms));
+        let report = InstanceReport::new(&machine.view(), &facts, clock, |app| self.digests.get(app, clock));
+        let evaluation =
+            Evaluation::new(Arc::new(report), Vec::new(), BTreeSet::new(), facts.health, clock.now_ms);
+        if has_heartbeats {
+            self.node.apply(at_ms, "", self.notifier.plan_failing(&evaluation));
+        }
+        let mut messages = Vec::new();
+        for (key, update) in self.notifier.plan(&evaluation) {
+            let message = match &update {
+                AlertUpdate::Fire(notification) => Message::Firing(notification.severity),
+                AlertUpdate::Downgrade(_) => Message::Downgraded,
+                AlertUpdate::End { resolution: Some(_) } => Message::Resolved,
+                _ => Message::Dropped,
+            };
+            self.node.apply(at_ms, "", [Command::UpdateAlert { key: key.as_str().into(), update }]);
+            messages.push((key, message));
+        }
+        messages
+    }
+}
+
+struct World {
+    leader: Leader,
+    rng: StdRng,
+    now_s: i64,
+    alive: BTreeMap<InstanceKey, Process>,
+    started: usize,
+    is_cut_off: bool,
+    holds_leases: bool,
+    has_script: bool,
+    messages: Vec<(String, Message)>,
+    /// How many processes of [`APP`] were up and connected at each step.
+    truth: Vec<(i64, u32)>,
+    trace: Vec<String>,
+}
+
+impl World {
+    fn new(seed: u64, format: StorageFormat) -> Self {
+        let node = TestNode::new();
+        node.apply(0, "", [Command::RaiseFormat { to: format }]);
+        let leader = Leader {
+            node,
+            clock: LeaseClock::default(),
+            notifier: Notifier::default(),
+            digests: DigestCache::default(),
+        };
+        Self {
+            leader,
+            rng: StdRng::seed_from_u64(seed),
+            now_s: 0,
+            alive: BTreeMap::new(),
+            started: 0,
+            is_cut_off: false,
+            holds_leases: false,
+            has_script: false,
+            messages: Vec::new(),
+            truth: Vec::new(),
+            trace: Vec::new(),
+        }
+    }
+
+    fn log(&mut self, line: String) {
+        self.trace.push(format!("{:>5} s {line}", self.now_s));
+    }
+
+    fn send(&self, command: Command) {
+        self.leader.node.apply(self.now_s * 1000, "", [command]);
+    }
+
+    fn new_key(&mut self, app: &str) -> InstanceKey {
+        self.started += 1;
+        key_of(app, &self.started.to_string())
+    }
+
+    fn register(&mut self, key: &InstanceKey, role: Role, status: Status) {
+        let instance = Instance {
+            status,
+            ip_addr: format!("fd00::{}", key.id).into(),
+            vip_address: Some(key.app.as_str().into()),
+            metadata: Metadata::from_pairs((role == Role::Job).then_some(("min-instances", "0"))),
+            ..plain_instance(key)
+        };
+        let last_dirty_ms = Some(EPOCH_MS + self.now_s * 1000);
+        self.send(Command::Register {
+            key: key.clone(),
+            instance: instance.into(),
+            last_dirty_ms,
+            origin: Origin::Client,
+        });
+        let process = Process { role, status, next_heartbeat_s: self.now_s + INTERVAL_S };
+        self.alive.entry(key.clone()).or_insert(process).status = status;
+    }
+
+    fn start(&mut self, app: &str, role: Role) -> InstanceKey {
+        let key = self.new_key(app);
+        self.register(&key, role, Status::Up);
+        if role == Role::Standby {
+            self.send(status_call(&key, Status::OutOfService));
+        }
+        key
+    }
+
+    fn stop(&mut self, key: &InstanceKey) {
+        self.alive.remove(key);
+        self.send(Command::Cancel { key: key.clone(), origin: Origin::Client });
+    }
+
+    fn services(&self) -> Vec<InstanceKey> {
+        let own = self
+            .alive
+            .iter()
+            .filter(|(key, process)| key.app.as_str() == APP && process.role == Role::Service);
+        own.map(|(key, _)| key.clone()).collect()
+    }
+
+    fn wait(&mut self, seconds: i64) {
+        (0..seconds / STEP_S).for_each(|_| self.step());
+    }
+
+    fn wait_up_to(&mut self, seconds: i64) {
+        let seconds = self.rng.random_range(0..=seconds);
+        self.wait(seconds);
+    }
+
+    fn step(&mut self) {
+        self.now_s += STEP_S;
+        let mut commands = Vec::new();
+        let mut up = 0;
+        for (key, process) in &mut self.alive {
+            if process.next_heartbeat_s <= self.now_s {
+                process.next_heartbeat_s += INTERVAL_S;
+                commands.extend((!self.is_cut_off).then(|| renewal(key)));
+            }
+            let is_up = process.status == Status::Up && process.role != Role::Standby && !self.is_cut_off;
+            up += u32::from(is_up && key.app.as_str() == APP);
+        }
+        self.truth.push((self.now_s, up));
+        self.leader.node.machine.with_registry(|registry| {
+            for (key, dead) in registry.registrations().filter(|(key, _)| !self.alive.contains_key(key)) {
+                if self.has_script && self.now_s % 40 == 0 {
+                    let pairs = Metadata::from_pairs([("checked", "yes")]);
+                    commands.push(Command::PutMetadata { key, pairs });
+                } else if !self.holds_leases
+                    && dead.lease.renewed_ms <= EPOCH_MS + (self.now_s - LEASE_S) * 1000
+                {
+                    commands.push(Command::Expire { leases: vec![(key, dead.lease.renew_seq)] });
+                }
+            }
+        });
+        self.leader.node.apply(self.now_s * 1000, "", commands);
+        for (key, message) in self.leader.evaluate(self.now_s * 1000) {
+            self.log(format!("    {message:?} {key}"));
+            self.messages.push((key, message));
+        }
+    }
+
+    /// Adds what must not make a failure look better.
+    fn add_distraction(&mut self) {
+        for role in [Role::Standby, Role::Job] {
+            if self.rng.random_bool(0.3) {
+                self.log(format!("a {role:?} starts"));
+                self.start(APP, role);
+            }
+        }
+    }
+
+    fn expect_last(&self, expected: Message, violation: &str) -> Checked {
+        let last = self.messages.last().filter(|(key, _)| *key == format!("application {APP}"));
+        if last.is_some_and(|(_, message)| *message == expected) { Ok(()) } else { Err(violation.to_owned()) }
+    }
+
+    /// Kills `count` instances. With a period, each keeps restarting and dying before its first heartbeat.
+    fn crash(&mut self, count: usize, loop_period_s: Option<i64>) -> Checked {
+        let mut slots = self.services();
+        let severity = if count == slots.len() { Severity::Critical } else { Severity::Warning };
+        let keeps_ids = self.rng.random_bool(0.5);
+        self.holds_leases = self.rng.random_bool(0.3);
+        self.has_script = self.rng.random_bool(0.3);
+        self.log(format!(
+            "{count} of {} crash; loop {loop_period_s:?}, fixed IDs {keeps_ids}, held {}, script {}",
+            slots.len(),
+            self.holds_leases,
+            self.has_script
+        ));
+        slots.truncate(count);
+        self.alive.retain(|key, _| !slots.contains(key));
+        let bound_s = match (loop_period_s, severity) {
+            (Some(_), _) => CRASH_LOOP_BOUND_S,
+            (None, Severity::Critical) => OUTAGE_BOUND_S,
+            (None, _) => PARTIAL_BOUND_S,
+        };
+        let restart = |world: &mut Self, slot: &InstanceKey| {
+            let key = if keeps_ids { slot.clone() } else { world.new_key(APP) };
+            world.register(&key, Role::Service, Status::Up);
+            key
+        };
+        for elapsed_s in (STEP_S..bound_s + 200).step_by(STEP_S as usize) {
+            self.step();
+            if loop_period_s.is_some_and(|period_s| elapsed_s % period_s == 0) {
+                for slot in &slots {
+                    let key = restart(self, slot);
+                    self.alive.remove(&key);
+                }
+            }
+            if self.messages.iter().any(|(_, message)| !matches!(message, Message::Firing(_))) {
+                return Err("false recovery".to_owned());
+            }
+            if elapsed_s >= bound_s {
+                self.expect_last(Message::Firing(severity), "missed failure")?;
+            }
+            if elapsed_s == bound_s + 50 {
+                self.add_distraction();
+                self.log("all nodes restart".to_owned());
+                self.leader.clock = LeaseClock::default();
+                self.leader.notifier = Notifier::default();
+            }
+        }
+        self.wait(10);
+        self.log("repair".to_owned());
+        self.holds_leases = false;
+        self.has_script = false;
+        for slot in &slots {
+            restart(self, slot);
+        }
+        self.wait(2 * LEASE_S);
+        self.expect_last(Message::Resolved, "missed recovery")
+    }
+
+    /// No client reaches the cluster. If the fault is that of a node, its own alert covers the leases.
+    fn cut_off(&mut self, is_node_fault: bool) -> Checked {
+        self.log(format!("all clients are cut off; by a node {is_node_fault}"));
+        let since_ms = EPOCH_MS + self.now_s * 1000;
+        let report = |world: &Self, ended_ms| {
+            let cause = PathFaultCause::NodeOverloaded(1);
+            let fault = PathFault { cause, worked_ms: 0..since_ms, since_ms, ended_ms, max_hold_ms: 600_000 };
+            if is_node_fault && world.leader.node.machine.format() >= StorageFormat::HEARTBEATS {
+                world.send(Command::SetPathFaults { faults: vec![fault] });
+            }
+        };
+        report(self, None);
+        self.is_cut_off = true;
+        self.wait(OUTAGE_BOUND_S);
+        let paged = self.messages.len();
+        self.wait_up_to(150);
+        self.log("repair".to_owned());
+        self.is_cut_off = false;
+        report(self, Some(EPOCH_MS + self.now_s * 1000));
+        self.wait(2 * LEASE_S);
+        let messages: Vec<Message> = self.messages.iter().map(|(_, message)| *message).collect();
+        let is_expected = match messages[..] {
+            [] => is_node_fault,
+            [Message::Firing(Severity::Critical), Message::Resolved] => !is_node_fault && paged == 1,
+            _ => false,
+        };
+        if is_expected { Ok(()) } else { Err("not one page for one incident".to_owned()) }
+    }
+
+    fn deploy(&mut self) -> Checked {
+        let style = self.rng.random_range(0..3);
+        self.log(format!("a deployment {}", ["kills", "shuts down slowly", "drains"][style]));
+        for old in self.services() {
+            self.start(APP, Role::Service);
+            self.wait_up_to(40);
+            match style {
+                0 => drop(self.alive.remove(&old)),
+                1 => self.register(&old, Role::Service, Status::Down),
+                _ => {
+                    self.send(status_call(&old, Status::OutOfService));
+                    self.alive.entry(old.clone()).and_modify(|process| process.status = Status::OutOfService);
+                }
+            }
+            if style > 0 {
+                self.wait_up_to(44);
+                self.stop(&old);
+            }
+        }
+        let job = self.start(APP, Role::Job);
+        self.wait_up_to(60);
+        self.alive.remove(&job);
+        self.wait(2 * LEASE_S);
+        if self.messages.is_empty() { Ok(()) } else { Err("routine work notified".to_owned()) }
+    }
+
+    fn check_timeline(&self) -> Checked {
+        let Leader { node, clock, .. } = &self.leader;
+        let app = key_of(APP, "any").app;
+        let current = CurrentInstances::new(&app, &node.machine.view(), *clock);
+        let chart = timeline(
+            &app,
+            EPOCH_MS + LEASE_S * 1000..clock.now_ms,
+            &current,
+            Some(node.reader()),
+            clock.now_ms,
+        );
+        for (index, bucket) in (0..).zip(&chart.buckets) {
+            let at_s = (chart.from_ms + index * chart.bucket_ms - EPOCH_MS) / 1000;
+            let nearby = || {
+                self.truth.iter().filter(|(time_s, _)| (time_s - at_s).abs() <= LEASE_S).map(|(_, up)| *up)
+            };
+            let shown = bucket.map(|bucket| bucket.min_healthy);
+            if shown < nearby().min() || shown > nearby().max() {
+                return Err(format!(
+                    "wrong timeline: {shown:?} at {at_s} s, but {:?} to {:?}",
+                    nearby().min(),
+                    nearby().max()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn run(&mut self) -> Checked {
+        let size = self.rng.random_range(1..=5);
+        for app in [APP; 5].into_iter().take(size).chain("AABBBCDDEFG".split_inclusive(|_| true)) {
+            self.start(app, Role::Service);
+            self.wait_up_to(6);
+        }
+        self.add_distraction();
+        self.wait(2 * LEASE_S);
+        for _ in 0..self.rng.random_range(0..3) {
+            self.deploy()?;
+        }
+        self.wait_up_to(INTERVAL_S);
+        let some = self.rng.random_range(1..=size);
+        let period_s = STEP_S * self.rng.random_range(5..70);
+        match self.rng.random_range(0..6) {
+            0 => self.crash(size, None),
+            1 => self.crash(some, None),
+            2 => self.crash(size, Some(period_s)),
+            3 => self.crash(some, Some(period_s)),
+            number => self.cut_off(number == 5),
+        }?;
+        self.check_timeline()
+    }
+}
+
+fn renewal(key: &InstanceKey) -> Command {
+    Command::Renew {
+        key: key.clone(),
+        last_dirty_ms: None,
+        overridden: None,
+        reported: None,
+        origin: Origin::Client,
+    }
+}
+
+fn status_call(key: &InstanceKey, status: Status) -> Command {
+    Command::SetStatus {
+        key: key.clone(),
+        status,
+        last_dirty_ms: None,
+        until_removed: false,
+        origin: Origin::Client,
+    }
+}
+
+fn violation(seed: u64, format: StorageFormat) -> Option<String> {
+    let mut world = World::new(seed, format);
+    let violation = world.run().err()?;
+    Some(format!("{violation} (seed {seed}, at {} s)\n{}", world.now_s, world.trace.join("\n")))
+}
+
+#[test]
+fn notifications_and_timeline_match_the_truth() {
+    let first = env_value("ALERT_FIRST_SEED").unwrap_or(1);
+    let seeds = first..first + env_value("ALERT_SEEDS").unwrap_or(QUICK_SEEDS);
+    let violations: Vec<String> =
+        seeds.filter_map(|seed| violation(seed, StorageFormat::HEARTBEATS)).collect();
+    assert!(violations.is_empty(), "{}", violations.join("\n\n"));
+}
+
+/// In the previous storage format, any write counts as a heartbeat.
+#[test]
+fn each_check_fails_without_heartbeat_evidence() {
+    let mut undetected = vec!["missed failure", "false recovery", "not one page", "wrong timeline"];
+    for violation in (1..=200).filter_map(|seed| violation(seed, StorageFormat::ALERT_DELIVERIES)) {
+        undetected.retain(|expected| !violation.starts_with(expected));
+        if undetected.is_empty() {
+            return;
+        }
+    }
+    panic!("not detected: {undetected:?}");
+}
