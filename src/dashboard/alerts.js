@@ -103,7 +103,12 @@ export class AlertList {
    * @param {number} now
    */
   show(alerts, now) {
-    this.#rows.show(alerts.map((alert) => [alert.key, { alert, now }]));
+    const shownAdvice = new Set();
+    this.#rows.show(alerts.map((alert) => {
+      const advice = shownAdvice.has(alert.next_step) ? "" : alert.next_step;
+      shownAdvice.add(advice);
+      return [alert.key, { alert, advice, now }];
+    }));
   }
 }
 
@@ -155,8 +160,8 @@ class AlertRow {
     target.addEventListener("click", () => this.#alert && handler(this.#alert));
   }
 
-  /** @param {{alert: Alert, now: number}} shown */
-  show({ alert, now }) {
+  /** @param {{alert: Alert, advice: string, now: number}} shown */
+  show({ alert, advice, now }) {
     const { severity, summary, acknowledgment, silence, labels: { application: app, zone } } = alert;
     const target = targetOf(alert);
     this.#alert = alert;
@@ -165,7 +170,7 @@ class AlertRow {
     setText(this.#summary, summary);
     this.#summary.href = linkTo(target);
     setText(this.#description, alert.description);
-    setText(this.#nextStep, alert.next_step && `Next step: ${alert.next_step}`);
+    setText(this.#nextStep, advice && `Next step: ${advice}`);
     setText(this.#acknowledgment, acknowledgment ? `Acknowledged by ${acknowledgment.who} at ${shortMomentNear(now, acknowledgment.since_ms)}` : "");
     setText(this.#silence, silence ? `Silenced until ${shortMomentNear(now, silence.until_ms)}${attribution(silence)}` : "");
     setText(this.#origin, originOf(alert, now));

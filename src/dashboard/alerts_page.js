@@ -28,6 +28,8 @@ const request = new Question(receive, (/** @type {object | null} */ failure) => 
 const firing = new AlertList(required("firing-alerts"));
 const silences = new KeyedChildren(required("silence-rows"), () => new SilenceRow());
 const resolved = new EventFeed(required("resolved-alerts"), { pageSize: 50 });
+const searchField = /** @type {HTMLInputElement} */ (required("alerts-search"));
+const severityField = /** @type {HTMLSelectElement} */ (required("alerts-severity"));
 const newSilence = /** @type {HTMLButtonElement} */ (required("new-silence"));
 
 /** @type {AlertsResponse | null} */
@@ -38,6 +40,7 @@ let requestedSignature = "";
 /** @param {() => string[]} applicationNames */
 export function begin(applicationNames) {
   required("firing-alerts").before(failureLine.element);
+  required("alerts-filters").addEventListener("input", () => response && draw(response.now_ms));
   newSilence.addEventListener("click", () => createSilence(applicationNames(), refresh));
 }
 
@@ -71,6 +74,13 @@ function receive(received) {
   draw(received.now_ms);
 }
 
+/** @param {Alert} alert */
+function matchesFilters({ severity, kind, summary, description, labels }) {
+  const text = [kind, summary, description, ...Object.values(labels)].join(" ").toLowerCase();
+  const words = searchField.value.toLowerCase().split(/\s+/);
+  return ["", severity].includes(severityField.value) && words.every((word) => text.includes(word));
+}
+
 /** @param {number} now */
 function draw(now) {
   const denial = writeDenial([]);
@@ -80,9 +90,11 @@ function draw(now) {
   const { alerts, counts, more } = response;
   const totals = /** @type {const} */ (["critical", "warning", "info"]).filter((severity) => counts[severity] > 0);
   setText(required("firing-summary"), totals.map((severity) => `${count(counts[severity])} ${severity}`).join(", "));
-  firing.show(alerts, now);
+  const matching = alerts.filter(matchesFilters);
+  firing.show(matching, now);
+  const filtered = matching.length < alerts.length ? `The filters hide ${count(alerts.length - matching.length)} of ${count(alerts.length)} alerts.` : "";
   const overflow = more > 0 ? `and ${count(more)} more. Open an application to see all of its alerts.` : "";
-  setText(required("firing-note"), alerts.length === 0 ? "No alerts are firing." : overflow);
+  setText(required("firing-note"), alerts.length === 0 ? "No alerts are firing." : `${overflow} ${filtered}`.trim());
   const alertsByKey = new Map(alerts.map((alert) => [alert.key, alert]));
   silences.show(response.silences.map((silence) => [silence.key, { silence, alert: alertsByKey.get(silence.key), now }]));
   required("silence-table").hidden = response.silences.length === 0;

@@ -57,7 +57,7 @@ macro_rules! script {
     };
 }
 
-pub(crate) static ASSETS: [Asset; 56] = [
+pub(crate) static ASSETS: [Asset; 57] = [
     asset!("/", "text/html; charset=utf-8", "page.html"),
     asset!("/dashboard/style.css", "text/css; charset=utf-8", "style.css"),
     asset!("/favicon.svg", "image/svg+xml", "favicon.svg"),
@@ -83,6 +83,7 @@ pub(crate) static ASSETS: [Asset; 56] = [
     script!("eureka_servers.js"),
     script!("event_feed.js"),
     script!("event_list.js"),
+    script!("event_table.js"),
     script!("event_text.js"),
     script!("events_page.js"),
     script!("failure.js"),

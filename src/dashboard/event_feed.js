@@ -6,7 +6,8 @@
 import { Question } from "./api.js";
 import { create } from "./dom.js";
 import { setText } from "./elements.js";
-import { EventList } from "./event_list.js";
+import { EventList, sentenceLayout } from "./event_list.js";
+import { tableLayout } from "./event_table.js";
 import { FailureLine } from "./failure.js";
 import { timeZones } from "./format.js";
 import { HISTORY_DISABLED, describeHistoryStart } from "./history.js";
@@ -65,13 +66,13 @@ export class EventFeed {
   #timeZone = "";
 
   /**
-   * @param {HTMLElement} list The feed adds its notices and its button next to this element.
+   * @param {HTMLElement} list A list or a table. The feed adds its notices and its button next to this element.
    * @param {{pageSize: number, isPaged?: boolean, onActivity?: () => void}} options `onActivity` reports new events that match
    *   the filters, whether or not they are in the time range.
    */
   constructor(list, { pageSize, isPaged = true, onActivity = () => {} }) {
     this.#parent = list;
-    this.#list = new EventList(list);
+    this.#list = new EventList(list instanceof HTMLTableElement ? tableLayout(list) : sentenceLayout(list));
     this.#pageSize = pageSize;
     this.#isPaged = isPaged;
     this.#onActivity = onActivity;

@@ -10,16 +10,24 @@ import { describeGap } from "./history.js";
 /**
  * @typedef {import("./history.js").EventRow} EventRow
  * @typedef {import("./history.js").HistoryGap} HistoryGap
+ * @typedef {{parent: HTMLElement, createEvent: () => object, createGap: () => object}} EventLayout
  */
 
 const MAX_LISTED_NAMES = 3;
 
+/**
+ * One sentence per event, for narrow panels.
+ * @param {HTMLElement} parent
+ * @returns {EventLayout}
+ */
+export const sentenceLayout = (parent) => ({ parent, createEvent: () => new EventItem(), createGap: () => new GapItem() });
+
 export class EventList {
   #items;
 
-  /** @param {HTMLElement} parent */
-  constructor(parent) {
-    const createItem = (/** @type {string} */ key) => (key.startsWith("gap") ? new GapItem() : new EventItem());
+  /** @param {EventLayout} layout */
+  constructor({ parent, createEvent, createGap }) {
+    const createItem = (/** @type {string} */ key) => (key.startsWith("gap") ? createGap() : createEvent());
     this.#items = new KeyedChildren(parent, createItem, { isOneStop: true });
   }
 
@@ -56,41 +64,59 @@ class GapItem {
 }
 
 class EventItem {
-  #time = create("time");
-  #app = create("a", { data: { stop: "" } });
-  #text = create("span");
-  #user = create("b");
-  #reason = create("span", { className: "quiet" });
-  #names = create("span", { className: "note" });
-  #namesSignature = "";
-  element = create("li", {}, this.#time, create("p", {}, this.#app, this.#text, this.#user, this.#reason, this.#names));
+  #parts = new EventParts();
+  element = create("li", {}, this.#parts.time, create("p", {}, this.#parts.app, this.#parts.text, this.#parts.user, this.#parts.reason, this.#parts.names));
 
   /** @param {EventRow} event */
   show(event) {
+    this.#parts.show(event, this.element, (text) => {
+      const predicate = `${text}${event.who === null ? "" : " by "}`;
+      return this.#parts.app.hidden ? predicate.charAt(0).toUpperCase() + predicate.slice(1) : `: ${predicate}`;
+    });
+  }
+}
+
+/** The elements that describe one event, which a layout arranges. */
+export class EventParts {
+  time = create("time");
+  app = create("a", { data: { stop: "" } });
+  text = create("span");
+  user = create("b");
+  reason = create("span", { className: "quiet" });
+  names = create("span", { className: "note" });
+  #namesSignature = "";
+
+  /**
+   * @param {EventRow} event
+   * @param {HTMLElement} row
+   * @param {(text: string) => string} phrase Fits the description into the layout.
+   */
+  show(event, row, phrase) {
     const { at_ms: at, app, zone, kind, who, reason, application_count: applications } = event;
     const spansApplications = applications > 1;
     const hasSubject = spansApplications || app !== null;
-    this.element.dataset.severity = kind !== "alert" ? "" : isAlertEnd(event) ? "ok" : (event.alert?.severity ?? "");
-    this.#time.dateTime = new Date(at).toISOString();
-    this.#time.title = moment(at);
-    setText(this.#time, dayAndSeconds(at));
-    this.#app.hidden = !hasSubject;
-    this.#app.href = linkTo(spansApplications ? { changes: "", ...(zone && { zone }), kind, until: at } : { app });
-    setText(this.#app, spansApplications ? `${count(applications)} applications` : (app ?? ""));
-    const text = `${describeEvent(event)}${spansApplications && zone ? `, all in ${zone}` : ""}${who === null ? "" : " by "}`;
-    setText(this.#text, hasSubject ? `: ${text}` : text.charAt(0).toUpperCase() + text.slice(1));
-    setText(this.#user, who ?? "");
-    setText(this.#reason, reason === null ? "" : ` “${reason}”`);
+    row.dataset.severity = kind !== "alert" ? "" : isAlertEnd(event) ? "ok" : (event.alert?.severity ?? "");
+    this.time.dateTime = new Date(at).toISOString();
+    this.time.title = moment(at);
+    setText(this.time, dayAndSeconds(at));
+    this.app.hidden = !hasSubject;
+    this.app.href = linkTo(spansApplications ? { changes: "", ...(zone && { zone }), kind, until: at } : { app });
+    setText(this.app, spansApplications ? `${count(applications)} applications` : (app ?? ""));
+    setText(this.text, phrase(`${describeEvent(event)}${spansApplications && zone ? `, all in ${zone}` : ""}`));
+    setText(this.user, who ?? "");
+    setText(this.reason, reason === null ? "" : ` “${reason}”`);
     if (spansApplications) {
       this.#showNames(event.applications ?? [], applications, (name) => create("a", { href: linkTo({ app: name }) }, name));
     } else {
-      this.#showNames(event.ids, event.instances, (id) => create("a", { href: linkToInstance(app, id), data: { instance: JSON.stringify([app, id]) } }, id));
+      // Collapsed repeats record only the first few instances.
+      const total = event.repeats && event.instances > event.ids.length ? Infinity : event.instances;
+      this.#showNames(event.ids, total, (id) => create("a", { href: linkToInstance(app, id), data: { instance: JSON.stringify([app, id]) } }, id));
     }
   }
 
   /**
    * @param {string[]} names
-   * @param {number} total
+   * @param {number} total Infinity if it is unknown.
    * @param {(name: string) => HTMLElement} createLink
    */
   #showNames(names, total, createLink) {
@@ -99,6 +125,7 @@ class EventItem {
     this.#namesSignature = signature;
     const listed = names.slice(0, MAX_LISTED_NAMES);
     const links = listed.flatMap((name, index) => (index > 0 ? [", ", createLink(name)] : [createLink(name)]));
-    this.#names.replaceChildren(...links, listed.length > 0 && total > listed.length ? ` and ${count(total - listed.length)} more` : "");
+    const rest = total === Infinity ? " and others" : ` and ${count(total - listed.length)} more`;
+    this.names.replaceChildren(...links, listed.length > 0 && total > listed.length ? rest : "");
   }
 }

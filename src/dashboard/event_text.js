@@ -38,38 +38,58 @@ export const isAlertEnd = ({ kind, action }) => kind === "alert" && (action === 
 export function describeEvent(event) {
   const { at_ms: at, until_ms: until, repeats } = event;
   const expiry = until ? ` until ${momentNear(at, until)}` : "";
-  const repetition = repeats && repeats > 1 ? `, ${count(repeats)} times since ${momentNear(at, event.first_ms)}` : "";
-  return `${describeKind(event)}${expiry}${repetition}`;
+  const since = momentNear(at, event.first_ms);
+  const text = `${EVENT_KINDS[event.kind]?.describe(event) ?? event.kind}${expiry}`;
+  if (repeats && repeats > 1) return `${text}, ${count(repeats)} times since ${since}`;
+  if (event.instances <= 1) return text;
+  return `${count(event.instances)} ${text}${since === momentNear(at, at) ? "" : `, since ${since}`}`;
+}
+
+/**
+ * Every kind of event, in the order of the filter.
+ * @type {Record<string, {label: string, describe: (event: EventRow) => string}>}
+ */
+export const EVENT_KINDS = {
+  alert: { label: "Alerts", describe: describeAlertTransition },
+  alert_action: { label: "Acknowledgments and silences", describe: describeAlertAction },
+  overdue: { label: "Missing heartbeats", describe: (event) => `missing heartbeats${lastHeartbeat(event)}` },
+  heartbeats_resumed: { label: "Heartbeats resumed", describe: () => "resumed heartbeats" },
+  expired: { label: "Expired", describe: (event) => `expired${lastHeartbeat(event)}` },
+  cancelled: { label: "Deregistered", describe: () => "deregistered" },
+  registered: { label: "Registered", describe: describeRegistration },
+  registered_again: { label: "Registered again", describe: () => "registered again" },
+  taken_out: { label: "Taken out of service", describe: () => "taken out of service" },
+  drained: { label: "Drained", describe: () => "drained" },
+  put_back: { label: "Returned to service", describe: ({ status }) => `returned to service${status ? `: ${statusWord(status[1])}` : ""}` },
+  status: { label: "Status", describe: ({ status }) => `${statusWord(status?.[0])} → ${statusWord(status?.[1])}` },
+  metadata: { label: "Metadata", describe: ({ fields = [] }) => `metadata ${describeFields(fields)}` },
+  document: { label: "Address or other fields", describe: ({ fields = [] }) => describeFields(fields) },
+  overridden: { label: "Other overrides", describe: ({ overridden }) => `set to ${statusWord(overridden?.[1])}` },
+  self_preservation: { label: "Self-preservation", describe: describeSelfPreservation },
+  leader: { label: "Leader changes", describe: describeElection },
+  node: { label: "Nodes", describe: (event) => `Node ${event.node_id} is ${event.answers ? "reachable again" : "unreachable"}` },
+  quorum_restored: { label: "Quorum losses", describe: ({ at_ms: at, quorum_lost_ms: lost = at }) => `Quorum restored after ${span(at - lost)}` },
+  membership: { label: "Membership", describe: describeMembership },
+};
+
+/** @param {EventRow} event */
+const lastHeartbeat = ({ at_ms: at, last_heartbeat_ms: heartbeat }) => (heartbeat ? ` (last heartbeat ${momentNear(at, heartbeat)})` : "");
+
+/** @param {EventRow} event */
+function describeRegistration({ version, initial_status: status }) {
+  return `registered${version ? ` with version ${version}` : ""}${status ? `: ${statusWord(status)}` : ""}`;
 }
 
 /** @param {EventRow} event */
-function describeKind(event) {
-  const { kind, instances, status, overridden, fields = [], node_id: node, last_heartbeat_ms: heartbeat } = event;
-  const many = instances > 1 ? `${count(instances)} ` : "";
-  switch (kind) {
-    case "registered": return `${many}registered${event.version ? ` with version ${event.version}` : ""}`;
-    case "registered_again": return `${many}registered again`;
-    case "cancelled": return `${many}deregistered`;
-    case "expired": return `${many}expired${heartbeat ? ` (last heartbeat ${momentNear(event.at_ms, heartbeat)})` : ""}`;
-    case "taken_out": return `${many}taken out of service`;
-    case "drained": return `${many}drained`;
-    case "put_back": return `${many}returned to service${status ? `: ${statusWord(status[1])}` : ""}`;
-    case "overridden": return `${many}set to ${statusWord(overridden?.[1])}`;
-    case "status": return `${many}${statusWord(status?.[0])} → ${statusWord(status?.[1])}`;
-    case "metadata": return `${many}metadata ${describeFields(fields)}`;
-    case "document": return `${many}${describeFields(fields)}`;
-    case "self_preservation":
-      if (!event.begins) return "self-preservation ended";
-      return `self-preservation started: ${count(event.silent)} of ${plural(event.leases, "lease", "leases")} missed heartbeats`;
-    case "alert": return describeAlertTransition(event);
-    case "alert_action": return describeAlertAction(event);
-    case "leader":
-      if (node === undefined) return "A new leader was elected";
-      return node === null ? "No leader" : `Node ${node} became leader`;
-    case "node": return `Node ${node} is ${event.answers ? "reachable again" : "unreachable"}`;
-    case "membership": return describeMembership(event);
-    default: return kind;
-  }
+function describeSelfPreservation({ begins, silent, leases }) {
+  if (!begins) return "self-preservation ended";
+  return `self-preservation started: ${count(silent)} of ${plural(leases, "lease", "leases")} missed heartbeats`;
+}
+
+/** @param {EventRow} event */
+function describeElection({ node_id: node }) {
+  if (node === undefined) return "A new leader was elected";
+  return node === null ? "No leader" : `Node ${node} became leader`;
 }
 
 /** @param {EventRow} event */

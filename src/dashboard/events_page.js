@@ -2,8 +2,9 @@
 
 import { create, required } from "./dom.js";
 import { EventFeed } from "./event_feed.js";
+import { EVENT_KINDS } from "./event_text.js";
 import { timeZones } from "./format.js";
-import { parseEpochMs } from "./history.js";
+import { RANGES, parseEpochMs } from "./history.js";
 
 /** @typedef {{applications: {name: string}[], zones: string[]}} Overview */
 
@@ -13,30 +14,15 @@ const MAX_SUGGESTIONS = 1000;
 
 const KINDS = new Map([
   ["", "All"],
-  ["alert", "Alerts"],
+  ...Object.entries(EVENT_KINDS).map(([kind, { label }]) => /** @type {[string, string]} */ ([kind, label])),
   ["alert_ended", "Resolved alerts"],
-  ["alert_action", "Acknowledgments and silences"],
-  ["expired", "Expired"],
-  ["cancelled", "Deregistered"],
   ["gone", "Expired or deregistered"],
-  ["registered", "Registered"],
-  ["registered_again", "Registered again"],
-  ["taken_out", "Taken out of service"],
-  ["drained", "Drained"],
-  ["put_back", "Returned to service"],
-  ["status", "Status"],
-  ["metadata", "Metadata"],
-  ["document", "Address or other fields"],
-  ["overridden", "Other overrides"],
-  ["self_preservation", "Self-preservation"],
-  ["leader", "Leader changes"],
-  ["node", "Nodes"],
-  ["membership", "Membership"],
 ]);
 const TIME_FILTERS = ["since", "until"];
 const FILTERS = ["app", "id", "zone", "who", "kind", ...TIME_FILTERS];
 
 const feed = new EventFeed(required("changes-lines"), { pageSize: PAGE_SIZE });
+const rangeButtons = [...RANGES, { name: "", label: "All" }].map(({ name, label }) => create("button", { type: "button", value: name }, label));
 const field = (/** @type {string} */ name) => /** @type {HTMLInputElement} */ (required(`changes-${name}`));
 
 /** @type {Record<string, string>} */
@@ -56,12 +42,19 @@ let suggested = null;
 export function begin(onQueryChange, overview) {
   getOverview = overview;
   field("kind").replaceChildren(...[...KINDS].map(([value, label]) => create("option", { value }, label)));
+  required("changes-ranges").append(...rangeButtons);
+  for (const button of rangeButtons) {
+    button.addEventListener("click", () => {
+      open({ ...query, since: "", until: "", range: button.value });
+      onQueryChange();
+    });
+  }
   const form = required("changes-filters");
   form.addEventListener("submit", (event) => event.preventDefault());
   form.addEventListener("input", () => {
     clearTimeout(debounce);
     debounce = setTimeout(() => {
-      open(Object.fromEntries(FILTERS.map((name) => [name, readField(name)])));
+      open({ ...query, ...Object.fromEntries(FILTERS.map((name) => [name, readField(name)])) });
       onQueryChange();
     }, DEBOUNCE_MS);
   });
@@ -74,6 +67,9 @@ export function open(parameters) {
   const isValid = (/** @type {string} */ name) =>
     name === "kind" ? KINDS.has(parameters.kind) : !TIME_FILTERS.includes(name) || parseEpochMs(parameters[name]) !== null;
   query = Object.fromEntries(FILTERS.filter((name) => parameters[name] && isValid(name)).map((name) => [name, parameters[name]]));
+  const hasTimes = TIME_FILTERS.some((name) => name in query);
+  if (!hasTimes && RANGES.some(({ name }) => name === parameters.range)) query.range = parameters.range;
+  for (const button of rangeButtons) button.setAttribute("aria-pressed", `${!hasTimes && button.value === (query.range ?? "")}`);
   fillFields();
   updateFeed();
 }
@@ -98,9 +94,10 @@ export function tick(state) {
 }
 
 function updateFeed() {
-  const { since, until, ...filters } = query;
+  const { since, until, range, ...filters } = query;
+  const lastMs = RANGES.find(({ name }) => name === range)?.ms;
   const emptyText = Object.keys(query).length > 0 ? "No events match these filters" : "No events";
-  feed.setQuery(isShown ? { filters, since: parseEpochMs(since), until: parseEpochMs(until), emptyText } : null);
+  feed.setQuery(isShown ? { filters, since: parseEpochMs(since), until: parseEpochMs(until), lastMs, emptyText } : null);
 }
 
 const isUtc = () => timeZones()[0] === "UTC";

@@ -3,7 +3,8 @@
 import { Copyable } from "./clipboard.js";
 import { element } from "./elements.js";
 
-const DEMO = '{"instance":{"instanceId":"demo-1","app":"DEMO","hostName":"localhost","ipAddr":"127.0.0.1","status":"UP","dataCenterInfo":{"@class":"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo","name":"MyOwn"}}}';
+// The sample never renews, so it registers as a job, which raises no alert when it expires.
+const DEMO = '{"instance":{"instanceId":"demo-1","app":"DEMO","hostName":"localhost","ipAddr":"127.0.0.1","status":"UP","port":{"$":8080,"@enabled":true},"metadata":{"min-instances":"0"},"dataCenterInfo":{"@class":"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo","name":"MyOwn"}}}';
 
 let shown = "";
 

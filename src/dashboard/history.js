@@ -31,6 +31,9 @@ import { moment } from "./format.js";
  * @property {number | null} [node_id]
  * @property {boolean} [answers]
  * @property {string} [version]
+ * @property {string} [initial_status]
+ * @property {string} [address]
+ * @property {number} [quorum_lost_ms]
  * @property {string} [action]
  * @property {{key: string, severity: string | null, summary: string | null, since_ms: number | null}} [alert]
  * @property {{voters: number[], learners: number[]}} [members]
@@ -63,6 +66,14 @@ import { moment } from "./format.js";
 
 export const HISTORY_DISABLED = "Event history is disabled on this node.";
 
+const HOUR_MS = 3_600_000;
+/** The moving time ranges that pages offer. */
+export const RANGES = [
+  { name: "1h", label: "Hour", period: "the last hour", ms: HOUR_MS },
+  { name: "24h", label: "Day", period: "the last 24 hours", ms: 24 * HOUR_MS },
+  { name: "7d", label: "Week", period: "the last 7 days", ms: 168 * HOUR_MS },
+];
+
 const GAP_CAUSES = new Map([
   ["snapshot", "this node caught up from a snapshot"],
   ["not_recorded", "this node was not recording history"],
@@ -73,6 +84,7 @@ const GAP_CAUSES = new Map([
 /** @param {HistoryGap} gap */
 export function describeGap({ from_ms: from, to_ms: to, cause }) {
   const period = from > 0 ? `from ${moment(from)} to ${moment(to)}` : `before ${moment(to)}`;
+  if (cause === "no_quorum") return `Nothing was recorded ${period}: the cluster had no quorum or was stopped.`;
   return `Events ${period} may be missing: ${GAP_CAUSES.get(cause) ?? cause}. Another node may have them.`;
 }
 

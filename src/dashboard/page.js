@@ -116,7 +116,7 @@ function greetViewer({ name, may_write: may, is_limited: isLimited, has_single_s
 
 /** The title and the icon say what is wrong, also while the page is in the background. */
 function showHeadline({ severity, text, count: number }) {
-  const title = severity in ICONS ? `⚠ ${text} – ${clusterName}` : clusterName;
+  const title = [timeline.application(), severity in ICONS && `⚠ ${text}`, clusterName].filter(Boolean).join(" – ");
   if (document.title !== title) document.title = title;
   const badge = byId("badge");
   badge.hidden = number === 0;

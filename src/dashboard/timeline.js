@@ -7,7 +7,7 @@ import { setText } from "./elements.js";
 import { EventFeed } from "./event_feed.js";
 import { FailureLine } from "./failure.js";
 import { dayAndSeconds, timeZones } from "./format.js";
-import { HISTORY_DISABLED, describeGap, parseEpochMs } from "./history.js";
+import { HISTORY_DISABLED, RANGES, describeGap, parseEpochMs } from "./history.js";
 import { TimelineChart } from "./timeline_chart.js";
 
 /**
@@ -15,13 +15,10 @@ import { TimelineChart } from "./timeline_chart.js";
  * @typedef {import("./history.js").Timeline} Timeline
  */
 
-const HOUR_MS = 3_600_000;
-const RANGES = [
-  { name: "1h", label: "Hour", period: "the last hour", ms: HOUR_MS },
-  { name: "24h", label: "Day", period: "the last 24 hours", ms: 24 * HOUR_MS },
-  { name: "7d", label: "Week", period: "the last 7 days", ms: 168 * HOUR_MS },
-];
-const PAGE_SIZE = 50;
+/** Few enough to keep the instances below within reach. */
+const PAGE_SIZE = 10;
+/** A shorter selection is shown with its surroundings. */
+const MIN_ZOOM_MS = 60_000;
 /** A held arrow key changes the selection many times a second, and browsers rate-limit URL updates. */
 const DEBOUNCE_MS = 150;
 const MAX_LISTED_GAPS = 3;
@@ -40,14 +37,13 @@ let range = RANGES[0];
 /** @type {TimeRange | null} */
 let selection = null;
 /**
- * The end of the chart, or null if it follows the current time.
- * @type {number | null}
+ * What the chart shows, or null if it follows the current time.
+ * @type {TimeRange | null}
  */
-let chartEnd = null;
+let zoom = null;
 /** @type {Timeline | null} */
 let timeline = null;
 let isStale = false;
-let clockOffsetMs = 0;
 let timeZone = "";
 let debounce = 0;
 /** @type {(options: {isStep: boolean}) => void} */
@@ -60,6 +56,7 @@ export function begin(listener) {
   required("timeline-ranges").append(...rangeButtons);
   rangeButtons.forEach((button, index) => button.addEventListener("click", () => {
     range = RANGES[index];
+    selection = null;
     reload();
     onChange({ isStep: true });
   }));
@@ -92,19 +89,21 @@ export const application = () => app;
 
 /** @param {import("./history.js").NodeState} state */
 export function tick(state) {
-  clockOffsetMs = state.now_ms - Date.now();
   if (app === "") return;
   feed.tick(state);
   if (timeZone !== timeZones()[0]) draw();
-  const hasNewBucket = timeline !== null && chartEnd === null && state.now_ms - timeline.now_ms > timeline.bucket_ms;
+  const hasNewBucket = timeline !== null && zoom === null && state.now_ms - timeline.now_ms > timeline.bucket_ms;
   if ((isStale || hasNewBucket) && request.isDue(true)) refresh();
 }
 
-/** @param {TimeRange | null} selected */
-function select(selected) {
-  const isStep = (selection === null) !== (selected === null);
+/**
+ * @param {TimeRange | null} selected
+ * @param {boolean} zooms
+ */
+function select(selected, zooms = false) {
+  const isStep = zooms || (selection === null) !== (selected === null);
   selection = selected;
-  if (selected === null && chartEnd !== null) {
+  if (zooms || (selected === null && zoom !== null)) {
     reload();
   } else {
     drawSelection();
@@ -119,10 +118,7 @@ function select(selected) {
 
 function reload() {
   clearTimeout(debounce);
-  const now = Date.now() + clockOffsetMs;
-  // Center the chart on a selection that is older than the range, as in a link from last night's incident.
-  const centeredEnd = selection && selection.since < now - range.ms ? Math.round((selection.since + selection.until + range.ms) / 2) : now;
-  chartEnd = centeredEnd < now ? Math.max(centeredEnd, range.ms) : null;
+  zoom = selection && { since: Math.max(0, Math.min(selection.since, selection.until - MIN_ZOOM_MS)), until: selection.until };
   timeline = null;
   request.forget();
   failureLine.show(null, false);
@@ -134,7 +130,7 @@ function reload() {
 
 function refresh() {
   isStale = false;
-  const period = chartEnd === null ? `since=${range.name}` : `since=${chartEnd - range.ms}&until=${chartEnd}`;
+  const period = zoom === null ? `since=${range.name}` : `since=${zoom.since}&until=${zoom.until}`;
   request.ask(`api/applications/${encodeURIComponent(app)}/timeline?${period}`);
 }
 
@@ -151,7 +147,7 @@ function receive(response) {
 
 function draw() {
   [timeZone] = timeZones();
-  for (const button of rangeButtons) button.setAttribute("aria-pressed", `${button.value === range.name}`);
+  for (const button of rangeButtons) button.setAttribute("aria-pressed", `${zoom === null && button.value === range.name}`);
   chart.show(timeline);
   const gaps = timeline?.gaps ?? [];
   const notes = [
@@ -165,7 +161,8 @@ function draw() {
 }
 
 function drawSelection() {
-  chart.setSelection(selection);
+  const fillsChart = selection?.since === zoom?.since && selection?.until === zoom?.until;
+  chart.setSelection(fillsChart ? null : selection);
   const chip = required("timeline-selection");
   const text = selection ? `${dayAndSeconds(selection.since)} – ${dayAndSeconds(selection.until)}` : "";
   chip.hidden = selection === null;

@@ -14,13 +14,13 @@ import { count, dayAndSeconds, dayAndTime, dayOfMonth, shortened, timeOfDay, tim
 
 const MINUTE_MS = 60_000;
 const DAY_MINUTES = 1440;
-const TICK_MINUTES = [5, 10, 15, 30, 60, 120, 180, 360, 720, DAY_MINUTES, 2 * DAY_MINUTES];
+const TICK_MINUTES = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, DAY_MINUTES, 2 * DAY_MINUTES];
 const MIN_TICK_SPACING_PX = 70;
 const LABEL_CHARACTER_PX = 7.5;
 const MAX_VERSION_LENGTH = 20;
 const MAX_DESCRIBED_MARKS = 2;
 const KEY_STEPS = new Map([["ArrowLeft", -1], ["ArrowRight", 1], ["PageDown", -10], ["PageUp", 10], ["Home", -Infinity], ["End", Infinity]]);
-const HINT = "Drag to filter the events, or use Shift and the arrow keys.";
+const HINT = "Drag to zoom, or select with Shift and the arrow keys and press Enter.";
 
 /** @param {number} fraction */
 const percent = (fraction) => `${fraction * 100}%`;
@@ -53,7 +53,7 @@ export class TimelineChart {
   #isDragging = false;
   #onSelect;
 
-  /** @param {(selection: TimeRange | null) => void} onSelect */
+  /** @param {(selection: TimeRange | null, zooms?: boolean) => void} onSelect */
   constructor(onSelect) {
     this.#onSelect = onSelect;
     const plot = this.#plot;
@@ -69,7 +69,7 @@ export class TimelineChart {
     plot.addEventListener("pointerup", () => {
       if (!this.#isDragging) return;
       this.#isDragging = false;
-      this.#onSelect(this.#pendingRange());
+      this.#onSelect(this.#pendingRange(), this.#anchor !== this.#cursor);
     });
     plot.addEventListener("pointercancel", () => {
       this.#isDragging = false;
@@ -113,8 +113,8 @@ export class TimelineChart {
       this.#moveCursor((this.#cursor ?? 0) + step * this.#timeline.bucket_ms);
       if (event.shiftKey) this.#onSelect(this.#pendingRange());
     } else if (event.key === "Enter" || event.key === " ") {
-      this.#anchor = this.#cursor;
-      this.#onSelect(this.#pendingRange());
+      this.#anchor ??= this.#cursor;
+      this.#onSelect(this.#pendingRange(), this.#anchor !== this.#cursor);
     } else if (event.key === "Escape") {
       this.#onSelect(null);
     } else {
@@ -268,10 +268,18 @@ function drawVersions(timeline, width) {
   });
 }
 
+/** @param {EventRow} mark */
+function markerType(mark) {
+  if (mark.kind === "self_preservation") return mark.begins ? "warning" : "resolved";
+  if (mark.kind !== "alert") return "action";
+  if (isAlertEnd(mark)) return "resolved";
+  return mark.alert?.severity === "critical" ? "critical" : "warning";
+}
+
 /** @param {Timeline} timeline */
 function drawMarks(timeline) {
   return timeline.marks.toReversed().map((mark) => {
-    const type = mark.kind !== "alert" ? "action" : isAlertEnd(mark) ? "resolved" : mark.alert?.severity === "critical" ? "critical" : "warning";
+    const type = markerType(mark);
     const marker = create("span", { className: "marker", title: `${dayAndSeconds(mark.at_ms)}: ${describeMark(mark)}`, data: { marker: type } });
     marker.style.left = percent(fractionAt(timeline, mark.at_ms));
     return marker;

@@ -42,6 +42,12 @@ await browse(async (page) => {
   await page.click("#silence-rows button");
   await seen(page, "#firing-summary", "2 critical");
   assert.deepEqual(await silences(), []);
+  assert.equal((await page.$$("#firing-alerts .next-step:not(:empty)")).length, 1);
+  await page.type("#alerts-search", "cart");
+  await seen(page, "#firing-note", "The filters hide 1 of 2 alerts.");
+  await page.select("#alerts-severity", "info");
+  await seen(page, "#firing-note", "The filters hide 2 of 2 alerts.");
+  await page.reload();
 
   // Only an alert that has been announced can resolve.
   await page.waitForFunction(async () => (await (await fetch("api/changes?app=ORDERS&kind=alert")).json()).changes.length > 0, { polling: 500 });

@@ -14,7 +14,7 @@ const count = (page, from, to) =>
     }
   }, from, to);
 
-const lines = (page) => page.$$eval("#changes-lines li", (all) => all.map((line) => line.textContent));
+const lines = (page) => page.$$eval("#changes-lines tbody tr", (all) => all.map((line) => line.textContent));
 const numbers = async (page) => (await lines(page)).map((line) => Number(line.match(/n: \S+ → (\d+)/)?.[1]));
 
 await browse(async (page) => {
@@ -26,13 +26,13 @@ await browse(async (page) => {
   await go(page, "#changes&kind=expired");
   await seen(page, "#changes .coverage", "No events match these filters");
   await go(page, "#changes&app=ORDERS&kind=metadata");
-  await seen(page, "#changes-lines li", `→ ${AT_FIRST}`);
+  await seen(page, "#changes-lines tbody tr", `→ ${AT_FIRST}`);
 
   held = [];
   await page.click("#changes .load-older");
   while (held.length === 0) await new Promise((ready) => setTimeout(ready, 20));
   await go(page, "#changes&app=ORDERS&kind=registered");
-  await seen(page, "#changes-lines li", "registered");
+  await seen(page, "#changes-lines tbody tr", "registered");
   const [answer] = await Promise.all([page.waitForResponse((answer) => answer.url().includes("before=")), held[0].continue()]);
   await answer.text();
   held = null;
@@ -40,11 +40,11 @@ await browse(async (page) => {
   assert.deepEqual((await lines(page)).filter((line) => line.includes("metadata")), []);
 
   await go(page, "#changes&app=ORDERS&kind=metadata");
-  await seen(page, "#changes-lines li", `→ ${AT_FIRST}`);
+  await seen(page, "#changes-lines tbody tr", `→ ${AT_FIRST}`);
   await page.click("#changes .load-older");
-  await seen(page, "#changes-lines li", "n: – → 1");
+  await seen(page, "#changes-lines tbody tr", "n: – → 1");
   await count(page, AT_FIRST + 1, AT_FIRST + LATER);
-  await seen(page, "#changes-lines li", `→ ${AT_FIRST + LATER}`);
+  await seen(page, "#changes-lines tbody tr", `→ ${AT_FIRST + LATER}`);
   const all = AT_FIRST + LATER;
   assert.deepEqual(await numbers(page), Array.from({ length: all }, (_, place) => all - place));
 });

@@ -76,7 +76,7 @@ await browse(async (page) => {
   await listed(page, billing);
   await seen(page, "#application-summary", "3 of 3 healthy");
   await seen(page, "#served li", "billing by VIP: 3");
-  await seen(page, "#application-latest li", "BILLING: registered with version 4.3.0");
+  await seen(page, "#application-latest tbody tr", "registered with version 4.3.0");
   await seen(page, "#application-readers", "No clients fetch it by name.");
   await page.click("#matrix button");
   await seen(page, "#selection", "1 selected");

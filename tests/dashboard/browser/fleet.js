@@ -12,7 +12,7 @@ const FLEET = [
   ["PRICING", 6, "5.9.0"], ["RECOMMENDATIONS", 9, "2.31.0"], ["RETURNS", 3, "1.4.3"], ["REVIEWS", 3, "4.0.1"], ["SEARCH", 15, "6.7.2"],
   ["SHIPPING", 6, "3.3.9"], ["TAX", 3, "2.0.6"], ["WAREHOUSE", 6, "7.7.1"], ["WEB-FRONTEND", 18, "24.51.0"],
 ];
-const VIEWS = [["overview", "#", "#latest li"], ["application", "#app=CHECKOUT", ".plot .healthy"], ["alerts", "#alerts", "#resolved-alerts[aria-busy=false]"], ["events", "#changes", "#changes-lines li"]];
+const VIEWS = [["overview", "#", "#latest li"], ["application", "#app=CHECKOUT", ".plot .healthy"], ["alerts", "#alerts", "#resolved-alerts[aria-busy=false]"], ["events", "#changes", "#changes-lines tbody tr"]];
 
 const running = new Map(FLEET.map(([app]) => [app, []]));
 const launched = new Map();

@@ -35,7 +35,7 @@ await browse(async (page) => {
   await seen(page, "#matched", "5 of 8 instances");
   await seen(page, "#application-title", "<B>HOSTILE</B>&AMP;");
   await fits(page);
-  await seen(page, "#application-latest", "<B>HOSTILE</B>&AMP;: 5 registered");
+  await seen(page, "#application-latest", "<B>HOSTILE</B>&AMP;5 registered");
   await picture(page, "hostile");
   await go(page, "#app=WIDE");
   await seen(page, "#matched", "1 of 8 instances");

@@ -4,21 +4,24 @@ import assert from "node:assert/strict";
 import { browse, given, go, seen } from "./browse.js";
 
 const STORY = [
-  /^ORDERS: registered with version 1\.0orders-1$/,
-  /^ORDERS: (2 )?registered with version 2\.0.*orders-2/,
-  /^ORDERS: deregisteredorders-1$/,
-  /^ORDERS: (2 )?registered with version 2\.0orders-3/,
-  /^ORDERS: expired \(last heartbeat \d\d:\d\d:\d\d\)orders-3$/,
-  /^ORDERS: taken out of service “memory leak”orders-2$/,
-  /^ORDERS: all alerts silenced until \d\d:\d\d:\d\d “database upgrade”$/,
-  /^ORDERS: returned to service: Uporders-2$/,
+  /^registered with version 1\.0: Up; orders-110\.7\.0\.1:\d+$/,
+  /^(2 )?registered with version 2\.0.*orders-2/,
+  /^deregistered; orders-1$/,
+  /^(2 )?registered with version 2\.0.*; orders-3/,
+  /^expired \(last heartbeat \d\d:\d\d:\d\d\); orders-3$/,
+  /^taken out of service “memory leak”; orders-2$/,
+  /^all alerts silenced until \d\d:\d\d:\d\d “database upgrade”; $/,
+  /^returned to service: Up; orders-2$/,
 ];
 
 /** The time and text of each event other than an alert transition, oldest first. */
 async function readEvents(page, list) {
   await seen(page, list, "returned to service");
-  assert.equal(await page.$(`${list} .gap`), null);
-  return page.$$eval(`${list} li[data-severity='']`, (rows) => rows.map((row) => [row.firstChild.dateTime, row.lastChild.textContent]).reverse());
+  await (await page.$(`${list} ~ .load-older:not([hidden])`))?.click();
+  await seen(page, list, "version 1.0");
+  assert.doesNotMatch(await page.$eval(list, (table) => table.textContent), /may be missing/);
+  const read = (rows) => rows.map(({ cells }) => [cells[0].firstChild.dateTime, `${cells[2].textContent}; ${cells[3].textContent}`]).reverse();
+  return page.$$eval(`${list} tr[data-severity='']`, read);
 }
 
 const stories = [];

@@ -27,7 +27,7 @@ const urlParameters = (page) => page.evaluate(() => Object.fromEntries(new URLSe
 /** Waits until the list has exactly these instance events, newest first. */
 async function expectEvents(page, expected) {
   const matches = (texts) => {
-    const rows = [...document.querySelectorAll("#application-latest li[data-severity='']")];
+    const rows = [...document.querySelectorAll("#application-latest tbody tr[data-severity='']")];
     return rows.length === texts.length && rows.every((row, index) => row.textContent.includes(texts[index]));
   };
   await page.waitForFunction(matches, {}, expected).catch(async () => assert.fail(`expected ${expected}: ${await page.$eval("#timeline", (panel) => panel.innerText)}`));
@@ -52,7 +52,10 @@ async function mouse(page) {
   assert.ok(Math.abs(Date.now() - 50 * MINUTE_MS - since) < 2 * MINUTE_MS && Math.abs(until - since - 25 * MINUTE_MS) < MINUTE_MS, `${since} to ${until}`);
   await page.reload();
   await expectEvents(page, [STOPPED, DEPLOYED]);
-  await page.waitForSelector(".highlight:not([hidden])");
+  // The chart now spans from 50 to 25 minutes ago, so its right end is before the override.
+  await page.waitForSelector(".plot .healthy");
+  await pointAt(page, 3);
+  await seen(page, ".readout", "2 of 2 healthy");
   await accessible(page);
   await page.goBack();
   await expectEvents(page, [OVERRIDDEN, STOPPED, DEPLOYED]);
@@ -115,7 +118,11 @@ async function eventsPageFiltersByTime(page) {
     field.value = value;
     field.dispatchEvent(new Event("input", { bubbles: true }));
   }, new Date(Date.now() - 20 * MINUTE_MS + 9 * 60 * MINUTE_MS).toISOString().slice(0, 19));
-  await page.waitForFunction(() => /^[^:]*:\d\d:\d\dORDERS: deregisteredorders-1$/.test(document.querySelector("#changes-lines").textContent));
+  await page.waitForFunction(() => /^[^:]*:\d\d:\d\dORDERSderegisteredorders-1$/.test(document.querySelector("#changes-lines tbody").textContent));
+  await page.click("#changes-ranges [value='1h']");
+  await seen(page, "#changes-lines", DEPLOYED);
+  assert.deepEqual(await urlParameters(page), { changes: "", app: "ORDERS", range: "1h" });
+  assert.ok(!(await page.$eval("#changes-lines", (table) => table.textContent)).includes(OLD));
 }
 
 await browse(async (page) => {
@@ -125,6 +132,7 @@ await browse(async (page) => {
   await seen(page, ".version-label", "2.0");
   await page.waitForSelector(".marker[data-marker=action][title*='heap dump']");
   assert.match(await page.$eval("#application-latest time", (time) => time.textContent), /\d\d:\d\d:\d\d$/);
+  await page.waitForFunction(() => document.title.startsWith("ORDERS – "));
   for (const step of [mouse, keyboard, ranges, quietApplicationIsNotRescanned, eventsPageFiltersByTime]) await step(page);
 }, { url: `${given.url}#app=ORDERS`, expected: ["status of 404"] });
 
