@@ -348,13 +348,13 @@ fn a_silenced_warning_does_not_hide_an_outage() {
 fn a_recovery_and_a_second_outage_are_announced_during_a_zone_outage() {
     let (cluster, receiver) = cluster_with_receiver(1);
     let put = |app: &str, zone: u8, host: u8, status: &str| {
-        Document::new(app, &format!("i-{zone}-{host}"))
+        let document = Document::new(app, &format!("i-{zone}-{host}"))
             .lease_secs(600)
             .set("ipAddr", json!(format!("10.0.{zone}.{host}")))
             .set("status", json!(status))
-            .set("metadata", json!({"zone": format!("zone-{zone}")}))
-            .register()
-            .expect_eventually(cluster.addrs()[0], 204);
+            .set("metadata", json!({"zone": format!("zone-{zone}")}));
+        document.register().expect_eventually(cluster.addrs()[0], 204);
+        document.renew().expect_eventually(cluster.addrs()[0], 200);
     };
     for (zone, status) in [(1, "UP"), (2, "UP"), (3, "UP"), (2, "DOWN")] {
         (1..=3).for_each(|host| put("BILLING", zone, host, status));

@@ -69,7 +69,7 @@ fn every_node_tells_the_same_story_after_restarts() {
 
     let timeline = Request::get("/api/applications/orders/timeline?since=1h").expect(addrs[1]).value();
     assert_eq!(timeline["versions"].as_array().unwrap().last().unwrap()["version"], "2.0");
-    assert_eq!(timeline["buckets"][0], json!({"min_healthy": 0, "max_healthy": 0, "max_registered": 0}));
+    assert_eq!(timeline["buckets"][0], Value::Null, "the history began later");
     assert_eq!(timeline["marks"][0]["kind"], "put_back");
     let crashed = Request::get("/api/instances/ORDERS/orders-3").expect(addrs[2]).value();
     assert_eq!(crashed["history"]["events"][0]["what"], "expired");

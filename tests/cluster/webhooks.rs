@@ -222,7 +222,9 @@ fn start_with_config(size: u64, config: &str, flags: &[&str]) -> Cluster {
 fn report_status(addr: SocketAddr, app: &str, status: &str) {
     let document =
         Document::new(app, app).lease_secs(3600).set("ipAddr", json!(format!("10.1.0.{}", app.len())));
-    document.set("status", json!(status)).register().expect_eventually(addr, 204);
+    let document = document.set("status", json!(status));
+    document.register().expect_eventually(addr, 204);
+    document.renew().expect_eventually(addr, 200);
 }
 
 fn wait_for_format_8(addr: SocketAddr) {

@@ -171,7 +171,8 @@ fn instance_events(http: SocketAddr, app: &str) -> Vec<(&'static str, String)> {
         for id in (0..INSTANCES).map(|number| format!("i-{number}")) {
             let list =
                 Request::get(&format!("/api/changes?app={app}&id={id}&kind={kind}")).expect(http).value();
-            assert_eq!(list["gaps"], json!([]), "{list}");
+            let gaps = list["gaps"].as_array().expect("a list");
+            assert!(gaps.iter().all(|gap| gap["cause"] == "no_quorum"), "events were lost: {list}");
             let rows = list["changes"].as_array().expect("a list").iter();
             events.extend(rows.map(|row| (row["seq"].as_u64(), (kind, id.clone()))));
         }

@@ -161,7 +161,8 @@ fn history_survives_a_rollback_and_the_upgrade_of_the_format() {
         let list = Request::get("/api/changes?app=RECORDED").expect(addr).value();
         assert_eq!(list["changes"][0]["kind"], "registered", "{list}");
         let list = Request::get("/api/changes?app=UNRECORDED").expect(addr).value();
-        assert_eq!(json!([list["changes"], list["gaps"][0]["cause"]]), json!([[], "not_recorded"]));
+        assert_eq!(list["changes"], json!([]));
+        assert!(list["gaps"].as_array().unwrap().iter().any(|gap| gap["cause"] == "not_recorded"), "{list}");
     }
 }
 

@@ -191,8 +191,9 @@ pub enum HoldCause {
     NodeUnreachable,
     NodeOverloaded,
     IssuerUnreachable,
-    SelfPreservation,
     #[default]
+    SelfPreservation,
+    /// A value from a newer server.
     #[serde(other, skip_serializing)]
     Unrecognized,
 }

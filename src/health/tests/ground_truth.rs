@@ -112,8 +112,8 @@ struct World {
     holds_leases: bool,
     has_script: bool,
     messages: Vec<(String, Message)>,
-    /// How many processes of [`APP`] were up and connected at each step.
-    truth: Vec<(i64, u32)>,
+    /// The processes of [`APP`] that were up and connected at each step.
+    truth: BTreeMap<i64, BTreeSet<InstanceKey>>,
     trace: Vec<String>,
 }
 
@@ -137,7 +137,7 @@ impl World {
             holds_leases: false,
             has_script: false,
             messages: Vec::new(),
-            truth: Vec::new(),
+            truth: BTreeMap::new(),
             trace: Vec::new(),
         }
     }
@@ -208,16 +208,18 @@ impl World {
     fn step(&mut self) {
         self.now_s += STEP_S;
         let mut commands = Vec::new();
-        let mut up = 0;
+        let mut up = BTreeSet::new();
         for (key, process) in &mut self.alive {
             if process.next_heartbeat_s <= self.now_s {
                 process.next_heartbeat_s += INTERVAL_S;
                 commands.extend((!self.is_cut_off).then(|| renewal(key)));
             }
             let is_up = process.status == Status::Up && process.role != Role::Standby && !self.is_cut_off;
-            up += u32::from(is_up && key.app.as_str() == APP);
+            if is_up && key.app.as_str() == APP {
+                up.insert(key.clone());
+            }
         }
-        self.truth.push((self.now_s, up));
+        self.truth.insert(self.now_s, up);
         self.leader.node.machine.with_registry(|registry| {
             for (key, dead) in registry.registrations().filter(|(key, _)| !self.alive.contains_key(key)) {
                 if self.has_script && self.now_s % 40 == 0 {
@@ -377,16 +379,16 @@ impl World {
         );
         for (index, bucket) in (0..).zip(&chart.buckets) {
             let at_s = (chart.from_ms + index * chart.bucket_ms - EPOCH_MS) / 1000;
-            let nearby = || {
-                self.truth.iter().filter(|(time_s, _)| (time_s - at_s).abs() <= LEASE_S).map(|(_, up)| *up)
+            let nearby = || self.truth.range(at_s - LEASE_S..=at_s + LEASE_S);
+            // No registry can know how long a process lived after its last heartbeat.
+            let renewing_again = |(time_s, up): (&i64, &BTreeSet<InstanceKey>)| {
+                up.intersection(self.truth.get(&(time_s + INTERVAL_S)).unwrap_or(up)).count()
             };
-            let shown = bucket.map(|bucket| bucket.min_healthy);
-            if shown < nearby().min() || shown > nearby().max() {
-                return Err(format!(
-                    "wrong timeline: {shown:?} at {at_s} s, but {:?} to {:?}",
-                    nearby().min(),
-                    nearby().max()
-                ));
+            let min = nearby().map(renewing_again).min();
+            let max = nearby().map(|(_, up)| up.len()).max();
+            let shown = bucket.map(|bucket| bucket.min_healthy as usize);
+            if shown < min || shown > max {
+                return Err(format!("wrong timeline: {shown:?} at {at_s} s, but {min:?} to {max:?}"));
             }
         }
         Ok(())

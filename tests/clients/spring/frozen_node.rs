@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, until_within};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, run_ok, until_within};
 
 use super::super::application::ClientProcess;
 use super::super::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};
@@ -18,27 +18,32 @@ const RELEASES: [(&str, Transport); 2] =
 #[ignore = "needs a client: tests/clients/run.sh"]
 fn default_clients_outlast_a_frozen_follower_and_a_frozen_leader() {
     let mut cluster = Cluster::start(3);
-    let follower = cluster.follower();
-    let leader = cluster.leader();
     let addrs = cluster.addrs();
-    let healthy = addrs[3 - follower - leader];
-    // These clients start at the follower, and fail over to the leader.
-    let failover_order = [addrs[follower], addrs[leader], healthy];
+    let log_dir = cluster.scratch("");
     let start = |(line, transport): (&str, Transport), name: &str, setting: &str, nodes: &[SocketAddr]| {
         let urls: Vec<String> = nodes.iter().map(|addr| format!("http://{addr}/eureka/")).collect();
         let mut command = java(line, transport, &["-Dtest.default-intervals=true", setting]);
         command.args([name, name, name, &urls.join(","), "{}"]);
-        ClientProcess::start(&mut command, cluster.scratch(&format!("{name}.log")))
+        ClientProcess::start(&mut command, log_dir.join(format!("{name}.log")))
     };
-    let _services = RELEASES
-        .map(|release| start(release, release.0, "-Deureka.instance.non-secure-port=0", &failover_order));
-    let mut callers = [
-        start(RELEASES[0], "stuck-caller", "-Dspring.profiles.active=caller", &failover_order),
-        start(RELEASES[1], "current-caller", "-Dspring.profiles.active=caller", &[healthy]),
-    ];
-    until_within(Duration::from_secs(120), "the callers reach both services", || call_services(&mut callers));
+    // A client shuffles the URLs with a seed from its host's address, so these three use the same node.
+    let _services =
+        RELEASES.map(|release| start(release, release.0, "-Deureka.instance.non-secure-port=0", &addrs));
+    let mut callers = vec![start(RELEASES[0], "stuck-caller", "-Dspring.profiles.active=caller", &addrs)];
 
-    for frozen in [follower, leader] {
+    for freezes_leader in [false, true] {
+        let url: String = callers[0].query("node", &[]).unwrap();
+        let frozen = addrs.iter().position(|addr| url.contains(&addr.to_string())).unwrap();
+        let healthy = addrs[(frozen + 1) % 3];
+        callers.push(start(RELEASES[1], "current-caller", "-Dspring.profiles.active=caller", &[healthy]));
+        until_within(Duration::from_secs(120), "the callers reach both services", || {
+            call_services(&mut callers)
+        });
+        let leader = if freezes_leader { frozen } else { (frozen + 2) % 3 };
+        if cluster.leader() != leader {
+            let id = cluster.nodes[leader].spec.id.to_string();
+            run_ok(&["cluster", "transfer-leader", &id, &format!("--urls=http://{healthy}")]);
+        }
         assert_eq!(cluster.leader(), leader);
         cluster.nodes[frozen].pause();
         let drain = thread::spawn(move || drain_state(healthy));
@@ -60,6 +65,7 @@ fn default_clients_outlast_a_frozen_follower_and_a_frozen_leader() {
         assert_eq!(drain.join().unwrap(), "timed_out", "the stuck caller cannot have seen the drain");
         cluster.nodes[frozen].resume();
         cluster.nodes[frozen].wait_ready();
+        callers.remove(1).stop();
     }
 }
 

@@ -60,6 +60,7 @@ fn write_requests() -> Vec<(Method, String, Value)> {
         (Method::PUT, path("/status?value=OUT_OF_SERVICE"), Value::Null),
         (Method::DELETE, path("/status"), Value::Null),
         (Method::PUT, path("/status?value=OUT_OF_SERVICE&wait=readers&settle=0s&timeout=0s"), Value::Null),
+        (Method::DELETE, path("/status"), Value::Null),
         (Method::POST, "/api/drains".to_owned(), drain),
         (Method::POST, "/eureka/peerreplication/batch/".to_owned(), json!({"replicationList": [item]})),
         (Method::DELETE, path(""), Value::Null),
