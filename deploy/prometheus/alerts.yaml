@@ -80,7 +80,7 @@ groups:
         expr: >-
           max by (cluster, namespace, job, kind) (
             (
-              rs_registry_alerts{kind=~"webhook_failing|identity_provider_unreachable|node_warning"}
+              rs_registry_alerts{kind=~"webhook_failing|identity_provider_unreachable|node_warning|invalid_file|config_drift", severity!="info"}
               or (
                 rs_registry_alerts{kind="node_unreachable"}
                 unless on (cluster, namespace, job) (up == 0 or rs_registry_has_leader == 0)

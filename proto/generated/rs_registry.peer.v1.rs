@@ -422,6 +422,19 @@ pub struct DescribeResponse {
     /// The term in which this process first caught up; absent before that, and from older nodes.
     #[prost(uint64, optional, tag = "11")]
     pub first_term: ::core::option::Option<u64>,
+    /// The remaining fields are absent from older nodes.
+    ///
+    /// newest_format, limited by the node's configuration
+    #[prost(uint32, optional, tag = "12")]
+    pub max_format: ::core::option::Option<u32>,
+    #[prost(btree_map = "string, bytes", tag = "13")]
+    pub setting_digests: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::bytes::Bytes,
+    >,
+    /// an Ed25519 public key
+    #[prost(bytes = "bytes", tag = "14")]
+    pub session_key: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeLogRequest {

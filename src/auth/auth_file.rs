@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use ring::digest::{SHA256, digest};
 use rs_registry_support::input::{TomlFile, TomlLayout, word};
 use serde::de::{Deserialize, Deserializer, Error as _};
 use toml::Spanned;
@@ -177,8 +178,9 @@ fn read(contents: &[u8], dir: &Path, phase: LoadPhase) -> anyhow::Result<Account
     let anonymous_role = anonymous.map_or("none", Role::as_str);
     let anonymous =
         anonymous.map(|role| Arc::new(Principal::new(ANONYMOUS, role, IdentitySource::Anonymous)));
-    let accounts = Accounts::new(by_name, anonymous, certificates, Issuers::new(issuers))
+    let mut accounts = Accounts::new(by_name, anonymous, certificates, Issuers::new(issuers))
         .context("failed to hash the dummy password")?;
+    accounts.digest = digest(&SHA256, canonical(&text.parse()?).as_bytes()).as_ref().to_vec();
     tracing::info!(
         target: "rs_registry::access::auth_file",
         users = user_count,
@@ -189,6 +191,22 @@ fn read(contents: &[u8], dir: &Path, phase: LoadPhase) -> anyhow::Result<Account
         "auth file loaded"
     );
     Ok(accounts)
+}
+
+/// The access rules without comments, order, or the keys that may differ between hosts. The password hashes are
+/// salted, so a digest of this does not help to guess one.
+fn canonical(value: &toml::Value) -> String {
+    let is_local = |key: &str| key.ends_with("_file") || matches!(key, "proxy_url" | "dashboard_url");
+    let mut parts: Vec<String> = match value {
+        toml::Value::Table(table) => {
+            let shared = table.iter().filter(|(key, _)| !is_local(key));
+            shared.map(|(key, value)| format!("{key}={}", canonical(value))).collect()
+        }
+        toml::Value::Array(items) => items.iter().map(canonical).collect(),
+        scalar => return serde_json::json!(scalar).to_string(),
+    };
+    parts.sort_unstable();
+    format!("[{}]", parts.join(","))
 }
 
 /// Omits why a hash is invalid: a password that starts with `$` would be quoted as the name of its algorithm.

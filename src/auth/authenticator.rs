@@ -25,10 +25,11 @@ use rs_registry_support::tls::{ClientTls, ClientTlsConfigs};
 
 use super::auth_file::LoadPhase;
 use super::credentials::{CredentialKind, Credentials, SecretError, bearer_token};
-use super::grants::Grant;
+use super::grants::CertificateRule;
 use super::identity_log::IdentityLog;
 use super::jwt::{self, Issuers};
 use super::reserve::{AccountQuota, Reserve};
+use super::session::{Session, SessionKeys};
 use super::stored_secret::StoredSecret;
 use super::verifier::Verifier;
 use super::{ClientCertificate, IdentitySource, Principal, auth_file};
@@ -61,7 +62,7 @@ pub enum AuthError {
 #[derive(Default)]
 pub struct PresentedCredentials<'r> {
     pub authorization: Option<&'r [u8]>,
-    /// The ID token from the dashboard's cookies.
+    /// From the dashboard's cookies.
     pub session: Option<String>,
     pub certificate: Option<&'r ClientCertificate>,
 }
@@ -99,6 +100,10 @@ impl Authenticator {
         self.accounts.current()
     }
 
+    pub fn watch_accounts(&self) -> Watched<Accounts> {
+        self.accounts.clone()
+    }
+
     /// Keeps the issuers' keys current, and caches them in `cache_dir`. Runs until dropped.
     pub fn maintain_issuers(
         &self,
@@ -121,7 +126,7 @@ impl Authenticator {
         let Some(header) = presented.authorization else {
             let mut session_error = None;
             if let Some(session) = presented.session.as_deref().filter(|_| !accounts.issuers.all.is_empty()) {
-                match accounts.identify_token(session.as_bytes(), IdentitySource::Session, from).await {
+                match accounts.identify_cookie(session, from).await {
                     Ok(principal) => return Ok(principal),
                     Err(error) => session_error = Some(error),
                 }
@@ -239,8 +244,11 @@ pub struct Accounts {
     anonymous: Option<Arc<Principal>>,
     /// Verified in place of a real hash for unknown names, so that timing does not reveal which names exist.
     dummy_secret: Arc<StoredSecret>,
-    pub(super) certificates: Arc<[Grant]>,
+    pub(super) certificates: Arc<[CertificateRule]>,
     pub(super) issuers: Arc<Issuers>,
+    pub session_keys: Arc<SessionKeys>,
+    /// The same on nodes whose files grant the same access.
+    pub digest: Vec<u8>,
     log: Arc<IdentityLog>,
 }
 
@@ -249,7 +257,7 @@ impl Accounts {
     pub(super) fn new(
         entries: HashMap<(CredentialKind, String), Account>,
         anonymous: Option<Arc<Principal>>,
-        certificates: Vec<Grant>,
+        certificates: Vec<CertificateRule>,
         issuers: Issuers,
     ) -> Result<Self, SecretError> {
         let mut by_name: HashMap<_, HashMap<_, _>> = HashMap::new();
@@ -263,6 +271,8 @@ impl Accounts {
             dummy_secret: Arc::new(StoredSecret::random()?),
             certificates: certificates.into(),
             issuers: issuers.into(),
+            session_keys: SessionKeys::generate()?.into(),
+            digest: Vec::new(),
             log: IdentityLog::new().into(),
         })
     }
@@ -273,6 +283,15 @@ impl Accounts {
 
     pub fn log_sign_in_failure(&self, reason: &str) {
         self.log.record_sign_in_failure(reason);
+    }
+
+    async fn identify_cookie(&self, cookie: &str, from: IpAddr) -> Result<Arc<Principal>, AuthError> {
+        if self.session_keys.uses_id_tokens() && Session::decode(cookie).is_none() {
+            return self.identify_token(cookie.as_bytes(), IdentitySource::Session, from).await;
+        }
+        let result = self.identify_session(cookie).map(Arc::new);
+        self.log.record(&result, from);
+        result
     }
 
     async fn identify_token(
@@ -296,6 +315,7 @@ impl Accounts {
 
     /// Takes over what is known about unchanged hashes and issuers. Roles and scopes always come from the new version.
     fn retain_verifications(&mut self, previous: &Self) {
+        self.session_keys = previous.session_keys.clone();
         self.dummy_secret = previous.dummy_secret.clone();
         for provider in self.issuers.providers() {
             previous

@@ -1,18 +1,22 @@
 //! Identifies a connection by its client certificate.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
-use rs_registry_support::input::printable;
+use rs_registry_support::input::{matches_wildcard, printable};
 use rs_registry_support::runtime::lock;
 use rs_registry_support::tls::ClientTlsConfigs;
 use rustls::pki_types::CertificateDer;
 
-use super::grants::{self, Grant};
+use super::grants::{self, CertificateRule, Grant};
 use super::{Accounts, AuthError, IdentitySource, Principal, epoch_secs, join_truncated};
 
 /// How long a rejection is cached. A certificate that is not valid yet can become valid.
 const REJECTION_SECS: u64 = 10;
+
+/// A connection is closed this long before its certificate expires. Two default heartbeats fit in, so none fails.
+const RECONNECT_SECS: u64 = 60;
 
 pub(super) type CertificateResult = Result<Arc<Principal>, AuthError>;
 
@@ -20,6 +24,7 @@ pub(super) type CertificateResult = Result<Arc<Principal>, AuthError>;
 pub struct ClientCertificate {
     chain: Vec<CertificateDer<'static>>,
     cached: Mutex<Option<CachedResult>>,
+    is_retired: AtomicBool,
 }
 
 /// Valid for one version of the auth file and of the CA.
@@ -38,7 +43,21 @@ impl fmt::Debug for ClientCertificate {
 
 impl ClientCertificate {
     pub fn new(chain: Vec<CertificateDer<'static>>) -> Self {
-        Self { chain, cached: Mutex::default() }
+        Self { chain, cached: Mutex::default(), is_retired: false.into() }
+    }
+
+    /// Returns whether the connection must close after this response. Only a new handshake lets the client present a
+    /// renewed certificate.
+    pub fn retire_if_stale(&self, is_denied: bool) -> bool {
+        let is_stale = lock(&self.cached).as_ref().is_some_and(|cached| match &cached.result {
+            Ok(principal) => principal.expires_at.is_some_and(|secs| secs <= epoch_secs() + RECONNECT_SECS),
+            Err(error) => is_denied && matches!(error, AuthError::Rejected(_)),
+        });
+        self.is_retired.fetch_or(is_stale, Ordering::Relaxed) || is_stale
+    }
+
+    pub fn is_retired(&self) -> bool {
+        self.is_retired.load(Ordering::Relaxed)
     }
 
     /// Calls `on_new` unless the result is cached.
@@ -65,15 +84,16 @@ impl ClientCertificate {
         cached.insert(CachedResult { accounts, tls, until_secs, result }).result.clone()
     }
 
-    fn verify(&self, rules: &[Grant], tls: &ClientTlsConfigs) -> Result<Principal, AuthError> {
+    fn verify(&self, rules: &[CertificateRule], tls: &ClientTlsConfigs) -> Result<Principal, AuthError> {
         let verified = tls.client_ca.as_ref().ok_or(AuthError::MissingCredentials)?.verify(&self.chain);
         let verified =
             verified.map_err(|problem| AuthError::Rejected(format!("the client certificate {problem}")))?;
         let names = &verified.names;
-        let rules: Vec<&Grant> =
+        let rules: Vec<&CertificateRule> =
             rules.iter().filter(|rule| names.iter().any(|name| matches(rule, name))).collect();
         let name = names.iter().find(|name| rules.iter().any(|rule| matches(rule, name)));
-        let principal = name.map(|name| grants::principal(name, IdentitySource::Certificate, &rules));
+        let grants: Vec<&Grant> = rules.iter().map(|rule| &rule.grant).collect();
+        let principal = name.map(|name| grants::principal(name, IdentitySource::Certificate, &grants));
         let principal = principal.transpose()?.flatten().ok_or_else(|| {
             let names = printable(&join_truncated(names));
             AuthError::NoGrant(format!(
@@ -85,9 +105,9 @@ impl ClientCertificate {
 }
 
 /// A DNS pattern such as `*.shop.internal` must not match a URI whose path ends that way.
-fn matches(rule: &Grant, name: &str) -> bool {
+fn matches(rule: &CertificateRule, name: &str) -> bool {
     let allows_uri = rule.pattern == "*" || rule.pattern.contains(':');
-    (allows_uri || !name.contains("://")) && rule.matches(name)
+    (allows_uri || !name.contains("://")) && matches_wildcard(&rule.pattern, name)
 }
 
 #[cfg(test)]
@@ -105,7 +125,8 @@ mod tests {
             ("*", uri),
         ]
         .map(|(pattern, name)| {
-            matches(&Grant { pattern: pattern.into(), role: Role::Read, scope: None }, name)
+            let grant = Grant { role: Role::Read, scope: None };
+            matches(&CertificateRule { pattern: pattern.into(), grant }, name)
         });
         assert_eq!(matched, [true, false, true, true]);
     }

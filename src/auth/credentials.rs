@@ -53,7 +53,7 @@ fn value_of_scheme<'h>(header: &'h [u8], prefix: &[u8]) -> Option<&'h [u8]> {
     scheme.eq_ignore_ascii_case(prefix).then(|| value.trim_ascii())
 }
 
-pub(super) fn bearer_token(header: &[u8]) -> Option<&[u8]> {
+pub(crate) fn bearer_token(header: &[u8]) -> Option<&[u8]> {
     value_of_scheme(header, b"bearer ")
 }
 

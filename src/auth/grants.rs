@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use rs_registry_support::input::matches_wildcard;
-
 use super::authorizer::AllowedApplications;
 use super::{ANONYMOUS, AuthError, IdentitySource, Principal, Role, WriteScope};
 
@@ -13,16 +11,22 @@ const MAX_NAME_BYTES: usize = 256;
 /// The permissions for identities with a matching name or claim.
 #[derive(Debug)]
 pub(super) struct Grant {
-    /// Case-sensitive; `*` matches anything.
-    pub pattern: String,
     pub role: Role,
     pub scope: Option<WriteScope>,
 }
 
-impl Grant {
-    pub(super) fn matches(&self, value: &str) -> bool {
-        matches_wildcard(&self.pattern, value)
-    }
+#[derive(Debug)]
+pub(super) struct CertificateRule {
+    /// Case-sensitive; `*` matches anything.
+    pub pattern: String,
+    pub grant: Grant,
+}
+
+#[derive(Debug)]
+pub(super) struct ClaimRule {
+    /// Claims and their patterns, all of which must match. Never empty.
+    pub conditions: Vec<(String, String)>,
+    pub grant: Grant,
 }
 
 /// Combines all grants that match an identity: the highest role applies, to all of their applications. Returns `None`

@@ -17,6 +17,7 @@ mod identity_log;
 mod jwt;
 mod rate_limiter;
 mod reserve;
+mod session;
 mod sign_in;
 mod stored_secret;
 mod verifier;
@@ -31,12 +32,13 @@ pub use authenticator::{Accounts, AuthError, AuthVersion, Authenticator, Present
 use authorizer::AllowedApplications;
 pub use authorizer::{Forbidden, WriteAuthorizer, WriteIntent};
 pub use certificate::ClientCertificate;
+pub(crate) use credentials::bearer_token;
 pub use credentials::{GrpcToken, SecretError, hash};
 pub use denied_writes::DeniedWrite;
 pub use jwt::{IssuerProbe, IssuerStatus};
 pub use rate_limiter::RateLimiter;
 use rs_registry_api::auth::Identity;
-pub use sign_in::{PendingSignIn, SignInOption};
+pub use sign_in::{PendingSignIn, SignInOption, describe_provider_error};
 
 /// Roles in ascending order of privilege. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]

@@ -1,7 +1,9 @@
 //! OpenID Connect's authorization code flow, with PKCE, state and nonce.
 //!
-//! Nodes store nothing. A [`PendingSignIn`] lives in a cookie until the provider redirects back, and the session is
-//! the ID token itself, so any node can serve any step, with or without a quorum.
+//! Nodes store nothing. A [`PendingSignIn`] lives in a cookie until the provider redirects back, and the
+//! [`Session`] in another, so any node can serve any step, with or without a quorum.
+
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use axum::http::{HeaderValue, Method, Uri, header};
@@ -15,13 +17,23 @@ use serde::{Deserialize, Serialize};
 use super::credentials::random;
 use super::jwt::provider::{Discovery, MAX_RESPONSE_BYTES, Provider, REQUEST_TIMEOUT, endpoint, is_loopback};
 use super::jwt::{Issuer, MAX_TOKEN_BYTES, claimed_issuer};
-use super::{Accounts, IdentitySource};
+use super::session::{Session, SessionKeys};
+use super::{Accounts, IdentitySource, epoch_secs};
+
+const MAX_PROVIDER_ERROR_CHARS: usize = 300;
+
+/// Formats an OAuth error response for the user.
+pub fn describe_provider_error(code: &str, description: Option<&str>) -> String {
+    let text = description.map_or(code.to_owned(), |description| format!("{code}: {description}"));
+    printable(&text).chars().take(MAX_PROVIDER_ERROR_CHARS).collect()
+}
 
 /// The dashboard's registration with an issuer. Deliberately not `Debug`: it holds a secret.
 pub(super) struct SignInClient {
     pub client_id: String,
     pub secret: Option<Reloading<String>>,
     pub scopes: String,
+    pub session_lifetime: Duration,
     /// Ends with a slash.
     pub dashboard_url: Option<Uri>,
 }
@@ -32,6 +44,7 @@ pub struct SignInOption<'a> {
     issuer: &'a Issuer,
     client: &'a SignInClient,
     provider: &'a Provider,
+    keys: &'a SessionKeys,
 }
 
 /// A sign-in between the redirect to the provider and the redirect back. Deliberately not `Debug`.
@@ -66,7 +79,12 @@ impl PendingSignIn {
 impl Accounts {
     pub fn sign_in_options(&self) -> impl Iterator<Item = SignInOption<'_>> {
         self.issuers.all.iter().filter_map(|issuer| {
-            Some(SignInOption { issuer, client: issuer.sign_in.as_ref()?, provider: issuer.provider()? })
+            Some(SignInOption {
+                issuer,
+                client: issuer.sign_in.as_ref()?,
+                provider: issuer.provider()?,
+                keys: &self.session_keys,
+            })
         })
     }
 }
@@ -78,7 +96,8 @@ impl<'a> SignInOption<'a> {
 
     /// Whether this issuer is named in a session, valid or not.
     pub fn has_issued(self, session: &str) -> bool {
-        claimed_issuer(session.as_bytes()).is_some_and(|url| url == self.url())
+        let issuer = Session::decode(session).map(|session| session.issuer);
+        issuer.or_else(|| claimed_issuer(session.as_bytes())).is_some_and(|url| url == self.url())
     }
 
     pub fn is_reachable(self) -> bool {
@@ -138,19 +157,28 @@ impl<'a> SignInOption<'a> {
         Ok((format!("{url}{separator}{query}"), pending))
     }
 
-    /// Redeems the code. Returns the ID token if it is valid and has a grant.
+    /// Redeems the code. Returns the session cookie if the ID token is valid and has a grant.
     pub async fn finish(self, pending: &PendingSignIn, code: &str) -> anyhow::Result<String> {
         let token = self.redeem(pending, code).await?;
-        ensure!(
-            token.len() <= MAX_TOKEN_BYTES,
-            "the ID token exceeds {MAX_TOKEN_BYTES} bytes; issue fewer claims"
-        );
+
         let (claims, _) = self.issuer.verify(token.as_bytes(), IdentitySource::Session).await?;
         let has_nonce = claims.get("nonce").is_some_and(|nonce| *nonce == pending.derive("nonce "));
         ensure!(has_nonce, "the ID token does not belong to this sign-in");
         ensure!(claims.contains_key("sub") && claims.contains_key("iat"), "the ID token lacks sub or iat");
         self.issuer.principal(&claims, IdentitySource::Session)?;
-        Ok(token)
+        let session = Session {
+            issuer: self.url().to_owned(),
+            client_id: self.client.client_id.clone(),
+            started_secs: epoch_secs(),
+            lifetime_secs: self.client.session_lifetime.as_secs(),
+            claims: self.issuer.session_claims(&claims),
+        };
+        let cookie = if self.keys.uses_id_tokens() { token } else { self.keys.sign(&session)? };
+        ensure!(
+            cookie.len() <= MAX_TOKEN_BYTES,
+            "the session exceeds {MAX_TOKEN_BYTES} bytes; issue fewer claims"
+        );
+        Ok(cookie)
     }
 
     async fn redeem(self, pending: &PendingSignIn, code: &str) -> anyhow::Result<String> {
@@ -158,6 +186,7 @@ impl<'a> SignInOption<'a> {
         struct TokenResponse {
             id_token: Option<String>,
             error: Option<String>,
+            error_description: Option<String>,
         }
         let discovery = self.discovery().await?;
         let url = discovery.token_endpoint.context("the provider offers no sign-in")?;
@@ -191,9 +220,12 @@ impl<'a> SignInOption<'a> {
         let response = self.provider.client.send(request, REQUEST_TIMEOUT, MAX_RESPONSE_BYTES).await?;
         match serde_json::from_slice(&response.body).unwrap_or_default() {
             TokenResponse { id_token: Some(token), .. } if response.status.is_success() => Ok(token),
-            TokenResponse { error, .. } => bail!(
+            TokenResponse { error, error_description, .. } => bail!(
                 "the provider returned no ID token ({}); check client_id, client_secret_file and scopes",
-                error.map_or_else(|| response.status.to_string(), |error| printable(&error))
+                describe_provider_error(
+                    &error.unwrap_or_else(|| response.status.to_string()),
+                    error_description.as_deref()
+                )
             ),
         }
     }

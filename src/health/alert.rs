@@ -46,6 +46,8 @@ alert_kinds! {
     NodeUnreachable = ("node_unreachable", Cluster, 50),
     LeaderFlapping = ("leader_flapping", Cluster, 60),
     CertificateExpiry = ("certificate_expiry", Cluster, 70),
+    InvalidFile = ("invalid_file", Cluster, 73),
+    ConfigDrift = ("config_drift", Cluster, 76),
     WebhookFailing = ("webhook_failing", Cluster, 80),
     EurekaPeerUnreachable = ("eureka_peer_unreachable", Cluster, 90),
     IdentityProviderUnreachable = ("identity_provider_unreachable", Cluster, 95),

@@ -197,7 +197,24 @@ fn peer_readiness(cluster: &ClusterSnapshot, id: NodeId, node: &NodeSnapshot) ->
 }
 
 fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_node: bool) -> Alert {
+    let differs = format!("differs from other nodes in {subject}");
+    let drift =
+        |severity| (AlertKind::ConfigDrift, severity, differs.as_str(), "Give all nodes the same value.");
     let (alert_kind, severity, predicate, next_step) = match kind {
+        WarningKind::RecentDrift => drift(Severity::Info),
+        WarningKind::LastingDrift => drift(Severity::Warning),
+        WarningKind::Unprotected => (
+            AlertKind::ConfigDrift,
+            Severity::Critical,
+            "does not authenticate clients",
+            "Set auth_file on that node, and restart it.",
+        ),
+        WarningKind::Reload | WarningKind::UnusableCertificate => (
+            AlertKind::InvalidFile,
+            Severity::Warning,
+            "cannot use a file",
+            "Correct the file before that node restarts. rs-registry config check verifies it.",
+        ),
         WarningKind::Disk => (
             AlertKind::DiskFailure,
             Severity::Critical,

@@ -83,6 +83,17 @@ pub(crate) fn unauthorized(headers: &HeaderMap, page: &'static str) -> HttpRespo
     with_header(response, header::WWW_AUTHENTICATE, CHALLENGE)
 }
 
+/// A response whose parts must reach the client as they are produced. Every streaming route uses this.
+pub(crate) fn streaming(media_type: &'static str, body: Body) -> HttpResponse {
+    let mut response = Response::new(body);
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    // nginx buffers responses by default.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    response
+}
+
 pub(crate) fn with_header(mut response: HttpResponse, name: HeaderName, value: HeaderValue) -> HttpResponse {
     response.headers_mut().insert(name, value);
     response

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use crate::http::response::HttpResponse;
 
 const SESSION_COOKIE: &str = "__Secure-rs-registry-session";
-/// Browsers store up to 4,096 bytes per cookie, so a larger ID token is split.
+/// Browsers store up to 4,096 bytes per cookie, so a larger session is split.
 const PART_BYTES: usize = 3900;
 const MAX_PARTS: usize = 4;
 
@@ -38,7 +38,11 @@ pub(crate) fn set_cookie(
         .extend(HeaderValue::try_from(cookie).ok().map(|value| (header::SET_COOKIE, value)));
 }
 
-/// The ID token of the session, if the request has one.
+/// Whether the request has a session, valid or not, and no header that takes precedence.
+pub(crate) fn has_only_session(headers: &HeaderMap) -> bool {
+    !headers.contains_key(header::AUTHORIZATION) && session(headers).is_some()
+}
+
 pub(crate) fn session(headers: &HeaderMap) -> Option<String> {
     headers.get(header::COOKIE)?;
     let parts = (0..MAX_PARTS).map_while(|index| cookie(headers, &format!("{SESSION_COOKIE}-{index}")));

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_core::registry::ClusterOutage;
-use rs_registry_support::metrics::WarningKind;
+use rs_registry_support::input::reload_failures;
+use rs_registry_support::metrics::{Warning, WarningKind};
 use rs_registry_support::runtime::blocking;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -23,8 +24,8 @@ use crate::lessor::{self, Lessor};
 use crate::outgoing::{Outgoing, checkpoint_progress};
 use crate::raft::propose::Proposer;
 use crate::raft::{
-    Comparer, Consensus, Peers, log_readiness_blockers, sync_peers_with_membership, warn_about_two_voters,
-    watch_role_changes,
+    Comparer, Consensus, Peers, check_forwarding, log_readiness_blockers, sync_peers_with_membership,
+    warn_about_two_voters, watch_role_changes,
 };
 use crate::state_machine::StateMachine;
 
@@ -137,6 +138,7 @@ impl BackgroundTasks {
     fn start_peer_tasks(&self, tasks: &mut JoinSet<()>) {
         let (consensus, peers) = (self.consensus.clone(), self.peers.clone());
         tasks.spawn(sync_peers_with_membership(consensus.clone(), peers.clone()));
+        tasks.spawn(check_forwarding(consensus.clone(), peers.clone()));
         tasks.spawn(log_readiness_blockers(consensus.clone(), peers.clone()));
         let address = self.config.peer_addr.to_string();
         tasks.spawn(async move { consensus.reconcile_peer_address(&peers, &address).await });
@@ -199,13 +201,19 @@ async fn flush_state_periodically(state_machine: StateMachine, interval: Duratio
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Publishes denied writes and unreachable Eureka peers as node warnings, so that every node can raise their
+/// Publishes denied writes, failed reloads and unreachable Eureka peers as node warnings, so that every node can raise their
 /// alerts, and clears overload warnings. Runs until dropped.
 pub(crate) async fn publish_warnings(state: Arc<AppState>) {
     loop {
         state.load_shedder.tick();
         let warnings = &state.metrics.warnings;
         warnings.set(WarningKind::DeniedWrites, "", denied_writes(&state.write_permissions));
+        let failures = reload_failures().into_iter().map(|failure| Warning {
+            kind: WarningKind::Reload,
+            subject: failure.files.clone(),
+            text: failure.message.clone(),
+        });
+        warnings.replace(&[WarningKind::Reload], failures.collect());
         for peer in state.cluster.eureka_peers.statuses() {
             let text = || {
                 format!(

@@ -16,6 +16,7 @@ mod peer_connections;
 mod preflight;
 mod recover;
 mod security;
+mod shared_settings;
 mod supervisor;
 mod systemd;
 #[cfg(test)]
@@ -162,6 +163,11 @@ impl Node {
             file_tasks.spawn(cleanup);
         }
         file_tasks.spawn(data_dir::update_marker(config.clone(), core.state_machine().clone()));
+        let accounts =
+            guard.access_control.authenticator().map(|authenticator| authenticator.watch_accounts());
+        let exchange =
+            shared_settings::SettingsExchange::new(config, accounts, core.peers().clone(), metrics.clone());
+        file_tasks.spawn(exchange.run());
         core.serve_subscribers();
         spawn_monitors(config, &mut core);
 

@@ -144,6 +144,10 @@ impl NodeCore {
         })
     }
 
+    pub(super) fn peers(&self) -> &Arc<Peers> {
+        &self.peers
+    }
+
     pub fn consensus(&self) -> &Consensus {
         &self.consensus
     }
@@ -208,6 +212,7 @@ impl NodeCore {
             self.peers.clone(),
             self.app_state.readers.clone(),
             self.app_state.config.advertised_http_addr().to_string(),
+            self.app_state.config.highest_format(),
         );
         let server: PeerServer<PeerService> = service.into_server();
         let service =

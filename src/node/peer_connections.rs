@@ -21,7 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 use tonic::transport::{Channel, Endpoint, Error};
 use tower::{Service, service_fn};
 
-use crate::raft::{PeerConnector, Resolver};
+use crate::raft::{HandshakeError, PeerConnector, Resolver};
 
 /// Connects to peers without TLS, and reports a helpful error if a peer expects TLS.
 #[derive(Debug)]
@@ -94,13 +94,14 @@ async fn dial_tls(
     let connected = connector.connect(name, stream.into_inner()).await;
     connected.map(TokioIo::new).map_err(|error| {
         log_if_certificate_rejected(RemoteSide::Node, &error);
-        if let Some(problem) = describe_validity_error(&error) {
-            return io::Error::other(format!("its certificate {problem}: {error}"));
-        }
-        if !is_plaintext_peer(&error) {
-            return error;
-        }
-        io::Error::other(format!("this node uses TLS but the peer does not; {ENABLE_TLS_HINT}"))
+        let reason = match describe_validity_error(&error) {
+            Some(problem) => format!("its certificate {problem}: {error}"),
+            None if is_plaintext_peer(&error) => {
+                format!("this node uses TLS but the peer does not; {ENABLE_TLS_HINT}")
+            }
+            None => error.to_string(),
+        };
+        io::Error::other(HandshakeError(reason))
     })
 }
 

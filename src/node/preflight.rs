@@ -43,6 +43,10 @@ pub async fn preflight(config: &Config) -> PreflightReport {
     problems.extend(peer_tls(config, &metrics, &mut watchers).err());
     // Expired certificates do not abort startup, but clients and peers reject them.
     let expired = tls::expired_certificates(&metrics, &WallClock::system());
+    if expired.is_empty() {
+        // These name the other certificates that a reload would reject.
+        problems.extend(metrics.warnings.all().into_iter().map(|warning| anyhow::Error::msg(warning.text)));
+    }
     problems.extend(expired.into_iter().map(anyhow::Error::msg));
     problems.extend(EurekaPeers::new(&config.eureka_peer).err().map(anyhow::Error::from));
     let webhooks = Webhooks::new(&config.webhook, &config.cluster_name, &metrics);

@@ -72,9 +72,22 @@ pub struct ReadinessBlocker {
 
 /// The active blockers, at most one per kind. Clones share the same set.
 #[derive(Debug, Clone, Default)]
-pub struct ReadinessBlockers(Arc<Mutex<BTreeMap<BlockerKind, String>>>);
+pub struct ReadinessBlockers {
+    registered: Arc<Mutex<BTreeMap<BlockerKind, String>>>,
+    /// Not listed, because the diagnosis describes it in full.
+    forwarding_failure: Arc<Mutex<Option<String>>>,
+}
 
 impl ReadinessBlockers {
+    pub(super) fn set_forwarding_failure(&self, reason: Option<String>) {
+        *lock(&self.forwarding_failure) = reason;
+    }
+
+    /// Why this node cannot call its leader.
+    pub(super) fn forwarding_failure(&self) -> Option<String> {
+        lock(&self.forwarding_failure).clone()
+    }
+
     /// Sets the blocker of this kind, and logs it if it is new or its text changed. Keep volatile values out
     /// of the text.
     pub fn set(&self, kind: BlockerKind, text: impl Into<String>) {
@@ -111,7 +124,7 @@ impl ReadinessBlockers {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<BlockerKind, String>> {
-        lock(&self.0)
+        lock(&self.registered)
     }
 }
 

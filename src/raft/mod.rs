@@ -34,7 +34,7 @@ pub use blockers::{BlockerKind, ReadinessBlocker, ReadinessBlockers};
 pub use consensus::{
     CommittedBatch, Consensus, ConsensusError, Freshness, Leader, RaftStatus, RestoreError, Role, WriteError,
 };
-pub use diagnosis::{log_readiness_blockers, readiness_blockers};
+pub use diagnosis::{check_forwarding, log_readiness_blockers, readiness_blockers};
 pub use identity::{ClusterIdentity, ClusterMismatch, RECIPIENT_HEADER, SenderIdentity, new_cluster_id};
 pub use incoming::IncomingError;
 pub use leadership::watch_role_changes;
@@ -46,7 +46,7 @@ pub use membership::{
 };
 pub use peers::{
     ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ForwardError, PeerDescription, PeerPollResult,
-    Peers, handle_readers_request,
+    Peers, SharedSettings, handle_readers_request,
 };
 pub use recovery::{
     CapturedState, Comparer, OfflineStatus, OfflineStorage, SeedError, SeededCluster, StateComparison,
@@ -54,7 +54,7 @@ pub use recovery::{
 };
 pub use rpc::{MAX_MESSAGE_BYTES, peer};
 pub use transport::{
-    AddressBook, AddressChange, ForwardedBatch, LateBatchDetector, MeteredConnection, PeerConnector,
-    ReceivedBytes, Resolver, StreamClock,
+    AddressBook, AddressChange, ForwardedBatch, HandshakeError, LateBatchDetector, MeteredConnection,
+    PeerConnector, ReceivedBytes, Resolver, StreamClock,
 };
 pub use types::{NodeId, TypeConfig};

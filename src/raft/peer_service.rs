@@ -37,6 +37,7 @@ pub struct PeerService {
     peers: Arc<Peers>,
     readers: Arc<ReaderTracker>,
     http_addr: String,
+    max_format: StorageFormat,
 }
 
 impl PeerService {
@@ -47,8 +48,9 @@ impl PeerService {
         peers: Arc<Peers>,
         readers: Arc<ReaderTracker>,
         http_addr: String,
+        max_format: StorageFormat,
     ) -> Self {
-        Self { consensus, machine, proposer, peers, readers, http_addr }
+        Self { consensus, machine, proposer, peers, readers, http_addr, max_format }
     }
 
     /// Rejects senders without the cluster ID. Guards RPCs that change the log or elect a leader.
@@ -226,7 +228,15 @@ impl Peer for PeerService {
         // Takes tens of milliseconds with 100,000 readers.
         let max_poll_interval = blocking(move || readers.max_interval(Instant::now())).await;
         let max_poll_interval = max_poll_interval.unwrap_or_default();
+        let settings = self.peers.local_settings();
         Ok(Response::new(peer::DescribeResponse {
+            max_format: Some(self.max_format.to_stored()),
+            setting_digests: settings
+                .digests
+                .into_iter()
+                .map(|(name, digest)| (name, digest.into()))
+                .collect(),
+            session_key: settings.session_key.into(),
             node_id: self.consensus.node_id(),
             http_addr: self.http_addr.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -316,7 +326,9 @@ impl Interceptor for RecipientCheck {
             Ok(()) => Ok(request),
             Err(rejection) => {
                 self.log(&rejection);
-                Err(Status::failed_precondition(rejection))
+                let mut status = Status::failed_precondition(rejection);
+                status.metadata_mut().insert(RECIPIENT_HEADER, self.node_id.into());
+                Err(status)
             }
         }
     }

@@ -318,6 +318,7 @@ impl ClusterStatus {
             members: self.nodes.iter().map(|(id, node)| (*id, node.peer_addr.clone())).collect(),
             voters: self.voters.clone(),
             reached: reached.map(|(id, _)| *id).collect(),
+            warnings: self.warnings.clone(),
             ..NodeReport::default()
         }
     }

@@ -13,7 +13,35 @@ use serde::Deserialize;
 const MAX_KEYS: usize = 100;
 
 #[derive(Debug)]
-pub(in crate::auth) struct KeySet(Vec<(Jwk, DecodingKey)>);
+pub(in crate::auth) struct KeySet {
+    usable: Vec<(Jwk, DecodingKey)>,
+    /// The ID of each other key, and why it was skipped.
+    skipped: Vec<(Option<String>, &'static str)>,
+}
+
+/// The error completes the sentence "the key was skipped because …".
+fn parse_key(key: serde_json::Value) -> Result<(Jwk, DecodingKey), &'static str> {
+    const UNSUPPORTED: &str = "it is malformed, or not an RSA, P-256, P-384 or Ed25519 key";
+    if key["crv"] == "P-521" {
+        return Err(UNSUPPORTED);
+    }
+    let jwk: Jwk = serde_json::from_value(key).map_err(|_| UNSUPPORTED)?;
+    let key = DecodingKey::from_jwk(&jwk).map_err(|_| UNSUPPORTED)?;
+    let is_for_signatures = matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature))
+        && jwk
+            .common
+            .key_operations
+            .as_ref()
+            .is_none_or(|operations| operations.contains(&KeyOperations::Verify));
+    match key.kind() {
+        _ if key.family() == AlgorithmFamily::Hmac => Err("it is a shared secret"),
+        _ if !is_for_signatures => Err("its use or key_ops excludes signatures"),
+        DecodingKeyKind::RsaModulusExponent { n, .. } if n.len() < 2048 / 8 => {
+            Err("it has fewer than 2,048 bits")
+        }
+        _ => Ok((jwk, key)),
+    }
+}
 
 impl KeySet {
     /// Parses a JWKS document, and skips the keys that cannot verify signatures.
@@ -27,19 +55,26 @@ impl KeySet {
         // The parser's error could quote a private key.
         let document: Document =
             serde_json::from_str(json).ok().context("not a JWKS document with a list of keys")?;
-        let usable = |key| {
-            let jwk: Jwk = serde_json::from_value(key).ok()?;
-            let key = DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
-            let is_for_signatures = matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature))
-                && jwk.common.key_operations.as_ref().is_none_or(|it| it.contains(&KeyOperations::Verify));
-            is_for_signatures.then_some((jwk, key))
-        };
-        let keys: Vec<_> = document.keys.into_iter().filter_map(usable).collect();
+        let mut keys = Self { usable: Vec::new(), skipped: Vec::new() };
+        for key in document.keys {
+            let id = key["kid"].as_str().map(str::to_owned);
+            match parse_key(key) {
+                Ok(usable) => keys.usable.push(usable),
+                Err(reason) => keys.skipped.push((id, reason)),
+            }
+        }
+        let skipped = keys.skipped.first().map(|(_, reason)| format!("; a key was skipped because {reason}"));
         ensure!(
-            (1..=MAX_KEYS).contains(&keys.len()),
-            "expected 1 to {MAX_KEYS} RSA, EC or Ed25519 signing keys"
+            (1..=MAX_KEYS).contains(&keys.usable.len()),
+            "expected 1 to {MAX_KEYS} RSA, EC or Ed25519 signing keys{}",
+            skipped.unwrap_or_default()
         );
-        Ok(Self(keys))
+        Ok(keys)
+    }
+
+    /// Why the key that a token names was skipped, if it was.
+    pub(super) fn skip_reason(&self, header: &Header) -> Option<&'static str> {
+        self.skipped.iter().find(|(id, _)| *id == header.kid).map(|(_, reason)| *reason)
     }
 
     /// The keys that may have signed a token. A key that names its algorithm is used with no other.
@@ -56,7 +91,7 @@ impl KeySet {
                     .zip(jwk.common.key_id.as_ref())
                     .is_none_or(|(wanted, own)| wanted == own)
         };
-        self.0.iter().filter(fits).map(|(_, key)| key).collect()
+        self.usable.iter().filter(fits).map(|(_, key)| key).collect()
     }
 }
 

@@ -1,14 +1,14 @@
 //! Identifies requests by JWTs from the issuers in the auth file, following RFC 8725.
 //!
 //! A token's `iss` selects the issuer, and only that issuer's keys and grants apply. Keys and key URLs in the token are
-//! ignored. A bearer token must be for an `audience`, and a dashboard session for the `client_id`.
+//! ignored. A bearer token must be for an `audience`, and the ID token of a sign-in for the `client_id`.
 
 mod keys;
 pub(super) mod provider;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -18,18 +18,20 @@ use jsonwebtoken::{AlgorithmFamily, Header, Validation};
 pub(super) use keys::KeySet;
 use provider::Provider;
 use ring::digest::{SHA256, digest};
-use rs_registry_support::input::{Reloading, Watched, format_time, printable};
+use rs_registry_support::input::{Reloading, Watched, format_time, matches_wildcard, printable};
 use rs_registry_support::metrics::{Metrics, WarningKind};
 use serde_json::{Map, Value};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::grants::{self, Grant};
+use super::grants::{self, ClaimRule, Grant};
 use super::sign_in::SignInClient;
 use super::{Accounts, AuthError, IdentitySource, Principal, epoch_secs, join_truncated};
 
-/// Fits in the headers of an HTTP/2 request.
-pub(super) const MAX_TOKEN_BYTES: usize = 12 * 1024;
+/// Fits in the headers of an HTTP/2 request, and holds the 200 groups that Entra ID sends at most.
+pub(super) const MAX_TOKEN_BYTES: usize = 15 * 1024;
+/// For the claim values in a session that no grant matches. nginx limits all response headers to 4 KiB by default.
+const MAX_SPARE_CLAIM_BYTES: usize = 600;
 /// One token for each client of the largest supported fleet, and some overlap.
 const MAX_CACHED_TOKENS: usize = 150_000;
 /// How far the issuer's clock may be ahead. Expiry has no such allowance.
@@ -49,8 +51,8 @@ pub(super) struct Issuer {
     /// Empty if the issuer is only for sign-in.
     pub audiences: Vec<String>,
     pub name_claim: String,
-    /// Each with the claim that it matches.
-    pub grants: Vec<(String, Grant)>,
+    pub audience_claim: String,
+    pub grants: Vec<ClaimRule>,
     pub keys: KeySource,
     pub sign_in: Option<SignInClient>,
 }
@@ -179,7 +181,9 @@ impl Issuer {
             if source == IdentitySource::Jwt { &self.audiences } else { client_id.unwrap_or_default() };
         let keys = self.keys_for(&header).await?;
         let mut validation = Validation::new(header.alg);
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        let uses_aud = source == IdentitySource::Session || self.audience_claim == "aud";
+        validation.validate_aud = uses_aud;
+        validation.set_required_spec_claims(if uses_aud { &["exp", "iss", "aud"] } else { &["exp", "iss"] });
         validation.set_issuer(&[&self.url]);
         validation.set_audience(audiences);
         validation.validate_nbf = true;
@@ -192,6 +196,14 @@ impl Issuer {
         let result = keys.candidates(&header).into_iter().map(decode).find(is_signed_by_key);
         let result = result.ok_or_else(|| rejected("has an invalid signature"))?;
         let claims = result.map_err(|error| explain(error.kind(), token, audiences))?.claims;
+        if !uses_aud
+            && !claim_values(&claims, &self.audience_claim).iter().any(|value| audiences.contains(value))
+        {
+            let name = &self.audience_claim;
+            return Err(rejected(format_args!(
+                "has no {name} claim that is one of the audiences {audiences:?}"
+            )));
+        }
         // OpenID Connect Core 3.1.3.7: an ID token with several audiences must name this client in `azp`.
         if source == IdentitySource::Session {
             let is_own = |value: &Value| audiences.iter().any(|own| value == own);
@@ -209,34 +221,54 @@ impl Issuer {
             provider.refresh_soon().await;
         }
         matching().ok_or_else(|| match self.key_set() {
-            Some(_) => {
-                rejected(format_args!("is signed with a key that this node does not have from {}", self.url))
-            }
+            Some(keys) => rejected(match keys.skip_reason(header) {
+                Some(reason) => format!("is signed with a key that was skipped because {reason}"),
+                None => format!("is signed with a key that this node does not have from {}", self.url),
+            }),
             None => {
                 AuthError::KeysUnavailable(format!("this node has not fetched the keys of {} yet", self.url))
             }
         })
     }
 
+    fn conditions(&self) -> impl Iterator<Item = &(String, String)> {
+        self.grants.iter().flat_map(|rule| &rule.conditions)
+    }
+
+    /// Reduces an ID token to its names, one value for each condition that it meets, and a few of the other values, which
+    /// a later version of the auth file may match.
+    pub(super) fn session_claims(&self, claims: &Claims) -> Claims {
+        let mut retained: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+        for (name, pattern) in self.conditions() {
+            retained.entry(name).or_default().extend(matching_value(claims, name, pattern));
+        }
+        let mut spare_bytes = 0;
+        for (name, values) in &mut retained {
+            values.extend(claim_values(claims, name).into_iter().take_while(|value| {
+                spare_bytes += value.len() + r#""","#.len();
+                spare_bytes <= MAX_SPARE_CLAIM_BYTES
+            }));
+        }
+        let mut reduced: Claims =
+            retained.into_iter().map(|(name, values)| (name.to_owned(), Value::from_iter(values))).collect();
+        for name in [&*self.name_claim, "sub"] {
+            if let Some(value) = claim(claims, name).filter(|value| value.is_string()) {
+                reduced.insert(name.to_owned(), value.clone());
+            }
+        }
+        reduced
+    }
+
     pub(super) fn principal(&self, claims: &Claims, source: IdentitySource) -> Result<Principal, AuthError> {
         // A client's own token has no email or user name.
         let name = [&*self.name_claim, "sub"].into_iter().find_map(|name| claim(claims, name)?.as_str());
         let name = name.ok_or_else(|| rejected("has no sub claim"))?;
-        let matches = |(name, grant): &&(String, Grant)| {
-            let value = claim(claims, name)
-                .map_or(&[][..], |it| it.as_array().map_or(std::slice::from_ref(it), Vec::as_slice));
-            value.iter().any(|value| match value {
-                Value::String(text) if name == "scope" || name == "scp" => {
-                    text.split(' ').any(|it| grant.matches(it))
-                }
-                Value::String(text) => grant.matches(text),
-                Value::Bool(_) | Value::Number(_) => grant.matches(&value.to_string()),
-                _ => false,
-            })
+        let matches = |rule: &&ClaimRule| {
+            rule.conditions.iter().all(|(name, pattern)| matching_value(claims, name, pattern).is_some())
         };
-        let grants: Vec<&Grant> = self.grants.iter().filter(matches).map(|(_, grant)| grant).collect();
+        let grants: Vec<&Grant> = self.grants.iter().filter(matches).map(|rule| &rule.grant).collect();
         let principal = grants::principal(name, source, &grants)?.ok_or_else(|| {
-            let mut names: Vec<&str> = self.grants.iter().map(|(name, _)| name.as_str()).collect();
+            let mut names: Vec<&str> = self.conditions().map(|(name, _)| name.as_str()).collect();
             names.sort_unstable();
             names.dedup();
             let describe = |name: &&str| {
@@ -248,6 +280,27 @@ impl Issuer {
         })?;
         Ok(Principal { issuer: Some(self.url.clone()), expires_at: Some(expiry_secs(claims)), ..principal })
     }
+}
+
+/// A claim's value, or the elements of its list, as text.
+fn claim_values(claims: &Claims, name: &str) -> Vec<String> {
+    let Some(value) = claim(claims, name) else { return Vec::new() };
+    let mut texts = Vec::new();
+    for element in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
+        match element {
+            Value::String(text) if name == "scope" || name == "scp" => {
+                texts.extend(text.split(' ').map(str::to_owned))
+            }
+            Value::String(text) => texts.push(text.clone()),
+            Value::Bool(_) | Value::Number(_) => texts.push(element.to_string()),
+            _ => {}
+        }
+    }
+    texts
+}
+
+fn matching_value(claims: &Claims, name: &str, pattern: &str) -> Option<String> {
+    claim_values(claims, name).into_iter().find(|value| matches_wildcard(pattern, value))
 }
 
 fn expiry_secs(claims: &Claims) -> u64 {

@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::net::IpAddr;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use axum::http::{Method, Uri, header};
 use rs_registry_support::http_client::{ClientRequest, HttpClient, ServerUrl};
-use rs_registry_support::input::{MAX_FILE_BYTES, printable, read_file};
+use rs_registry_support::input::{MAX_FILE_BYTES, Reloading, printable, read_file};
 use rs_registry_support::metrics::{Metrics, WarningKind};
 use rs_registry_support::runtime::blocking;
 use serde::{Deserialize, Serialize};
@@ -33,7 +34,7 @@ pub(in crate::auth) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub(in crate::auth) const MAX_RESPONSE_BYTES: usize = 512 * 1024;
 
 /// The fields of a discovery document that are used here.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::auth) struct Discovery {
     issuer: String,
     jwks_uri: String,
@@ -58,8 +59,16 @@ struct ProviderState {
     is_failing: bool,
 }
 
-#[derive(Debug)]
+/// How the keys are fetched. Deliberately not `Debug`.
+pub(in crate::auth) struct KeyAccess {
+    /// Takes precedence over the discovery document.
+    pub keys_url: Option<String>,
+    pub needs_discovery: bool,
+    pub token: Option<Reloading<String>>,
+}
+
 pub(in crate::auth) struct Provider {
+    access: KeyAccess,
     pub url: String,
     pub client: HttpClient,
     state: watch::Sender<ProviderState>,
@@ -85,8 +94,9 @@ pub(in crate::auth) fn is_loopback(host: &str) -> bool {
 }
 
 impl Provider {
-    pub(in crate::auth) fn new(url: String, client: HttpClient) -> Self {
+    pub(in crate::auth) fn new(url: String, client: HttpClient, access: KeyAccess) -> Self {
         Self {
+            access,
             url,
             client,
             state: watch::Sender::default(),
@@ -182,14 +192,26 @@ impl Provider {
     }
 
     async fn fetch(&self) -> anyhow::Result<Documents> {
+        let discovery = if self.access.needs_discovery {
+            self.discover().await?
+        } else {
+            Discovery { issuer: self.url.clone(), ..Discovery::default() }
+        };
+        let jwks = match &self.access.keys_url {
+            Some(url) => self.get(url).await.context("keys_url")?,
+            None => self.get(&discovery.jwks_uri).await.context("jwks_uri")?,
+        };
+        Ok(Documents { discovery, jwks })
+    }
+
+    async fn discover(&self) -> anyhow::Result<Discovery> {
         let url = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
         let discovery = self.get(&url).await.context("discovery document")?;
         let discovery: Discovery = serde_json::from_str(&discovery).context("invalid discovery document")?;
         self.check_issuer(&discovery)?;
         let is_downgrade = self.url.starts_with("https:") && !discovery.jwks_uri.starts_with("https:");
         ensure!(!is_downgrade, "jwks_uri must use https://");
-        let jwks = self.get(&discovery.jwks_uri).await.context("jwks_uri")?;
-        Ok(Documents { discovery, jwks })
+        Ok(discovery)
     }
 
     fn check_issuer(&self, discovery: &Discovery) -> anyhow::Result<()> {
@@ -203,11 +225,20 @@ impl Provider {
 
     /// Follows no redirects.
     async fn get(&self, url: &str) -> anyhow::Result<String> {
-        let (server, path) = endpoint(url)?;
+        let (mut server, path) = endpoint(url)?;
+        if let Some(token) = &self.access.token {
+            server = server.with_token(&token.current()).context("token_file")?;
+        }
         let request =
             ClientRequest::new(Method::GET, &server, path).header(header::ACCEPT, "application/json, */*");
         let response = self.client.send(request, REQUEST_TIMEOUT, MAX_RESPONSE_BYTES).await?;
-        ensure!(response.status.is_success(), "{} responded with {}", server.authority(), response.status);
+        let hint = if matches!(response.status.as_u16(), 401 | 403) { "; check token_file" } else { "" };
+        ensure!(
+            response.status.is_success(),
+            "{} responded with {}{hint}",
+            server.authority(),
+            response.status
+        );
         Ok(String::from_utf8_lossy(&response.body).into_owned())
     }
 
@@ -240,10 +271,11 @@ impl Provider {
     }
 }
 
-fn store(file: &Path, documents: &Documents) -> std::io::Result<()> {
+/// Atomically writes a JSON file that only its owner can read.
+pub(in crate::auth) fn store(file: &Path, documents: &impl Serialize) -> std::io::Result<()> {
     let staged = file.with_extension("tmp");
     file.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let mut output = File::create(&staged)?;
+    let mut output = File::options().write(true).create(true).truncate(true).mode(0o600).open(&staged)?;
     output.write_all(&serde_json::to_vec(documents)?)?;
     output.sync_data()?;
     fs::rename(staged, file)

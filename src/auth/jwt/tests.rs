@@ -74,7 +74,7 @@ async fn invalid_tokens_are_rejected_with_a_reason() {
         (issuer.token(json!({"exp": "never"})), "no valid exp"),
         (issuer.token(json!({"nbf": now + 300})), "not valid yet"),
         (issuer.token(json!({"nbf": "later"})), "no valid nbf"),
-        (issuer.token(json!({"pad": "x".repeat(MAX_TOKEN_BYTES)})), "exceeds 12288 bytes"),
+        (issuer.token(json!({"pad": "x".repeat(MAX_TOKEN_BYTES)})), "exceeds 15360 bytes"),
         (issuer.token(json!({"iss": format!("{URL}/")})), "not the url of an [[issuer]]"),
         (issuer.token(json!({"aud": ["billing"]})), "for the audience [\"billing\"]"),
         (issuer.token(json!({"aud": null})), "no valid aud"),

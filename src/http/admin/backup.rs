@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::auth::audit::Requester;
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
-use crate::http::response::{HttpResponse, json_error, with_header};
+use crate::http::response::{HttpResponse, json_error, streaming, with_header};
 use crate::http::state::AppState;
 use crate::raft::CapturedState;
 use crate::storage::low_priority;
@@ -100,9 +100,7 @@ fn stream_backup(captured: CapturedState, permit: OwnedSemaphorePermit) -> HttpR
         }
     });
     let chunks = stream::unfold(receiver, async |mut receiver| Some((receiver.recv().await?, receiver)));
-    let mut response = HttpResponse::new(Body::from_stream(chunks));
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    with_header(response, header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
+    streaming("application/octet-stream", Body::from_stream(chunks))
 }
 
 /// A blocking writer that sends chunks to the response body, with backpressure.

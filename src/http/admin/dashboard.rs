@@ -33,8 +33,10 @@ use crate::http::admin::{cluster, probes, sign_in};
 use crate::http::rejection::with_reason;
 use crate::http::request::{QueryParameters, joined_header};
 use crate::http::response::{
-    HttpResponse, empty, matches_if_none_match, not_modified, redirect, text, unauthorized, with_header,
+    HttpResponse, empty, matches_if_none_match, not_modified, redirect, streaming, text, unauthorized,
+    with_header,
 };
+use crate::http::session::has_only_session;
 use crate::http::state::AppState;
 
 /// Also enforces Trusted Types, so that scripts cannot inject strings as HTML.
@@ -87,19 +89,22 @@ const SIGNED_OUT_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-regist
 pub(crate) fn sign_out(state: &AppState, head: &Parts) -> HttpResponse {
     let from = QueryParameters::new(head.uri.query()).first("from");
     let principal = Requester::from_extensions(&head.extensions).principal;
-    match (principal.filter(|principal| from.as_deref() == Some(&*principal.name)), sign_in::accounts(head)) {
-        (Some(principal), Some(accounts)) if principal.source == IdentitySource::Session => {
-            sign_in::sign_out(state, accounts)
-        }
-        (Some(_), _) => unauthorized(&head.headers, SIGNED_OUT_PAGE),
-        (None, _) => redirect("../../"),
+    let source = principal.as_ref().map(|principal| principal.source);
+    let is_named = principal.is_some_and(|principal| from.as_deref() == Some(&*principal.name));
+    let ends_session = match source {
+        Some(IdentitySource::Session) => is_named,
+        // The cookie of an expired session would renew it.
+        _ => has_only_session(&head.headers),
+    };
+    match sign_in::accounts(head) {
+        Some(accounts) if ends_session => sign_in::sign_out(state, accounts),
+        _ if is_named => unauthorized(&head.headers, SIGNED_OUT_PAGE),
+        _ => redirect("../../"),
     }
 }
 
 /// Short enough that proxies do not treat the connection as idle.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
-/// Keeps nginx from buffering the events.
-const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 /// Maximum stream lifetime. Forces viewers to reconnect and reauthenticate.
 const MAX_STREAM_DURATION: Duration = Duration::from_secs(300);
 
@@ -138,14 +143,10 @@ pub(crate) async fn stream_events(state: &Arc<AppState>, head: &Parts) -> HttpRe
     let limited = requester.principal.filter(|principal| principal.is_scoped());
     let permissions =
         limited.map(|principal| PermissionWatch { state: state.clone(), principal, last_sent: None });
-    let mut response = text(StatusCode::OK, "text/event-stream", Bytes::new());
     let version = head.extensions.get::<AuthVersion>().cloned();
     let is_allowed = move |_: &_| ready(version.as_ref().is_none_or(AuthVersion::is_current));
-    *response.body_mut() =
-        Body::from_stream(events(Some(hello), latest, permissions, permit).take_while(is_allowed));
-    let response =
-        with_header(with_nosniff(response), header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    with_header(response, X_ACCEL_BUFFERING, HeaderValue::from_static("no"))
+    let body = Body::from_stream(events(Some(hello), latest, permissions, permit).take_while(is_allowed));
+    with_nosniff(streaming("text/event-stream", body))
 }
 
 fn events(

@@ -8,7 +8,7 @@ use prometheus_client::metrics::info::Info;
 use rs_registry_api::instances::HoldCause;
 use rs_registry_core::registry::Status;
 use rs_registry_support::logging;
-use rs_registry_support::metrics::{ExpositionFormat, LabeledFamily, ProcessStats, Scrape};
+use rs_registry_support::metrics::{ExpositionFormat, LabeledFamily, ProcessStats, Scrape, WarningKind};
 use rs_registry_support::runtime::blocking;
 use tokio::time::Instant;
 
@@ -46,6 +46,7 @@ pub(crate) async fn handle(state: &AppState, headers: &HeaderMap) -> HttpRespons
     alerts(&mut to, firing);
     self_preservation(&mut to, &active_scopes(state));
     held_leases(&mut to, state);
+    config_drift(&mut to, state);
     eureka_peers(&mut to, &state.cluster.eureka_peers.statuses());
     if let Some(process) = process {
         process.register(&mut to);
@@ -119,6 +120,14 @@ fn active_scopes(state: &AppState) -> Vec<ActiveScope> {
         });
         scopes.collect()
     })
+}
+
+fn config_drift(to: &mut Scrape, state: &AppState) {
+    let differs =
+        |setting: &str| WarningKind::DRIFT.iter().any(|kind| state.metrics.warnings.contains(*kind, setting));
+    let settings = state.cluster.peers.local_settings().digests;
+    let series = settings.keys().map(|setting| (setting.as_str(), u64::from(differs(setting))));
+    to.gauges("config_drift", "1 if this node's setting differs from that of other nodes", "setting", series);
 }
 
 fn held_leases(to: &mut Scrape, state: &AppState) {

@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use super::dashboard::with_nosniff;
 use super::listings::as_json;
 use crate::auth::audit::Requester;
-use crate::auth::{ANONYMOUS, Accounts, PendingSignIn, Role, SignInOption};
+use crate::auth::{ANONYMOUS, Accounts, PendingSignIn, Role, SignInOption, describe_provider_error};
 use crate::http::request::QueryParameters;
 use crate::http::response::{HttpResponse, json_error, redirect, text, with_header};
 use crate::http::session::{PASSWORD_QUERY, SIGN_IN_PATH, cookie, session, set_cookie, set_session};
@@ -116,7 +116,8 @@ async fn finish(state: &AppState, accounts: &Accounts, head: &Parts) -> anyhow::
     // RFC 9207: another configured provider must not answer for this one.
     ensure!(parameters.first("iss").is_none_or(|it| it == option.url()), "another provider responded");
     let Some(code) = parameters.first("code") else {
-        let error: String = parameters.first("error").unwrap_or_default().chars().take(100).collect();
+        let code = parameters.first("error").unwrap_or_default();
+        let error = describe_provider_error(&code, parameters.first("error_description").as_deref());
         bail!("the provider responded with \"{error}\"");
     };
     let _permit = REDEMPTIONS.try_acquire().context("too many concurrent sign-ins; try again")?;

@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::auth::audit::Requester;
 use crate::auth::{
     AuthError, AuthVersion, Authenticator, IdentitySource, PresentedCredentials, Principal, RateLimiter,
-    Role, WriteAuthorizer,
+    Role, WriteAuthorizer, bearer_token,
 };
 use crate::config::{BasePath, Config};
 use crate::http::overload::InFlightLimitReached;
@@ -22,7 +22,7 @@ use crate::http::request::ConnectedClient;
 use crate::http::response::{HttpResponse, empty, redirect, text, unauthorized, with_header};
 use crate::http::route_table::{EurekaAction, NodeAction};
 use crate::http::routing::{Destination, RouteMatch};
-use crate::http::session::{PASSWORD_QUERY, SIGN_IN_PATH, session};
+use crate::http::session::{PASSWORD_QUERY, SIGN_IN_PATH, has_only_session, session};
 
 /// Shown when the user cancels the browser's login prompt.
 const UNAUTHORIZED_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title>\
@@ -99,6 +99,10 @@ impl AccessControl {
                 }
                 _ => unauthorized(request.headers(), UNAUTHORIZED_PAGE),
             });
+        }
+        let is_sign_out = target.destination == Destination::Node(NodeAction::SignOut);
+        if is_sign_out && principal.is_err() && has_only_session(request.headers()) {
+            return Ok((None, Requester::default()));
         }
         let principal = principal.map_err(|rejection| self.reject(&rejection, request))?;
         if let Some((version, principal)) = version.zip(principal.as_ref()) {
@@ -212,7 +216,15 @@ fn is_cross_site(headers: &HeaderMap) -> bool {
 }
 
 fn rejection_response(rejection: &AuthError, headers: &HeaderMap) -> HttpResponse {
-    let challenge = || unauthorized(headers, UNAUTHORIZED_PAGE);
+    let challenge = || {
+        let mut response = unauthorized(headers, UNAUTHORIZED_PAGE);
+        if headers.get(header::AUTHORIZATION).is_some_and(|value| bearer_token(value.as_bytes()).is_some()) {
+            // RFC 6750. OAuth clients then discard their cached token.
+            let challenge = HeaderValue::from_static("Bearer realm=\"rs-registry\", error=\"invalid_token\"");
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+        }
+        response
+    };
     let (mut response, code) = match rejection {
         AuthError::MissingCredentials => (challenge(), "missing"),
         AuthError::MalformedCredentials => (challenge(), "malformed"),

@@ -76,9 +76,12 @@ impl Pipeline {
             if let Some(summary) = summary {
                 summary.log_if_rejected(&response);
             }
+            let is_denied = matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+            let needs_handshake =
+                client.certificate.as_ref().is_some_and(|certificate| certificate.retire_if_stale(is_denied));
             // A shutdown releases long polls and drains before it closes connections. Without this header, the
             // client or its proxy would send the next request on a connection that is about to close.
-            if service.is_stopping() {
+            if service.is_stopping() || needs_handshake {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             pending_delivery.track(response, reading, target.reads_all(), service.cluster_mark())

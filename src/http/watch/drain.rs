@@ -27,7 +27,7 @@ use crate::http::rejection::with_reason;
 use crate::http::request::{QueryParameters, key, reason};
 use crate::http::request_body;
 use crate::http::response::{
-    HttpResponse, LongPollDuration, empty, json as json_response, text, with_header,
+    HttpResponse, LongPollDuration, empty, json as json_response, streaming, with_header,
 };
 use crate::http::state::AppState;
 
@@ -172,9 +172,7 @@ fn stream_progress(drain: Drain) -> HttpResponse {
             }
         }
     };
-    let mut response = text(StatusCode::OK, "application/x-ndjson", Bytes::new());
-    *response.body_mut() = Body::from_stream(stream::unfold((drain, None), next));
-    with_header(response, header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
+    streaming("application/x-ndjson", Body::from_stream(stream::unfold((drain, None), next)))
 }
 
 fn drain_state(progress: &DrainProgress) -> DrainState {
@@ -236,8 +234,10 @@ pub(crate) async fn with_keep_alive(
     if let Ok(response) = timeout(FIRST_BYTE_DEADLINE, &mut pending).await {
         return response;
     }
-    let mut response = text(StatusCode::OK, "application/json", Bytes::new());
-    *response.body_mut() = Body::from_stream(stream::unfold(PaddingState::Waiting(pending), next));
+    let mut response = streaming(
+        "application/json",
+        Body::from_stream(stream::unfold(PaddingState::Waiting(pending), next)),
+    );
     response.extensions_mut().insert(LongPollDuration(FIRST_BYTE_DEADLINE));
     response
 }

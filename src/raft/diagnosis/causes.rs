@@ -37,22 +37,11 @@ enum ConfigMismatch {
 }
 
 impl ConfigMismatch {
-    /// Parts of the errors of rustls and of the peer connectors. A poll result retains only their text.
-    const TLS_ERRORS: [&str; 3] = ["uses TLS but", "invalid peer certificate", "received fatal alert"];
-
-    fn of(id: NodeId, result: &PeerPollResult) -> Option<Self> {
+    fn of(result: &PeerPollResult) -> Option<Self> {
         match result {
+            PeerPollResult::OtherCluster(_) => Some(Self::Cluster),
+            PeerPollResult::HandshakeFailed(_) => Some(Self::PeerTls),
             // With another node ID, the address is wrong instead, and the expected node may be lost.
-            PeerPollResult::Rejected(reason)
-                if reason.starts_with(&format!("this is node {id} of cluster ")) =>
-            {
-                Some(Self::Cluster)
-            }
-            PeerPollResult::Unreachable(reason)
-                if Self::TLS_ERRORS.iter().any(|part| reason.contains(part)) =>
-            {
-                Some(Self::PeerTls)
-            }
             _ => None,
         }
     }
@@ -60,7 +49,7 @@ impl ConfigMismatch {
     fn cause(self) -> &'static str {
         match self {
             Self::Cluster => "the cluster name or ID differs",
-            Self::PeerTls => "the peer TLS handshake fails",
+            Self::PeerTls => "the peer TLS handshake fails, or the peer closes the connection",
         }
     }
 
@@ -250,7 +239,7 @@ impl DiagnosisInput {
         );
         let mismatches: BTreeMap<NodeId, ConfigMismatch> = missing
             .iter()
-            .filter_map(|id| Some((*id, ConfigMismatch::of(*id, &self.peers.get(id)?.1)?)))
+            .filter_map(|id| Some((*id, ConfigMismatch::of(&self.peers.get(id)?.1)?)))
             .collect();
         // Recovery discards the other voters, so advise it only if they may really be lost.
         let text = if reachable.len() + mismatches.len() > voters.len() / 2 {
@@ -328,8 +317,8 @@ impl DiagnosisInput {
         let peers = self.peers.iter().filter(|(id, _)| voters.contains(id));
         let unreachable_voters = peers.filter_map(|(id, (addr, result))| {
             let (local_id, reason) = (self.node_id, result.failure()?);
-            let remedy = ConfigMismatch::of(*id, result).map(|mismatch| mismatch.remedy(local_id));
-            Some(if matches!(result, PeerPollResult::Rejected(_)) {
+            let remedy = ConfigMismatch::of(result).map(|mismatch| mismatch.remedy(local_id));
+            Some(if matches!(result, PeerPollResult::Rejected(_) | PeerPollResult::OtherCluster(_)) {
                 let remedy = remedy.unwrap_or_else(|| "Check what that address resolves to".to_owned());
                 ReadinessBlocker {
                     kind: BlockerKind::WrongNode,
@@ -353,10 +342,12 @@ impl DiagnosisInput {
     fn unreachable_leader(&self, leader: NodeId) -> Option<ReadinessBlocker> {
         let (addr, result) = self.peers.get(&leader)?;
         let reason = result.failure()?;
+        let id = self.node_id;
+        let remedy = ConfigMismatch::of(result).map(|mismatch| mismatch.remedy(id));
+        let remedy = remedy.unwrap_or_else(|| format!("Check connectivity from node {id}"));
         let text = format!(
             "node {id} cannot reach the leader, node {leader}, at {addr} ({reason}), so it cannot accept \
-             writes. Check connectivity from node {id}",
-            id = self.node_id
+             writes. {remedy}"
         );
         Some(ReadinessBlocker { kind: BlockerKind::Partitioned, text })
     }

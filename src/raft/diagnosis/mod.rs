@@ -3,8 +3,10 @@
 //! `causes` derives readiness blockers from local state and the peers' latest reports.
 
 mod causes;
+mod forwarding;
 
 pub use causes::{log_readiness_blockers, readiness_blockers};
+pub use forwarding::check_forwarding;
 use openraft::async_runtime::watch::WatchReceiver;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
@@ -68,6 +70,7 @@ impl Consensus {
             .or_else(|| self.missing_leader())
             .or_else(|| self.catch_up_pending())
             .or_else(|| self.import_pending())
+            .or_else(|| self.forwarding_failure())
     }
 
     /// Like [`Self::not_ready_reason`], except that a node without a leader counts as ready.
@@ -75,6 +78,12 @@ impl Consensus {
         self.local_fault()
             .or_else(|| self.catch_up_pending().filter(|_| self.knows_leader()))
             .or_else(|| self.import_pending())
+            .or_else(|| self.forwarding_failure())
+    }
+
+    fn forwarding_failure(&self) -> Option<String> {
+        let failure = self.blockers().forwarding_failure()?;
+        (self.knows_leader() && self.status().leader_id != Some(self.node_id())).then_some(failure)
     }
 
     fn import_pending(&self) -> Option<String> {

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use callers::DescribeCallers;
-pub use polling::{PeerDescription, PeerPollResult};
+pub use polling::{PeerDescription, PeerPollResult, SharedSettings};
 use readers::MaxPollInterval;
 pub use readers::{ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, handle_readers_request};
 pub(crate) use rs_registry_api::cluster::NodeReport;
@@ -36,6 +36,7 @@ pub struct Peers {
     /// Identifies this node in `Describe` requests.
     describe_request: Mutex<DescribeRequest>,
     poll_results: Mutex<BTreeMap<NodeId, PeerPollResult>>,
+    local_settings: Mutex<SharedSettings>,
     callers: DescribeCallers,
 }
 
@@ -56,6 +57,7 @@ impl Peers {
             max_poll_intervals: Mutex::default(),
             describe_request: Mutex::default(),
             poll_results: Mutex::default(),
+            local_settings: Mutex::default(),
             callers: DescribeCallers::default(),
         };
         peers.set(addresses);

@@ -13,9 +13,10 @@ use tonic::{Code, Request, Status};
 
 use super::readers::MaxPollInterval;
 use super::{Peers, lock};
+use crate::raft::identity::RECIPIENT_HEADER;
 use crate::raft::rpc::peer;
 use crate::raft::rpc::peer::DescribeRequest;
-use crate::raft::transport::{CONNECT_TIMEOUT, PeerConnection, root_cause};
+use crate::raft::transport::{CONNECT_TIMEOUT, PeerConnection, root_cause, was_accepted};
 use crate::raft::types::NodeId;
 use crate::state_machine::{Checkpoint, STATE_HASH_VERSION, StateHashes};
 
@@ -29,8 +30,12 @@ pub enum PeerPollResult {
     Reported(Box<NodeReport>),
     /// The peer responded, but runs an older version that sends no report.
     OlderVersion,
-    /// A different node, or one from another cluster, responded at the peer's address.
+    /// A node with a different ID responded at the peer's address.
     Rejected(String),
+    /// A node with the peer's ID, or one that is too old to state its ID, rejected the request.
+    OtherCluster(String),
+    /// A process accepted the connection, but no request got through.
+    HandshakeFailed(String),
     Unreachable(String),
 }
 
@@ -43,7 +48,10 @@ impl PeerPollResult {
     pub fn failure(&self) -> Option<&str> {
         match self {
             PeerPollResult::Reported(_) | PeerPollResult::OlderVersion => None,
-            PeerPollResult::Rejected(reason) | PeerPollResult::Unreachable(reason) => Some(reason),
+            PeerPollResult::Rejected(reason)
+            | PeerPollResult::OtherCluster(reason)
+            | PeerPollResult::HandshakeFailed(reason)
+            | PeerPollResult::Unreachable(reason) => Some(reason),
         }
     }
 
@@ -60,23 +68,32 @@ impl PeerPollResult {
         if is_ready { POLL_INTERVAL } else { FAST_POLL_INTERVAL }
     }
 
-    fn new(response: &Result<PeerDescription, Status>, addr: &str) -> Self {
+    fn new(response: &Result<PeerDescription, Status>, id: NodeId, addr: &str) -> Self {
         match response {
             Ok(PeerDescription { report: Some(report), .. }) => {
                 PeerPollResult::Reported(report.clone().into())
             }
             Ok(_) => PeerPollResult::OlderVersion,
             Err(status) if status.code() == Code::FailedPrecondition => {
-                PeerPollResult::Rejected(status.message().to_owned())
-            }
-            Err(status) => PeerPollResult::Unreachable(match status.source() {
-                Some(source) => root_cause(source),
-                None => {
-                    // Strip the address: callers already display it next to the reason.
-                    let message = status.message();
-                    message.strip_prefix(&format!("cannot connect to {addr}: ")).unwrap_or(message).to_owned()
+                let reason = status.message().to_owned();
+                let is_other_node =
+                    status.metadata().get(RECIPIENT_HEADER).is_some_and(|own| *own != id.to_string());
+                if is_other_node {
+                    PeerPollResult::Rejected(reason)
+                } else {
+                    PeerPollResult::OtherCluster(reason)
                 }
-            }),
+            }
+            Err(status) => {
+                // Strip the address: callers already display it next to the reason.
+                let message = status.message().trim_start_matches(&format!("cannot connect to {addr}: "));
+                let reason = status.source().map_or_else(|| message.to_owned(), root_cause);
+                if status.code() == Code::Unauthenticated || was_accepted(status) {
+                    PeerPollResult::HandshakeFailed(reason)
+                } else {
+                    PeerPollResult::Unreachable(reason)
+                }
+            }
         }
     }
 }
@@ -125,7 +142,7 @@ impl Peers {
         connection: &PeerConnection,
         response: Result<PeerDescription, Status>,
     ) {
-        lock(&self.poll_results).insert(id, PeerPollResult::new(&response, connection.addr()));
+        lock(&self.poll_results).insert(id, PeerPollResult::new(&response, id, connection.addr()));
         match response {
             Ok(description) => {
                 if let Some(interval) = description.max_poll_interval {
@@ -197,9 +214,33 @@ pub struct PeerDescription {
     pub max_poll_interval: Option<Duration>,
     /// The term in which the peer's process first caught up; `None` before that, and for older versions.
     pub first_term: Option<u64>,
+    /// The newest format that the peer's binary and its `max_format` allow.
+    pub max_format: StorageFormat,
+    pub settings: SharedSettings,
+}
+
+/// Empty for older versions.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SharedSettings {
+    /// By the name of each setting that must agree on all nodes.
+    pub digests: BTreeMap<String, Vec<u8>>,
+    /// The public key for the dashboard sessions that the node signs.
+    pub session_key: Vec<u8>,
 }
 
 impl Peers {
+    pub fn ids(&self) -> Vec<NodeId> {
+        self.connections().into_keys().collect()
+    }
+
+    pub fn set_local_settings(&self, settings: SharedSettings) {
+        *lock(&self.local_settings) = settings;
+    }
+
+    pub fn local_settings(&self) -> SharedSettings {
+        lock(&self.local_settings).clone()
+    }
+
     /// The latest description of each peer.
     pub fn descriptions(&self) -> BTreeMap<NodeId, PeerDescription> {
         lock(&self.descriptions).clone()
@@ -221,14 +262,14 @@ impl Peers {
         join_all(queries).await.into_iter().flatten().collect()
     }
 
-    /// Queries the newest storage format that each node can read; `None` for an unreachable node.
+    /// Queries the newest storage format that each node allows; `None` for an unreachable node.
     pub async fn newest_formats_of(
         &self,
         ids: impl IntoIterator<Item = NodeId>,
     ) -> BTreeMap<NodeId, Option<StorageFormat>> {
         let query = async |id| {
             let description = describe(id, &self.connection(id)?, self.describe_request()).await.ok()?;
-            Some(description.formats.newest())
+            Some(description.max_format)
         };
         let queries = ids.into_iter().map(|id| async move { (id, query(id).await) });
         join_all(queries).await.into_iter().collect()
@@ -240,13 +281,18 @@ pub(crate) async fn describe(
     connection: &PeerConnection,
     describe_request: peer::DescribeRequest,
 ) -> Result<PeerDescription, Status> {
-    let mut client = connection.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    let mut client = connection.client().await.map_err(|error| {
+        let code = if error.was_accepted { Code::Unauthenticated } else { Code::Unavailable };
+        Status::new(code, error.to_string())
+    })?;
     let mut request = Request::new(describe_request);
     request.set_timeout(DESCRIBE_TIMEOUT);
     // The node may have moved and another may hold its old address, so reset to resolve the name again.
     let response = client.describe(request).await.inspect_err(|_| connection.reset())?.into_inner();
     if response.node_id != id {
-        return Err(Status::failed_precondition(format!("response came from node {}", response.node_id)));
+        let mut status = Status::failed_precondition(format!("response came from node {}", response.node_id));
+        status.metadata_mut().insert(RECIPIENT_HEADER, response.node_id.into());
+        return Err(status);
     }
     let state_hashes = state_hashes(&response);
     Ok(PeerDescription {
@@ -257,6 +303,15 @@ pub(crate) async fn describe(
         report: response.report.map(NodeReport::from),
         max_poll_interval: response.longest_interval_ms.map(Duration::from_millis),
         first_term: response.first_term,
+        max_format: StorageFormat::from_stored(response.max_format.unwrap_or(response.newest_format)),
+        settings: SharedSettings {
+            digests: response
+                .setting_digests
+                .into_iter()
+                .map(|(name, digest)| (name, digest.to_vec()))
+                .collect(),
+            session_key: response.session_key.to_vec(),
+        },
     })
 }
 

@@ -55,6 +55,22 @@ impl Interceptor for IdentityHeaders {
 pub(crate) struct ConnectError {
     addr: String,
     reason: String,
+    pub was_accepted: bool,
+}
+
+/// A TLS handshake failed on an established TCP connection.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct HandshakeError(pub String);
+
+/// Whether a process accepted the TCP connection, and then failed or closed it. With TLS 1.3, a server rejects a client
+/// certificate only after the client has completed its handshake, so that surfaces as an HTTP/2 error.
+pub(crate) fn was_accepted(error: &(dyn Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |cause| (*cause).source()).any(|cause| {
+        let wrapped = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+        wrapped.is_some_and(|wrapped| wrapped.is::<HandshakeError>())
+            || cause.downcast_ref::<hyper::Error>().is_some_and(|http| !http.is_timeout())
+    })
 }
 
 /// A lazily established connection to one node. Clones share it.
@@ -75,8 +91,11 @@ impl PeerConnection {
         addr: &str,
         connector: Arc<dyn PeerConnector>,
     ) -> Result<Self, ConnectError> {
-        let name = MetadataValue::try_from(identity.name())
-            .map_err(|error| ConnectError { addr: addr.to_owned(), reason: error.to_string() })?;
+        let name = MetadataValue::try_from(identity.name()).map_err(|error| ConnectError {
+            addr: addr.to_owned(),
+            reason: error.to_string(),
+            was_accepted: false,
+        })?;
         let headers = IdentityHeaders { name, identity: identity.clone(), to: MetadataValue::from(to) };
         let stream_window_bytes = STREAM_WINDOW_BYTES;
         Ok(Self { addr: addr.into(), headers, connector, stream_window_bytes, channel: Arc::default() })
@@ -129,8 +148,11 @@ impl PeerConnection {
     }
 
     async fn connect(&self) -> Result<Channel, ConnectError> {
-        let connect_error =
-            |error: &dyn Error| ConnectError { addr: self.addr.to_string(), reason: root_cause(error) };
+        let connect_error = |error: &(dyn Error + 'static)| ConnectError {
+            addr: self.addr.to_string(),
+            reason: root_cause(error),
+            was_accepted: was_accepted(error),
+        };
         let endpoint = self.endpoint().map_err(|error| connect_error(&error))?;
         self.connector.connect(endpoint).await.map_err(|error| connect_error(&error))
     }

@@ -20,8 +20,8 @@ mod superseded;
 
 #[cfg(test)]
 pub(super) use connection::TcpConnector;
-pub use connection::{AddressBook, AddressChange, PeerConnector};
-pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, root_cause};
+pub use connection::{AddressBook, AddressChange, HandshakeError, PeerConnector};
+pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, root_cause, was_accepted};
 pub(super) use forward_stream::{ForwardStream, NotSent};
 pub use forward_stream::{ForwardedBatch, LateBatchDetector, StreamClock};
 pub(super) use log_loss::LogLosses;

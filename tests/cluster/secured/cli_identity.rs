@@ -191,7 +191,7 @@ fn each_problem_with_a_token_has_its_own_advice() {
         ("opaque-hunter2".to_owned(), &["the token is malformed"]),
         (format!("Bearer {valid}"), &["the token is malformed"]),
         (format!("{valid}\n{valid}"), &["the token is malformed", "line breaks"]),
-        (fixture.issuer.token(json!({"padding": "x".repeat(10_000)})), &["limit of 12 KiB"]),
+        (fixture.issuer.token(json!({"padding": "x".repeat(13_000)})), &["limit of 15 KiB"]),
         ("ci.hunter2".to_owned(), &["the token was rejected"]),
         (fixture.issuer.token(json!({"exp": 1_000_000_000})), &["the JWT was rejected (", "expired"]),
         (fixture.issuer.token(json!({"aud": "other"})), &["the JWT was rejected (", "audience"]),

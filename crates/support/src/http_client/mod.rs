@@ -37,6 +37,8 @@ use crate::tls::{self, CertKeyFiles};
 const BODY_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How much of the body [`HttpClient::status`] retains.
 const BODY_PREFIX_BYTES: usize = 1024;
+/// Some firewalls and identity providers reject requests without one.
+const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("rs-registry/", env!("CARGO_PKG_VERSION")));
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 
 /// An HTTP client. Clones share the connection pool.
@@ -82,7 +84,7 @@ impl<'u> ClientRequest<'u> {
     /// Creates a request for `path`, relative to `url`. The path must start with a slash and may have a
     /// query.
     pub fn new(method: Method, url: &'u ServerUrl, path: impl Into<String>) -> Self {
-        let mut headers = HeaderMap::new();
+        let mut headers = HeaderMap::from_iter([(header::USER_AGENT, USER_AGENT)]);
         if let Some(authorization) = url.authorization() {
             headers.insert(header::AUTHORIZATION, authorization.clone());
         }
@@ -354,9 +356,7 @@ fn from_files(
     let files = pair.chain(trusted.clone()).collect();
     let client = Reloading::new(name, files, MAX_FILE_BYTES, move |contents| {
         let builder = match trusted.as_ref().zip(contents.last()) {
-            Some((file, roots)) => builder()?.with_root_certificates(
-                tls::parse_roots(file, roots).map_err(HttpClientError::InvalidCaFile)?,
-            ),
+            Some((file, roots)) => trusting(file, roots)?,
             None => builder()?.with_native_roots().map_err(HttpClientError::NoRoots)?,
         };
         let config = match (&certificate, contents) {
@@ -382,8 +382,15 @@ fn from_files(
 pub fn tls_config(ca_file: Option<&Path>) -> Result<ClientConfig, HttpClientError> {
     let Some(file) = ca_file else { return from_system_roots() };
     let unreadable = |source| HttpClientError::CaFile { file: file.to_owned(), source };
-    let roots = tls::parse_roots(file, &read_file(file, MAX_FILE_BYTES).map_err(unreadable)?);
-    Ok(without_client_cert(builder()?.with_root_certificates(roots.map_err(HttpClientError::InvalidCaFile)?)))
+    Ok(without_client_cert(trusting(file, &read_file(file, MAX_FILE_BYTES).map_err(unreadable)?)?))
+}
+
+fn trusting(
+    ca_file: &Path,
+    contents: &[u8],
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, HttpClientError> {
+    let verifier = tls::CaVerifier::parse(ca_file, contents).map_err(HttpClientError::InvalidCaFile)?;
+    Ok(builder()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
 }
 
 /// Trusts the system's root certificates.

@@ -6,7 +6,7 @@
 
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -28,6 +28,20 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_STALL_BACKOFF: Duration = Duration::from_secs(3600);
 /// Limits the threads that one watcher can lose to reads that never return.
 const MAX_READER_THREADS: usize = 16;
+
+/// Process-wide, because watchers are also created deep inside HTTP clients and the auth file.
+static FAILURES: Mutex<Vec<Weak<ReloadFailure>>> = Mutex::new(Vec::new());
+
+#[derive(Debug)]
+pub struct ReloadFailure {
+    pub files: String,
+    pub message: String,
+}
+
+/// The watchers of this process whose files cannot be loaded at present.
+pub fn reload_failures() -> Vec<Arc<ReloadFailure>> {
+    lock(&FAILURES).iter().filter_map(Weak::upgrade).collect()
+}
 
 /// A shared handle to the most recently loaded value.
 #[derive(Debug)]
@@ -78,6 +92,7 @@ pub struct FileWatcher<T> {
     last_read: FileContents,
     /// Whether the last read failed or stalled. Only the first failure in a row is reported.
     is_unreadable: bool,
+    failure: Option<Arc<ReloadFailure>>,
     reader_threads: Arc<Semaphore>,
     current: Watched<T>,
 }
@@ -113,6 +128,7 @@ impl<T: Send + Sync + 'static> FileWatcher<T> {
             load: Arc::new(load),
             last_read,
             is_unreadable: false,
+            failure: None,
             reader_threads: Arc::new(Semaphore::new(MAX_READER_THREADS)),
             current: current.clone(),
         };
@@ -129,8 +145,10 @@ impl<T: Send + Sync + 'static> FileWatcher<T> {
 
     async fn poll(&mut self) {
         match self.read().await {
-            // Also load unchanged files after a failure, to report the recovery.
-            Ok(contents) if self.is_unreadable || contents != self.last_read => self.reload(contents).await,
+            // Also load unchanged files after a failure, which may have depended on the time or on another file.
+            Ok(contents) if self.failure.is_some() || contents != self.last_read => {
+                self.reload(contents).await
+            }
             Ok(_) => {}
             Err(error) => self.report_unreadable(&error),
         }
@@ -159,16 +177,19 @@ impl<T: Send + Sync + 'static> FileWatcher<T> {
     }
 
     async fn reload(&mut self, contents: FileContents) {
+        let is_retry = !self.is_unreadable && contents == self.last_read;
         self.is_unreadable = false;
         self.last_read = contents.clone();
         let load = self.load.clone();
         match blocking(move || load(&contents)).await.map_err(anyhow::Error::from).flatten() {
             Ok(value) => {
                 self.current.0.store(Arc::new(value));
+                self.failure = None;
                 let files = self.file_names();
                 tracing::info!(target: "rs_registry::input::watched_file", %files, "reloaded {}", self.name);
                 print_if_not_logging(&format!("reloaded {} {files}", self.name));
             }
+            Err(_) if is_retry => {}
             Err(error) => self.report(&error),
         }
     }
@@ -179,7 +200,7 @@ impl<T: Send + Sync + 'static> FileWatcher<T> {
         }
     }
 
-    fn report(&self, error: &anyhow::Error) {
+    fn report(&mut self, error: &anyhow::Error) {
         let files = self.file_names();
         tracing::error!(
             target: "rs_registry::input::watched_file",
@@ -187,10 +208,13 @@ impl<T: Send + Sync + 'static> FileWatcher<T> {
             "failed to reload {}: {error:#}; keeping the previous version until the files are fixed",
             self.name
         );
-        print_if_not_logging(&format!(
-            "failed to reload {} {files}: {error:#}; keeping the previous version",
-            self.name
-        ));
+        let message =
+            format!("failed to reload {} {files}: {error:#}; keeping the previous version", self.name);
+        print_if_not_logging(&message);
+        let failure = self.failure.insert(Arc::new(ReloadFailure { files, message }));
+        let mut failures = lock(&FAILURES);
+        failures.retain(|other| other.strong_count() > 0);
+        failures.push(Arc::downgrade(failure));
     }
 
     fn file_names(&self) -> String {

@@ -20,11 +20,21 @@ pub enum WarningKind {
     History,
     IdentityProvider,
     Overload,
+    Reload,
+    UnusableCertificate,
+    /// A setting differs from that of other nodes, which may be a rolling change.
+    RecentDrift,
+    LastingDrift,
+    /// Other nodes require authentication, but this one does not.
+    Unprotected,
     /// An unrecognized kind from a node that runs a different version.
     Other,
 }
 
 impl WarningKind {
+    /// The kinds whose subject is a setting that differs between nodes.
+    pub const DRIFT: [Self; 3] = [Self::RecentDrift, Self::LastingDrift, Self::Unprotected];
+
     /// The wire name sent to peers.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -36,6 +46,11 @@ impl WarningKind {
             Self::History => "history",
             Self::IdentityProvider => "identity_provider",
             Self::Overload => "overload",
+            Self::Reload => "reload",
+            Self::UnusableCertificate => "unusable_certificate",
+            Self::RecentDrift => "recent_drift",
+            Self::LastingDrift => "lasting_drift",
+            Self::Unprotected => "unprotected",
             Self::Other => "other",
         }
     }
@@ -50,8 +65,10 @@ impl WarningKind {
             Self::History,
             Self::IdentityProvider,
             Self::Overload,
+            Self::Reload,
+            Self::UnusableCertificate,
         ];
-        known.into_iter().find(|kind| kind.as_str() == name).unwrap_or(Self::Other)
+        known.into_iter().chain(Self::DRIFT).find(|kind| kind.as_str() == name).unwrap_or(Self::Other)
     }
 }
 
@@ -74,6 +91,13 @@ impl Warnings {
             Some(text) => drop(warnings.insert(key, text)),
             None => drop(warnings.remove(&key)),
         }
+    }
+
+    /// Replaces all warnings of these kinds.
+    pub fn replace(&self, kinds: &[WarningKind], current: Vec<Warning>) {
+        let mut warnings = lock(&self.0);
+        warnings.retain(|(kind, _), _| !kinds.contains(kind));
+        warnings.extend(current.into_iter().map(|Warning { kind, subject, text }| ((kind, subject), text)));
     }
 
     pub fn contains(&self, kind: WarningKind, subject: &str) -> bool {

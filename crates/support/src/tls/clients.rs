@@ -5,29 +5,25 @@
 //! the client can be told why it was rejected.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use anyhow::bail;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use yasna::models::TaggedDerValue;
-use yasna::{ASN1Result, Tag};
 
+use super::fields::CertificateFields;
 use super::own_certificate::{chain_expiry, describe_expired};
-use super::parse_roots;
 use super::pem::certificates;
+use super::trust::{CaVerifier, parse_roots};
 
 /// The CAs of `tls_client_ca_file`.
 #[derive(Debug)]
-pub struct ClientCa(Arc<dyn ClientCertVerifier>);
+pub struct ClientCa(CaVerifier);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedCertificate {
-    /// The URI and DNS SANs, the latter in lowercase; or the CNs of a certificate without SANs.
+    /// The URI and DNS SANs, the latter in lowercase; or the CNs of a certificate without either.
     pub names: Vec<String>,
     /// Seconds since the Unix epoch.
     pub expires_at: Option<u64>,
@@ -35,8 +31,7 @@ pub struct VerifiedCertificate {
 
 impl ClientCa {
     pub(super) fn parse(file: &Path, contents: &[u8]) -> anyhow::Result<Self> {
-        let (roots, provider) = (parse_roots(file, contents)?, ring::default_provider());
-        Ok(Self(WebPkiClientVerifier::builder_with_provider(roots.into(), provider.into()).build()?))
+        CaVerifier::parse(file, contents).map(Self)
     }
 
     /// The error completes the sentence "the client certificate …".
@@ -64,7 +59,7 @@ fn describe(error: Error) -> String {
         Error::InvalidCertificate(Problem::UnknownIssuer | Problem::BadSignature) => {
             "is not from a CA in tls_client_ca_file; add its CA, or send its intermediates".to_owned()
         }
-        Error::InvalidCertificate(Problem::InvalidPurposeContext { .. }) => {
+        Error::InvalidCertificate(Problem::InvalidPurpose | Problem::InvalidPurposeContext { .. }) => {
             "does not allow client authentication; issue it with the clientAuth key usage".to_owned()
         }
         other => format!("is invalid: {other}"),
@@ -139,81 +134,6 @@ pub(super) fn check_separate_from_peers(
         );
     }
     Ok(())
-}
-
-const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
-const SUBJECT_ALT_NAME: [u64; 4] = [2, 5, 29, 17];
-const DNS_NAME_TAG: u64 = 2;
-const URI_TAG: u64 = 6;
-const EXTENSIONS_TAG: u64 = 3;
-
-/// The DER encoding of the parts of a certificate that rustls does not expose; see RFC 5280, section 4.1.
-struct CertificateFields {
-    issuer: Vec<u8>,
-    subject: Vec<u8>,
-    extensions: Option<Vec<u8>>,
-}
-
-/// Splits a DER sequence into the encodings of its elements.
-fn elements(sequence: &[u8]) -> ASN1Result<Vec<Vec<u8>>> {
-    yasna::parse_der(sequence, |reader| reader.collect_sequence_of(|element| element.read_der()))
-}
-
-fn tagged(der: &[u8]) -> ASN1Result<TaggedDerValue> {
-    yasna::parse_der(der, |reader| reader.read_tagged_der())
-}
-
-fn is_oid(der: &[u8], expected: &[u64]) -> bool {
-    yasna::parse_der(der, |reader| reader.read_oid()).is_ok_and(|oid| oid.components() == expected)
-}
-
-impl CertificateFields {
-    fn parse(certificate: &[u8]) -> ASN1Result<Self> {
-        let fields = elements(elements(certificate)?.first().map_or(&[], Vec::as_slice))?;
-        let [_version, _serial, _algorithm, issuer, _validity, subject, _key, optional @ ..] = &fields[..]
-        else {
-            return Err(yasna::ASN1Error::new(yasna::ASN1ErrorKind::Invalid));
-        };
-        let extensions = optional.last().map(|der| tagged(der)).transpose()?;
-        let extensions = extensions.filter(|it| it.tag() == Tag::context(EXTENSIONS_TAG));
-        Ok(Self {
-            issuer: issuer.clone(),
-            subject: subject.clone(),
-            extensions: extensions.map(|it| it.value().to_vec()),
-        })
-    }
-
-    fn names(&self) -> ASN1Result<Vec<String>> {
-        let text = |value: &TaggedDerValue| String::from_utf8(value.value().to_vec()).ok();
-        // Only a URI may look like one, so that no other name matches a URI pattern.
-        let plain_text = |value: &TaggedDerValue| text(value).filter(|name| !name.contains("://"));
-        let mut names = Vec::new();
-        for extension in self.extensions.as_deref().map(elements).transpose()?.unwrap_or_default() {
-            if let [id, .., value] = &elements(&extension)?[..]
-                && is_oid(id, &SUBJECT_ALT_NAME)
-            {
-                for name in elements(tagged(value)?.value())? {
-                    let name = tagged(&name)?;
-                    names.extend(match name.tag().tag_number {
-                        DNS_NAME_TAG => plain_text(&name).map(|name| name.to_ascii_lowercase()),
-                        URI_TAG => text(&name).filter(|name| name.contains(':')),
-                        _ => None,
-                    });
-                }
-                return Ok(names);
-            }
-        }
-        for part in elements(&self.subject)? {
-            for attribute in yasna::parse_ber(&part, |reader| reader.collect_set_of(|it| it.read_der()))? {
-                if let [id, value] = &elements(&attribute)?[..]
-                    && is_oid(id, &COMMON_NAME)
-                {
-                    names.extend(plain_text(&tagged(value)?));
-                }
-            }
-        }
-        Ok(names)
-    }
 }
 
 #[cfg(test)]

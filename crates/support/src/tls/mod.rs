@@ -5,9 +5,11 @@
 
 mod clients;
 mod diagnosis;
+mod fields;
 mod own_certificate;
 mod peers;
 mod pem;
+mod trust;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,13 +19,16 @@ pub use diagnosis::{
     RemoteSide, describe_validity_error, is_plaintext_peer, is_tls, log_if_certificate_rejected, sniff,
     tls_error,
 };
-use own_certificate::chain_expiry;
+use own_certificate::{ReloadGate, chain_expiry, verify_as_server};
 pub use own_certificate::{expired_certificates, warn_before_expiry};
-pub use peers::{PeerTls, PeerTlsConfigs, PeerTlsFiles, load_peer_tls, parse_roots};
+pub use peers::{PeerTls, PeerTlsConfigs, PeerTlsFiles, load_peer_tls};
 pub use pem::CertKeyFiles;
 use pem::certificates;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
+use rustls::server::NoServerSessionStorage;
+pub(crate) use trust::CaVerifier;
+pub use trust::parse_roots;
 
 use crate::input::{FileWatcher, Watched};
 use crate::metrics::Metrics;
@@ -45,6 +50,11 @@ pub enum TlsError {
          certificate followed by its issuer"
     )]
     ChainOrder { cert_file: String, key_file: String, position: usize },
+    #[error(
+        "{file} has an X.509 version 1 certificate, which is not supported; issue it with an extension such as \
+         subjectAltName, for example with openssl x509 -req -extfile"
+    )]
+    Version1 { file: String },
     #[error("{cert_file} and {key_file} do not match: {reason}")]
     KeyMismatch { cert_file: String, key_file: String, reason: String },
 }
@@ -75,6 +85,7 @@ pub fn load_client_tls(
 ) -> anyhow::Result<(ClientTls, FileWatcher<ClientTlsConfigs>)> {
     let ca_files: Vec<PathBuf> = [client_ca_file, peer_ca_file].into_iter().map_while(|file| file).collect();
     let watched = [&[pair.cert_file.clone(), pair.key_file.clone()], &ca_files[..]].concat();
+    let gate = ReloadGate::new("tls_cert_file", metrics.clone());
     FileWatcher::new("client port certificates", watched, move |contents| {
         let [certs, key, cas @ ..] = contents else {
             anyhow::bail!("expected a certificate file and a key file")
@@ -87,7 +98,17 @@ pub fn load_client_tls(
         let client_ca =
             cas.first().map(|(file, pem)| ClientCa::parse(file, pem).map(Arc::new)).transpose()?;
         let server = Arc::new(server_config(&pair, certs, key, client_ca.clone())?);
-        let expires_at = chain_expiry(&certificates(&pair.cert_file, certs)?);
+        let certs = certificates(&pair.cert_file, certs)?;
+        let problem = verify_as_server(&certs).err().map(|error| {
+            let problem = describe_validity_error(&error)
+                .unwrap_or_else(|| "is not valid for serverAuth: replace it".to_owned());
+            format!(
+                "clients will reject this node's certificate in {}: it {problem}",
+                pair.cert_file.display()
+            )
+        });
+        gate.admit(problem)?;
+        let expires_at = chain_expiry(&certs);
         metrics.certificates.set("clients", pair.expiry(expires_at));
         Ok(ClientTlsConfigs { server, client_ca })
     })
@@ -102,12 +123,18 @@ fn server_config(
     let pair = files.parse(certs, key)?;
     let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()?;
+    let has_client_ca = client_ca.is_some();
     let builder = match client_ca {
         Some(client_ca) => builder.with_client_cert_verifier(client_ca),
         None => builder.with_no_client_auth(),
     };
     let mut config =
         builder.with_single_cert(pair.certs, pair.key).map_err(|error| files.mismatch(&error))?;
+    if has_client_ca {
+        // A resumed session keeps its old certificate, even after the client has renewed it.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+    }
     // ALPN follows server preference, so only HTTP/2-only clients, such as gRPC, negotiate HTTP/2.
     config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
     Ok(config)

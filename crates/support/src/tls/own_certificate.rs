@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::client::danger::ServerCertVerifier;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -12,6 +14,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError, Error, RootCertStore};
 use tokio::time::Instant;
 
+use super::CaVerifier;
 use crate::metrics::{CertificateExpiry, Metrics, WarningKind};
 use crate::runtime::WallClock;
 
@@ -65,19 +68,51 @@ pub(crate) fn ca_expiry(ca_certs: &[CertificateDer], certs: &[CertificateDer]) -
 /// certificate. Returns the error that a peer would see.
 pub(crate) fn verify_as_peer(
     certs: &[CertificateDer],
-    roots: &RootCertStore,
-    client_verifier: &dyn ClientCertVerifier,
+    verifier: &CaVerifier,
     peer_addr: &str,
 ) -> Result<(), Error> {
     let now = UnixTime::now();
-    verify(certs, roots, now)?;
     let Some((leaf, intermediates)) = certs.split_first() else {
         return Err(Error::NoCertificatesPresented);
     };
     let host = peer_addr.rsplit_once(':').map_or(peer_addr, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(host).map_err(|error| Error::General(error.to_string()))?;
-    verify_server_name(&ParsedCertificate::try_from(leaf)?, &name)?;
-    client_verifier.verify_client_cert(leaf, intermediates, now).map(drop)
+    verifier.verify_server_cert(leaf, intermediates, &name, &[], now)?;
+    verifier.verify_client_cert(leaf, intermediates, now).map(drop)
+}
+
+/// Checks what every client checks. The node knows neither their CAs nor the host names that they use.
+pub(super) fn verify_as_server(certs: &[CertificateDer]) -> Result<(), Error> {
+    use CertificateError::{ExpiredContext, InvalidPurposeContext, NotValidYetContext};
+    match verify(certs, &RootCertStore::empty(), UnixTime::now()) {
+        Err(Error::InvalidCertificate(
+            problem @ (ExpiredContext { .. } | NotValidYetContext { .. } | InvalidPurposeContext { .. }),
+        )) => Err(problem.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Keeps a certificate that others would reject from replacing a usable one. If the node has no usable one, as at
+/// startup, it is loaded with a warning.
+pub(super) struct ReloadGate {
+    setting: &'static str,
+    has_usable: AtomicBool,
+    metrics: Arc<Metrics>,
+}
+
+impl ReloadGate {
+    pub(super) fn new(setting: &'static str, metrics: Arc<Metrics>) -> Self {
+        Self { setting, has_usable: false.into(), metrics }
+    }
+
+    pub(super) fn admit(&self, problem: Option<String>) -> anyhow::Result<()> {
+        let had_usable = self.has_usable.fetch_or(problem.is_none(), Ordering::Relaxed);
+        if had_usable && let Some(problem) = problem {
+            anyhow::bail!(problem);
+        }
+        self.metrics.warnings.set(WarningKind::UnusableCertificate, self.setting, problem);
+        Ok(())
+    }
 }
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -155,12 +190,10 @@ fn warning(purpose: &str, expiry: &CertificateExpiry, now: Duration) -> Option<S
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::time::SystemTime;
 
     use rs_registry_testkit::test_ca::TestCa;
     use rustls::pki_types::pem::PemObject;
-    use rustls::server::WebPkiClientVerifier;
 
     use super::*;
 
@@ -175,12 +208,8 @@ mod tests {
     }
 
     fn check(ca: &TestCa, cert: &str, peer_addr: &str) -> Result<(), Error> {
-        let mut roots = RootCertStore::empty();
-        roots.add(der(&ca.pem())).unwrap();
-        let provider = Arc::new(ring::default_provider());
-        let client_verifier =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots.clone()), provider).build();
-        verify_as_peer(&[der(cert)], &roots, &*client_verifier.unwrap(), peer_addr)
+        let verifier = CaVerifier::parse("ca.pem".as_ref(), ca.pem().as_bytes()).unwrap();
+        verify_as_peer(&[der(cert)], &verifier, peer_addr)
     }
 
     #[test]

@@ -11,6 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
 use super::TlsError;
+use super::fields::is_version_1;
 use crate::input;
 use crate::metrics::CertificateExpiry;
 
@@ -51,6 +52,9 @@ impl CertKeyFiles {
     /// Parses the contents of both files and checks the order of the chain.
     pub fn parse(&self, certs: &[u8], key: &[u8]) -> Result<CertKeyPair, TlsError> {
         let certs = certificates(&self.cert_file, certs)?;
+        if is_version_1(&certs[0]) {
+            return Err(TlsError::Version1 { file: self.cert_file.display().to_string() });
+        }
         let file = self.key_file.display().to_string();
         let text = lines(key);
         if labels(&text).any(|label| label.starts_with(b"ENCRYPTED"))

@@ -18,7 +18,7 @@ use super::admin_client::AdminClient;
 use crate::auth_failure::TOKEN_FORMAT_HINT;
 
 /// The largest JWT that nodes accept.
-const MAX_TOKEN_BYTES: usize = 12 * 1024;
+const MAX_TOKEN_BYTES: usize = 15 * 1024;
 
 #[derive(Debug, Args)]
 pub struct NodesArgs {
@@ -169,7 +169,7 @@ fn with_secret(url: ServerUrl, contents: &[u8]) -> anyhow::Result<ServerUrl> {
     }
     ensure!(
         secret.len() <= MAX_TOKEN_BYTES,
-        "the token exceeds the limit of 12 KiB; request one with fewer claims"
+        "the token exceeds the limit of 15 KiB; request one with fewer claims"
     );
     url.with_token(secret).ok().with_context(|| {
         format!("the token is malformed (it has line breaks or control characters); {TOKEN_FORMAT_HINT}")

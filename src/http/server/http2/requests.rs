@@ -76,6 +76,8 @@ impl Http2Requests {
         let RequestsState { usage, streams, .. } = &mut *lock(&self.state);
         streams.retain(|stream| stream.strong_count() > 0);
         usage.is_busy = !streams.is_empty() || (usage.is_busy && !self.flushes.is_flushed());
+        usage.needs_goaway |=
+            self.client.certificate.as_ref().is_some_and(|certificate| certificate.is_retired());
         *usage
     }
 

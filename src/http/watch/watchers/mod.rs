@@ -22,14 +22,11 @@ use crate::auth::AuthVersion;
 use crate::changes::{ChangeListener, FeedPosition, InstanceFilter, QualifiedPosition};
 use crate::http::rejection::with_reason;
 use crate::http::request::{QueryParameters, SingleRequestSlot, joined_header};
-use crate::http::response::{HttpResponse, bad_request, empty, text, with_header};
+use crate::http::response::{HttpResponse, bad_request, empty, streaming, with_header};
 use crate::http::state::AppState;
 use crate::http::watch::reading::ReaderIdentity;
 use crate::readers::{Interest, SubscriberGuard};
 use crate::serving::{ClientKind, ServingState};
-
-/// Disables response buffering in nginx.
-const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 pub(crate) async fn handle(state: &Arc<AppState>, head: &Parts) -> HttpResponse {
     let request = match WatchRequest::parse(head, state.state_machine.cluster_tag()) {
@@ -73,13 +70,11 @@ fn reconnect_jitter_ms() -> u32 {
 }
 
 fn events(events: stream::EventStream) -> HttpResponse {
-    let mut response = text(StatusCode::OK, "text/event-stream", "");
-    *response.body_mut() = events.body;
+    let mut response = streaming("text/event-stream", events.body);
     if let Some(progress) = events.progress {
         response.extensions_mut().insert(progress);
     }
-    let response = with_header(response, header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    with_header(response, X_ACCEL_BUFFERING, HeaderValue::from_static("no"))
+    response
 }
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");

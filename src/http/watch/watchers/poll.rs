@@ -23,7 +23,7 @@ use crate::changes::{
     QualifiedPosition, WatchAction,
 };
 use crate::http::error::HttpError;
-use crate::http::response::{HttpResponse, LongPollDuration, text, with_header};
+use crate::http::response::{HttpResponse, LongPollDuration, streaming, text, with_header};
 use crate::http::state::AppState;
 use crate::serving::ClientKind;
 
@@ -114,8 +114,7 @@ async fn snapshot_response(
     let chunks = state.subscriptions.snapshots.get(&state.state_machine, &request.filter);
     let snapshot =
         SnapshotBody::new(chunks, state.state_machine.changes(), &request.filter, progress.clone()).await;
-    let mut response = text(StatusCode::OK, "application/json", "");
-    *response.body_mut() = Body::from_stream(snapshot.into_parts().fuse());
+    let response = streaming("application/json", Body::from_stream(snapshot.into_parts().fuse()));
     finish(response, progress, started_at)
 }
 

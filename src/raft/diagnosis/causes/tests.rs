@@ -104,13 +104,14 @@ fn no_quorum_lists_missing_voters() {
 
 #[test]
 fn recovery_is_advised_only_if_a_majority_may_be_lost() {
-    let tls_failure = || PeerPollResult::Unreachable("invalid peer certificate: UnknownIssuer".to_owned());
-    let response_of =
-        |id| PeerPollResult::Rejected(format!("this is node {id} of cluster b, not node 2 of cluster a"));
+    let tls_failure = || PeerPollResult::HandshakeFailed("broken pipe".to_owned());
     for (result, cause) in [
         (tls_failure(), Some("node 2 because the peer TLS handshake fails")),
-        (response_of(2), Some("node 2 because the cluster name or ID differs")),
-        (response_of(23), None),
+        (
+            PeerPollResult::OtherCluster("this is node 2 of cluster b".to_owned()),
+            Some("node 2 because the cluster name or ID differs"),
+        ),
+        (PeerPollResult::Rejected("this is node 23".to_owned()), None),
         (unreachable_peer(), None),
     ] {
         let (kinds, text) = diagnose_with(|input| {

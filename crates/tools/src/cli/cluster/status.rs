@@ -124,6 +124,15 @@ pub(crate) fn reasons(survey: &ClusterSurvey) -> String {
         lines += if has_leader { "\nProblems:\n" } else { "\nWhy there is no leader:\n" };
         lines.extend(texts.iter().map(|text| format!("- {}\n", plain(text))));
     }
+    let mut warnings = String::new();
+    for (id, report) in &survey.members {
+        for warning in report.iter().flat_map(|report| &report.warnings) {
+            warnings += &format!("- node {id}: {}\n", plain(warning));
+        }
+    }
+    if !warnings.is_empty() {
+        lines += &format!("\nWarnings:\n{warnings}");
+    }
     if !has_leader || survey.members.values().any(Result::is_err) {
         lines += &format!("\nStatus of each node:\n\n{}", member_table(&survey.members));
     }

@@ -1,0 +1,104 @@
+//! Reads the names and purposes of a certificate.
+
+use yasna::models::TaggedDerValue;
+use yasna::{ASN1Result, Tag};
+
+const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
+const SUBJECT_ALT_NAME: [u64; 4] = [2, 5, 29, 17];
+const EXTENDED_KEY_USAGE: [u64; 4] = [2, 5, 29, 37];
+pub(super) const SERVER_AUTH: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 3, 1];
+pub(super) const CLIENT_AUTH: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 3, 2];
+const DNS_NAME_TAG: u64 = 2;
+const URI_TAG: u64 = 6;
+const EXTENSIONS_TAG: u64 = 3;
+
+/// The DER encoding of the parts of a certificate that rustls does not expose; see RFC 5280, section 4.1.
+pub(super) struct CertificateFields {
+    pub(super) issuer: Vec<u8>,
+    pub(super) subject: Vec<u8>,
+    extensions: Option<Vec<u8>>,
+}
+
+/// Splits a DER sequence into the encodings of its elements.
+fn elements(sequence: &[u8]) -> ASN1Result<Vec<Vec<u8>>> {
+    yasna::parse_der(sequence, |reader| reader.collect_sequence_of(|element| element.read_der()))
+}
+
+fn tagged(der: &[u8]) -> ASN1Result<TaggedDerValue> {
+    yasna::parse_der(der, |reader| reader.read_tagged_der())
+}
+
+fn is_oid(der: &[u8], expected: &[u64]) -> bool {
+    yasna::parse_der(der, |reader| reader.read_oid()).is_ok_and(|oid| oid.components() == expected)
+}
+
+/// Such a certificate has no version field, so it starts with its serial number.
+pub(super) fn is_version_1(certificate: &[u8]) -> bool {
+    let first = |sequence: &[u8]| elements(sequence).ok()?.into_iter().next();
+    let field = first(certificate).and_then(|body| first(&body));
+    field.is_some_and(|der| tagged(&der).is_ok_and(|field| field.tag() == yasna::tags::TAG_INTEGER))
+}
+
+impl CertificateFields {
+    pub(super) fn parse(certificate: &[u8]) -> ASN1Result<Self> {
+        let fields = elements(elements(certificate)?.first().map_or(&[], Vec::as_slice))?;
+        let [_version, _serial, _algorithm, issuer, _validity, subject, _key, optional @ ..] = &fields[..]
+        else {
+            return Err(yasna::ASN1Error::new(yasna::ASN1ErrorKind::Invalid));
+        };
+        let extensions = optional.last().map(|der| tagged(der)).transpose()?;
+        let extensions = extensions.filter(|it| it.tag() == Tag::context(EXTENSIONS_TAG));
+        Ok(Self {
+            issuer: issuer.clone(),
+            subject: subject.clone(),
+            extensions: extensions.map(|it| it.value().to_vec()),
+        })
+    }
+
+    /// The elements of an extension that is a sequence.
+    fn extension(&self, oid: &[u64]) -> ASN1Result<Option<Vec<Vec<u8>>>> {
+        for extension in self.extensions.as_deref().map(elements).transpose()?.unwrap_or_default() {
+            if let [id, .., value] = &elements(&extension)?[..]
+                && is_oid(id, oid)
+            {
+                return elements(tagged(value)?.value()).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn allows(&self, purpose: &[u64]) -> ASN1Result<bool> {
+        let purposes = self.extension(&EXTENDED_KEY_USAGE)?;
+        Ok(purposes.is_none_or(|purposes| purposes.iter().any(|der| is_oid(der, purpose))))
+    }
+
+    /// The URI and DNS SANs, the latter in lowercase; or else the CNs.
+    pub(super) fn names(&self) -> ASN1Result<Vec<String>> {
+        let text = |value: &TaggedDerValue| String::from_utf8(value.value().to_vec()).ok();
+        // Only a URI may look like one, so that no other name matches a URI pattern.
+        let plain_text = |value: &TaggedDerValue| text(value).filter(|name| !name.contains("://"));
+        let mut alternatives = Vec::new();
+        for name in self.extension(&SUBJECT_ALT_NAME)?.unwrap_or_default() {
+            let name = tagged(&name)?;
+            match name.tag().tag_number {
+                DNS_NAME_TAG => alternatives.push(plain_text(&name).map(|name| name.to_ascii_lowercase())),
+                URI_TAG => alternatives.push(text(&name).filter(|name| name.contains(':'))),
+                _ => {}
+            }
+        }
+        if !alternatives.is_empty() {
+            return Ok(alternatives.into_iter().flatten().collect());
+        }
+        let mut names = Vec::new();
+        for part in elements(&self.subject)? {
+            for attribute in yasna::parse_ber(&part, |reader| reader.collect_set_of(|it| it.read_der()))? {
+                if let [id, value] = &elements(&attribute)?[..]
+                    && is_oid(id, &COMMON_NAME)
+                {
+                    names.extend(plain_text(&tagged(value)?));
+                }
+            }
+        }
+        Ok(names)
+    }
+}

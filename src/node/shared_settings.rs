@@ -1,0 +1,197 @@
+//! Exchanges digests of the settings that must agree on all nodes, and the public keys of dashboard sessions.
+//!
+//! Each node compares itself with the others, and publishes a warning for each setting in which it deviates. A
+//! difference never blocks anything. Digests cover no file path or password, and are sent only to peers.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ring::digest::{SHA256, digest};
+use rs_registry_support::input::Watched;
+use rs_registry_support::metrics::{Metrics, Warning, WarningKind};
+use rs_registry_support::runtime::blocking;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::auth::Accounts;
+use crate::config::{Config, EurekaPeer, Webhook};
+use crate::raft::{NodeId, Peers, SharedSettings};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A rolling change may take this long before a difference becomes a warning.
+const ROLLOUT_GRACE: Duration = Duration::from_secs(15 * 60);
+/// Its digest is empty on a node without authentication.
+const AUTH_FILE: &str = "auth_file";
+
+type Digests = BTreeMap<String, Vec<u8>>;
+
+pub(super) struct SettingsExchange {
+    node_id: NodeId,
+    /// Without the auth file, which can change.
+    digests: Digests,
+    accounts: Option<Watched<Accounts>>,
+    keys_file: PathBuf,
+    peers: Arc<Peers>,
+    metrics: Arc<Metrics>,
+}
+
+impl SettingsExchange {
+    /// Publishes this node's settings. Call it before serving peers.
+    pub(super) fn new(
+        config: &Config,
+        accounts: Option<Watched<Accounts>>,
+        peers: Arc<Peers>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        let keys_file = config.data_dir.join("issuers/sessions.key");
+        if let Some(accounts) = &accounts {
+            accounts.current().session_keys.load(&keys_file);
+        }
+        let exchange =
+            Self { node_id: config.node_id, digests: digests(config), accounts, keys_file, peers, metrics };
+        exchange.publish();
+        exchange
+    }
+
+    /// Runs until dropped.
+    pub(super) async fn run(self) {
+        let mut detector = DriftDetector::default();
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let mut nodes = BTreeMap::from([(self.node_id, self.publish())]);
+            let mut session_keys = BTreeMap::new();
+            let mut has_older_peer = false;
+            let mut descriptions = self.peers.descriptions();
+            for id in self.peers.ids() {
+                let settings = descriptions.remove(&id).map(|description| description.settings);
+                session_keys.insert(id, settings.as_ref().map(|settings| settings.session_key.clone()));
+                has_older_peer |= settings.as_ref().is_some_and(|settings| settings.digests.is_empty());
+                nodes.extend(settings.map(|settings| (id, settings.digests)));
+            }
+            self.metrics.warnings.replace(&WarningKind::DRIFT, detector.check(self.node_id, &nodes));
+            if let Some(accounts) = self.accounts.as_ref().map(Watched::current) {
+                accounts.session_keys.update_peers(session_keys, has_older_peer);
+                self.store_session_keys(accounts).await;
+            }
+        }
+    }
+
+    fn publish(&self) -> Digests {
+        let accounts = self.accounts.as_ref().map(Watched::current);
+        let mut digests = self.digests.clone();
+        digests.insert(
+            AUTH_FILE.to_owned(),
+            accounts.as_ref().map(|accounts| accounts.digest.clone()).unwrap_or_default(),
+        );
+        let session_key = accounts.map(|accounts| accounts.session_keys.public_key()).unwrap_or_default();
+        self.peers.set_local_settings(SharedSettings { digests: digests.clone(), session_key });
+        digests
+    }
+
+    async fn store_session_keys(&self, accounts: Arc<Accounts>) {
+        if accounts.sign_in_options().next().is_none() {
+            return;
+        }
+        let file = self.keys_file.clone();
+        // This is retried, and a failing disk has its own alert.
+        if let Err(error) = blocking(move || accounts.session_keys.store(&file)).await.flatten() {
+            tracing::debug!(%error, "session keys were not stored");
+        }
+    }
+}
+
+/// These texts are compared across versions, so a change needs a new setting name.
+fn digests(config: &Config) -> Digests {
+    let webhook = |webhook: &Webhook| {
+        let Webhook { url, url_suffix, events, format, applications, include_secrets, .. } = webhook;
+        let applications = unordered(applications.iter().map(ToString::to_string));
+        let has_credentials = [webhook.secret_file.is_some(), webhook.token_file.is_some()];
+        format!(
+            "{url}{url_suffix} {events:?} {format:?} {applications} {include_secrets} {has_credentials:?}"
+        )
+    };
+    let eureka_peer = |peer: &EurekaPeer| unordered(peer.urls.iter().map(ToString::to_string));
+    let settings = [
+        ("webhook", unordered(config.webhook.iter().map(webhook))),
+        ("eureka_peer", unordered(config.eureka_peer.iter().map(eureka_peer))),
+        ("tls_client_ca_file", config.tls_client_ca_file.is_some().to_string()),
+        ("lease_holds", config.lease_holds.to_string()),
+        ("issuer_max_hold_ms", config.issuer_max_hold_ms.to_string()),
+        ("self_preservation", config.self_preservation.to_string()),
+        ("self_preservation_threshold_percent", config.self_preservation_threshold_percent.to_string()),
+        ("self_preservation_window_ms", config.self_preservation_window_ms.to_string()),
+        ("self_preservation_longest_hold_ms", config.self_preservation_longest_hold_ms.to_string()),
+    ];
+    settings.map(|(name, text)| (name.to_owned(), digest(&SHA256, text.as_bytes()).as_ref().to_vec())).into()
+}
+
+fn unordered(items: impl Iterator<Item = String>) -> String {
+    let mut items: Vec<String> = items.collect();
+    items.sort_unstable();
+    json!(items).to_string()
+}
+
+#[derive(Default)]
+struct DriftDetector {
+    differs_since: BTreeMap<String, Instant>,
+}
+
+impl DriftDetector {
+    /// The most common value is the reference, and the lowest node ID breaks a tie. Authentication always wins over none.
+    fn check(&mut self, local_id: NodeId, nodes: &BTreeMap<NodeId, Digests>) -> Vec<Warning> {
+        let previous = std::mem::take(&mut self.differs_since);
+        let mut warnings = Vec::new();
+        for (setting, own) in &nodes[&local_id] {
+            let values = || nodes.iter().filter_map(|(id, digests)| Some((*id, digests.get(setting)?)));
+            let votes = |value: &Vec<u8>| values().filter(|(_, other)| *other == value).count();
+            let reference =
+                values().max_by_key(|(id, value)| (!value.is_empty(), votes(value), Reverse(*id)));
+            let Some((other_id, _)) = reference.filter(|(_, value)| *value != own) else { continue };
+
+            let since = previous.get(setting).copied().unwrap_or_else(Instant::now);
+            self.differs_since.insert(setting.clone(), since);
+            let mut text = format!("{setting} on node {local_id} differs from node {other_id}");
+            let kind = if own.is_empty() {
+                text = format!(
+                    "node {local_id} has no {setting}, so it gives any client full access, unlike node {other_id}"
+                );
+                WarningKind::Unprotected
+            } else if since.elapsed() < ROLLOUT_GRACE {
+                WarningKind::RecentDrift
+            } else {
+                WarningKind::LastingDrift
+            };
+            warnings.push(Warning { kind, subject: setting.clone(), text });
+        }
+        warnings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The warning of node 1, given each node's digest.
+    fn check(detector: &mut DriftDetector, digests: &[&str]) -> Option<WarningKind> {
+        let nodes =
+            (1..).zip(digests).map(|(id, digest)| (id, [(AUTH_FILE.to_owned(), (*digest).into())].into()));
+        let older_version = (9, Digests::new());
+        detector.check(1, &nodes.chain([older_version]).collect()).pop().map(|warning| warning.kind)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_deviating_node_warns_once_a_rollout_should_be_over() {
+        let detector = &mut DriftDetector::default();
+        assert_eq!(check(detector, &["a", "b", "b"]), Some(WarningKind::RecentDrift));
+        tokio::time::advance(ROLLOUT_GRACE).await;
+        assert_eq!(check(detector, &["a", "b", "b"]), Some(WarningKind::LastingDrift));
+        for agreeing in [&["a", "a", "b"][..], &["a", "b"], &["a", "", ""], &["", "", ""]] {
+            assert_eq!(check(detector, agreeing), None, "{agreeing:?}");
+        }
+        assert_eq!(check(detector, &["c", "b", "b"]), Some(WarningKind::RecentDrift));
+        assert_eq!(check(detector, &["", "", "a"]), Some(WarningKind::Unprotected));
+    }
+}
