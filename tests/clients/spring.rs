@@ -3,6 +3,7 @@
 //!
 //! The Jersey transport is not tested because only the server starter configures it.
 
+mod bearer_token;
 mod calls;
 mod client_certificate;
 mod frozen_node;

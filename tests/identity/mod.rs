@@ -42,6 +42,9 @@ fn run_script(script: &str, node_count: u64) {
     let params = json!({
         "nodes": nodes.collect::<Value>(),
         "basePath": BASE_PATH,
+        "binary": env!("CARGO_BIN_EXE_rs-registry"),
+        "manual": include_str!("../../docs/identity.md"),
+        "sparePorts": [free_addr().port(), free_addr().port()],
         "authFile": auth_file,
         "caFile": ca_file,
         "password": users::PASSWORD,
@@ -117,4 +120,22 @@ fn access_tokens_work_across_a_key_rotation() {
 #[ignore = "needs Chromium and an OpenID provider: tests/identity/run.sh"]
 fn tokens_sessions_and_passwords_survive_a_provider_outage() {
     run_script("outage.js", 1);
+}
+
+#[test]
+#[ignore = "needs Chromium, nginx and an OpenID provider: tests/identity/run.sh"]
+fn sign_in_and_streams_pass_a_default_nginx() {
+    run_script("nginx.js", 3);
+}
+
+#[test]
+#[ignore = "needs Chromium and Keycloak: tests/identity/run.sh"]
+fn the_keycloak_recipe_works() {
+    run_script("keycloak.js", 1);
+}
+
+#[test]
+#[ignore = "needs a Kubernetes API server: tests/identity/run.sh"]
+fn the_kubernetes_recipe_works() {
+    run_script("kubernetes.js", 1);
 }

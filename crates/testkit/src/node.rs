@@ -86,7 +86,7 @@ impl NodeSpec {
         command
     }
 
-    fn arguments(&self) -> Vec<String> {
+    pub fn arguments(&self) -> Vec<String> {
         let data_dir = self.data_dir.to_string_lossy().into_owned();
         let settings = [
             ("--node-id", self.id.to_string()),

@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    SanType,
+};
 use rustls::client::WantsClientCert;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -75,6 +78,13 @@ impl TestCa {
     /// Issues a certificate that expires at `not_after`.
     pub fn issue_until(&self, name: &str, not_after: SystemTime) -> IssuedCert {
         self.issue_with(CertificateParams::new([name.to_owned()]).expect("valid subject name"), not_after)
+    }
+
+    /// Issues a certificate that lacks the `clientAuth` key usage.
+    pub fn issue_server_only(&self, name: &str) -> IssuedCert {
+        let mut params = CertificateParams::new([name.to_owned()]).expect("valid subject name");
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        self.issue_with(params, SystemTime::now() + DEFAULT_VALIDITY)
     }
 
     /// Issues a client certificate with a CN, and with URI or DNS SANs.

@@ -12,8 +12,8 @@ use super::REST_CLIENT;
 use crate::clients::application::ClientProcess;
 use crate::clients::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};
 
-const CLIENT_NAME: &str = "orders.shop.internal";
-const STORE_PASSWORD: &str = "changeit";
+pub(super) const CLIENT_NAME: &str = "orders.shop.internal";
+pub(super) const MANUAL: &str = include_str!("../../../docs/identity.md");
 /// A registration also needs permission for its secure VIP.
 const CERTIFICATE_RULE: &str = r#"
 [[certificate]]
@@ -49,7 +49,7 @@ fn assert_authenticates(line: &str, transport: Transport) {
     assert_eq!(Request::get("/eureka/apps").with(&anonymous).expect(addr).status, 401);
 
     let settings = tls_settings(dir, &server_ca, &client_ca);
-    let mut command = java(line, transport, &settings.each_ref().map(String::as_str));
+    let mut command = java(line, transport, &settings.iter().map(String::as_str).collect::<Vec<_>>());
     command.args(["orders", "orders-1", "orders", &format!("https://{addr}/eureka/"), "{}"]);
     let mut client = ClientProcess::start(&mut command, cluster.scratch("client.log"));
     wait_for_audit_record(node, "register");
@@ -66,7 +66,7 @@ fn assert_authenticates(line: &str, transport: Transport) {
     wait_for_audit_record(node, "cancel");
 }
 
-fn start_node(dir: &Path, server_ca: &TestCa, client_ca: &TestCa) -> Cluster {
+pub(super) fn start_node(dir: &Path, server_ca: &TestCa, client_ca: &TestCa) -> Cluster {
     let (auth_file, ca_file) = (dir.join("auth.toml"), dir.join("client-ca.pem"));
     users::write_auth_file(&auth_file, users::PASSWORD);
     let accounts = fs::read_to_string(&auth_file).expect("read auth file");
@@ -84,32 +84,23 @@ fn start_node(dir: &Path, server_ca: &TestCa, client_ca: &TestCa) -> Cluster {
 }
 
 /// Writes the client's key store and trust store, and returns the system properties that select them.
-fn tls_settings(dir: &Path, server_ca: &TestCa, client_ca: &TestCa) -> [String; 6] {
+pub(super) fn tls_settings(dir: &Path, server_ca: &TestCa, client_ca: &TestCa) -> Vec<String> {
     let issued = client_ca.issue(CLIENT_NAME);
-    fs::write(dir.join("client.pem"), issued.key + &issued.cert).expect("write client certificate");
-    fs::write(dir.join("server-ca.pem"), server_ca.pem()).expect("write CA certificate");
-    let run = |program: &str, arguments: &str| {
-        let output = Command::new(program).args(arguments.split(' ')).current_dir(dir).output();
-        let output = output.unwrap_or_else(|error| panic!("cannot run {program}: {error}"));
-        assert!(output.status.success(), "{program}: {output:?}");
-    };
-    run("openssl", &format!("pkcs12 -export -in client.pem -out key.p12 -passout pass:{STORE_PASSWORD}"));
-    run(
-        "keytool",
-        &format!("-importcert -noprompt -file server-ca.pem -keystore trust.p12 -storepass {STORE_PASSWORD}"),
-    );
-    [
-        "enabled=true".to_owned(),
-        format!("key-store=file:{}", dir.join("key.p12").display()),
-        format!("key-store-password={STORE_PASSWORD}"),
-        format!("key-password={STORE_PASSWORD}"),
-        format!("trust-store=file:{}", dir.join("trust.p12").display()),
-        format!("trust-store-password={STORE_PASSWORD}"),
-    ]
-    .map(|setting| format!("-Deureka.client.tls.{setting}"))
+    for (name, contents) in
+        [("orders.pem", issued.cert), ("orders.key", issued.key), ("ca.pem", server_ca.pem())]
+    {
+        fs::write(dir.join(name), contents).expect("write certificate or key");
+    }
+    let (_, recipe) = MANUAL.split_once("## Spring with a client certificate").expect("the recipe");
+    let block =
+        |fence: &str| recipe.split("```").find_map(|block| block.strip_prefix(fence)).expect("a code block");
+    let output = Command::new("sh").args(["-ec", block("sh\n")]).current_dir(dir).output().expect("run sh");
+    assert!(output.status.success(), "{output:?}");
+    let properties = block("properties\n").replace("/etc/orders", &dir.display().to_string());
+    properties.lines().map(|property| format!("-D{property}")).collect()
 }
 
-fn wait_for_audit_record(node: &Node, action: &str) {
+pub(super) fn wait_for_audit_record(node: &Node, action: &str) {
     let record = until(&format!("the audit log records {action}"), || {
         let log = node.log();
         let mut records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());

@@ -159,6 +159,44 @@ fn auth_file_and_ca_changes_apply_to_open_connections() {
 }
 
 #[test]
+fn a_connection_closes_before_its_certificate_expires() {
+    let (cluster, own_ca, ca) = start_with_client_ca();
+    let addr = cluster.addrs()[0];
+    for (remaining_secs, stays_open) in [(3600, true), (50, false)] {
+        let not_after = SystemTime::now() + Duration::from_secs(remaining_secs);
+        let tls = ca.issue_client("x", &[ORDERS], Some(not_after)).client_config(&own_ca);
+        let mut connection = Connection::open_tls(addr, TIMEOUT, &tls).unwrap();
+        let mut request = || {
+            connection.send(&Request::get("/api/whoami").bytes(addr))?;
+            connection.receive("GET")
+        };
+        assert_eq!(request().unwrap().status, 200);
+        assert_eq!(request().is_ok(), stays_open);
+    }
+}
+
+#[test]
+fn issuer_options_admit_tokens_without_discovery_or_aud() {
+    let provider = MockProvider::start();
+    let issuer = TestIssuer::new("https://issuer.invalid");
+    *provider.jwks.lock().unwrap() = issuer.jwks();
+    let settings = format!("keys_url = '{}/keys'\naudience_claim = 'client_id'", provider.url);
+    let grant = "[[issuer.grant]]\nclaims = { repository = 'shop/*', ref = 'main' }\nrole = 'read'\n";
+    let mut cluster = configure(|_| issuer.auth_entry_with(&settings) + grant);
+    cluster.start_nodes();
+    let addr = cluster.addrs()[0];
+    let token = |client_id: &str, branch: &str| {
+        let claims = json!({"aud": null, "groups": null, "client_id": client_id, "repository": "shop/a", "ref": branch});
+        bearer(&issuer.token(claims))
+    };
+    until_starts_with("jwt ann@example.org read", || whoami(addr, &token("rs-registry", "main")));
+    assert!(whoami(addr, &token("rs-registry", "fork")).starts_with("403 no_grant"));
+    let rejected = Request::get("/api/whoami").with(&token("other", "main")).expect(addr);
+    assert!(outcome(&rejected).starts_with("401 rejected; the token has no client_id"));
+    assert!(rejected.headers().iter().any(|(_, value)| value.contains("error=\"invalid_token\"")));
+}
+
+#[test]
 fn xds_stream_needs_a_trusted_certificate_throughout() {
     let (cluster, own_ca, ca) = start_with_client_ca();
     let spec = &cluster.nodes[0].spec;

@@ -9,6 +9,7 @@ mod command_line;
 mod file_reads;
 mod identities;
 mod limits;
+mod misconfiguration;
 mod peer_tls;
 mod permissions;
 mod secret_leaks;

@@ -4,14 +4,12 @@ import assert from "node:assert/strict";
 import { ALICE, follow, openPage, signIn, waitForText, whoami } from "./browser.js";
 import { eventually, runScenario } from "./deployment.js";
 
-await runScenario({ clientId: "public", nameClaim: "email", anonymousRole: "read" }, async ({ url, provider }) => {
+await runScenario({ clientId: "public", nameClaim: "email", anonymousRole: "read", sessionLifetime: "20s" }, async ({ url }) => {
   const page = await openPage(url);
   await waitForText(page, "#sign-out", "Sign in");
   await page.evaluate(() => (location.hash = "#cluster"));
-  provider.idTokenSecs = 20;
   await follow(page, "#sign-out");
   await signIn(page);
-  provider.idTokenSecs = 3600;
   assert.equal(page.url(), `${url}#cluster`);
 
   // An expired session is renewed instead of falling back to anonymous access.

@@ -59,9 +59,9 @@ export async function signIn(page, shownName = ALICE) {
   await waitForText(page, "#viewer", shownName);
 }
 
-/** Returns the cookies that hold a JWT. */
+/** Returns the cookies that hold a session. */
 export async function sessionCookies(page) {
-  return (await page.browserContext().cookies()).filter(({ value }) => /eyJ[\w-]+\.eyJ/.test(value));
+  return (await page.browserContext().cookies()).filter(({ value }) => value.includes("s1.eyJ"));
 }
 
 /** Fails unless the page shows the dashboard. */

@@ -20,7 +20,7 @@ const POLL_INTERVAL_MS = 250;
 console.info = console.error;
 const replies = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
-async function command(line) {
+export async function command(line) {
   console.log(line);
   await replies.next();
 }
@@ -112,7 +112,7 @@ class Deployment {
   }
 }
 
-function writeAuthFile({ url, provider }, { isTls, clientId, nameClaim, anonymousRole }) {
+function writeAuthFile({ url, provider }, { isTls, clientId, nameClaim, anonymousRole, sessionLifetime }) {
   const secretFile = `${params.authFile}.secret`;
   writeFileSync(secretFile, `${CLIENT_SECRET}\n`);
   const settings = {
@@ -120,6 +120,7 @@ function writeAuthFile({ url, provider }, { isTls, clientId, nameClaim, anonymou
     audience: AUDIENCE,
     name_claim: nameClaim,
     client_id: clientId,
+    session_lifetime: sessionLifetime,
     client_secret_file: clientId === "confidential" ? secretFile : undefined,
     ca_file: isTls ? params.caFile : undefined,
     // The nodes cannot know that the load balancer terminates TLS.
@@ -136,7 +137,7 @@ export async function runScenario(options, scenario) {
   const deployment = new Deployment(options.isTls);
   writeAuthFile(deployment, options);
   await deployment.provider.listener.start();
-  await deployment.proxy.start();
+  await (options.startProxy ? options.startProxy() : deployment.proxy.start());
   await command("start");
   // Readiness does not depend on the provider, so a node may not have its keys yet.
   const token = `Bearer ${await deployment.provider.accessToken()}`;
@@ -147,6 +148,6 @@ export async function runScenario(options, scenario) {
     });
   }
   await scenario(deployment);
-  assert.doesNotMatch(deployment.log(), /eyJ[\w-]+\.eyJ|s3cret/, "a node logged a credential");
+  assert.doesNotMatch(deployment.log(), /eyJ[\w-]+\.eyJ|s1\.eyJ|s3cret/, "a node logged a credential");
   process.exit(0);
 }

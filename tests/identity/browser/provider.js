@@ -10,7 +10,8 @@ export const AUDIENCE = "rs-registry";
 /** Contains characters that HTTP Basic client authentication must form-encode. */
 export const CLIENT_SECRET = "s3cret+with/odd:characters%21";
 
-const GROUPS = { alice: ["staff", "shop-orders"], bob: ["staff"] };
+/** Entra ID puts up to 200 group IDs into a token. */
+const GROUPS = { alice: [...Array.from({ length: 199 }, () => randomUUID()), "shop-orders"], bob: ["staff"] };
 const HOUR_SECS = 3600;
 /** The provider's built-in page loads a font from the internet. */
 const LOGIN_PAGE = '<!doctype html><title>Provider</title><form method="post"><input id="login" name="login"></form>';
@@ -27,6 +28,7 @@ export class TestProvider {
   /** The query of each authorization request. */
   authorizations = [];
   keyFetches = 0;
+  lastIdToken;
   #keys = [generateKey()];
   #redirectUri;
   #provider;
@@ -94,6 +96,7 @@ export class TestProvider {
         },
       },
     });
+    this.#provider.on("grant.success", (context) => (this.lastIdToken = context.body.id_token));
     this.#callback = this.#provider.callback();
   }
 

@@ -71,7 +71,8 @@ await runScenario({ clientId: "public", nameClaim: "email" }, async (deployment)
   assert.equal((await deregister({ Origin: provider.url, "Sec-Fetch-Site": "same-site" })).status, 403);
   assert.equal((await deregister({ Origin: new URL(url).origin, "Sec-Fetch-Site": "same-origin" })).status, 200);
 
-  // An ID token is not an access token.
-  const idToken = value.match(/eyJ[\w-]+\.[\w-]+\.[\w-]+/)[0];
-  assert.equal((await deployment.request(`Bearer ${idToken}`, "GET", "api/whoami")).status, 401);
+  // Neither an ID token nor a session is an access token, and an ID token is not a session.
+  assert.match(provider.lastIdToken, /^eyJ/);
+  for (const token of [provider.lastIdToken, value]) assert.equal((await deployment.request(`Bearer ${token}`, "GET", "api/whoami")).status, 401);
+  assert.equal((await fetch(`${url}api/whoami`, { headers: { Cookie: `${name}=${provider.lastIdToken}` } })).status, 401);
 });
