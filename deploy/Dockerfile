@@ -20,7 +20,7 @@ VOLUME /data
 # Where `dev` keeps its state.
 WORKDIR /data
 # For a node without cluster settings. Flags, ordinary variables and the config file all take precedence.
-ENV RS_REGISTRY_DEFAULT_HTTP_ADDR=0.0.0.0:8761
+ENV RS_REGISTRY_DEFAULT_HTTP_ADDR=[::]:8761
 ENV RS_REGISTRY_DEFAULT_DATA_DIR=/data/node
 # Not the peer port, which `docker run -P` would publish. Containers on one network reach it regardless.
 EXPOSE 8761

@@ -24,12 +24,17 @@ pub struct EurekaPeer {
     pub password_file: Option<PathBuf>,
     /// CA bundle for HTTPS. Defaults to the system trust store.
     pub ca_file: Option<PathBuf>,
+    /// File containing a bearer token, for URLs without a user.
+    pub token_file: Option<PathBuf>,
+    /// A client certificate chain and its key.
+    pub cert_file: Option<PathBuf>,
+    pub key_file: Option<PathBuf>,
 }
 
 pub type EurekaPeers = ServerList<EurekaPeer>;
 
 /// An `[[eureka_peer]]` table in the config file.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Table {
     url: Option<String>,
@@ -37,18 +42,20 @@ pub struct Table {
     urls: Vec<String>,
     password_file: Option<PathBuf>,
     ca_file: Option<PathBuf>,
+    token_file: Option<PathBuf>,
+    cert_file: Option<PathBuf>,
+    key_file: Option<PathBuf>,
 }
 
 impl From<String> for Table {
     fn from(url: String) -> Self {
-        Self { url: Some(url), urls: Vec::new(), password_file: None, ca_file: None }
+        Self { url: Some(url), ..Self::default() }
     }
 }
 
 impl ServerEntry for EurekaPeer {
     type Table = Table;
-    const EXPECTED: &'static str =
-        "URL,... or [[eureka_peer]] tables with url or urls and optional password_file and ca_file";
+    const EXPECTED: &'static str = "URL,... or [[eureka_peer]] tables with url or urls and optional password_file, token_file, cert_file, key_file and ca_file";
     const MAX_ENTRIES: usize = MAX_EUREKA_PEERS;
 
     fn new(table: Table) -> Result<Self, ServerEntryError> {
@@ -61,6 +68,9 @@ impl ServerEntry for EurekaPeer {
             urls: urls.iter().map(url).collect::<Result<_, ServerEntryError>>()?,
             password_file: expand_optional_path(table.password_file)?,
             ca_file: expand_optional_path(table.ca_file)?,
+            token_file: expand_optional_path(table.token_file)?,
+            cert_file: expand_optional_path(table.cert_file)?,
+            key_file: expand_optional_path(table.key_file)?,
         })
     }
 
@@ -77,6 +87,12 @@ impl ServerEntry for EurekaPeer {
 impl Config {
     /// Rejects this node as its own peer: it would mistake its own clients for another server's.
     pub(super) fn check_eureka_peers(&self) -> Result<(), ConfigViolation> {
+        if let Some(peer) =
+            self.eureka_peer.iter().find(|peer| peer.cert_file.is_some() != peer.key_file.is_some())
+        {
+            let problem = format!("set both cert_file and key_file for {}", peer.redacted());
+            return Err(ConfigViolation { key: "eureka_peer", problem });
+        }
         let own_addr = [self.http_addr.to_string(), self.advertised_http_addr().to_string()];
         let mut urls = self.eureka_peer.iter().flat_map(|peer| &peer.urls);
         match urls.find(|url| own_addr.iter().any(|own_addr| own_addr == url.authority())) {

@@ -42,6 +42,8 @@ pub struct Config {
     pub data_dir: PathBuf,
 
     /// Address to listen on for client traffic, IP:PORT
+    ///
+    /// [::]:8761 serves IPv4 and IPv6, or only IPv4 on a host without IPv6.
     #[arg(long, help_heading = NETWORK, value_name = "IP:PORT")]
     pub http_addr: SocketAddr,
 
@@ -69,6 +71,8 @@ pub struct Config {
     pub additional_members: Option<InitialCluster>,
 
     /// Saved /eureka/apps response or Eureka URL to import once, when the cluster bootstraps
+    ///
+    /// A node does not start if its data directory holds another registry.
     #[arg(long, help_heading = CLUSTER, value_name = "FILE|URL")]
     #[serde(default)]
     pub initial_registry: Option<String>,

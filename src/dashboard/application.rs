@@ -47,6 +47,8 @@ pub(crate) fn application_detail(
     let (metadata, more_metadata) = truncate_with_count(compared(group.instances), MAX_METADATA_KEYS);
     Some(ApplicationDetail {
         app: app.to_owned(),
+        // The caller fills this in from the registry, because the view does not track a change of the owner.
+        renewed_elsewhere: 0,
         view_index: view.index(),
         now_ms: clock.now_ms,
         counts: group.counts,

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::format_upgrade::upgrade_format;
 use super::initial_import::InitialImporter;
+use super::initial_source::InitialSource;
 use super::node_core::bootstrap_or_join;
 use super::outage::is_cluster_outage;
 use super::supervisor::TaskSupervisor;
@@ -45,9 +46,19 @@ pub(crate) struct BackgroundTasks {
 impl BackgroundTasks {
     /// Spawns all tasks. Dropping the returned set aborts them. If the node cannot bootstrap or join, the
     /// error is sent to `join_failure`.
-    pub(crate) fn start(self, comparer: Comparer, join_failure: mpsc::Sender<anyhow::Error>) -> JoinSet<()> {
-        let importer =
-            InitialImporter::new(&self.config, &self.consensus, &self.state_machine, &self.proposer);
+    pub(crate) fn start(
+        self,
+        comparer: Comparer,
+        initial_source: InitialSource,
+        join_failure: mpsc::Sender<anyhow::Error>,
+    ) -> JoinSet<()> {
+        let importer = InitialImporter::new(
+            &self.config,
+            initial_source,
+            &self.consensus,
+            &self.state_machine,
+            &self.proposer,
+        );
         let mut tasks = JoinSet::new();
         self.start_raft_tasks(&mut tasks);
         let interval = Duration::from_millis(self.config.state_flush_interval_ms);

@@ -3,8 +3,9 @@
 //! The first leader begins the import (see `format_upgrade`). Any node that has the setting can then write the
 //! instances and finish it: the leader immediately, and a follower once the import has stalled. The commands
 //! are idempotent, so resuming after a crash or leader change only means writing the missing instances. The
-//! source is read only to bootstrap or to resume, so a restarted, rebuilt or joining node does not need it.
+//! source is required only to bootstrap or to resume, so a restarted, rebuilt or joining node does not need it.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -14,6 +15,7 @@ use rs_registry_core::registry::{EncodedInstance, InitialImport, InstanceKey, Re
 use rs_registry_tools::import::InitialRegistry;
 use tokio::time::{Instant, sleep};
 
+use super::initial_source::{InitialSource, is_unused, used_directory};
 use crate::config::Config;
 use crate::raft::propose::{Proposer, Submission};
 use crate::raft::{Consensus, Leader};
@@ -33,13 +35,15 @@ pub(super) struct InitialImporter {
     consensus: Consensus,
     machine: StateMachine,
     proposer: Proposer,
-    loaded: Option<InitialRegistry>,
+    checked: InitialSource,
+    data_dir: PathBuf,
 }
 
 impl InitialImporter {
     /// Returns `None` without the setting. Call before the node serves clients or peers.
     pub(super) fn new(
         config: &Config,
+        checked: InitialSource,
         consensus: &Consensus,
         machine: &StateMachine,
         proposer: &Proposer,
@@ -49,8 +53,16 @@ impl InitialImporter {
         if !config.joins_existing_cluster() && highest_format >= StorageFormat::INITIAL_REGISTRY {
             machine.import_gate().expect_import();
         }
-        let (consensus, machine, proposer) = (consensus.clone(), machine.clone(), proposer.clone());
-        Some(Self { source, highest_format, consensus, machine, proposer, loaded: None })
+        machine.import_gate().set_beginning(checked.follows_trial);
+        Some(Self {
+            source,
+            highest_format,
+            consensus: consensus.clone(),
+            machine: machine.clone(),
+            proposer: proposer.clone(),
+            checked,
+            data_dir: config.data_dir.clone(),
+        })
     }
 
     /// Reads the source. Call before bootstrapping, so that a failure leaves no cluster behind.
@@ -61,13 +73,34 @@ impl InitialImporter {
             StorageFormat::INITIAL_REGISTRY,
             self.highest_format
         );
-        self.loaded = Some(self.read().await.context("cannot read initial_registry")?);
+        let loaded = self.checked.loaded.take();
+        self.checked.loaded = Some(Ok(self.read(loaded).await.context("cannot read initial_registry")?));
+        Ok(())
+    }
+
+    /// Begins the import on a single node that has run before. Only its whole log shows that it is unused.
+    async fn begin_after_trial(&mut self) -> anyhow::Result<()> {
+        self.prepare().await?;
+        ensure!(self.consensus.status().nodes.len() == 1, used_directory(&self.data_dir));
+        self.wait_for_turn().await;
+        while self.machine.format() < StorageFormat::INITIAL_REGISTRY {
+            sleep(POLL_INTERVAL).await;
+        }
+        if self.machine.with_registry(Registry::initial_import) != InitialImport::Pending {
+            ensure!(self.machine.with_registry(is_unused), used_directory(&self.data_dir));
+            self.commit(&[Command::AdvanceInitialImport { to: InitialImport::Pending }]).await;
+        }
+        self.checked.remember(&self.data_dir)?;
+        self.machine.import_gate().set_beginning(false);
         Ok(())
     }
 
     /// Returns once the cluster needs no import. Fails if this node must resume one and cannot read the source.
     pub(super) async fn run(mut self) -> anyhow::Result<()> {
-        let loaded = self.loaded.take();
+        if self.checked.follows_trial {
+            self.begin_after_trial().await?;
+        }
+        let loaded = self.checked.loaded.take();
         let gate = self.machine.import_gate();
         gate.wait_until_decided().await;
         if self.machine.with_registry(Registry::initial_import) == InitialImport::None {
@@ -76,10 +109,8 @@ impl InitialImporter {
         }
         let import = async {
             self.wait_for_turn().await;
-            let registry = match loaded {
-                Some(registry) => registry,
-                None => self.read().await.context("cannot read initial_registry to finish its import")?,
-            };
+            let registry =
+                self.read(loaded).await.context("cannot read initial_registry to finish its import")?;
             self.write(&registry).await;
             anyhow::Ok(())
         };
@@ -96,15 +127,11 @@ impl InitialImporter {
         Ok(())
     }
 
-    async fn read(&self) -> anyhow::Result<InitialRegistry> {
-        let registry = InitialRegistry::read(&self.source).await?;
-        if let Some(first) = &registry.first_skipped {
-            tracing::warn!(count = registry.skipped, first, "skipping invalid instances in initial_registry");
+    async fn read(&self, loaded: Option<anyhow::Result<InitialRegistry>>) -> anyhow::Result<InitialRegistry> {
+        match loaded {
+            Some(result) => result,
+            None => InitialRegistry::read(&self.source).await,
         }
-        if registry.instances.is_empty() {
-            tracing::warn!("initial_registry lists no instances");
-        }
-        Ok(registry)
     }
 
     /// Waits until this node is the leader or the import has stalled. It must have caught up first: the rest of
@@ -128,6 +155,12 @@ impl InitialImporter {
     }
 
     async fn write(&self, registry: &InitialRegistry) {
+        if let Some(first) = &registry.first_skipped {
+            tracing::warn!(count = registry.skipped, first, "skipping invalid instances in initial_registry");
+        }
+        if registry.instances.is_empty() {
+            tracing::warn!("initial_registry lists no instances");
+        }
         tracing::info!(instances = registry.instances.len(), "importing the initial registry");
         let mut remaining = registry.instances.as_slice();
         while !remaining.is_empty() {

@@ -9,6 +9,7 @@ mod data_dir;
 mod file_limit;
 mod format_upgrade;
 mod initial_import;
+mod initial_source;
 mod node_core;
 mod outage;
 mod path_monitor;
@@ -23,7 +24,7 @@ mod systemd;
 mod test_leader;
 
 use std::future::Future;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,9 +39,10 @@ use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::{WallClock, blocking, check_no_listener};
 use rs_registry_support::tls;
 use rs_registry_support::trace::{OtlpSink, ServiceIdentity, Traces};
+use rustix::io::Errno;
 #[cfg(test)]
 pub use test_leader::single_node_leader;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tonic::transport::server::TcpIncoming;
@@ -50,6 +52,7 @@ use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::outgoing::webhooks::Webhooks;
+use crate::raft::NodeLog;
 use crate::raft::{PeerConnector, Resolver};
 use crate::serving::ClientKind;
 use crate::{dns, http};
@@ -145,6 +148,8 @@ impl Node {
             file_tasks
                 .spawn(authenticator.maintain_issuers(config.data_dir.join("issuers"), metrics.clone()));
         }
+        let has_data = log.last_index() > 0 || state_machine.last_applied() > 0;
+        let initial_source = initial_source::InitialSource::check(config, &state_machine, has_data).await?;
         let address_changes = data_dir::read_address_changes(&config.data_dir)?;
 
         let connector: Arc<dyn PeerConnector> = match &peer_tls {
@@ -153,8 +158,16 @@ impl Node {
         };
         let wall_clock = WallClock::system();
         let issuers = guard.access_control.authenticator().map(|authenticator| authenticator.issuer_probe());
-        let dependencies =
-            NodeDependencies { log, state_machine, lessor, issuers, outgoing, connector, wall_clock };
+        let dependencies = NodeDependencies {
+            log,
+            state_machine,
+            lessor,
+            issuers,
+            outgoing,
+            connector,
+            wall_clock,
+            initial_source,
+        };
         let mut core = NodeCore::start(config, dependencies).await?;
         if !address_changes.is_empty() {
             core.consensus().addresses().set_changes(address_changes);
@@ -272,7 +285,28 @@ pub(crate) async fn listen(addr: SocketAddr) -> anyhow::Result<TcpListener> {
     if !cfg!(target_os = "linux") {
         blocking(move || check_no_listener(addr)).await.flatten().with_context(message)?;
     }
-    TcpListener::bind(addr).await.with_context(message)
+    bind(addr).await.with_context(message)
+}
+
+/// `[::]` means every address of both families, regardless of the system's default, and also on a host without IPv6.
+async fn bind(addr: SocketAddr) -> std::io::Result<TcpListener> {
+    /// As in `TcpListener::bind`.
+    const BACKLOG: u32 = 128;
+    if addr.ip() != Ipv6Addr::UNSPECIFIED {
+        return TcpListener::bind(addr).await;
+    }
+    let dual_stack = TcpSocket::new_v6().and_then(|socket| {
+        rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(addr)?;
+        socket.listen(BACKLOG)
+    });
+    match dual_stack.as_ref().err().and_then(Errno::from_io_error) {
+        Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL) => {
+            TcpListener::bind((Ipv4Addr::UNSPECIFIED, addr.port())).await
+        }
+        _ => dual_stack,
+    }
 }
 
 /// Binds `dns_addr` if it is set.

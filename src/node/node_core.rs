@@ -15,6 +15,7 @@ use tonic::transport::server::{Connected, Server};
 
 use super::background::{BackgroundTasks, publish_warnings};
 use super::initial_import::InitialImporter;
+use super::initial_source::InitialSource;
 use super::path_monitor::PathMonitor;
 use super::supervisor::{TaskSupervisor, first_panic, unexpected_exit};
 use crate::auth::IssuerProbe;
@@ -47,6 +48,7 @@ pub struct NodeDependencies<L> {
     pub outgoing: Outgoing,
     pub connector: Arc<dyn PeerConnector>,
     pub wall_clock: WallClock,
+    pub initial_source: InitialSource,
 }
 
 pub struct NodeCore {
@@ -70,8 +72,16 @@ impl NodeCore {
         config: &Config,
         dependencies: NodeDependencies<L>,
     ) -> Result<Self, ConsensusError> {
-        let NodeDependencies { mut log, state_machine, lessor, issuers, outgoing, connector, wall_clock } =
-            dependencies;
+        let NodeDependencies {
+            mut log,
+            state_machine,
+            lessor,
+            issuers,
+            outgoing,
+            connector,
+            wall_clock,
+            initial_source,
+        } = dependencies;
         let other_members = config.known_members().filter(|(id, _)| **id != config.node_id);
         let other_members = other_members.map(|(id, addr)| (*id, addr.to_string()));
         let identity = ClusterIdentity::new(&config.cluster_name, &state_machine);
@@ -127,7 +137,7 @@ impl NodeCore {
         background.start_delivery_tasks(&outgoing, &app_state.health, &mut supervisor);
         let (report_join_failure, join_failure) = mpsc::channel(1);
         let path_monitor = PathMonitor::new(background.clone(), issuers, wall_clock);
-        let mut background = background.start(comparer, report_join_failure);
+        let mut background = background.start(comparer, initial_source, report_join_failure);
         background.spawn(path_monitor.run());
         Ok(Self {
             supervisor,

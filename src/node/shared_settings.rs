@@ -153,7 +153,7 @@ impl DriftDetector {
 
             let since = previous.get(setting).copied().unwrap_or_else(Instant::now);
             self.differs_since.insert(setting.clone(), since);
-            let mut text = format!("{setting} on node {local_id} differs from node {other_id}");
+            let mut text = format!("node {local_id} differs from node {other_id} in {setting}");
             let kind = if own.is_empty() {
                 text = format!(
                     "node {local_id} has no {setting}, so it gives any client full access, unlike node {other_id}"

@@ -36,6 +36,7 @@ pub async fn single_node_leader(dir: &Path) -> NodeCore {
     let metrics: Arc<Metrics> = Arc::default();
     let log = LogStore::open(&path("log"), LOG_FILE_BYTES, StorageFormatRange::SUPPORTED, &metrics).unwrap();
     let dependencies = NodeDependencies {
+        initial_source: Default::default(),
         issuers: None,
         log,
         state_machine: StateMachine::open(store, None, snapshots, lessor.clone(), metrics).unwrap(),

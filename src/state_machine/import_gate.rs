@@ -18,6 +18,8 @@ struct GateState {
     is_expected: bool,
     /// The node does not know yet whether a peer has `initial_registry`.
     is_probing: bool,
+    /// This node is about to begin an import in a cluster that started without one.
+    is_beginning: bool,
 }
 
 /// What the replicated state says about the import.
@@ -47,7 +49,7 @@ impl GateState {
     }
 
     fn awaits_import(self) -> bool {
-        self.phase == ImportPhase::Pending || self.must_begin()
+        self.phase == ImportPhase::Pending || self.must_begin() || self.is_beginning
     }
 
     fn is_open(self) -> bool {
@@ -59,7 +61,12 @@ impl GateState {
 impl ImportGate {
     pub(super) fn new(registry: &Registry) -> Self {
         let phase = ImportPhase::of(registry);
-        Self(watch::Sender::new(GateState { phase, is_expected: false, is_probing: false }))
+        Self(watch::Sender::new(GateState {
+            phase,
+            is_expected: false,
+            is_probing: false,
+            is_beginning: false,
+        }))
     }
 
     /// Call after the view is updated, so that the gate never opens on a partial one.
@@ -71,6 +78,10 @@ impl ImportGate {
     /// Records that this node or a peer has `initial_registry`. It has no effect on an existing cluster.
     pub fn expect_import(&self) {
         self.0.send_modify(|state| state.is_expected = true);
+    }
+
+    pub fn set_beginning(&self, is_beginning: bool) {
+        self.0.send_modify(|state| state.is_beginning = is_beginning);
     }
 
     pub fn set_probing(&self, is_probing: bool) {

@@ -7,7 +7,7 @@ use std::path::Path;
 use rs_registry_support::dir_lock::sync_dir;
 
 /// Durably replaces the file `name` in `dir`. After a crash, it has either the old or the new contents.
-pub(super) fn replace(dir: &Path, name: &str, contents: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(dir: &Path, name: &str, contents: &[u8]) -> io::Result<()> {
     let path = dir.join(name);
     let temporary = path.with_extension("tmp");
     let mut file = File::create(&temporary)?;

@@ -1,7 +1,7 @@
 //! Everything in the data directory except the Raft log: the state store, the latest snapshot, backup files
 //! and the marker that binds the directory to one node.
 
-mod atomic_file;
+pub(crate) mod atomic_file;
 mod backup_file;
 mod disk_failures;
 mod low_priority;

@@ -7,6 +7,7 @@ mod bearer_token;
 mod calls;
 mod client_certificate;
 mod frozen_node;
+mod securing;
 
 use super::client::{ClientLibrary, ReadOperation, unchanged_key};
 use super::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};

@@ -119,7 +119,7 @@ fn failure(output: Output) -> String {
 fn a_standalone_jhipster_registry_becomes_one_node_and_every_other_key_has_a_reason() {
     let node = Translation::of_fixture("jhipster/application.yml");
     node.assert_has(
-        "node_id = 1\ninitial_cluster = '1=127.0.0.1:9761'\nhttp_addr = '0.0.0.0:8761'\n\
+        "node_id = 1\ninitial_cluster = '1=127.0.0.1:9761'\nhttp_addr = '[::]:8761'\n\
          self_preservation = false\nauth_file = '/etc/rs-registry/auth.toml'\ninsecure = true",
     );
     assert!(node.text.contains("#   name = \"operator\"\n"), "{}", node.text);
@@ -147,7 +147,7 @@ fn two_peers_agree_on_a_cluster_with_a_third_voter() {
     let members = "initial_cluster = '1=registry-1:9761,2=registry-2:9762,3=third-node.invalid:9761'";
     for (options, id, port) in [("site-a", 1, 8761), ("peer2", 2, 8762), ("peer2 --node-id 3", 3, 8761)] {
         let node = Translation::of_fixture(&format!("jhipster/application.yml --profile {options}"));
-        node.assert_has(&format!("{members}\nnode_id = {id}\nhttp_addr = '0.0.0.0:{port}'"));
+        node.assert_has(&format!("{members}\nnode_id = {id}\nhttp_addr = '[::]:{port}'"));
         node.assert_has("peer_tls_ca_file = '/etc/rs-registry/ca.pem'");
         node.assert_lacks("eureka_peer");
         assert!(node.stderr.contains("two voters tolerate no failure"), "{}", node.stderr);
@@ -177,7 +177,7 @@ fn files_from_a_config_server_are_layered() {
     let files = "regards/application.properties regards/rs-registry.properties";
     let node = Translation::of_fixture(files);
     node.assert_has(
-        "http_addr = '0.0.0.0:9032'\nhttp_base_path = '/discovery'\ninitial_cluster = '1=127.0.0.1:9761'\n\
+        "http_addr = '[::]:9032'\nhttp_base_path = '/discovery'\ninitial_cluster = '1=127.0.0.1:9761'\n\
          self_preservation_threshold_percent = 51",
     );
     node.assert_lacks("self_preservation");
@@ -203,7 +203,7 @@ fn environment_variables_fill_placeholders_and_override_keys() {
         ("SERVER_SERVLET_CONTEXT_PATH", "/registry"),
     ];
     let node = Translation::new(run(Path::new(FIXTURES), "peer-aware/application.yml", &variables));
-    node.assert_has("node_id = 3\nhttp_addr = '0.0.0.0:7000'\nhttp_base_path = '/registry'");
+    node.assert_has("node_id = 3\nhttp_addr = '[::]:7000'\nhttp_base_path = '/registry'");
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn only_the_zones_of_the_region_are_peers() {
         "eureka:\n  instance.hostname: a\n  client:\n    region: eu\n    availability-zones.eu: z1, z2\n    service-url:\n      \
          z1: http://b/eureka\n      z2: http://c/eureka\n      z3: http://d/eureka\n",
     );
-    node.assert_has("initial_cluster = '1=a:9761,2=b:9761,3=c:9761'\nhttp_addr = '0.0.0.0:8080'");
+    node.assert_has("initial_cluster = '1=a:9761,2=b:9761,3=c:9761'\nhttp_addr = '[::]:8080'");
     assert_eq!(node.unused_keys(), ["eureka.client.service-url.z3"]);
 }
 
@@ -484,7 +484,7 @@ fn a_jwt_resource_server_becomes_an_issuer_that_admits_no_client() {
 fn listeners_match_the_addresses_of_the_node() {
     let standalone = |host| peer_yaml("localhost", &[host], "");
     Translation::of_yaml(&standalone("[::1]")).assert_has("http_addr = '[::]:8761'");
-    Translation::of_yaml(&standalone("127.0.0.1")).assert_has("http_addr = '0.0.0.0:8761'");
+    Translation::of_yaml(&standalone("127.0.0.1")).assert_has("http_addr = '[::]:8761'");
     Translation::of_yaml(&peer_yaml("'fd00::1'", &["[fd00::2]", "[fd00::3]"], ""))
         .assert_has("http_addr = '[::]:8761'");
     Translation::with_options(&standalone("a"), "--nodes [fd00::1],[fd00::2],[fd00::3]")

@@ -217,3 +217,19 @@ fn default_node_grows_into_three_under_heartbeats() {
     assert!(log.contains(&format!("belongs to a cluster with the members 1={},2=", peers[0])), "{log}");
     wait_ready(&mut start_member(1), http);
 }
+
+#[test]
+fn the_ipv6_wildcard_serves_every_family_of_the_host() {
+    let mut cluster = rs_registry_testkit::Cluster::configure_in(rs_registry_testkit::TestDir::temporary(), 1, |_| {});
+    let node = &mut cluster.nodes[0];
+    let ipv4 = node.spec.http;
+    node.spec.http.set_ip("::".parse().unwrap());
+    node.spec.extra_flags.push("--insecure".to_owned());
+    node.start();
+    node.spec.http = ipv4;
+    node.wait_ready();
+    Document::new("ORDERS", "o-1").register().expect_eventually(ipv4, 204);
+    node.wait_for_log("\"from\":\"127.0.0.1:");
+    let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
+    assert_eq!(std::net::TcpStream::connect(("::1", ipv4.port())).is_ok(), has_ipv6);
+}

@@ -75,7 +75,7 @@ fn detects_lost_instance_while_another_remains() {
     fixture.events.assert_no_violations();
     fixture.deregister_externally();
     fixture.wait_for_violation("no longer lists ORDERS/127.0.0.1:orders:1");
-    assert!(!fixture.events.text().contains("shows no live instance"), "{}", fixture.events.text());
+    assert!(!fixture.events.text().contains("lists no live UP instance"), "{}", fixture.events.text());
 }
 
 #[test]

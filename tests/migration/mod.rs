@@ -22,6 +22,7 @@ mod fleet;
 mod idempotency;
 mod in_place;
 mod listing;
+mod moves;
 mod operator;
 mod phased_services;
 mod prober;

@@ -23,7 +23,7 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(6);
 /// Long enough for a JVM to start on a busy machine.
 pub const LEASE_SECS: u32 = 90;
 
-/// The HTTP server behind all instances.
+/// The HTTP server behind one generation of instances. It stops on drop.
 pub struct Backend {
     addr: SocketAddr,
     _runtime: Runtime,
@@ -41,6 +41,7 @@ impl Backend {
 pub struct PhasedInstances {
     pub id: &'static str,
     registry: SocketAddr,
+    backend: Backend,
     documents: Vec<Document>,
     stop: Sender<()>,
     heartbeats: JoinHandle<()>,
@@ -48,7 +49,8 @@ pub struct PhasedInstances {
 
 impl PhasedInstances {
     /// Registers the instances. Eureka keys overrides by ID alone, so each ID is `SERVICE:id`.
-    pub fn start(id: &'static str, backend: &Backend, registry: SocketAddr) -> Self {
+    pub fn start(id: &'static str, registry: SocketAddr) -> Self {
+        let backend = Backend::start();
         let documents = || SERVICES.map(|service| document(service, id, backend.addr));
         for document in documents() {
             document.register().expect_eventually(registry, 204);
@@ -70,7 +72,7 @@ impl PhasedInstances {
                 }
             }
         });
-        Self { id, registry, documents: documents().into(), stop, heartbeats }
+        Self { id, registry, documents: documents().into(), stop, heartbeats, backend }
     }
 
     /// Waits until `server` has recorded a new heartbeat of every instance.
@@ -92,16 +94,17 @@ impl PhasedInstances {
         });
     }
 
-    pub fn deregister(self) {
+    pub fn deregister(self) -> Backend {
         drop(self.stop);
         self.heartbeats.join().expect("the heartbeat thread panicked");
         for document in &self.documents {
             document.cancel().retry_until(self.registry, &[200, 404]);
         }
+        self.backend
     }
 }
 
-fn document(service: &str, id: &str, backend: SocketAddr) -> Document {
+pub fn document(service: &str, id: &str, backend: SocketAddr) -> Document {
     let lease = json!({"renewalIntervalInSecs": HEARTBEAT_INTERVAL.as_secs(), "durationInSecs": LEASE_SECS});
     let data_center =
         json!({"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"});

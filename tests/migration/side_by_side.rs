@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::Arc;
 
-use rs_registry_testkit::{ChildProcess, Cluster, SERVER, TestDir, free_addr};
+use rs_registry_testkit::{ChildProcess, Cluster, SERVER, TestDir, free_addr, run_ok};
 
 use super::caller::{Caller, SpringBoot};
 use super::eureka_server::{EurekaServer, service_url};
 use super::event_log::{EventLog, PrintOnFailure, report};
 use super::listing::wait_for_up_instances;
 use super::operator::clear_retired_server;
-use super::phased_services::{Backend, PhasedInstances, SERVICES};
+use super::phased_services::{PhasedInstances, SERVICES};
 
 /// The phased services and one caller.
 const INSTANCE_COUNT: usize = SERVICES.len() + 1;
@@ -21,7 +21,6 @@ const INSTANCE_COUNT: usize = SERVICES.len() + 1;
 struct SideBySide {
     caller: Caller,
     instances: PhasedInstances,
-    backend: Backend,
     import: Option<ChildProcess>,
     eureka: EurekaServer,
     cluster: Cluster,
@@ -76,12 +75,11 @@ impl SideBySide {
             Cluster::configure_in(TestDir::retained_on_failure("migration", "side-by-side"), 3, |_| {});
         let mut eureka = EurekaServer::standalone(free_addr(), cluster.scratch("eureka.log"));
         eureka.start();
-        let backend = Backend::start();
-        let instances = PhasedInstances::start("original", &backend, eureka.addr);
+        let instances = PhasedInstances::start("original", eureka.addr);
         wait_for_up_instances(eureka.addr, SERVICES.len());
         let caller = Caller::start("shop-1", SpringBoot::V3, &[eureka.addr], &cluster.scratch(""), events);
         eureka.wait_for_own_registration();
-        Self { caller, instances, backend, import: None, eureka, cluster, events: events.clone(), calls: 0 }
+        Self { caller, instances, import: None, eureka, cluster, events: events.clone(), calls: 0 }
     }
 
     /// Takes effect when a node starts.
@@ -131,11 +129,19 @@ impl SideBySide {
         let caller = Caller::start(caller_id, version, to, &self.cluster.scratch(""), &self.events);
         self.instances.wait_for_heartbeats(to[0]);
 
-        let instances = PhasedInstances::start(instance_id, &self.backend, to[0]);
+        let instances = PhasedInstances::start(instance_id, to[0]);
         for caller in [&self.caller, &caller] {
             caller.wait_for_phased_instances(&[self.instances.id, instance_id]);
         }
-        replace(&mut self.instances, instances).deregister();
+        let urls = format!("--urls=http://{}", self.cluster.addrs()[0]);
+        std::thread::scope(|scope| {
+            for service in SERVICES {
+                let id = format!("{service}:{}", self.instances.id);
+                let urls = &urls;
+                scope.spawn(move || run_ok(&["drain", service, &id, "--settle=1s", urls]));
+            }
+        });
+        drop(replace(&mut self.instances, instances).deregister());
         for caller in [&self.caller, &caller] {
             caller.wait_for_phased_instances(&[instance_id]);
         }

@@ -210,6 +210,7 @@ impl SimHost {
             let purged = log.get_log_state().await.expect("read the log state").last_purged_log_id;
             let needs_peers = purged.is_some_and(|purged| machine.last_applied() < purged.index);
             let dependencies = NodeDependencies {
+                initial_source: Default::default(),
                 log,
                 state_machine: machine,
                 lessor,

@@ -120,6 +120,8 @@ pub struct ApplicationRow {
 #[serde(default)]
 pub struct ApplicationDetail {
     pub app: String,
+    /// The number of instances that an import or a Eureka server renews, instead of their own clients.
+    pub renewed_elsewhere: usize,
     pub view_index: u64,
     pub now_ms: i64,
     pub counts: Counts,

@@ -107,8 +107,9 @@ podSecurityContext: {}
 # The same for containers: allowPrivilegeEscalation: false, readOnlyRootFilesystem: true and capabilities: {drop: [ALL]}.
 securityContext: {}
 
-# Nodes do not use the Kubernetes API, so the account's token is never mounted.
 serviceAccount:
+  # Nodes need the account's token only to accept service account tokens; see docs/identity.md.
+  mountToken: false
   create: false
   # Defaults to the full name if create is set, and otherwise to the namespace's default account.
   name: ""

@@ -149,7 +149,15 @@ pub(crate) async fn get_application(state: &Arc<AppState>, app: &str) -> Result<
     let response = listing(state, move |state| {
         let (view, clock) = (state.state_machine.view(), state.health.lease_clock());
         match application_detail(&app, &state.state_machine.with_registry(Registry::health), &view, clock) {
-            Some(application) => as_json(&application),
+            Some(mut application) => {
+                application.renewed_elsewhere = state.state_machine.with_registry(|registry| {
+                    registry
+                        .instances_of(&app)
+                        .filter(|(_, instance)| !instance.lease.owner.is_client())
+                        .count()
+                });
+                as_json(&application)
+            }
             None => json_error(StatusCode::NOT_FOUND, "no such application"),
         }
     });

@@ -246,6 +246,8 @@ impl LimitedListener {
                         );
                     }
                     let is_single_request = self.is_single_request();
+                    // A dual-stack listener reports IPv4 clients as `::ffff:10.0.0.1`.
+                    let from = SocketAddr::new(from.ip().to_canonical(), from.port());
                     return AcceptedConnection { stream, from, is_single_request, _permit: permit };
                 }
                 Err(error) => {

@@ -84,7 +84,10 @@ impl ClientAction {
 
 fn clears_override(change: &ChangeKind) -> bool {
     let ChangeKind::Instance { before: Some(before), after: Some(after), .. } = change else { return false };
-    before.drained && !after.drained || before.overridden.is_some() && after.overridden.is_none()
+    // The import may not have seen the override of the process that ran on the peer.
+    let has_moved = before.lease.owner == LeaseOwner::Import && before.last_dirty_ms != after.last_dirty_ms;
+    let may_have_had_override = before.overridden.is_some() || has_moved;
+    (before.drained && !after.drained) || (may_have_had_override && after.overridden.is_none())
 }
 
 #[cfg(test)]

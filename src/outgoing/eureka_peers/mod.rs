@@ -17,8 +17,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
-use rs_registry_support::input;
+use rs_registry_support::input::{self, Reloading};
 use rs_registry_support::runtime::lock;
+use rs_registry_support::tls::CertKeyFiles;
+use rs_registry_tools::cli::nodes::Credentials;
 use tokio::time::Instant;
 
 use crate::config;
@@ -30,6 +32,8 @@ pub enum EurekaPeersError {
     PasswordFile { peer: Box<str>, file: PathBuf, source: io::Error },
     #[error("invalid password for Eureka peer {peer}: it {source}")]
     Password { peer: Box<str>, source: ServerUrlError },
+    #[error("cannot load the token for Eureka peer {peer}")]
+    Token { peer: Box<str>, source: anyhow::Error },
     #[error("cannot create HTTP client for Eureka peer {peer}")]
     Client { peer: Box<str>, source: Box<HttpClientError> },
 }
@@ -42,7 +46,7 @@ pub struct EurekaPeers(Vec<Arc<EurekaPeer>>);
 #[derive(Debug)]
 pub struct EurekaPeer {
     /// Alternative URLs for the same registry. Never empty.
-    urls: Vec<ServerUrl>,
+    urls: Reloading<Vec<ServerUrl>>,
     /// The first URL, which identifies the peer on every node.
     name: Box<str>,
     client: HttpClient,
@@ -88,9 +92,21 @@ impl EurekaPeer {
                 .collect::<Result<_, _>>()
                 .map_err(password_error)?;
         }
-        let client = HttpClient::new(configured.ca_file.as_deref(), sender::CONNECT_TIMEOUT)
+        let ca_file = configured.ca_file.as_deref();
+        let client = match configured.cert_file.clone().zip(configured.key_file.clone()) {
+            Some((cert_file, key_file)) => HttpClient::with_certificate(
+                ca_file,
+                CertKeyFiles { cert_file, key_file },
+                sender::CONNECT_TIMEOUT,
+            ),
+            None => HttpClient::new(ca_file, sender::CONNECT_TIMEOUT),
+        };
+        let client = client
             .and_then(|client| client.preload_roots(&urls).map(|()| client))
             .map_err(|source| EurekaPeersError::Client { peer: peer(), source: Box::new(source) })?;
+        let urls = Credentials::from_token_file(configured.token_file.clone())
+            .apply_to(urls)
+            .map_err(|source| EurekaPeersError::Token { peer: peer(), source })?;
         Ok(Self { name, urls, client, queue: Mutex::default(), health: Mutex::default() })
     }
 

@@ -237,8 +237,9 @@ impl<'s> PeerSender<'s> {
     }
 
     async fn send_batch(&mut self, PreparedBatch { entries, sent, body }: PreparedBatch) {
-        let Some(url_index) = self.peer.urls.get(self.url_index) else { return };
-        let request = ClientRequest::new(Method::POST, url_index, BATCH_PATH)
+        let urls = self.peer.urls.current();
+        let Some(url) = urls.get(self.url_index) else { return };
+        let request = ClientRequest::new(Method::POST, url, BATCH_PATH)
             .header(ACCEPT, "application/json")
             .header(IDENTITY_NAME, "DefaultServer")
             .header(IDENTITY_VERSION, "1.0")
@@ -253,9 +254,9 @@ impl<'s> PeerSender<'s> {
             }
             BatchResult::Retry(reason) => {
                 self.outbox.requeue(entries);
-                self.url_index = (self.url_index + 1) % self.peer.urls.len();
+                self.url_index = (self.url_index + 1) % urls.len();
                 self.failed_urls += 1;
-                let is_unreachable = self.failed_urls >= self.peer.urls.len();
+                let is_unreachable = self.failed_urls >= urls.len();
                 self.on_failure(&reason, is_unreachable);
                 // Fail over to the next URL immediately; back off only after all of them have failed.
                 if is_unreachable {

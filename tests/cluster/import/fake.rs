@@ -95,9 +95,9 @@ pub fn raw_response(status: u16, headers: &str, body: impl AsRef<[u8]>) -> Optio
 pub fn registry_handler(
     instances: Vec<Value>,
 ) -> impl FnMut(&ReceivedRequest) -> Option<Vec<u8>> + Send + 'static {
-    move |request| match request.line.as_str() {
+    move |request| match request.line.split('?').next().unwrap() {
         "GET /eureka/apps/" => raw_response(200, "", registry(&instances)),
-        "GET /eureka/apps/delta" => raw_response(404, "", ""),
+        line if line.starts_with("GET /eureka/apps/") => raw_response(404, "", ""),
         line => panic!("{line}"),
     }
 }

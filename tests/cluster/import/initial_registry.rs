@@ -114,7 +114,7 @@ fn restarted_and_rebuilt_nodes_neither_import_nor_need_the_source() {
 }
 
 #[test]
-fn setting_is_ignored_by_an_existing_empty_cluster() {
+fn a_file_is_imported_after_a_trial() {
     let mut cluster = configure_with_file(1, dump(&orders(1, 90)));
     let flags = std::mem::take(&mut cluster.nodes[0].spec.extra_flags);
     cluster.start_nodes();
@@ -122,8 +122,40 @@ fn setting_is_ignored_by_an_existing_empty_cluster() {
     node.wait_for_log("cluster ID set");
     node.spec.extra_flags = flags;
     node.restart();
-    node.wait_for_log("ignoring initial_registry");
+    assert_eq!(ids(node.spec.http), ["o-0"]);
+    Document::new("ORDERS", "o-0").cancel().expect_eventually(node.spec.http, 200);
+    node.restart();
     assert!(ids(node.spec.http).is_empty());
+}
+
+#[test]
+fn another_file_on_used_data_stops_the_node_with_a_command_that_works() {
+    for is_from_older_version in [false, true] {
+        let mut cluster = configure_with_file(1, dump(&orders(1, 90)));
+        cluster.start_nodes();
+        let file = cluster.scratch("apps");
+        let node = &mut cluster.nodes[0];
+        let stop = |node: &mut Node| {
+            node.terminate();
+            if is_from_older_version {
+                fs::remove_file(node.spec.data_dir.join("initial-registry")).unwrap();
+            }
+        };
+        stop(node);
+        node.restart();
+        stop(node);
+
+        let mut deployed = instance("ORDERS", "new", 90);
+        deployed["lastDirtyTimestamp"] =
+            std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().to_string().into();
+        fs::write(&file, dump(&[deployed])).unwrap();
+        node.start();
+        let log = failure(node);
+        let command = &log[log.rfind("mv '").expect("a command")..=log.rfind('\'').unwrap()];
+        assert!(std::process::Command::new("sh").args(["-c", command]).status().unwrap().success());
+        node.restart();
+        assert_eq!(ids(node.spec.http), ["new"]);
+    }
 }
 
 #[test]

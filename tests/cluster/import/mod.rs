@@ -6,6 +6,7 @@ mod follow;
 mod hostile;
 mod initial_registry;
 mod once;
+mod ownership;
 
 use rs_registry_testkit::{Applications, Document};
 use serde_json::Value;

@@ -49,7 +49,9 @@ fn requests_without_valid_credentials_get_a_401() {
     ] {
         let response = apps().with(&credentials).expect(addr);
         assert_eq!(response.status, 401, "{credentials:?}");
-        assert!(response.header("www-authenticate").is_some_and(|value| value.starts_with("Basic ")));
+        let is_bearer = credentials.authorization.is_some_and(|header| header.starts_with("Bearer "));
+        let scheme = if is_bearer { "Bearer " } else { "Basic " };
+        assert!(response.header("www-authenticate").is_some_and(|value| value.starts_with(scheme)));
         assert!(response.body.is_empty());
     }
     for public in ["/livez", "/readyz/", "/actuator/health", "/actuator/health/readiness/"] {

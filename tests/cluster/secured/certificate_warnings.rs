@@ -65,14 +65,14 @@ fn expired_certificate_rejected_by_client_is_logged() {
     let dir = tempfile::tempdir().expect("create temp dir");
     let ca = TestCa::new();
     let files = CertFiles { cert: dir.path().join("cert.pem"), key: dir.path().join("key.pem") };
-    write_cert(&files, &ca.issue_until(HOST, SystemTime::now() + DAY));
-    let cluster = Cluster::start_prepared(1, |specs| {
+    write_cert(&files, &ca.issue_until(HOST, SystemTime::now() - DAY));
+    let mut cluster = Cluster::configure_in(rs_registry_testkit::TestDir::temporary(), 1, |specs| {
         specs[0].extra_flags = files.flags("--tls-cert-file", "--tls-key-file");
         specs[0].credentials.tls = Some(tls_client_config(&ca));
     });
-    let node = &cluster.nodes[0];
-    write_cert(&files, &ca.issue_until(HOST, SystemTime::now() - DAY));
-    node.wait_for_log("reloaded client port certificates");
+    let node = &mut cluster.nodes[0];
+    node.start();
+    node.wait_for_log("\"serving\"");
     drop(Connection::open_tls(node.spec.http, IO_TIMEOUT, &tls_client_config(&ca)).err().expect("TLS error"));
     node.wait_for_log("a client rejected this node's certificate (tls_cert_file): it has expired");
 }

@@ -179,9 +179,9 @@ fn drift_names_the_node_and_the_setting() {
     cluster.nodes[2].spec.extra_flags.push("--lease-holds=false".to_owned());
     cluster.start_nodes();
     let observer = cluster.nodes[0].spec.clone();
-    let drift = "lease_holds on node 3 differs from node 1";
+    let drift = "3 differs from node 1 in lease_holds";
     until_alerts(&observer, "config_drift", "both differences are reported", |text| {
-        [drift, "node 3 has no auth_file", "\"critical\""].iter().all(|part| text.contains(part))
+        [drift, "Node 3 has no auth_file", "\"critical\""].iter().all(|part| text.contains(part))
     });
     let unprotected = cluster.addrs()[2];
     assert_eq!(

@@ -8,7 +8,7 @@ import { directory, recipe, shell, startServer, tokenIdentity } from "./processe
 
 const { host, port } = params.provider;
 const keycloak = `http://${host}:${port}`;
-const registry = `http://${params.nodes[0].addr}`;
+const registry = `http://${params.nodes[0].addr}${params.basePath}`;
 const [createClients, issuer, requestToken] = recipe("Keycloak", { "https://sso.example": keycloak, "https://registry.example": registry });
 
 Object.assign(process.env, { KC_BOOTSTRAP_ADMIN_USERNAME: "admin", KC_BOOTSTRAP_ADMIN_PASSWORD: "admin", KC_OPTS: `-Duser.home=${directory}` });
@@ -28,7 +28,7 @@ await command("start");
 shell(requestToken);
 assert.deepEqual(await eventually(tokenIdentity), { name: "service-account-orders", role: "write", applications: ["ORDERS"] });
 
-const page = await openPage(registry);
+const page = await openPage(`${registry}/`);
 await follow(page, PROVIDER_LINK);
 await page.type("#username", "alice");
 await page.type("#password", "wonderland");

@@ -47,7 +47,7 @@ pub use negotiate::{
 };
 pub use replication::applications::{
     InvalidInstance, ListedInstance, MAX_APPLICATIONS_BYTES, MAX_LISTED_INSTANCES, decode_applications,
-    printable_name,
+    decode_listed_instance, printable_name,
 };
 pub use replication::batch::{
     BatchAction, BatchItem, BatchItemResult, BatchStatus, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, decode_batch,

@@ -113,6 +113,7 @@ impl Registry {
             return CommandOutcome::Conflict(None);
         }
         if origin == Origin::Replication && self.is_migrated_client(key) {
+            self.end_inherited_override(key, changes);
             // The cancellation is stale, but other Eureka servers may have applied it. Emit a client
             // registration so that the instance is replicated to them again.
             let update = UpdateOptions {
@@ -131,6 +132,19 @@ impl Registry {
             return CommandOutcome::NotFound;
         }
         CommandOutcome::Done
+    }
+
+    /// Removes the override of a previous process whose deregistration arrived after its successor's registration.
+    fn end_inherited_override(&mut self, key: &InstanceKey, changes: &mut Vec<Change>) {
+        let is_inherited = self.get(key).is_some_and(|existing| {
+            existing.override_origin.as_ref().is_some_and(|origin| {
+                origin.lifetime == OverrideLifetime::UntilProcessExit
+                    && origin.since_ms < existing.lease.registered_ms
+            })
+        });
+        if is_inherited && self.records_heartbeats() && !self.operator_overrides.contains_key(key) {
+            self.remove_status(key, None, None, Origin::Client, changes);
+        }
     }
 
     /// Cancels a lease if its sequence is still `renew_seq`. Returns `NotFound` otherwise.

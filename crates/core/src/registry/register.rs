@@ -19,6 +19,8 @@ struct NewRegistration {
     reported: Option<Status>,
     /// Whether the client sent this document, as opposed to a peer, an import or an internal re-registration.
     is_from_client: bool,
+    /// See [`Registry::is_move`].
+    is_move: bool,
     last_dirty_ms: i64,
     client_dirty_ms: Option<i64>,
     lost_address: bool,
@@ -40,7 +42,10 @@ impl Registry {
         origin: Origin,
         changes: &mut Vec<Change>,
     ) -> CommandOutcome {
-        if self.is_protected_from(&key, origin) || self.is_stale_import(&key, last_dirty_ms, origin) {
+        let is_move = self.is_move(&key, last_dirty_ms, origin);
+        if (self.is_protected_from(&key, origin) && !is_move)
+            || self.is_stale_import(&key, last_dirty_ms, origin)
+        {
             return CommandOutcome::Conflict(None);
         }
         let mut last_dirty_ms = last_dirty_ms.unwrap_or(self.now_ms);
@@ -69,6 +74,7 @@ impl Registry {
                 overridden_status,
                 reported: None,
                 is_from_client: origin == Origin::Client,
+                is_move,
                 instance,
                 last_dirty_ms,
                 client_dirty_ms,
@@ -80,6 +86,22 @@ impl Registry {
         };
         self.store_registration(key, new, origin, changes);
         CommandOutcome::Done
+    }
+
+    /// Whether a registration comes from a new process on the other side of a migration, which then owns the instance.
+    fn is_move(&self, key: &InstanceKey, last_dirty_ms: Option<i64>, origin: Origin) -> bool {
+        let Some(existing) = self.get(key) else { return false };
+        let Some(heartbeat) = existing.lease.heartbeat else { return false };
+        match (origin, existing.lease.owner) {
+            // The clients of an initial registry reach this cluster without a restart. No node has received their leases.
+            (Origin::Client, LeaseOwner::Import) => {
+                heartbeat.node_id != 0 && last_dirty_ms != Some(existing.last_dirty_ms)
+            }
+            (Origin::Import, owner) if owner.is_client() => {
+                heartbeat.is_overdue && last_dirty_ms > Some(existing.last_dirty_ms)
+            }
+            _ => false,
+        }
     }
 
     /// Whether an import lists an instance that its client has since deregistered here. A Eureka peer keeps
@@ -123,9 +145,9 @@ impl Registry {
     ) {
         let existing = self.get(&key).cloned();
         let drained = existing.as_ref().is_some_and(|existing| existing.drained);
-        let ends_drain = drained && new.is_from_client;
-        // The drain's override must not carry over to the next process with this ID.
-        let override_source = existing.as_ref().filter(|_| !ends_drain);
+        let is_new_process = new.is_move || (drained && new.is_from_client);
+        // A process's override must not carry over to the next process with this ID.
+        let override_source = if is_new_process { None } else { existing.as_ref() };
         let active_override = self.resolve_override(&key, &new, override_source.map(Arc::as_ref));
         let (overridden, override_origin) =
             active_override.map_or((None, None), |(status, set_by)| (Some(status), set_by));
@@ -151,7 +173,7 @@ impl Registry {
             overridden,
             override_origin,
             reported: new.reported,
-            drained: drained && !ends_drain,
+            drained: drained && !is_new_process,
             last_dirty_ms: new.last_dirty_ms,
             client_dirty_ms: new.client_dirty_ms,
             lost_address: new.lost_address,
@@ -190,7 +212,7 @@ impl Registry {
     }
 
     /// Resolves the override for a new registration. `existing` is the one being replaced, or `None` if its
-    /// drain has just ended.
+    /// process has ended.
     fn resolve_override(
         &self,
         key: &InstanceKey,
@@ -263,6 +285,7 @@ fn reregistration(existing: &Registration) -> NewRegistration {
         overridden_status: existing.overridden_status(),
         reported: existing.reported,
         is_from_client: false,
+        is_move: false,
         last_dirty_ms: existing.last_dirty_ms,
         client_dirty_ms: existing.client_dirty_ms,
         lost_address: existing.lost_address,

@@ -1,14 +1,17 @@
 //! `import`: copies the registry of running Eureka servers into a cluster.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
-use hyper::StatusCode;
+use hyper::{Method, StatusCode};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rs_registry_support::http_client::{HttpClient, ServerUrl};
 use rs_registry_support::input::{CommaList, SecretParser, printable};
+use rs_registry_support::tls::CertKeyFiles;
 use serde_json::{Value, json};
 
 use super::admin_client::{AdminClient, diagnose_unavailability};
@@ -17,8 +20,8 @@ use super::output::OutputArgs;
 use super::seconds::duration_in_range;
 use super::{StopSignals, nodes, print_to_stderr};
 use crate::import::{
-    BatchWriter, CONNECT_TIMEOUT, ContinuousImport, Dump, Import, ImportError, ImportSource, NodeError,
-    SERVICE_PATH, WriteError, check,
+    BatchWriter, CONNECT_TIMEOUT, Comparison, ContinuousImport, Dump, Freshness, Import, ImportError,
+    ImportSource, NodeError, SERVICE_PATH, WriteError, check,
 };
 
 /// Copy the registry of running Eureka servers into a cluster, once or continuously
@@ -51,6 +54,18 @@ pub struct ImportArgs {
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_FROM_CA_FILE")]
     from_ca_file: Option<PathBuf>,
 
+    /// Client certificate chain (PEM) to present to the Eureka servers; requires --from-key-file
+    #[arg(long, value_name = "FILE", env = "RS_REGISTRY_FROM_CERT_FILE", requires = "from_key_file")]
+    from_cert_file: Option<PathBuf>,
+
+    /// Unencrypted private key (PEM) for --from-cert-file
+    #[arg(long, value_name = "FILE", env = "RS_REGISTRY_FROM_KEY_FILE", requires = "from_cert_file")]
+    from_key_file: Option<PathBuf>,
+
+    /// File containing a bearer token for the Eureka servers, used for URLs without a user
+    #[arg(long, value_name = "FILE", env = "RS_REGISTRY_FROM_TOKEN_FILE")]
+    from_token_file: Option<PathBuf>,
+
     /// Node URLs of the target cluster: http://HOST:PORT or https://USER:PASSWORD@HOST:PORT
     /// [default: http://127.0.0.1:8761]
     ///
@@ -77,6 +92,13 @@ pub struct ImportArgs {
     /// Needs no running cluster. With --to, it also counts the instances that the cluster already has.
     #[arg(long, conflicts_with = "follow")]
     dry_run: bool,
+
+    /// Write nothing; list the differences, the overrides and the applications that renew on Eureka
+    ///
+    /// Exits with 1 if the sides differ. Do not run it in a loop: it bypasses Eureka's cache, and Eureka retains each
+    /// such response until it restarts.
+    #[arg(long, conflicts_with_all = ["follow", "dry_run", "from_file"])]
+    compare: bool,
 
     /// Keep copying changes and renewing the listed instances until SIGTERM or Ctrl-C
     #[arg(long)]
@@ -136,10 +158,14 @@ pub fn run(args: ImportArgs) -> anyhow::Result<()> {
 }
 
 async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
-    let mut signals = StopSignals::listen().context("cannot listen for signals")?;
     let (sources, mut writer) = endpoints(&args)?;
+    if args.compare {
+        return compare(&args, &sources, &writer).await;
+    }
+    let mut signals = StopSignals::listen().context("cannot listen for signals")?;
+    let freshness = if args.follow || args.dry_run { Freshness::Cached } else { Freshness::Current };
     let work = async {
-        let mut imported = Import::read(&sources, dumps).await?;
+        let mut imported = Import::read(&sources, dumps, freshness).await?;
         if args.dry_run {
             preview(&mut imported, &writer, !args.to.is_empty(), args.output).await?;
         } else {
@@ -165,6 +191,30 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
     if args.dry_run { Ok(()) } else { finish(&imported, args.output) }
 }
 
+/// Fails if the sides differ, or if any server cannot be read.
+async fn compare(args: &ImportArgs, sources: &[ImportSource], writer: &BatchWriter) -> anyhow::Result<()> {
+    let cluster = writer.read(true).await?;
+    let mut servers = Vec::new();
+    for source in sources {
+        servers.push((source.url().to_string(), source.read(Freshness::Current).await?));
+    }
+    let mut comparison = Comparison::new(&servers, &cluster);
+    let nodes = AdminClient::new(args.targets()?, &args.tls, &args.credentials)?;
+    for app in cluster.listed.iter().map(|(key, _)| key.app.as_str()).collect::<BTreeSet<_>>() {
+        let path = format!("/api/applications/{}", utf8_percent_encode(app, NON_ALPHANUMERIC));
+        let detail = nodes.request(Method::GET, &path, None).await?.into_body()?;
+        let count = detail["renewed_elsewhere"]
+            .as_u64()
+            .context("--compare needs nodes of version 0.6.0 or later")?;
+        if count > 0 {
+            *comparison.renewing_on_eureka.entry(app.to_owned()).or_default() += usize::try_from(count)?;
+        }
+    }
+    args.output.print(&comparison.to_string(), &json!(comparison))?;
+    ensure!(comparison.is_same(), "the sides differ; a recent change can take 35 s to arrive");
+    Ok(())
+}
+
 /// Whether the import failed with a 503. The response omits the cause; see `diagnose_unavailability`.
 fn is_unavailable(error: &anyhow::Error) -> bool {
     let reason = match error.downcast_ref() {
@@ -183,15 +233,26 @@ fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<ImportSource>, BatchWrite
     if let Some(both) = from.iter().find(|from| to.iter().any(|to| to.authority() == from.authority())) {
         bail!("{both} is in both --from and --to; its leases would never expire");
     }
-    let source_client =
-        HttpClient::new(args.from_ca_file.as_deref(), CONNECT_TIMEOUT).context("--from-ca-file")?;
+    let ca_file = args.from_ca_file.as_deref();
+    let source_client = match args.from_cert_file.clone().zip(args.from_key_file.clone()) {
+        Some((cert_file, key_file)) => {
+            HttpClient::with_certificate(ca_file, CertKeyFiles { cert_file, key_file }, CONNECT_TIMEOUT)?
+        }
+        None => HttpClient::new(ca_file, CONNECT_TIMEOUT).context("--from-ca-file")?,
+    };
     source_client.preload_roots(&from).context("--from-ca-file")?;
     let target_client = args.tls.client(&to, CONNECT_TIMEOUT)?;
     let service = |url: ServerUrl| url.or_path(SERVICE_PATH);
-    let sources = from.into_iter().map(|url| ImportSource::new(source_client.clone(), service(url)));
+    let token = Credentials::from_token_file(args.from_token_file.clone());
+    let mut sources = Vec::new();
+    for url in from.into_iter().map(service) {
+        sources.push(
+            ImportSource::new(source_client.clone(), url.clone()).with_token(token.apply_to(vec![url])?),
+        );
+    }
     let nodes =
         args.credentials.apply_to(to.into_iter().map(nodes::without_options).map(service).collect())?;
-    Ok((sources.collect(), BatchWriter::new(target_client, nodes, WRITE_TIMEOUT)))
+    Ok((sources, BatchWriter::new(target_client, nodes, WRITE_TIMEOUT)))
 }
 
 /// Prints the pre-migration check and what would be written. The cluster is optional unless `--to` is set.

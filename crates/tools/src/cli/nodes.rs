@@ -125,6 +125,10 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    pub fn from_token_file(token_file: Option<PathBuf>) -> Self {
+        Self { token_file, password_file: None }
+    }
+
     pub fn has_token(&self) -> bool {
         self.token_file.is_some()
     }
@@ -132,6 +136,12 @@ impl Credentials {
     /// Returns `urls` with any missing credentials read from the files, which are reloaded when they change.
     /// A file that no URL needs is not read.
     pub fn apply_to(&self, urls: Vec<ServerUrl>) -> anyhow::Result<Reloading<Vec<ServerUrl>>> {
+        // This is not an error, because the variable may be set for other clusters too.
+        if self.password_file.is_some() && !self.has_token() && !urls.iter().any(ServerUrl::has_user) {
+            super::print_to_stderr(
+                "--password-file has no effect without a user; use a URL such as https://USER@HOST:PORT",
+            );
+        }
         let mut files: Vec<PathBuf> = urls.iter().filter_map(|url| self.file_for(url)).cloned().collect();
         files.sort();
         files.dedup();

@@ -1,18 +1,23 @@
 //! Continuous import: copies changes from the sources and renews the instances that they list.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::convert::Infallible;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use rs_registry_core::eureka::MAX_OUTGOING_ITEMS;
+use rs_registry_core::registry::InstanceKey;
 use rs_registry_support::http_client::ServerUrl;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
+use super::compare::StatusConflict;
 use super::merge::{ImportReconciler, STALE_GRACE_PERIOD, TaskOutcome};
 use super::once::{Import, ImportStats, rejection_reason};
-use super::source::{ImportSource, SkippedInstances, SourceError, SourceListing};
+use super::ownership::SideComparison;
+use super::source::{Freshness, ImportSource, SkippedInstances, SourceError, SourceInstance, SourceListing};
 use super::writer::{BatchWriter, WriteError};
 
 /// Renewals that fall due within one tick are batched.
@@ -28,6 +33,10 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// this, the full registry is fetched.
 const MAX_DELTA_GAP: Duration = Duration::from_secs(2 * 60);
 
+/// Bounds the single-instance reads of one pass.
+const MAX_CONCURRENT_READS: usize = 4;
+const READS_TIMEOUT: Duration = Duration::from_secs(10);
+
 const STATUS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Maximum number of skipped instances tracked for deduplication. Further ones are not reported.
@@ -38,6 +47,10 @@ const MAX_REPORTED: usize = 10_000;
 pub(crate) struct ContinuousImport {
     sources: Vec<SourceState>,
     reconciler: ImportReconciler,
+    comparison: SideComparison,
+    next_comparison: Instant,
+    /// When the cluster was last read without missing a change.
+    cluster_read_at: Option<Instant>,
     writer: BatchWriter,
     interval: Duration,
     /// When to retry after all nodes failed a write; `None` while writes succeed.
@@ -73,6 +86,13 @@ struct SourceUpdate {
     all: Option<SourceListing>,
 }
 
+/// The input of one comparison.
+struct BothSides {
+    uncached: BTreeMap<InstanceKey, Arc<SourceInstance>>,
+    cluster: SourceListing,
+    is_full: bool,
+}
+
 impl ContinuousImport {
     /// Continues from the initial import, polling each source once per `interval`.
     pub(crate) fn new(
@@ -93,6 +113,9 @@ impl ContinuousImport {
         Self {
             sources: sources.into_iter().zip(&imported.sources).map(state).collect(),
             reconciler: imported.reconciler,
+            comparison: SideComparison::default(),
+            next_comparison: now,
+            cluster_read_at: None,
             writer: writer.with_timeout(WRITE_TIMEOUT),
             interval,
             retry_writes_at: None,
@@ -114,12 +137,20 @@ impl ContinuousImport {
     /// Runs forever. The future may be dropped at any time.
     pub(crate) async fn run(&mut self, mut report: impl FnMut(ImportEvent)) -> Infallible {
         let mut polls = JoinSet::new();
+        let mut comparisons = JoinSet::new();
         loop {
             while let Some(polled) = polls.try_join_next() {
                 // If a poll task panicked, the source is simply polled again.
                 polled.into_iter().for_each(|polled| self.handle_poll_result(polled, &mut report));
             }
             self.start_polls(&mut polls);
+            // A failed read is repeated in the next pass. The writes report an unavailable cluster.
+            if let Some(Ok(Ok(sides))) = comparisons.try_join_next() {
+                self.compare(sides, &mut report).await;
+            }
+            if comparisons.is_empty() && self.next_comparison <= Instant::now() {
+                comparisons.spawn(self.read_both_sides());
+            }
             let is_busy = self.write(&mut report).await;
             self.report_progress(&mut report);
             if !is_busy {
@@ -130,6 +161,41 @@ impl ContinuousImport {
                     () = sleep(TICK) => {}
                 }
             }
+        }
+    }
+
+    fn read_both_sides(&mut self) -> impl Future<Output = Result<BothSides, WriteError>> + use<> {
+        let now = Instant::now();
+        self.next_comparison = now + self.interval;
+        let keys = self.comparison.select_reads(&self.reconciler, now.into_std());
+        let source = self.sources.iter().find(|state| !state.lost).map(|state| state.source.clone());
+        let is_full = self.cluster_read_at.is_none_or(|at| now - at > MAX_DELTA_GAP);
+        let writer = self.writer.clone();
+        async move {
+            let source = source.as_ref();
+            let reads = stream::iter(keys).map(|key| async move { source?.read_instance(&key).await });
+            let reads = reads.buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(READS_TIMEOUT));
+            let uncached = reads.collect::<Vec<_>>().await.into_iter().flatten().collect();
+            Ok(BothSides { uncached, cluster: writer.read(is_full).await?, is_full })
+        }
+    }
+
+    async fn compare(&mut self, sides: BothSides, report: &mut impl FnMut(ImportEvent)) {
+        let now = Instant::now();
+        let is_current = self.comparison.observe_cluster(sides.cluster, sides.is_full, now.into_std());
+        self.cluster_read_at = is_current.then_some(now);
+        if !is_current {
+            return;
+        }
+        let corrections = self.comparison.reconcile(&mut self.reconciler, &sides.uncached, now.into_std());
+        corrections.conflicts.into_iter().map(ImportEvent::Conflict).for_each(&mut *report);
+        let mut writer = self.writer.as_eureka_peer();
+        let mut remaining = corrections.overrides.as_slice();
+        // A later retry would act on stale evidence. What is not written now is reported as a conflict.
+        while let Ok(results @ [_, ..]) = writer.write(remaining).await.as_deref() {
+            let (written, rest) = remaining.split_at(results.len());
+            written.iter().for_each(|task| report(ImportEvent::OverrideForwarded(task.key.clone())));
+            remaining = rest;
         }
     }
 
@@ -263,6 +329,7 @@ impl ContinuousImport {
         let renewed = stats.renewed + std::mem::take(&mut self.renewed_this_minute);
         let stats = ImportStats { renewed, ..stats };
         self.status_at = now + STATUS_INTERVAL;
+        self.reconciler.retry_rejected();
         report(ImportEvent::Status {
             instances: self.reconciler.instance_count(),
             renewed: self.reconciler.renewed_count(),
@@ -276,7 +343,7 @@ impl ContinuousImport {
 async fn poll_source(source: &ImportSource, all: bool) -> Result<SourceUpdate, SourceError> {
     // Fetch the delta even before a full read: only the delta reports deregistrations.
     let delta = source.read_delta().await?;
-    let all = if all || delta.is_none() { Some(source.read().await?) } else { None };
+    let all = if all || delta.is_none() { Some(source.read(Freshness::Cached).await?) } else { None };
     Ok(SourceUpdate { delta, all })
 }
 
@@ -294,6 +361,8 @@ pub(crate) enum ImportEvent {
     },
     ClusterRecovered,
     Changed(ImportStats),
+    OverrideForwarded(InstanceKey),
+    Conflict(StatusConflict),
     Skipped {
         name: String,
         reason: String,
@@ -323,6 +392,8 @@ impl fmt::Display for ImportEvent {
             }
             ImportEvent::ClusterRecovered => write!(f, "the cluster is accepting writes again"),
             ImportEvent::Changed(stats) => write!(f, "{stats}"),
+            ImportEvent::OverrideForwarded(key) => write!(f, "forwarded a change of the override of {key}"),
+            ImportEvent::Conflict(conflict) => write!(f, "{conflict}"),
             ImportEvent::Skipped { name, reason } => write!(f, "skipped {name}: {reason}"),
             ImportEvent::Status { instances, renewed, reachable, sources, stats } => write!(
                 f,

@@ -7,7 +7,7 @@ use rs_registry_core::registry::{EncodedInstance, InstanceKey};
 use rs_registry_support::http_client::{HttpClient, ServerUrl};
 use rs_registry_support::runtime::blocking;
 
-use super::source::{CONNECT_TIMEOUT, Dump, ImportSource, SERVICE_PATH, SourceListing};
+use super::source::{CONNECT_TIMEOUT, Dump, Freshness, ImportSource, SERVICE_PATH, SourceListing};
 
 /// The validated contents of a saved `/eureka/apps` response or a running Eureka server.
 #[derive(Debug)]
@@ -18,14 +18,35 @@ pub struct InitialRegistry {
     pub skipped: usize,
     /// The name of one invalid instance, and the reason.
     pub first_skipped: Option<String>,
+    /// `None` for a URL.
+    pub sha256: Option<String>,
 }
 
 impl InitialRegistry {
+    pub fn is_url(source: &str) -> bool {
+        source.contains("://")
+    }
+
+    /// The source without credentials. A URL that lacks its scheme counts as a path, but may have a password too.
+    pub fn name(source: &str) -> String {
+        source
+            .rsplit_once('@')
+            .filter(|(user, _)| user.contains(':'))
+            .map_or(source, |(_, rest)| rest)
+            .to_owned()
+    }
+
     /// Reads a file or a URL. Fails if it is unreadable, is not a registry, or lists only invalid instances.
     /// Errors never contain the URL's password.
     pub async fn read(source: &str) -> anyhow::Result<Self> {
-        let listing =
-            if source.contains("://") { read_url(source).await? } else { read_file(source).await? };
+        let (listing, sha256) = if Self::is_url(source) {
+            (read_url(source).await?, None)
+        } else {
+            let path = PathBuf::from(source);
+            let dump = blocking(move || Dump::read(&path)).await?;
+            let dump = dump.with_context(|| format!("file {}", Self::name(source)))?;
+            (dump.reading, Some(dump.sha256))
+        };
         let first_skipped =
             listing.skipped.reasons().next().map(|(name, reason)| format!("{name}: {reason}"));
         if let Some(reason) = &first_skipped
@@ -36,17 +57,8 @@ impl InitialRegistry {
         let instances = listing.listed.into_iter().map(|(key, listed)| {
             (key, listed.registration.instance.clone(), listed.registration.last_dirty_ms)
         });
-        Ok(Self { instances: instances.collect(), skipped: listing.skipped.count(), first_skipped })
+        Ok(Self { instances: instances.collect(), skipped: listing.skipped.count(), first_skipped, sha256 })
     }
-}
-
-async fn read_file(source: &str) -> anyhow::Result<SourceListing> {
-    let path = PathBuf::from(source);
-    let dump = blocking(move || Dump::read(&path)).await?;
-    // A URL without a scheme ends up here, and may contain a password.
-    let name =
-        source.rsplit_once('@').filter(|(user, _)| user.contains(':')).map_or(source, |(_, rest)| rest);
-    Ok(dump.with_context(|| format!("file {name}"))?.reading)
 }
 
 /// Accepts the service URL that clients use, or the URL of the `apps` resource itself.
@@ -57,5 +69,5 @@ async fn read_url(source: &str) -> anyhow::Result<SourceListing> {
         Some(path) => url.with_path(&path),
         None => url.or_path(SERVICE_PATH),
     };
-    Ok(ImportSource::new(HttpClient::new(None, CONNECT_TIMEOUT)?, url).read().await?)
+    Ok(ImportSource::new(HttpClient::new(None, CONNECT_TIMEOUT)?, url).read(Freshness::Current).await?)
 }

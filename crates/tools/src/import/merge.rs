@@ -147,6 +147,39 @@ impl ImportReconciler {
         }
     }
 
+    /// The entry that would be imported.
+    pub(super) fn listed(&self, key: &InstanceKey) -> Option<&SourceInstance> {
+        self.entries.get(key)?.newest().map(Arc::as_ref)
+    }
+
+    pub(super) fn is_owned_elsewhere(&self, key: &InstanceKey) -> bool {
+        self.entries.get(key).is_some_and(|entry| matches!(entry.local, LocalState::OwnedElsewhere(_)))
+    }
+
+    pub(super) fn owned_elsewhere(&self) -> impl Iterator<Item = &InstanceKey> {
+        self.entries.keys().filter(|key| self.is_owned_elsewhere(key))
+    }
+
+    pub(super) fn observe_override(&mut self, key: &InstanceKey, overridden: Option<Status>) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.observed_override = overridden;
+        }
+    }
+
+    /// Offers an instance to the cluster again.
+    pub(super) fn retry(&mut self, key: &InstanceKey) {
+        self.set_local(key, LocalState::Unknown);
+        self.refresh(key);
+    }
+
+    /// The operator may have raised a limit or granted a permission since.
+    pub(super) fn retry_rejected(&mut self) {
+        let rejected =
+            self.entries.iter().filter(|(_, entry)| matches!(entry.local, LocalState::Rejected(_)));
+        let keys: Vec<InstanceKey> = rejected.map(|(key, _)| key.clone()).collect();
+        keys.iter().for_each(|key| self.retry(key));
+    }
+
     /// The number of instances that already matched the sources and have not been written since.
     pub(crate) fn existing_count(&self) -> usize {
         let existing = |entry: &&ImportEntry| match (&entry.local, entry.newest()) {
@@ -188,7 +221,11 @@ impl ImportReconciler {
                 ImportTask::renew(key.clone(), listed)
             }
             local => {
-                let overridden = local.listed().and_then(|local| local.overridden());
+                let mut overridden = local.listed().and_then(SourceInstance::overridden);
+                // An override that was set on the cluster, such as a drain, must not outlive its process.
+                if local.listed().is_some_and(|local| local.last_dirty_ms() != listed.last_dirty_ms()) {
+                    overridden = overridden.or(entry.observed_override);
+                }
                 ImportTask::register(key.clone(), listed, overridden)
             }
         })
@@ -242,14 +279,17 @@ impl ImportReconciler {
     fn refresh(&mut self, key: &InstanceKey) {
         let Some(entry) = self.entries.get(key) else { return };
         let pending = match (entry.newest(), &entry.local) {
-            (None, LocalState::Unknown | LocalState::Unmanaged(_)) => {
+            (None, LocalState::Unknown | LocalState::OwnedElsewhere(_) | LocalState::Rejected(_)) => {
                 self.entries.remove(key);
                 false
             }
             (None, LocalState::Preexisting(_) | LocalState::Registered(_)) => true,
             (Some(_), LocalState::Unknown | LocalState::Preexisting(_)) => true,
-            (Some(listed), LocalState::Registered(local) | LocalState::Unmanaged(local)) => {
+            (Some(listed), LocalState::Registered(local) | LocalState::Rejected(local)) => {
                 !listed.is_equivalent(local)
+            }
+            (Some(listed), LocalState::OwnedElsewhere(local)) => {
+                listed.last_dirty_ms() != local.last_dirty_ms()
             }
         };
         if pending {
@@ -269,6 +309,8 @@ fn difference(minuend: &StatusCounts, subtrahend: &StatusCounts) -> [i64; Status
 pub(crate) struct ImportEntry {
     pub claims: Vec<SourceClaim>,
     pub local: LocalState,
+    /// The override that the cluster had in the last pass.
+    observed_override: Option<Status>,
 }
 
 /// One source's version of an instance.
@@ -289,8 +331,10 @@ pub(crate) enum LocalState {
     Preexisting(Arc<SourceInstance>),
     /// Registered with this data, and renewed by the import.
     Registered(Arc<SourceInstance>),
-    /// Not written again unless a source lists different data.
-    Unmanaged(Arc<SourceInstance>),
+    /// The cluster receives its heartbeats. Every pass checks whether that still holds.
+    OwnedElsewhere(Arc<SourceInstance>),
+    /// The cluster rejected this data. It is retried periodically.
+    Rejected(Arc<SourceInstance>),
 }
 
 impl ImportEntry {
@@ -315,7 +359,7 @@ impl SourceClaim {
 impl LocalState {
     pub(crate) fn listed(&self) -> Option<&SourceInstance> {
         match self {
-            LocalState::Unknown | LocalState::Unmanaged(_) => None,
+            LocalState::Unknown | LocalState::OwnedElsewhere(_) | LocalState::Rejected(_) => None,
             LocalState::Preexisting(listed) | LocalState::Registered(listed) => Some(listed),
         }
     }
@@ -371,8 +415,8 @@ impl ImportReconciler {
     ) -> TaskOutcome {
         let (local, outcome) = match status {
             200 => (LocalState::Registered(listed.clone()), TaskOutcome::Registered { overridden }),
-            409 => (LocalState::Unmanaged(listed.clone()), TaskOutcome::OwnedElsewhere),
-            status => (LocalState::Unmanaged(listed.clone()), TaskOutcome::Rejected(status)),
+            409 => (LocalState::OwnedElsewhere(listed.clone()), TaskOutcome::OwnedElsewhere),
+            status => (LocalState::Rejected(listed.clone()), TaskOutcome::Rejected(status)),
         };
         match &local {
             LocalState::Registered(listed) => self.renewals.schedule(key, listed.renewal_interval(), now),
@@ -397,7 +441,7 @@ impl ImportReconciler {
             }
             409 => {
                 self.renewals.remove(key);
-                self.set_local(key, LocalState::Unmanaged(listed.clone()));
+                self.set_local(key, LocalState::OwnedElsewhere(listed.clone()));
                 TaskOutcome::OwnedElsewhere
             }
             status => {

@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::merge::{ImportReconciler, TaskOutcome};
-use super::source::{Dump, ImportSource, SkippedInstances, SourceError, SourceListing};
+use super::source::{Dump, Freshness, ImportSource, SkippedInstances, SourceError, SourceListing};
 use super::writer::{BatchWriter, WriteError};
 
 /// The data read from the sources, and the result of writing it.
@@ -48,9 +48,13 @@ pub(crate) enum ImportError {
 impl Import {
     /// Reads all sources concurrently, recording any that fail.
     /// Returns [`ImportError::NoSource`] if every source fails and there are no dumps.
-    pub(crate) async fn read(sources: &[ImportSource], dumps: Vec<Dump>) -> Result<Self, ImportError> {
+    pub(crate) async fn read(
+        sources: &[ImportSource],
+        dumps: Vec<Dump>,
+        freshness: Freshness,
+    ) -> Result<Self, ImportError> {
         let now = Instant::now().into_std();
-        let listings = join_all(sources.iter().map(ImportSource::read)).await;
+        let listings = join_all(sources.iter().map(|source| source.read(freshness))).await;
         let (mut reconciler, mut skipped) =
             (ImportReconciler::new(sources.len() + dumps.len()), SkippedInstances::default());
         let mut add_listing = |index: usize, mut listing: SourceListing| {
@@ -79,7 +83,7 @@ impl Import {
 
     /// Finds the instances that this cluster already has, so that they are only renewed.
     pub(crate) async fn compare(&mut self, writer: &BatchWriter) -> Result<(), WriteError> {
-        for (key, listed) in writer.read().await?.listed {
+        for (key, listed) in writer.read(true).await?.listed {
             self.reconciler.record_existing(&key, Arc::clone(&listed));
         }
         Ok(())

@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode, header};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use ring::digest::{SHA256, digest};
 use rs_registry_core::eureka::{
     DecodeError, InvalidInstance, ListedInstance, MAX_APPLICATIONS_BYTES, MAX_INSTANCE_BYTES, StatusCounts,
-    decode_applications, decode_dump, printable_name, stored_size,
+    decode_applications, decode_dump, decode_listed_instance, printable_name, stored_size,
 };
 use rs_registry_core::registry::{
     Action, AppName, InstanceId, InstanceKey, Lease, LeaseOwner, Registration, Status,
@@ -20,8 +22,8 @@ use rs_registry_core::registry::{
 use rs_registry_support::http_client::{
     ClientRequest, ClientResponse, HttpClient, HttpClientError, ServerUrl,
 };
-use rs_registry_support::input::gunzip;
-use rs_registry_support::runtime::blocking;
+use rs_registry_support::input::{Reloading, gunzip};
+use rs_registry_support::runtime::{WallClock, blocking};
 
 use crate::auth_failure::AuthFailure;
 
@@ -32,11 +34,27 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The Eureka API path to use if a URL has none.
 pub(crate) const SERVICE_PATH: &str = "/eureka/";
 
+/// For a delta or a single instance.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Tells nodes that this client is not a caller, so that drains do not wait for it.
+const TARGET_USER_AGENT: &str = concat!("rs-registry-import/", env!("CARGO_PKG_VERSION"));
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    /// Up to 30 s old.
+    Cached,
+    /// Eureka's cache key includes `regions`, and unknown regions add no instances. Eureka retains and refreshes each
+    /// key until it restarts, so never use this for polling.
+    Current,
+}
+
 /// A Eureka server to import from.
 #[derive(Debug, Clone)]
 pub(crate) struct ImportSource {
     client: HttpClient,
     url: ServerUrl,
+    /// Replaces `url` in requests.
+    url_with_token: Option<Reloading<Vec<ServerUrl>>>,
 }
 
 /// A decoded full registry or delta.
@@ -66,7 +84,7 @@ pub(crate) enum SourceError {
     #[error(transparent)]
     Http(#[from] HttpClientError),
     #[error(
-        "{0} returned 401; check the user and password in the URL: http://USER:PASSWORD@HOST:PORT/eureka/"
+        "{0} returned 401; check the user and password in the URL (http://USER:PASSWORD@HOST:PORT/eureka/), or the token"
     )]
     Unauthorized(ServerUrl),
     #[error("{0} returned {status}: {1}", status = .1.status.as_u16())]
@@ -94,7 +112,13 @@ pub(crate) enum SourceError {
 impl ImportSource {
     /// `url` must include the API path, such as `/eureka`.
     pub(crate) fn new(client: HttpClient, url: ServerUrl) -> Self {
-        Self { client, url }
+        Self { client, url, url_with_token: None }
+    }
+
+    /// `url_with_token` has one element.
+    #[must_use]
+    pub(crate) fn with_token(self, url_with_token: Reloading<Vec<ServerUrl>>) -> Self {
+        Self { url_with_token: Some(url_with_token), ..self }
     }
 
     pub(crate) fn url(&self) -> &ServerUrl {
@@ -102,13 +126,37 @@ impl ImportSource {
     }
 
     /// Reads the full registry.
-    pub(crate) async fn read(&self) -> Result<SourceListing, SourceError> {
-        self.full_listing(self.get("/apps/").await?).await
+    pub(crate) async fn read(&self, freshness: Freshness) -> Result<SourceListing, SourceError> {
+        let path = match freshness {
+            Freshness::Cached => "/apps/".to_owned(),
+            Freshness::Current => format!("/apps/?regions=uncached-{}", WallClock::system().epoch_ms()),
+        };
+        self.full_listing(self.get(&path, REQUEST_TIMEOUT).await?).await
     }
 
-    /// Reads the full registry of the target cluster, whose credentials come from other options than a source's.
-    pub(crate) async fn read_target(&self) -> Result<SourceListing, SourceError> {
-        let response = self.get("/apps/").await?;
+    /// Reads one instance, which Eureka does not cache. Returns `None` if that fails for any reason.
+    pub(super) async fn read_instance(
+        &self,
+        key: &InstanceKey,
+    ) -> Option<(InstanceKey, Arc<SourceInstance>)> {
+        // Spring Security's firewall rejects an encoded period.
+        const RESERVED: &percent_encoding::AsciiSet =
+            &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+        let [app, id] =
+            [key.app.as_str(), key.id.as_str()].map(|name| utf8_percent_encode(name, RESERVED).to_string());
+        let response = self.get(&format!("/apps/{app}/{id}"), SHORT_TIMEOUT).await.ok()?;
+        SourceInstance::validate(decode_listed_instance(&response.body).ok()?).ok()
+    }
+
+    /// Reads the target cluster, whose credentials come from other options than a source's.
+    pub(crate) async fn read_target(&self, is_full: bool) -> Result<SourceListing, SourceError> {
+        let (path, timeout) = if is_full {
+            ("/apps/", REQUEST_TIMEOUT)
+        } else {
+            ("/apps/delta?consistency=linearizable", SHORT_TIMEOUT)
+        };
+        let request = json_request(&self.url, path).header(header::USER_AGENT, TARGET_USER_AGENT);
+        let response = self.client.send(request, timeout, MAX_APPLICATIONS_BYTES).await?;
         match AuthFailure::detect(
             &self.url,
             self.client.has_certificate(),
@@ -116,6 +164,9 @@ impl ImportSource {
             &response.headers,
         ) {
             Some(failure) => Err(SourceError::TargetAuth(self.url.to_string(), failure)),
+            None if !is_full && response.status == StatusCode::OK => {
+                self.decode(response.body, decode_delta).await
+            }
             None => self.full_listing(response).await,
         }
     }
@@ -135,7 +186,7 @@ impl ImportSource {
 
     /// Reads recent changes. Returns `None` if the server does not serve a delta.
     pub(crate) async fn read_delta(&self) -> Result<Option<SourceListing>, SourceError> {
-        let response = self.get("/apps/delta").await?;
+        let response = self.get("/apps/delta", REQUEST_TIMEOUT).await?;
         match response.status {
             // Eureka clients also treat an empty body as no delta.
             StatusCode::OK if response.body.is_empty() => Ok(None),
@@ -148,10 +199,10 @@ impl ImportSource {
         }
     }
 
-    async fn get(&self, path: &str) -> Result<ClientResponse, HttpClientError> {
-        let request =
-            ClientRequest::new(Method::GET, &self.url, path).header(header::ACCEPT, "application/json");
-        self.client.send(request.accept_gzip(), REQUEST_TIMEOUT, MAX_APPLICATIONS_BYTES).await
+    async fn get(&self, path: &str, timeout: Duration) -> Result<ClientResponse, HttpClientError> {
+        let current = self.url_with_token.as_ref().map(Reloading::current);
+        let url = current.as_ref().and_then(|urls| urls.first()).unwrap_or(&self.url);
+        self.client.send(json_request(url, path), timeout, MAX_APPLICATIONS_BYTES).await
     }
 
     fn status_error(&self, status: StatusCode) -> SourceError {
@@ -174,6 +225,10 @@ impl ImportSource {
         let decoded = decoded.map_err(|reason| SourceError::DecodeTask { url: url(), reason })?;
         decoded.map_err(|reason| SourceError::InvalidResponse { url: url(), reason })
     }
+}
+
+fn json_request<'u>(url: &'u ServerUrl, path: &str) -> ClientRequest<'u> {
+    ClientRequest::new(Method::GET, url, path).header(header::ACCEPT, "application/json").accept_gzip()
 }
 
 /// Decodes a full registry. Every instance in it exists, regardless of its action type.
@@ -206,6 +261,8 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 pub(crate) struct Dump {
     pub path: PathBuf,
     pub(super) reading: SourceListing,
+    /// Of the uncompressed contents.
+    pub(super) sha256: String,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -245,7 +302,8 @@ impl Dump {
             Err(unreadable) => reading.skipped.add_unreadable(unreadable),
         });
         decoded.map_err(|error| DumpError::NotARegistry(describe(error)))?;
-        Ok(Self { path: path.to_owned(), reading })
+        let sha256 = digest(&SHA256, &bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        Ok(Self { path: path.to_owned(), reading, sha256 })
     }
 }
 
@@ -282,7 +340,7 @@ const MAX_REASONS: usize = 1_000;
 impl SourceInstance {
     /// Validates an instance as if its client had registered it. The error is its name and the reason.
     pub(crate) fn validate(instance: ListedInstance) -> Result<(InstanceKey, Arc<Self>), (String, String)> {
-        let ListedInstance { document, renewed_ms, .. } = instance;
+        let ListedInstance { document, renewed_ms, updated_ms, .. } = instance;
         let id = document.effective_id().unwrap_or("?");
         let name = format!("{}({})", printable_name(&document.app.to_uppercase()), printable_name(id));
         let app = document.app.clone();
@@ -303,7 +361,7 @@ impl SourceInstance {
             reported: None,
             drained: false,
             last_dirty_ms: accepted.last_dirty_ms.unwrap_or(0),
-            last_updated_ms: 0,
+            last_updated_ms: updated_ms,
             action: Action::Added,
             lease: Lease {
                 duration_ms: u64::from(accepted.instance.duration_secs) * 1000,
@@ -322,6 +380,10 @@ impl SourceInstance {
 
     pub(crate) fn status(&self) -> Status {
         self.registration.status
+    }
+
+    pub(crate) fn last_dirty_ms(&self) -> i64 {
+        self.registration.last_dirty_ms
     }
 
     pub(crate) fn overridden(&self) -> Option<Status> {

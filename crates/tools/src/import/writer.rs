@@ -28,8 +28,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct BatchWriter {
+    /// Otherwise it writes like a replicating Eureka server.
+    is_import: bool,
     client: HttpClient,
     /// URLs including the Eureka API path, such as `/eureka`.
     nodes: Reloading<Vec<ServerUrl>>,
@@ -110,7 +112,7 @@ impl NodeError {
 impl BatchWriter {
     /// `timeout` bounds each batch, including retries across all nodes.
     pub(crate) fn new(client: HttpClient, nodes: Reloading<Vec<ServerUrl>>, timeout: Duration) -> Self {
-        Self { client, nodes, current: 0, max_batch_size: MAX_OUTGOING_ITEMS, timeout }
+        Self { is_import: true, client, nodes, current: 0, max_batch_size: MAX_OUTGOING_ITEMS, timeout }
     }
 
     #[must_use]
@@ -118,11 +120,16 @@ impl BatchWriter {
         Self { timeout, ..self }
     }
 
-    /// Reads the registry from the first node that responds.
-    pub(crate) async fn read(&self) -> Result<SourceListing, WriteError> {
+    /// A writer that may also change the instances of this cluster's clients.
+    pub(super) fn as_eureka_peer(&self) -> Self {
+        Self { is_import: false, ..self.clone() }
+    }
+
+    /// Reads the full registry or the delta from the first node that responds.
+    pub(crate) async fn read(&self, is_full: bool) -> Result<SourceListing, WriteError> {
         let mut last_error = WriteError::NoNode;
         for node in self.nodes.current().iter() {
-            match ImportSource::new(self.client.clone(), node.clone()).read_target().await {
+            match ImportSource::new(self.client.clone(), node.clone()).read_target(is_full).await {
                 Ok(reading) => return Ok(reading),
                 Err(error) => last_error = WriteError::Unreadable(error),
             }
@@ -188,7 +195,7 @@ impl BatchWriter {
     ) -> Result<Option<Vec<ItemResponse>>, NodeError> {
         let request = ClientRequest::new(Method::POST, node, "/peerreplication/batch/")
             .header(header::ACCEPT, "application/json")
-            .header(IMPORT_HEADER, "true")
+            .header(IMPORT_HEADER, if self.is_import { "true" } else { "false" })
             .body("application/json", body);
         let reply = self.client.send(request, REQUEST_TIMEOUT, MAX_BATCH_BYTES).await?;
         match AuthFailure::detect(node, self.client.has_certificate(), reply.status, &reply.headers) {

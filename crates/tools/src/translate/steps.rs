@@ -4,6 +4,9 @@ use super::cluster::eureka_url;
 use super::security::Security;
 use super::topology::{EurekaServers, Topology};
 
+/// An unused region bypasses Eureka's response cache.
+const UNCACHED_APPS: &str = "apps?regions=uncached-$(date +%s)";
+
 pub(crate) fn in_place(
     topology: &Topology,
     servers: &EurekaServers,
@@ -15,14 +18,14 @@ pub(crate) fn in_place(
     let source = match url.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.split_once('@')?)))
     {
         Some((scheme, (_, location))) => {
-            format!("--user {} {}", security.default_user(), quote(&format!("{scheme}://{location}/apps")))
+            format!("--user {} \"{scheme}://{location}/{UNCACHED_APPS}\"", security.default_user())
         }
-        None => quote(&format!("{url}/apps")),
+        None => format!("\"{url}/{UNCACHED_APPS}\""),
     };
     let (stop, start) = if topology.nodes.len() == 1 {
-        ("Stop the Eureka server.", "Start the node")
+        ("Stop the Eureka server, and disable its service.", "Start the node")
     } else {
-        ("Copy apps.json to every node, and stop all Eureka servers.", "Start every node")
+        ("Copy apps.json to every node, and stop and disable all Eureka servers.", "Start every node")
     };
     vec![
         "Save this configuration as node.toml, then follow docs/migrate.md#replace-eureka-in-place:"
@@ -30,6 +33,7 @@ pub(crate) fn in_place(
         format!("  1. Save the registry: curl -f -H 'Accept: application/json' -o apps.json {source}"),
         format!("  2. {stop}"),
         format!("  3. {start}: rs-registry serve --config node.toml --initial-registry apps.json"),
+        "     Run it as an enabled service, or a reboot undoes the switch.".to_owned(),
     ]
 }
 
@@ -61,7 +65,7 @@ pub(crate) fn side_by_side(
         "Save this configuration as node.toml, then follow docs/migrate.md#migrate-side-by-side:".to_owned(),
         "  1. Start every node: rs-registry serve --config node.toml".to_owned(),
         format!("  2. Keep copying from Eureka, which needs no change or restart: {import}"),
-        "  3. Move the clients. Then stop the import and Eureka, and remove the eureka_peer tables."
+        "  3. Drain and move the clients. Then stop the import and Eureka, and remove the eureka_peer tables."
             .to_owned(),
     ]
 }

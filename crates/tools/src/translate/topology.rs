@@ -11,7 +11,7 @@ use percent_encoding::percent_decode_str;
 use rs_registry_core::registry::MAX_EUREKA_PEERS;
 use rs_registry_support::http_client::ServerUrl;
 
-use super::key_reader::{KeyReader, parse_name};
+use super::key_reader::{KeyReader, Sourced, parse_name};
 
 const SPRING_DEFAULT_PORT: u16 = 8080;
 const SPRING_DEFAULT_REGION: &str = "us-east-1";
@@ -69,8 +69,6 @@ pub(crate) struct EurekaServers {
     /// Whether the files do not show which of `all` is the translated server, or whether it is among them.
     /// `translated` is then only a server with the right port.
     pub is_unidentified: bool,
-    /// Whether any service URL has an IPv6 address.
-    pub uses_ipv6: bool,
     pub source_keys: Vec<String>,
 }
 
@@ -82,32 +80,40 @@ struct OwnAddresses {
     hosts: Vec<String>,
 }
 
+/// Returns a setting's value, and records its key.
+fn take_value<T>(setting: Option<Sourced<T>>, source_keys: &mut Vec<String>) -> Option<T> {
+    let setting = setting?;
+    source_keys.push(setting.key);
+    Some(setting.value)
+}
+
 impl OwnAddresses {
     fn read(keys: &mut KeyReader<'_>, urls: &[ServiceUrl], source_keys: &mut Vec<String>) -> Self {
         let hostname = keys.take(&["eureka.instance.hostname"], parse_host);
-        // Other keys are read only if they can matter, because an unresolved placeholder in them raises a TODO.
-        let mut peers = urls.iter().map(ServiceUrl::host).filter(|host| !is_localhost(host)).peekable();
-        let parse_url = |text: &str| parse(text).ok_or("expected a URL such as http://HOST:8761/eureka/");
-        let my_url = peers.peek().and_then(|_| keys.take(&["eureka.server.my-url"], parse_url));
-        let lists_ips = peers.any(|host| ip(&host).is_some());
-        let ip_address = lists_ips.then(|| keys.take(&["eureka.instance.ip-address"], parse_host)).flatten();
-        let bind_address = keys.peek("server.address", parse_host).filter(|_| lists_ips);
-        source_keys.extend(hostname.iter().chain(&ip_address).map(|host| host.key.clone()));
-        source_keys.extend(my_url.iter().map(|url| url.key.clone()));
+        let hostname = take_value(hostname, source_keys);
+        let mut listed_hosts: Vec<String> = urls.iter().map(ServiceUrl::host).collect();
+        listed_hosts.retain(|host| !is_localhost(host));
 
-        let (my_url, hostname) = (my_url.map(|url| url.value), hostname.map(|host| host.value));
-        let has_hostname = hostname.as_deref().is_some_and(|host| !is_localhost(host));
-        let hosts = [
-            my_url.as_ref().map(ServiceUrl::host),
-            ip_address.map(|host| host.value),
-            bind_address,
-            hostname,
-        ];
-        Self {
-            my_url,
-            has_hostname,
-            hosts: hosts.into_iter().flatten().filter(|host| !is_localhost(host)).collect(),
+        // Other keys are read only if they can matter, because an unresolved placeholder in them raises a TODO.
+        let mut hosts = Vec::new();
+        if listed_hosts.iter().any(|host| ip(host).is_some()) {
+            let ip_address = keys.take(&["eureka.instance.ip-address"], parse_host);
+            hosts.extend(take_value(ip_address, source_keys));
+            hosts.extend(keys.peek("server.address", parse_host));
         }
+        let mut my_url = None;
+        if !listed_hosts.is_empty() {
+            let parse_url = |text: &str| parse(text).ok_or("expected a URL such as http://HOST:8761/eureka/");
+            my_url = take_value(keys.take(&["eureka.server.my-url"], parse_url), source_keys);
+        }
+        if let Some(url) = &my_url {
+            hosts.insert(0, url.host());
+        }
+
+        let has_hostname = hostname.as_deref().is_some_and(|host| !is_localhost(host));
+        hosts.extend(hostname);
+        hosts.retain(|host| !is_localhost(host));
+        Self { my_url, has_hostname, hosts }
     }
 
     /// Whether the server has a loopback address of its own, such as 127.0.0.2.
@@ -135,7 +141,6 @@ impl OwnAddresses {
 impl EurekaServers {
     pub(crate) fn read(keys: &mut KeyReader<'_>, port: Option<u16>) -> Self {
         let (urls, mut source_keys) = service_urls(keys);
-        let uses_ipv6 = urls.iter().any(|url| url.url.authority().starts_with('['));
         let addresses = OwnAddresses::read(keys, &urls, &mut source_keys);
         let listed_port = || {
             let own = addresses.my_url.iter().chain(&urls).filter(|url| addresses.has_host(&url.host()));
@@ -172,7 +177,7 @@ impl EurekaServers {
         {
             let is_unidentified =
                 addresses.has_hostname || all.iter().filter(|it| may_be_own(it)).count() > 1;
-            return Self { all, translated, is_unidentified, uses_ipv6, source_keys };
+            return Self { all, translated, is_unidentified, source_keys };
         }
         let is_local = all.iter().all(|server| is_loopback(&server.host));
         let local_peer = all
@@ -194,7 +199,7 @@ impl EurekaServers {
         let host = known_host.or(addresses.hosts.first()).map_or(fallback, String::as_str).to_owned();
         let translated = all.partition_point(|server| (&server.host, server.port) < (&host, port));
         all.insert(translated, EurekaServer { host, port, url: own.and_then(|server| server.url) });
-        Self { all, translated, is_unidentified: false, uses_ipv6, source_keys }
+        Self { all, translated, is_unidentified: false, source_keys }
     }
 }
 
@@ -242,7 +247,6 @@ pub(crate) struct Topology {
     /// If so, `node_id` is only a node with the right ports, and must not be written.
     pub is_node_id_unknown: bool,
     pub has_added_voter: bool,
-    uses_ipv6: bool,
     pub replaces_translated_server: bool,
 }
 
@@ -296,8 +300,6 @@ impl Topology {
         }
         Ok(Self {
             has_added_voter,
-            uses_ipv6: (is_in_place && servers.uses_ipv6)
-                || nodes.iter().any(|node| node.host.starts_with('[')),
             nodes,
             node_id: id,
             is_in_place,
@@ -323,21 +325,19 @@ impl Topology {
     pub(crate) fn http_ip(&self) -> IpAddr {
         // Eureka listens on all addresses even if its URLs say `localhost`, and its clients may rely on that.
         let replaces_localhost = self.is_in_place && self.nodes.iter().all(|node| is_localhost(&node.host));
-        if self.is_all_loopback() && !replaces_localhost { self.loopback_ip() } else { self.wildcard_ip() }
+        if self.is_all_loopback() && !replaces_localhost {
+            self.loopback_ip()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        }
     }
 
     pub(crate) fn raft_ip(&self) -> IpAddr {
-        if self.is_local() { self.loopback_ip() } else { self.wildcard_ip() }
+        if self.is_local() { self.loopback_ip() } else { Ipv6Addr::UNSPECIFIED.into() }
     }
 
     fn loopback_ip(&self) -> IpAddr {
         ip(&self.this_node().host).filter(IpAddr::is_loopback).unwrap_or(Ipv4Addr::LOCALHOST.into())
-    }
-
-    /// The IPv6 wildcard also accepts IPv4 connections, but cannot be bound on a host without IPv6.
-    fn wildcard_ip(&self) -> IpAddr {
-        let is_ipv6 = ip(&self.this_node().host).map_or(self.uses_ipv6, |ip| ip.is_ipv6());
-        if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
     }
 }
 

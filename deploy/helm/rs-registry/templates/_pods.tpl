@@ -60,7 +60,7 @@ tolerations:
 {{- end -}}
 
 {{- define "rs-registry.serviceAccount" -}}
-automountServiceAccountToken: false
+automountServiceAccountToken: {{ (.Values.serviceAccount).mountToken | default false }}
 {{- with include "rs-registry.serviceAccountName" . }}
 serviceAccountName: {{ . | quote }}
 {{- end }}

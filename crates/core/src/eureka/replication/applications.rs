@@ -25,6 +25,8 @@ pub struct ListedInstance {
     pub action: Option<Action>,
     /// Last renewal time in epoch milliseconds on the remote server's clock; 0 if missing.
     pub renewed_ms: i64,
+    /// The time of the last visible change, on the same clock; 0 if missing.
+    pub updated_ms: i64,
 }
 
 /// An instance that failed to decode.
@@ -80,6 +82,21 @@ pub fn decode_applications(
     Ok(hashcode)
 }
 
+/// Decodes `{"instance":{…}}`, the response for a single instance.
+pub fn decode_listed_instance(body: &[u8]) -> Result<ListedInstance, DecodeError> {
+    let mut listed = None;
+    value::root(body_text::utf8(body, MAX_APPLICATIONS_BYTES)?)?.for_each_field(
+        "response",
+        |name, value| {
+            if name == "instance" {
+                listed = Some(instance(value)?);
+            }
+            Ok(())
+        },
+    )?;
+    listed.ok_or(DecodeError::Applications("missing instance field"))
+}
+
 fn application(
     value: Value<'_>,
     visit: &mut impl FnMut(Result<ListedInstance, InvalidInstance>) -> Result<(), DecodeError>,
@@ -107,16 +124,21 @@ fn application(
 
 fn instance(value: Value<'_>) -> Result<ListedInstance, DecodeError> {
     let document = decode::instance(value)?;
-    let (mut action, mut renewed_ms) = (None, 0);
+    let mut action = None;
+    let mut renewed_ms = 0;
+    let mut updated_ms = 0;
     value.for_each_field("instance", |name, value| {
         match &*name {
             "actionType" => action = value.text(&name)?.as_deref().and_then(parse_action),
+            "lastUpdatedTimestamp" => {
+                updated_ms = value.text(&name).ok().flatten().map_or(0, |text| integer(&text))
+            }
             "leaseInfo" if value.is_object() => renewed_ms = last_renewal_ms(value)?,
             _ => {}
         }
         Ok(())
     })?;
-    Ok(ListedInstance { document, action, renewed_ms })
+    Ok(ListedInstance { document, action, renewed_ms, updated_ms })
 }
 
 fn last_renewal_ms(lease: Value<'_>) -> Result<i64, DecodeError> {
@@ -202,7 +224,7 @@ mod tests {
     fn decodes_recorded_registry() {
         let (mut instances, hashcode) = read(samples::APPS_JSON).unwrap();
         assert_eq!((instances.len(), hashcode.as_deref()), (1, Some("UP_1_")));
-        let ListedInstance { document, action, renewed_ms } = instances.remove(0).unwrap();
+        let ListedInstance { document, action, renewed_ms, .. } = instances.remove(0).unwrap();
         let expected = samples::demo();
         assert_eq!((action, renewed_ms), (Some(Action::Added), expected.lease.renewed_ms));
         assert_eq!(document.into_registration("DEMO").unwrap().instance, expected.instance.decode());

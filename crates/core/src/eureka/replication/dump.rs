@@ -50,7 +50,12 @@ fn decode_xml(text: &str, mut each: impl FnMut(Entry)) -> Result<(), DecodeError
             // Find the end of the element first, so that the reader can continue after an invalid instance.
             let name = read_instance_name(reader)?;
             let document = xml::decode::decode(text.get(start..reader.position()).unwrap_or_default());
-            let listed = document.map(|document| ListedInstance { document, action: None, renewed_ms: 0 });
+            let listed = document.map(|document| ListedInstance {
+                document,
+                action: None,
+                renewed_ms: 0,
+                updated_ms: 0,
+            });
             each(listed.map_err(|reason| InvalidInstance { name, reason }));
             Ok(())
         })

@@ -144,7 +144,8 @@ pub(crate) fn listed(
     renewed_ms: i64,
 ) -> (InstanceKey, std::sync::Arc<SourceInstance>) {
     let document = document(id, status, last_dirty_ms);
-    SourceInstance::validate(ListedInstance { document, action: None, renewed_ms }).expect("valid instance")
+    SourceInstance::validate(ListedInstance { document, action: None, renewed_ms, updated_ms: 0 })
+        .expect("valid instance")
 }
 
 fn document(id: &str, status: Status, last_dirty_ms: i64) -> InstanceDocument {

@@ -1,0 +1,130 @@
+//! Decides at startup whether `initial_registry` is the source that the data directory started with.
+//!
+//! A new data directory records its source, or that it has none. An ordinary restart finds the same source. Any other
+//! source must be imported or stop the node, because the operator expects the node to serve it.
+
+use std::path::Path;
+use std::{fs, io};
+
+use anyhow::{Context, anyhow};
+use rs_registry_core::registry::{InitialImport, Registry};
+use rs_registry_support::runtime::WallClock;
+use rs_registry_tools::import::InitialRegistry;
+use serde::{Deserialize, Serialize};
+
+use crate::config::Config;
+use crate::state_machine::StateMachine;
+use crate::storage::atomic_file;
+
+const FILE_NAME: &str = "initial-registry";
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct SourceRecord {
+    /// The path, or the URL without credentials.
+    name: Option<String>,
+    /// Only for a file that was readable.
+    sha256: Option<String>,
+}
+
+impl SourceRecord {
+    /// Returns `None` for a directory from a backup or from an older version.
+    fn read(data_dir: &Path) -> anyhow::Result<Option<Self>> {
+        let path = data_dir.join(FILE_NAME);
+        match fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            result => {
+                result.with_context(|| format!("cannot read {}; remove initial_registry", path.display()))
+            }
+        }
+    }
+}
+
+/// What the startup check hands to the importer.
+#[derive(Debug, Default)]
+pub struct InitialSource {
+    /// The contents of a file. A pipe can be read only once.
+    pub(super) loaded: Option<anyhow::Result<InitialRegistry>>,
+    /// The source is new, and the node appears to have been started only as a trial.
+    pub(super) follows_trial: bool,
+    record: SourceRecord,
+}
+
+impl InitialSource {
+    /// Fails if the node would serve its existing data instead of a new source.
+    pub(super) async fn check(
+        config: &Config,
+        machine: &StateMachine,
+        has_data: bool,
+    ) -> anyhow::Result<Self> {
+        let mut source = Self::default();
+        let Some(setting) = config.initial_registry.as_deref() else {
+            if !has_data {
+                source.remember(&config.data_dir)?;
+            }
+            return Ok(source);
+        };
+        source.record.name = Some(InitialRegistry::name(setting));
+        let is_url = InitialRegistry::is_url(setting);
+        if !is_url {
+            let loaded = source.loaded.insert(InitialRegistry::read(setting).await);
+            source.record.sha256 = loaded.as_ref().ok().and_then(|registry| registry.sha256.clone());
+        }
+        if !has_data || machine.with_registry(Registry::initial_import) == InitialImport::Pending {
+            source.remember(&config.data_dir)?;
+            return Ok(source);
+        }
+
+        let is_alone = config.known_members().count() == 1 && !config.joins_existing_cluster();
+        let is_trial = is_alone && machine.with_registry(is_unused);
+        let previous = SourceRecord::read(&config.data_dir)?;
+        let is_new = match &previous {
+            Some(previous) if source.record.sha256.is_some() => previous.sha256 != source.record.sha256,
+            Some(previous) => previous.name != source.record.name || Path::new(setting).is_file(),
+            None if is_trial => source.record.sha256.is_some(),
+            None => source.has_registration_after(machine.with_registry(Registry::now_ms)),
+        };
+        if is_new {
+            source.loaded = source.loaded.transpose().context("cannot read initial_registry")?.map(Ok);
+            source.follows_trial = true;
+            return if is_trial { Ok(source) } else { Err(used_directory(&config.data_dir)) };
+        }
+        if previous.is_none() || source.record.sha256.is_none() {
+            tracing::warn!(
+                "ignoring initial_registry; serving the existing data directory. Move that aside to import again"
+            );
+        }
+        if previous.is_none() {
+            source.remember(&config.data_dir)?;
+        }
+        Ok(source)
+    }
+
+    /// Whether the file must have been saved after `log_time_ms`. Timestamps from the future prove nothing.
+    fn has_registration_after(&self, log_time_ms: i64) -> bool {
+        let Some(Ok(registry)) = &self.loaded else { return false };
+        let since = log_time_ms + 1..=WallClock::system().epoch_ms();
+        registry.instances.iter().any(|(.., last_dirty_ms)| since.contains(last_dirty_ms))
+    }
+
+    pub(super) fn remember(&self, data_dir: &Path) -> anyhow::Result<()> {
+        atomic_file::replace(data_dir, FILE_NAME, &serde_json::to_vec(&self.record)?)
+            .with_context(|| format!("cannot write {}", data_dir.join(FILE_NAME).display()))
+    }
+}
+
+/// Whether an import into this registry gives exactly the imported instances and statuses.
+pub(super) fn is_unused(registry: &Registry) -> bool {
+    registry.initial_import() == InitialImport::None
+        && registry.instance_count() == 0
+        && registry.operator_overrides().len() == 0
+}
+
+pub(super) fn used_directory(data_dir: &Path) -> anyhow::Error {
+    let dir = data_dir.components().as_path().display().to_string().replace('\'', r"'\''");
+    anyhow!(
+        "initial_registry is not the source that the data directory started with. To keep the existing data, remove \
+         the setting. To import it, stop all nodes, and run this on each before you start them again: \
+         mv '{dir}' '{dir}.{}'",
+        WallClock::system().epoch_ms() / 1000
+    )
+}
