@@ -200,6 +200,10 @@ pub struct Config {
     #[arg(long, help_heading = LIMITS, value_name = "N", default_value_t = 20_000)]
     pub max_held_requests: usize,
 
+    /// Leave changes out of a client's delta once it has received them six times
+    #[arg(long, help_heading = LIMITS, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = true)]
+    pub short_deltas: bool,
+
     /// Maximum xDS streams from gRPC clients and Envoy proxies; excess streams get RESOURCE_EXHAUSTED
     ///
     /// A gRPC client typically opens one stream per service that it calls. Streams do not count toward

@@ -113,7 +113,7 @@ fn by_address(view: &View) -> InstancesByAddress {
 }
 
 /// `User-Agent` prefixes of tools that never cache. `Mozilla` also covers PowerShell.
-const TOOL_AGENTS: [&str; 19] = [
+const TOOL_AGENTS: [&str; 18] = [
     "bruno-runtime",
     "check_http",
     "curl",
@@ -127,7 +127,6 @@ const TOOL_AGENTS: [&str; 19] = [
     "Lynx",
     "Mozilla",
     "PostmanRuntime",
-    "rs-registry-import",
     "Thunder Client",
     "vscode-restclient",
     "Wget",

@@ -4,6 +4,7 @@
 //! Tracking is in memory and per node. A reader is identified by its cookie, or otherwise by its address and
 //! `User-Agent`. It expires after two poll intervals without a read.
 
+mod deliveries;
 mod fetch_history;
 mod identity;
 mod info;
@@ -15,6 +16,7 @@ mod tests;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+pub use deliveries::{BulkRequest, BulkResponse};
 use fetch_history::{DEFAULT_FETCH_INTERVAL, Tick};
 use identity::{AddressIndex, InstancesByAddress};
 pub use identity::{CacheBehavior, ReadRequester, ReaderId, is_tool};
@@ -44,6 +46,8 @@ pub struct ReaderTracker {
 pub struct InFlightRead {
     shard: Arc<Mutex<ReaderShard>>,
     slot: ReadSlot,
+    /// Set by [`Self::begin_bulk`].
+    bulk_serial: Option<u32>,
     started: Tick,
     start: Instant,
 }
@@ -83,7 +87,7 @@ impl ReaderTracker {
         let shard = self.shard(reader);
         let existing = lock(shard).begin(reader, &request);
         let slot = existing.unwrap_or_else(|| self.begin_unknown(reader, &request));
-        InFlightRead { shard: shard.clone(), slot, started, start: self.start }
+        InFlightRead { shard: shard.clone(), slot, bulk_serial: None, started, start: self.start }
     }
 
     /// Registers a subscriber. `index` returns the log index delivered to it.
@@ -239,6 +243,22 @@ impl InFlightRead {
     /// The ID in the cookie that the client sent.
     pub fn cookie(&self) -> Option<ReaderId> {
         self.slot.cookie()
+    }
+
+    /// Returns the log index up to which this client's delta can leave out changes.
+    pub fn begin_bulk(&mut self, request: BulkRequest) -> Option<u64> {
+        let (serial, index) = lock(&self.shard).deliveries(self.cookie()?)?.begin(request, self.started);
+        self.bulk_serial = Some(serial);
+        index
+    }
+
+    /// Has no effect without [`Self::begin_bulk`].
+    pub fn complete_bulk(&self, response: BulkResponse) {
+        if let Some(serial) = self.bulk_serial
+            && let Some(chain) = lock(&self.shard).deliveries(self.slot.reader)
+        {
+            chain.complete(serial, response);
+        }
     }
 
     /// Records that the socket accepted the last byte of a response that covers `index`.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use arcstr::ArcStr;
 use foldhash::fast::RandomState;
 
+use super::deliveries::DeliveryChain;
 use super::fetch_history::{DEFAULT_FETCH_INTERVAL, FetchHistory, FetchRecord, IdentifiedBy, Tick};
 use super::identity::{CacheBehavior, ReadRequester, ReaderId};
 use super::info::Interest;
@@ -49,6 +50,8 @@ pub(crate) struct TrackedReader {
     offers: [Option<CookieOffer>; MAX_COOKIE_OFFERS],
     /// Stored inline, because most clients have a single interest.
     first: InterestState,
+    /// Only for a client with a cookie.
+    deliveries: Option<Box<DeliveryChain>>,
     others: Vec<InterestState>,
 }
 
@@ -140,6 +143,7 @@ impl ReaderShard {
             offers: [None; MAX_COOKIE_OFFERS],
             first: previous.unwrap_or_else(|| InterestState::new(request)),
             others: Vec::new(),
+            deliveries: None,
         });
         let slot = new.begin(reader, request, true);
         // A concurrent request from the same client may have added it already.
@@ -185,6 +189,10 @@ impl ReaderShard {
             );
             self.fetches = self.fetches + read.history.len() - previous_len;
         }
+    }
+
+    pub(crate) fn deliveries(&mut self, reader: ReaderId) -> Option<&mut DeliveryChain> {
+        Some(self.readers.get_mut(&reader)?.deliveries.get_or_insert_default())
     }
 
     pub(crate) fn get(&self, reader: ReaderId) -> Option<&TrackedReader> {

@@ -151,3 +151,28 @@ fn get_readers_lists_the_callers_that_a_drain_waits_for() {
     let progress = run_err(&["drain", "ORDERS", "o-1", "--timeout", "1s", "--urls", &url]);
     assert!(progress.contains("waiting for 4 callers at 127.0.0.1. "), "{progress}");
 }
+
+#[test]
+fn a_change_leaves_the_delta_after_six_proven_deliveries() {
+    for (options, is_enabled, expected) in
+        [("", true, 7), ("only-ORDERS/", true, 7), ("lane-a/", true, 12), ("", false, 12)]
+    {
+        let cluster = Cluster::start_with(1, &[&format!("--short-deltas={is_enabled}")]);
+        let addr = cluster.addrs()[0];
+        Document::new("ORDERS", "o-1").register().expect_eventually(addr, 204);
+        let mut connection = rs_registry_testkit::Connection::open(addr, Duration::from_secs(30)).unwrap();
+        let mut cookie = "other=1".to_owned();
+        let mut lists_change = |options: &str| {
+            let request = Request::get(&format!("/eureka/{options}apps/delta")).header("Cookie", &cookie);
+            connection.send(&request.bytes(addr)).unwrap();
+            let response = connection.receive("GET").unwrap();
+            cookie = response.header("Set-Cookie").unwrap().to_owned();
+            assert!(response.text().contains("UP_1_"));
+            response.text().contains("o-1")
+        };
+        // The first request has no cookie.
+        assert_eq!((0..12).map(|_| usize::from(lists_change(options))).sum::<usize>(), expected, "{options}");
+        assert!(lists_change("only-ORDERS+CART/"), "other options start over");
+        assert!(Request::get("/eureka/apps/delta").expect(addr).text().contains("o-1"));
+    }
+}

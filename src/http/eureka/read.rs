@@ -17,6 +17,7 @@ use crate::http::response::{
     HttpResponse, INDEX_HEADER, empty, json as json_response, matches_if_none_match, not_modified, page, text,
 };
 use crate::http::state::AppState;
+use crate::http::watch::reading::DeltaAfter;
 use crate::raft::Freshness;
 use crate::serving::ClientKind;
 
@@ -58,7 +59,13 @@ pub(crate) fn current_snapshot(state: &AppState) -> ViewSnapshot {
 /// The snapshot that was selected while the request queued, unless the request must be linearizable.
 pub(crate) fn snapshot_for(state: &AppState, head: &Parts, parameters: &QueryParameters<'_>) -> ViewSnapshot {
     let shared = head.extensions.get::<ViewSnapshot>().filter(|_| parameters.first(CONSISTENCY).is_none());
-    shared.cloned().unwrap_or_else(|| current_snapshot(state))
+    let mut snapshot = shared.cloned().unwrap_or_else(|| current_snapshot(state));
+    if state.config.short_deltas
+        && let Some(DeltaAfter(index)) = head.extensions.get()
+    {
+        snapshot.view = snapshot.view.with_delta_after(*index);
+    }
+    snapshot
 }
 
 /// Serves a page. `registered_names` are the names that the applications of a filtered bulk read may be

@@ -19,7 +19,7 @@ use crate::http::middleware::vectored_body::{Chunks, VectoredBody};
 use crate::http::response::{HttpResponse, INDEX_HEADER, etag_index};
 use crate::http::watch::reader_cookie::{ReaderCookie, RegistryVersion};
 use crate::http::watch::watchers::WatchProgress;
-use crate::readers::InFlightRead;
+use crate::readers::{BulkResponse, InFlightRead};
 
 /// What the client will have received after the next flush.
 pub(crate) enum Delivery {
@@ -31,7 +31,7 @@ pub(crate) enum Delivery {
 
 pub(crate) struct PendingRead {
     reading: InFlightRead,
-    index: u64,
+    sent: BulkResponse,
 }
 
 /// The delivery on one connection that is waiting for the next flush.
@@ -60,22 +60,22 @@ impl PendingDelivery {
         cluster: u32,
     ) -> Response<TrackedBody> {
         // A response without an index contains no registry data.
-        let read =
-            reading.zip(index(response.headers())).map(|(reading, index)| PendingRead { reading, index });
+        let read = reading.zip(index(response.headers())).map(|(reading, index)| {
+            // A response without an ETag has no version, so it does not constrain later reads.
+            let version = etag_index(response.headers(), &header::ETAG).unwrap_or(0);
+            PendingRead {
+                reading,
+                sent: BulkResponse { index, version, has_body: response.status() == StatusCode::OK },
+            }
+        });
         let Some(read) = read else {
             let progress = response.extensions_mut().remove().map(|progress| (progress, self.clone()));
             return response.map(|body| TrackedBody { progress, ..body.into() });
         };
         let existing = read.reading.cookie().filter(|_| reads_all);
         let reader = read.reading.new_cookie().or(existing);
-        let cookie = reader.map(|reader| ReaderCookie {
-            reader,
-            // A response without an ETag has no version, so it does not constrain later reads.
-            version: RegistryVersion {
-                index: etag_index(response.headers(), &header::ETAG).unwrap_or(0),
-                cluster,
-            },
-        });
+        let version = RegistryVersion { index: read.sent.version, cluster };
+        let cookie = reader.map(|reader| ReaderCookie { reader, version });
         if let Some(cookie) = cookie.and_then(ReaderCookie::header) {
             response.headers_mut().append(header::SET_COOKIE, cookie);
         }
@@ -102,7 +102,10 @@ impl PendingDelivery {
 impl Delivery {
     pub(crate) fn complete(self) {
         match self {
-            Self::Read(PendingRead { reading, index }) => reading.delivered(index, Instant::now()),
+            Self::Read(PendingRead { reading, sent }) => {
+                reading.complete_bulk(sent);
+                reading.delivered(sent.index, Instant::now());
+            }
             Self::Events { progress, index } => progress.mark_sent(index),
         }
     }

@@ -103,7 +103,10 @@ impl Pipeline {
         wrong_url::log_if_wrong(&target, request.uri().path(), client.from, &self.api_url);
 
         // 3. Reader tracking
-        let reading = reading::begin(service.readers(), &target, &request, client.from.ip());
+        let mut reading = reading::begin(service.readers(), &target, &request, client.from.ip());
+        if let Some(reading) = &mut reading {
+            reading::select_delta(reading, &target, &mut request);
+        }
         if target.is_watch() {
             prepare_watch(&mut request, client.from.ip(), last_sent.is_none(), &mut permit);
         }

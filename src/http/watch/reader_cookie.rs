@@ -1,7 +1,7 @@
 //! The cookie that identifies a reader across nodes: `rs-registry=<id>.<version>; Path=/`. The version is
 //! that of the response that set the cookie.
 //!
-//! Netflix and Spring clients return it. It never affects the content of a response.
+//! Netflix and Spring clients return it. It proves what they were sent, which can shorten their delta.
 //!
 //! Monotonic reads across nodes. A client that has read a newer version from another node waits briefly for
 //! this node to apply it. If this node is still catching up after that, a 503 makes the client fail over.

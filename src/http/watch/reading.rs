@@ -11,7 +11,9 @@ use tokio::time::Instant;
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{Destination, RouteMatch};
 use crate::http::watch::reader_cookie::ReaderCookie;
-use crate::readers::{CacheBehavior, InFlightRead, Interest, ReadRequester, ReaderTracker, is_tool};
+use crate::readers::{
+    BulkRequest, CacheBehavior, InFlightRead, Interest, ReadRequester, ReaderTracker, is_tool,
+};
 
 /// The Netflix client sends its own address in this header, which identifies it behind a proxy.
 const IDENTITY: HeaderName = HeaderName::from_static("discoveryidentity-id");
@@ -84,6 +86,27 @@ pub(crate) fn begin<B>(
         cookie: ReaderCookie::from_headers(headers).map(|cookie| cookie.reader),
     };
     Some(readers.begin(requester, interest, cache_behavior(target, action, headers), Instant::now()))
+}
+
+/// Request extension: the client has received the changes up to this log index often enough.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DeltaAfter(pub u64);
+
+/// Marks a request whose delta can be shortened.
+pub(crate) fn select_delta<B>(reading: &mut InFlightRead, target: &RouteMatch, request: &mut Request<B>) {
+    if !target.reads_all() {
+        return;
+    }
+    let Some(cookie) = ReaderCookie::from_headers(request.headers()) else { return };
+    let path = request.uri().path();
+    let bulk =
+        BulkRequest { path_hash: xxhash_rust::xxh3::xxh3_64(path.as_bytes()), version: cookie.version.index };
+    if let Some(index) = reading.begin_bulk(bulk)
+        && target.destination == Destination::Eureka(EurekaAction::Delta)
+        && target.options.lanes(path).is_none()
+    {
+        request.extensions_mut().insert(DeltaAfter(index));
+    }
 }
 
 /// The interest of a client that reads lanes. It covers every lane-qualified name of an application, so that

@@ -22,7 +22,8 @@ pub(super) struct DeltaView {
 #[derive(Debug)]
 pub(super) struct DeltaGroup {
     app: AppName,
-    entries: OrdMap<u64, (InstanceId, Arc<Registration>)>,
+    /// By sequence, with the log index of each change.
+    entries: OrdMap<u64, (InstanceId, Arc<Registration>, u64)>,
     /// The log index of the most recently added entry.
     latest_index: u64,
     lane_members: LaneMembership,
@@ -38,9 +39,9 @@ impl DeltaView {
             .or_insert_with(|| Arc::new(DeltaGroup::empty(key.app.clone())));
         let group = Arc::make_mut(group);
         group.lane_members.add(registration);
-        match group.entries.insert(seq, (key.id.clone(), registration.clone())) {
+        match group.entries.insert(seq, (key.id.clone(), registration.clone(), index)) {
             None => self.entries += 1,
-            Some((_, previous)) => group.lane_members.remove(&previous),
+            Some((_, previous, _)) => group.lane_members.remove(&previous),
         }
         group.latest_index = index;
         self.latest_index = index;
@@ -49,12 +50,28 @@ impl DeltaView {
     pub(super) fn drop_entry(&mut self, seq: u64, app: &AppName) {
         let Some(group) = self.groups.get_mut(app) else { return };
         let group = Arc::make_mut(group);
-        let Some((_, previous)) = group.entries.remove(&seq) else { return };
+        let Some((_, previous, _)) = group.entries.remove(&seq) else { return };
         group.lane_members.remove(&previous);
         self.entries -= 1;
         if group.entries.is_empty() {
             self.groups.remove(app);
         }
+    }
+
+    /// The entries that were added after log index `index`. Complete groups share their encodings with `self`.
+    pub(super) fn after(&self, index: u64) -> Self {
+        let mut recent = Self { latest_index: self.latest_index, ..Self::default() };
+        for group in self.groups.values().filter(|group| group.latest_index > index) {
+            let mut group = group.clone();
+            if group.entries.get_min().is_some_and(|(_, (.., added_at))| *added_at <= index) {
+                let newer = group.entries.iter().rev().take_while(|(_, (.., added_at))| *added_at > index);
+                let newer = newer.map(|(seq, entry)| (*seq, entry.clone())).collect();
+                Arc::make_mut(&mut group).entries = newer;
+            }
+            recent.entries += group.entries.len();
+            recent.groups.insert(group.app.clone(), group);
+        }
+        recent
     }
 
     /// The groups, ordered by their oldest entry.
@@ -109,7 +126,7 @@ impl DeltaGroup {
 
     /// The latest change to each instance, oldest first.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&InstanceId, &Registration)> {
-        self.entries.values().map(|(id, registration)| (id, &**registration))
+        self.entries.values().map(|(id, registration, _)| (id, &**registration))
     }
 
     /// The sequence of the oldest entry, which determines the order of groups.

@@ -38,7 +38,7 @@ mod vip;
 
 use std::borrow::Borrow;
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 pub use application::{AppView, NamedInstance};
 use delta::DeltaView;
@@ -61,6 +61,9 @@ use crate::registry::{AppName, InstanceKey};
 
 /// The `versions__delta` of a full fetch, which is a constant in Eureka.
 const FULL_FETCH_VERSION: &str = "1";
+
+/// Window N covers the last 2^N - 1 log entries.
+const DELTA_WINDOWS: usize = 20;
 
 /// The two pages that clients poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +98,8 @@ pub struct View {
     renewal_index: RenewalIndex,
     pages: BulkPages,
     lane_pages: LanePageCache,
+    /// See [`View::with_delta_after`].
+    delta_windows: OnceLock<Box<[OnceLock<Arc<View>>; DELTA_WINDOWS]>>,
     /// The pieces of the full gzip page, once it has been built.
     pieces: PerFormat<Arc<[Piece]>>,
     /// The pieces of the most recently built page in each format, reused when building the next one.

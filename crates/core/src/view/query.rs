@@ -127,6 +127,9 @@ impl View {
                 Some(self.application(app.to_uppercase().as_str()).map_or(0, |app| app.instance_count()))
             }
             (Resource::Instance { .. }, None) => Some(1),
+            (Resource::Bulk { kind: FetchKind::Delta, .. }, _) if query.lanes.is_none() => {
+                Some(self.delta_count())
+            }
             _ => None,
         }
     }

@@ -108,6 +108,23 @@ impl View {
         self.renewal_index.apply_renewals(changes);
     }
 
+    /// This view with a delta that has every change after log index `index`, and few others. Readers share a few such
+    /// windows, so that each page is still encoded once.
+    ///
+    /// Do not read it through lanes, whose deltas are derived from older entries too.
+    pub fn with_delta_after(self: &Arc<Self>, index: u64) -> Arc<View> {
+        let latest = self.delta.latest_index();
+        let window = u64::BITS - latest.saturating_sub(index).leading_zeros();
+        let Some(slot) = self.delta_windows.get_or_init(Box::default).get(window as usize) else {
+            return self.clone();
+        };
+        let shortened = slot.get_or_init(|| {
+            let delta = self.delta.after(latest.saturating_sub((1 << window) - 1));
+            Arc::new(View { delta, ..self.successor(self.index) })
+        });
+        if shortened.delta_count() == self.delta_count() { self.clone() } else { shortened.clone() }
+    }
+
     /// Clones the contents with empty page caches.
     fn successor(&self, index: u64) -> View {
         View {
@@ -125,6 +142,7 @@ impl View {
             renewal_index: self.renewal_index.clone(),
             pages: Default::default(),
             lane_pages: Default::default(),
+            delta_windows: Default::default(),
             pieces: PerFormat::default(),
             previous_pieces: self.pieces.or(&self.previous_pieces),
         }

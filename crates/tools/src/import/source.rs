@@ -36,8 +36,8 @@ pub(crate) const SERVICE_PATH: &str = "/eureka/";
 
 /// For a delta or a single instance.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Tells nodes that this client is not a caller, so that drains do not wait for it.
-const TARGET_USER_AGENT: &str = concat!("rs-registry-import/", env!("CARGO_PKG_VERSION"));
+/// Unlike the other commands, an import caches its source. If that is a cluster, its drains must wait for it.
+const SOURCE_USER_AGENT: &str = concat!("rs-registry-import/", env!("CARGO_PKG_VERSION"));
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Freshness {
@@ -84,7 +84,7 @@ pub(crate) enum SourceError {
     #[error(transparent)]
     Http(#[from] HttpClientError),
     #[error(
-        "{0} returned 401; check the user and password in the URL (http://USER:PASSWORD@HOST:PORT/eureka/), or the token"
+        "{0} returned 401; check the user and password in the URL: http://USER:PASSWORD@HOST:PORT/eureka/, or the token"
     )]
     Unauthorized(ServerUrl),
     #[error("{0} returned {status}: {1}", status = .1.status.as_u16())]
@@ -155,7 +155,7 @@ impl ImportSource {
         } else {
             ("/apps/delta?consistency=linearizable", SHORT_TIMEOUT)
         };
-        let request = json_request(&self.url, path).header(header::USER_AGENT, TARGET_USER_AGENT);
+        let request = json_request(&self.url, path);
         let response = self.client.send(request, timeout, MAX_APPLICATIONS_BYTES).await?;
         match AuthFailure::detect(
             &self.url,
@@ -202,7 +202,8 @@ impl ImportSource {
     async fn get(&self, path: &str, timeout: Duration) -> Result<ClientResponse, HttpClientError> {
         let current = self.url_with_token.as_ref().map(Reloading::current);
         let url = current.as_ref().and_then(|urls| urls.first()).unwrap_or(&self.url);
-        self.client.send(json_request(url, path), timeout, MAX_APPLICATIONS_BYTES).await
+        let request = json_request(url, path).header(header::USER_AGENT, SOURCE_USER_AGENT);
+        self.client.send(request, timeout, MAX_APPLICATIONS_BYTES).await
     }
 
     fn status_error(&self, status: StatusCode) -> SourceError {
