@@ -2,7 +2,7 @@
 //! from it.
 
 use std::fs::File;
-use std::io::{self, Cursor, IsTerminal, Seek, Write};
+use std::io::{self, Cursor, IsTerminal, Read, Seek, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -36,7 +36,7 @@ pub(crate) struct BackupArgs {
 
     /// Output file, created only once the backup is complete; - writes to stdout
     ///
-    /// With -, the backup is verified in memory before any of it is written, and the summary goes to stderr.
+    /// With -, the backup is verified in a temporary file before any of it is written, and the summary goes to stderr.
     #[arg(long, value_name = "FILE", required = true)]
     out: Option<PathBuf>,
 
@@ -133,18 +133,30 @@ fn take_backup(args: &BackupArgs, out: &Path) -> anyhow::Result<()> {
     args.output.print(&text, &json)
 }
 
-/// Buffers the backup in memory. That needs no writable directory, allows a retry on another node, and keeps a
-/// partial or corrupt backup from reaching a pipeline that ignores this command's exit code.
+/// Downloads the whole backup first. That allows a retry on another node, and keeps a partial or corrupt backup from
+/// reaching a pipeline that ignores this command's exit code.
 fn write_to_stdout(args: &BackupArgs) -> anyhow::Result<()> {
     if io::stdout().is_terminal() {
         bail!(
             "cannot write a binary backup to a terminal; redirect stdout, or pass --out FILE. With kubectl exec or docker, omit -t"
         );
     }
-    let (bytes, from) = download(args, || Ok(Vec::new()))?;
-    let backup = read_backup(Cursor::new(&bytes)).with_context(|| format!("the backup from {from}"))?;
+    if tempfile::tempfile().is_ok() {
+        copy_to_stdout(args, tempfile::tempfile)
+    } else {
+        // A container may have no writable directory.
+        copy_to_stdout(args, || Ok(Cursor::new(Vec::new())))
+    }
+}
+
+fn copy_to_stdout<S: Read + Write + Seek>(
+    args: &BackupArgs,
+    empty_spool: fn() -> io::Result<S>,
+) -> anyhow::Result<()> {
+    let (mut spool, from) = download(args, empty_spool)?;
+    let backup = read_backup(&mut spool).with_context(|| format!("the backup from {from}"))?;
     // Unlike for other output, a closed pipe is an error.
-    write_durably(io::stdout(), &bytes).context("cannot write the whole backup to standard output")?;
+    write_durably(io::stdout(), spool).context("cannot write the whole backup to standard output")?;
     let (text, json) = describe_download(args, Path::new(STDIO), &backup, &from);
     if args.output.is_json() {
         // The backup is complete, even if its summary cannot be written.
@@ -155,9 +167,10 @@ fn write_to_stdout(args: &BackupArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn write_durably(out: impl AsFd, bytes: &[u8]) -> io::Result<()> {
+fn write_durably(out: impl AsFd, mut spool: impl Read + Seek) -> io::Result<()> {
     let mut file = File::from(out.as_fd().try_clone_to_owned()?);
-    file.write_all(bytes)?;
+    spool.rewind()?;
+    io::copy(&mut spool, &mut file)?;
     // Some file systems report a full disk only when the data is synced.
     if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }
 }

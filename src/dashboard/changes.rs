@@ -87,7 +87,14 @@ impl ChangesQuery {
     }
 
     fn add_kind(&mut self, name: &str) -> Result<(), QueryError> {
-        match name.trim().to_lowercase().replace('-', "_").as_str() {
+        match name.trim().to_lowercase().replace(['-', ' '], "_").as_str() {
+            // The words that the CLI and the dashboard print.
+            "deregistered" => self.kinds.push(ChangeKind::Cancelled),
+            "lease_expired" => self.kinds.push(ChangeKind::Expired),
+            "missing_heartbeats" => self.kinds.push(ChangeKind::Overdue),
+            "taken_out_of_service" => self.kinds.push(ChangeKind::TakenOut),
+            "returned_to_service" | "override_removed" => self.kinds.push(ChangeKind::PutBack),
+            "leader_changed" => self.kinds.push(ChangeKind::Leader),
             "gone" => self.kinds.extend([ChangeKind::Cancelled, ChangeKind::Expired]),
             "alert_ended" => self.has_ended_alerts = true,
             name => match serde_json::from_value(name.into()) {

@@ -23,11 +23,11 @@ struct DevCluster {
 }
 
 impl DevCluster {
-    fn start() -> Self {
+    fn start(mode: &str) -> Self {
         let first_port = free_ports(2 * NODES);
         let ports = [first_port, first_port + NODES].map(|port| port.to_string());
         let mut process = Command::new(&*SERVER)
-            .args(["dev", "--ephemeral", "--http-port", &ports[0], "--peer-port", &ports[1]])
+            .args(["dev", mode, "--http-port", &ports[0], "--peer-port", &ports[1]])
             .stdout(Stdio::piped())
             .spawn()
             .expect("spawn dev");
@@ -73,7 +73,7 @@ fn shell(command: &str) -> String {
 
 #[test]
 fn documented_steps_drain_in_about_one_second() {
-    let dev = DevCluster::start();
+    let dev = DevCluster::start("--ephemeral");
     let url = format!("http://127.0.0.1:{}", dev.first_port);
     let [register, read] = [&dev.commands[0], &dev.commands[1]];
     let browser_read = read.replace("curl ", &format!("curl -A '{BROWSER_USER_AGENT}' "));
@@ -87,4 +87,18 @@ fn documented_steps_drain_in_about_one_second() {
         let elapsed = start.elapsed();
         assert!(elapsed >= Duration::from_secs(1) && elapsed < MAX_DRAIN_TIME, "{elapsed:?}");
     }
+}
+
+#[test]
+fn the_demo_fleet_renews_fetches_and_deploys_without_alerts() {
+    let dev = DevCluster::start("--demo");
+    let urls = format!("--urls=http://127.0.0.1:{}", dev.first_port);
+    for (resource, expected) in [("readers", "demo-gateway"), ("changes", "deregistered")] {
+        rs_registry_testkit::until(expected, || {
+            let text = run_ok(&["get", resource, &urls]);
+            if text.contains(expected) { Ok(()) } else { Err(text) }
+        });
+    }
+    run_ok(&["get", "alerts", "--exit-code", &urls]);
+    run_ok(&["drain", "DEMO-ORDERS", "orders-1", "--settle", "1s", &urls]);
 }

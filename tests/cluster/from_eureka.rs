@@ -549,10 +549,10 @@ fn the_migration_steps_have_the_addresses_of_the_servers() {
     let yaml = "server: {port: 8761, servlet.context-path: /r}\neureka.instance.hostname: old\n";
     let in_place = Translation::of_yaml(yaml);
     in_place
-        .assert_reports("curl -f -H 'Accept: application/json' -o apps.json http://old:8761/r/eureka/apps\n");
+        .assert_reports("curl -f -H 'Accept: application/json' -o apps.json \"http://old:8761/r/eureka/apps?regions=uncached-$(date +%s)\"\n");
     in_place.assert_reports("rs-registry serve --config node.toml --initial-registry apps.json\n");
     Translation::of_yaml(&format!("{yaml}spring.security.user: {{name: ops, password: hunter2}}"))
-        .assert_reports("-o apps.json --user ops http://old:8761/r/eureka/apps\n");
+        .assert_reports("-o apps.json --user ops \"http://old:8761/r/eureka/apps?regions=");
 
     let side_by_side = Translation::with_options(yaml, "--nodes a");
     side_by_side

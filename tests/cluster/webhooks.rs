@@ -346,25 +346,24 @@ fn webhook_is_reached_through_a_proxy_whose_password_is_not_logged() {
     );
     let exchange = thread::spawn(move || {
         let respond = |status: &str| {
-            let (mut stream, mut connect) = (proxy.accept().expect("accept").0, [0; 1024]);
-            let length = stream.read(&mut connect).expect("read request");
-            write!(stream, "HTTP/1.1 {status}\r\n\r\n").expect("write response");
-            (stream, String::from_utf8_lossy(&connect[..length]).into_owned())
+            let mut stream = proxy.accept().expect("accept").0;
+            let request = read_request(&stream);
+            write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").expect("write response");
+            request
         };
         respond("407 Proxy Authentication Required");
-        let (tunnel, connect) = respond("200 OK");
-        (connect, read_request(&tunnel).1)
+        respond("200 OK")
     });
     let cluster = start_with_config(1, &config, &[]);
     report_status(cluster.addrs()[0], "ORDERS", "UP");
     until("the event is delivered", || exchange.is_finished().then_some(()).ok_or(String::new()));
-    let (connect, body) = exchange.join().expect("proxy failed");
+    let (head, body) = exchange.join().expect("proxy failed");
     assert!(
-        connect.starts_with("CONNECT hooks.invalid:80 ") && connect.contains("Basic dXNlcjpodW50ZXIy"),
-        "{connect}"
+        head.starts_with("post http://hooks.invalid/ ") && head.contains("basic dxnlcjpodw50zxiy"),
+        "{head}"
     );
     assert_eq!(body["text"], "ORDERS/ORDERS is UP");
-    cluster.nodes[0].wait_for_log(&format!("through proxy {proxy_addr}"));
+    cluster.nodes[0].wait_for_log("407 Proxy Authentication Required");
     let log = cluster.nodes[0].log();
     assert!(!log.contains("hunter2") && !log.contains("dXNlcjpodW50ZXIy"), "{log}");
 }

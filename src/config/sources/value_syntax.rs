@@ -149,7 +149,11 @@ fn parse_bool(text: &str) -> Result<&'static str, String> {
 }
 
 fn number(text: &str, units: &[(&str, u64)]) -> Result<u64, String> {
-    input::parse_quantity(text, units, Some(1)).ok_or_else(|| match units.first() {
+    let as_duration = || {
+        let ms = input::parse_duration(text).ok()?.as_millis();
+        input::parse_quantity(&format!("{}.{:03}s", ms / 1000, ms % 1000), units, None)
+    };
+    input::parse_quantity(text, units, Some(1)).or_else(as_duration).ok_or_else(|| match units.first() {
         Some(("ms", _)) => format!("invalid duration {text:?}: use 2000, 2000ms or 2s (also m, h, d)"),
         Some(("s", _)) => format!("invalid duration {text:?}: use whole seconds, 5 or 5s (also m, h, d)"),
         Some(("b", _)) => {

@@ -39,28 +39,18 @@ impl Webhook {
         proposer: &Proposer,
         health: &Arc<HealthMonitor>,
     ) {
-        let (state, receiver) = (machine.clone(), self.progress_key.clone());
+        let state = machine.clone();
+        let receiver = self.progress_key.clone();
         let mut local = run_blocking(move || LocalRecords::resume(&state, &receiver)).await;
         let mut retries = RetrySchedule::default();
         loop {
-            let (state, health, receiver) = (machine.clone(), health.clone(), self.progress_key.clone());
-            let (messages, delivered_ms);
-            let applications = self.applications.clone();
-            (messages, delivered_ms, local) =
-                run_blocking(move || plan(local, &state, &health, &receiver, &applications)).await;
-            self.delivered_ms.store(delivered_ms, Ordering::Relaxed);
+            let pending;
+            (pending, local) = self.pending_messages(local, machine, health).await;
             let planned_at = Instant::now();
-            let (mut due, mut skipped) = (Vec::new(), Vec::new());
-            for message in messages {
-                let is_selected = Self::selects(&self.applications, message.event.notification.application());
-                match WebhookEvent::alert(message.at_ms, &message.event, self.subscription) {
-                    Some(event) if is_selected => due.push((event, message)),
-                    _ if message.attempt.is_some() => {}
-                    _ => skipped.push(message),
-                }
-            }
+            let (due, skipped) = self.split_by_subscription(pending);
             // What the receiver cannot be sent counts as delivered, or its ending would be retained forever.
-            record(&skipped, |it| Some(&it.acknowledgment), &mut local, proposer).await;
+            record(&skipped, |message| Some(&message.acknowledgment), &mut local, proposer).await;
+
             let (mut events, mut messages): (Vec<_>, Vec<_>) = retries.select(due).into_iter().unzip();
             if events.is_empty() {
                 sleep(POLL_INTERVAL).await;
@@ -68,28 +58,24 @@ impl Webhook {
             }
             events.truncate(batch_len(&events));
             messages.truncate(events.len());
-            record(&messages, |it| it.attempt.as_ref(), &mut local, proposer).await;
-            // An attempt has no effect if its alert has just ended, so the ending would never follow.
-            let stored = machine.with_registry(|registry| registry.stored_health().alerts.clone());
-            let is_tracked = |PendingMessage { event, .. }: &PendingMessage| {
-                let record =
-                    local.records.get(&event.key).or_else(|| stored.get(&*event.key).map(AsRef::as_ref));
-                record.is_some_and(|it| it.deliveries.contains_key(&*self.progress_key))
-            };
-            if planned_at.elapsed() > MAX_MESSAGE_AGE || !messages.iter().all(is_tracked) {
-                record(&messages, |it| it.withdrawal.as_ref(), &mut local, proposer).await;
+
+            record(&messages, |message| message.attempt.as_ref(), &mut local, proposer).await;
+            if planned_at.elapsed() > MAX_MESSAGE_AGE || !self.are_tracked(&messages, &local, machine) {
+                record(&messages, |message| message.withdrawal.as_ref(), &mut local, proposer).await;
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
+
             let Err(failure) = self.send(&events).await else {
-                record(&messages, |it| Some(&it.acknowledgment), &mut local, proposer).await;
+                record(&messages, |message| Some(&message.acknowledgment), &mut local, proposer).await;
                 if retries.on_success(&events) {
                     self.on_recovered();
                 }
                 continue;
             };
+            // Without a response, the receiver may have the messages, so the attempt stays on record.
             if failure.kind != DeliveryFailureKind::NoResponse {
-                record(&messages, |it| it.withdrawal.as_ref(), &mut local, proposer).await;
+                record(&messages, |message| message.withdrawal.as_ref(), &mut local, proposer).await;
             }
             self.on_failure(&failure, retries.on_failure(&events));
             match failure.kind {
@@ -98,6 +84,53 @@ impl Webhook {
                 _ => sleep(POLL_INTERVAL).await,
             }
         }
+    }
+
+    /// Runs [`plan`] on a blocking thread, and publishes the progress.
+    async fn pending_messages(
+        &self,
+        local: LocalRecords,
+        machine: &StateMachine,
+        health: &Arc<HealthMonitor>,
+    ) -> (Vec<PendingMessage>, LocalRecords) {
+        let machine = machine.clone();
+        let health = health.clone();
+        let receiver = self.progress_key.clone();
+        let applications = self.applications.clone();
+        let (messages, delivered_ms, local) =
+            run_blocking(move || plan(local, &machine, &health, &receiver, &applications)).await;
+        self.delivered_ms.store(delivered_ms, Ordering::Relaxed);
+        (messages, local)
+    }
+
+    /// Returns the messages to send, and those to acknowledge without sending them.
+    fn split_by_subscription(
+        &self,
+        messages: Vec<PendingMessage>,
+    ) -> (Vec<(WebhookEvent, PendingMessage)>, Vec<PendingMessage>) {
+        let mut due = Vec::new();
+        let mut skipped = Vec::new();
+        for message in messages {
+            let is_selected = Self::selects(&self.applications, message.event.notification.application());
+            if is_selected
+                && let Some(event) = WebhookEvent::alert(message.at_ms, &message.event, self.subscription)
+            {
+                due.push((event, message));
+            } else if message.attempt.is_none() {
+                skipped.push(message);
+            }
+        }
+        (due, skipped)
+    }
+
+    /// Recording an attempt has no effect if its alert has just ended. The ending would then never follow the message.
+    fn are_tracked(&self, messages: &[PendingMessage], local: &LocalRecords, machine: &StateMachine) -> bool {
+        let stored = machine.with_registry(|registry| registry.stored_health().alerts.clone());
+        messages.iter().all(|message| {
+            let key = &message.event.key;
+            let record = local.records.get(key).or_else(|| stored.get(&**key).map(AsRef::as_ref));
+            record.is_some_and(|record| record.deliveries.contains_key(&*self.progress_key))
+        })
     }
 }
 

@@ -1,15 +1,19 @@
-//! Opens TCP connections, either directly or through an HTTP proxy's `CONNECT` tunnel.
+//! Opens TCP connections, either directly or through an HTTP proxy. Only HTTPS uses a `CONNECT` tunnel, because many
+//! proxies allow those only to port 443.
 
 use std::error::Error;
+use std::io;
 use std::pin::Pin;
 use std::str::FromStr;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper::Uri;
+use hyper::header::HeaderValue;
 use hyper::http::uri::Scheme;
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -64,22 +68,30 @@ impl Connector {
         Self { timeout, proxy, tcp }
     }
 
-    async fn connect(self, target: Uri) -> Result<TokioIo<TcpStream>, BoxError> {
-        let Some(ProxyUrl(proxy)) = self.proxy else { return Ok(self.tcp.oneshot(target).await?) };
-        let mut tunnel = Tunnel::new(proxy.to_string().parse()?, self.tcp);
-        if let Some(authorization) = proxy.authorization() {
-            tunnel = tunnel.with_auth(authorization.clone());
-        }
-        // `Tunnel` defaults to port 443, whatever the scheme.
-        let target = match target.host() {
-            Some(host) if target.port().is_none() && target.scheme() == Some(&Scheme::HTTP) => {
-                format!("http://{host}:80").parse()?
-            }
-            _ => target,
+    /// The credentials that each plaintext request must carry.
+    pub(super) fn proxy_authorization(&self) -> Option<&HeaderValue> {
+        self.proxy.as_ref()?.0.authorization()
+    }
+
+    async fn connect(self, target: Uri) -> Result<OpenConnection, BoxError> {
+        let Some(ProxyUrl(proxy)) = self.proxy else {
+            return Ok(OpenConnection { stream: self.tcp.oneshot(target).await?, is_proxy: false });
         };
-        let source: BoxError = match timeout(self.timeout, tunnel.oneshot(target)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => error.into(),
+        let is_proxy = target.scheme() == Some(&Scheme::HTTP);
+        let open = async {
+            let proxy_uri = proxy.to_string().parse()?;
+            if is_proxy {
+                return Ok(self.tcp.oneshot(proxy_uri).await?);
+            }
+            let mut tunnel = Tunnel::new(proxy_uri, self.tcp);
+            if let Some(authorization) = proxy.authorization() {
+                tunnel = tunnel.with_auth(authorization.clone());
+            }
+            tunnel.oneshot(target).await.map_err(BoxError::from)
+        };
+        let source = match timeout(self.timeout, open).await {
+            Ok(Ok(stream)) => return Ok(OpenConnection { stream, is_proxy }),
+            Ok(Err(error)) => error,
             Err(elapsed) => elapsed.into(),
         };
         Err(ProxyFailure { proxy: proxy.authority().to_owned(), source }.into())
@@ -87,7 +99,7 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<TcpStream>;
+    type Response = OpenConnection;
     type Error = BoxError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, BoxError>> + Send>>;
 
@@ -97,5 +109,54 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, target: Uri) -> Self::Future {
         Box::pin(self.clone().connect(target))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct OpenConnection {
+    stream: TokioIo<TcpStream>,
+    /// Makes hyper send the whole URL in the request line.
+    is_proxy: bool,
+}
+
+impl Connection for OpenConnection {
+    fn connected(&self) -> Connected {
+        self.stream.connected().proxy(self.is_proxy)
+    }
+}
+
+impl Read for OpenConnection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl Write for OpenConnection {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

@@ -128,7 +128,7 @@ impl HttpClient {
         Self::with_proxy(ca_file, connect_timeout, None)
     }
 
-    /// Like [`Self::new`], but tunnels HTTP and HTTPS requests through `proxy`, which also resolves their hosts.
+    /// Like [`Self::new`], but sends all requests through `proxy`, which also resolves their hosts.
     pub fn with_proxy(
         ca_file: Option<&Path>,
         connect_timeout: Duration,
@@ -226,6 +226,11 @@ impl HttpClient {
             .body(Full::new(body))
             .map_err(|source| HttpClientError::Request { authority: authority(), source })?;
         *outgoing.headers_mut() = headers;
+        if !url.is_https()
+            && let Some(credentials) = self.connector.proxy_authorization()
+        {
+            outgoing.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials.clone());
+        }
         let response = self.https_client(url)?.as_deref().unwrap_or(&self.plain).request(outgoing);
         response.await.map_err(|source| classify_error(authority(), source))
     }

@@ -246,7 +246,7 @@ async fn ca_file_is_loaded_eagerly() {
         .expect("system roots are not needed");
 }
 
-/// Starts a proxy that accepts one tunnel and serves it itself. Returns its URL and the `CONNECT` request.
+/// Starts a proxy that accepts one request or tunnel and serves it itself. Returns its URL and the first request.
 async fn mock_proxy(tls: Option<TlsAcceptor>) -> (ProxyUrl, tokio::task::JoinHandle<String>) {
     async fn exchange(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, response: &[u8]) -> String {
         let mut request = vec![0; 4096];
@@ -259,11 +259,9 @@ async fn mock_proxy(tls: Option<TlsAcceptor>) -> (ProxyUrl, tokio::task::JoinHan
     let url = format!("http://user:pw@{}", listener.local_addr().expect("local address"));
     let connect = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.expect("accept");
+        let Some(tls) = tls else { return exchange(stream, &ok("", b"")).await };
         let connect = exchange(&mut stream, b"HTTP/1.1 200 OK\r\n\r\n").await;
-        let request = match tls {
-            Some(tls) => exchange(tls.accept(stream).await.expect("handshake"), &ok("", b"")).await,
-            None => exchange(stream, &ok("", b"")).await,
-        };
+        let request = exchange(tls.accept(stream).await.expect("handshake"), &ok("", b"")).await;
         assert!(request.starts_with("GET /hook ") && !request.contains("dXNlcjpwdw"), "{request}");
         connect
     });
@@ -271,7 +269,7 @@ async fn mock_proxy(tls: Option<TlsAcceptor>) -> (ProxyUrl, tokio::task::JoinHan
 }
 
 #[tokio::test]
-async fn tunnels_http_and_https_through_a_proxy() {
+async fn a_proxy_forwards_http_and_tunnels_https() {
     let (authority, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
     let (ca_file, issued) = (dir.path().join("ca.pem"), authority.issue("hooks.invalid"));
     std::fs::write(&ca_file, authority.pem()).expect("write CA file");
@@ -281,9 +279,10 @@ async fn tunnels_http_and_https_through_a_proxy() {
         .with_safe_default_protocol_versions()
         .and_then(|config| config.with_no_client_auth().with_single_cert(vec![cert], key));
     let tls = TlsAcceptor::from(Arc::new(config.expect("valid TLS config")));
-    for (url, port) in
-        [("http://hooks.invalid", 80), ("http://hooks.invalid:81", 81), ("https://hooks.invalid", 443)]
-    {
+    for (url, line) in [
+        ("http://hooks.invalid:81", "GET http://hooks.invalid:81/hook "),
+        ("https://hooks.invalid", "CONNECT hooks.invalid:443 "),
+    ] {
         let url: ServerUrl = url.parse().expect("valid URL");
         let (proxy, connect) = mock_proxy(url.is_https().then(|| tls.clone())).await;
         let client = HttpClient::with_proxy(Some(&ca_file), TIMEOUT, Some(proxy)).expect("create client");
@@ -291,8 +290,8 @@ async fn tunnels_http_and_https_through_a_proxy() {
             client.status(ClientRequest::new(Method::GET, &url, "/hook"), TIMEOUT, MAX_BYTES).await;
         assert_eq!(response.expect("request failed").status, StatusCode::OK);
         let connect = connect.await.expect("proxy failed");
-        assert!(connect.starts_with(&format!("CONNECT hooks.invalid:{port} ")), "{connect}");
-        assert!(connect.contains("Proxy-Authorization: Basic dXNlcjpwdw==\r\n"), "{connect}");
+        assert!(connect.starts_with(line), "{connect}");
+        assert!(connect.to_lowercase().contains("proxy-authorization: basic dxnlcjpwdw==\r\n"), "{connect}");
     }
 }
 
@@ -302,7 +301,7 @@ async fn proxy_failure_names_the_proxy_without_its_credentials() {
         mock_server(b"HTTP/1.1 407 Proxy Authentication Required\r\n\r\n".to_vec()).await;
     let proxy_url = format!("http://user:hunter2@{}", proxy.authority()).parse().expect("valid URL");
     let client = HttpClient::with_proxy(None, TIMEOUT, Some(proxy_url)).expect("create client");
-    let url = "http://hooks.invalid".parse().expect("valid URL");
+    let url = "https://hooks.invalid".parse().expect("valid URL");
     let error = client
         .status(ClientRequest::new(Method::GET, &url, "/"), TIMEOUT, MAX_BYTES)
         .await

@@ -39,12 +39,23 @@ pub const DURATION_UNITS: [(&str, u64); 8] = [
 const MAX_PARSED_DURATION_MS: u64 = u32::MAX as u64 * 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("is not a duration; use a number and a unit, such as 900ms, 1.5s, 2m, 1h or 7d")]
+#[error("is not a duration; use a number and a unit, such as 900ms, 1.5s, 2m, 1h30m or 7d")]
 pub struct DurationError;
+
+/// Parses Go's syntax, such as `1h30m`. jiff's other forms, such as `01:30:00`, could be mistaken for a time of day.
+fn compound_ms(text: &str) -> Option<u64> {
+    if !text.chars().all(|c| c.is_ascii_digit() || ".hmsHMS".contains(c)) {
+        return None;
+    }
+    let duration: jiff::SignedDuration = text.to_ascii_lowercase().parse().ok()?;
+    let ms = u64::try_from(duration.as_millis()).ok()?;
+    (duration.subsec_nanos() % 1_000_000 == 0).then_some(ms)
+}
 
 /// Parses a duration. The unit is required, and the result must be a whole number of milliseconds.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     parse_quantity(text.trim(), &DURATION_UNITS, None)
+        .or_else(|| compound_ms(text.trim()))
         .filter(|ms| *ms <= MAX_PARSED_DURATION_MS)
         .map(Duration::from_millis)
         .ok_or(DurationError)
@@ -53,6 +64,16 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn parses_durations_as_go_writes_them() {
+        for (text, ms) in [("1h30m", 5_400_000), ("1m0s", 60_000), ("2h0m0.5s", 7_200_500)] {
+            assert_eq!(parse_duration(text), Ok(Duration::from_millis(ms)), "{text}");
+        }
+        for text in ["1h30", "-1m0s", "01:30:00", "1m0.0001s"] {
+            assert_eq!(parse_duration(text), Err(DurationError), "{text}");
+        }
+    }
 
     #[test]
     fn parses_number_with_unit() {

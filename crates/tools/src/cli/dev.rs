@@ -1,6 +1,7 @@
 //! `dev`: runs a local development cluster with one process per node.
 
 mod child;
+mod demo;
 mod monitor;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
@@ -45,12 +46,16 @@ pub struct DevArgs {
     listen: IpAddr,
 
     /// Data directory, preserved between runs
-    #[arg(long, value_name = "DIR", default_value = "rs-registry-dev", conflicts_with = "ephemeral")]
+    #[arg(long, value_name = "DIR", default_value = "rs-registry-dev", conflicts_with_all = ["ephemeral", "demo"])]
     data_dir: PathBuf,
 
     /// Use a temporary data directory that is removed on exit
     #[arg(long)]
     ephemeral: bool,
+
+    /// Run a sample fleet of DEMO-* applications; implies --ephemeral
+    #[arg(long)]
+    demo: bool,
 }
 
 /// Runs until a signal has stopped all nodes. Ports and directories are checked before any node starts.
@@ -58,7 +63,7 @@ pub fn run(args: DevArgs) -> anyhow::Result<()> {
     let plans = plan(args.nodes, args.listen, args.http_port, args.peer_port)?;
     check_free(&plans)?;
     let executable = std::env::current_exe().context("cannot locate the current executable")?;
-    let directory = if args.ephemeral {
+    let directory = if args.ephemeral || args.demo {
         ClusterDir::ephemeral()?
     } else {
         ClusterDir::persistent(&args.data_dir, args.nodes, args.peer_port)?
@@ -77,6 +82,10 @@ pub fn run(args: DevArgs) -> anyhow::Result<()> {
     ));
     if let Some(warning) = exposure_warning(&plans) {
         console.log(&warning);
+    }
+    if args.demo {
+        console.log("running sample applications named DEMO-*; try: rs-registry drain DEMO-ORDERS orders-1 --settle 1s");
+        runtime.spawn(demo::DemoFleet::new(&plans)?.run());
     }
     let outcome = runtime.block_on(supervise(executable, plans, &directory, console));
     // A cleanup error takes precedence, so that the user learns of a leftover directory.

@@ -79,6 +79,8 @@ pub(crate) fn translate(config: &LoadedConfig, options: &Options<'_>) -> Result<
         }
     }
     let ip = address.map_or(topology.http_ip(), |address| address.value);
+    // Java serves both families on 0.0.0.0.
+    let ip = if ip.is_unspecified() { std::net::Ipv6Addr::UNSPECIFIED.into() } else { ip };
     body.setting("http_addr", SocketAddr::new(ip, topology.this_node().http_port).to_string());
     if let Some(path) = &base_path {
         body.origin([&path.key]);
