@@ -73,6 +73,15 @@ deny() {
     "$cargo_deny" --workspace --locked check licenses bans sources
 }
 
+build_debug() {
+    cargo test --no-run
+    cargo test --no-run --test cluster
+}
+
+check_rustdoc() {
+    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features rs-registry-api/openapi --no-deps --lib
+}
+
 clippy() {
     cargo clippy --workspace --features rs-registry-api/openapi --all-targets -- -D warnings
     # --all-targets leaves out the targets with `test = false`.

@@ -7,3 +7,10 @@ updates:
     groups:
       actions:
         patterns: ["*"]
+  - package-ecosystem: cargo
+    directories: [/, /fuzz]
+    schedule:
+      interval: monthly
+    groups:
+      compatible:
+        update-types: [minor, patch]

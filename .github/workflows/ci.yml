@@ -43,6 +43,18 @@ jobs:
             target/ci
             target/chaos
 
+  minimum-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: |
+          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+          rustup toolchain install --no-self-update --profile minimal "$version"
+          cargo "+$version" check --locked --bin rs-registry
+
   macos:
     strategy:
       fail-fast: false
@@ -66,6 +78,7 @@ jobs:
       - run: cargo build --locked --profile "$CARGO_PROFILE" --bin rs-registry
       - run: /bin/bash tests/install/smoke.sh "$BINARY"
       - run: cargo test --locked
+      - run: cargo test --locked --test cluster
       - if: inputs.macos-profile
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

@@ -22,6 +22,13 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
+      - name: Install the servers of the Kubernetes recipe
+        run: |
+          apt-get update -q && apt-get install -qy --no-install-recommends etcd-server
+          for name in kube-apiserver kubectl; do
+            curl -fsSL -o "/usr/local/bin/$name" "https://dl.k8s.io/v1.34.3/bin/linux/amd64/$name"
+            chmod +x "/usr/local/bin/$name"
+          done
       - run: .ci/full --keep-going
       - if: failure() || cancelled()
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0

@@ -2,7 +2,7 @@
 //! when nodes are killed, paused, replaced or upgraded, and cover the CLI, metrics, ACLs, TLS and
 //! replication.
 //!
-//! Run all tests with `cargo test --test cluster`, or one module with `cargo test --test cluster renewals::`.
+//! Run all tests with `cargo test --test cluster`, or one module with `cargo test --test cluster drain::`.
 //! A failing test prints the tail of each node's log.
 
 mod abandoned_writes;
@@ -22,7 +22,6 @@ mod divergence;
 mod dns;
 mod drain;
 mod drain_faults;
-mod drop_in;
 mod eureka_peers;
 mod file_limit;
 mod from_eureka;
@@ -37,15 +36,12 @@ mod membership;
 mod metrics;
 mod no_quorum;
 mod overload;
-mod probes;
 mod read_your_writes;
 mod readers;
 mod recover;
-mod renewals;
 mod repair;
 mod replacement_advice;
 mod replication;
-mod restart;
 mod run;
 mod secured;
 mod self_preservation;

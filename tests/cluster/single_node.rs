@@ -220,7 +220,8 @@ fn default_node_grows_into_three_under_heartbeats() {
 
 #[test]
 fn the_ipv6_wildcard_serves_every_family_of_the_host() {
-    let mut cluster = rs_registry_testkit::Cluster::configure_in(rs_registry_testkit::TestDir::temporary(), 1, |_| {});
+    let mut cluster =
+        rs_registry_testkit::Cluster::configure_in(rs_registry_testkit::TestDir::temporary(), 1, |_| {});
     let node = &mut cluster.nodes[0];
     let ipv4 = node.spec.http;
     node.spec.http.set_ip("::".parse().unwrap());
