@@ -84,6 +84,7 @@ fn assert_drain_times_out(addr: SocketAddr) {
         "drain",
         "OLD",
         "old-1",
+        "--force",
         "--settle=0s",
         "--timeout=170s",
         &format!("--urls=http://{addr}"),

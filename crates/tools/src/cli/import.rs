@@ -169,6 +169,10 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
         if args.dry_run {
             preview(&mut imported, &writer, !args.to.is_empty(), args.output).await?;
         } else {
+            imported.compare(&writer).await?;
+            if args.follow {
+                imported.postpone_overrides();
+            }
             write(&mut imported, &mut writer, args.output).await?;
         }
         anyhow::Ok(imported)
@@ -285,7 +289,6 @@ async fn preview(
 }
 
 async fn write(imported: &mut Import, writer: &mut BatchWriter, output: OutputArgs) -> anyhow::Result<()> {
-    imported.compare(writer).await?;
     let bar = bar(imported.instances);
     imported.write(writer, |done| bar.set_position(done as u64)).await?;
     bar.finish_and_clear();

@@ -147,6 +147,39 @@ impl ImportReconciler {
         }
     }
 
+    /// Postpones the overrides that differ at startup: a cached listing may lack a change that was made on the cluster.
+    pub(super) fn postpone_overrides(&mut self) {
+        for entry in self.entries.values_mut() {
+            if let (LocalState::Preexisting(existing), Some(listed)) = (&entry.local, entry.newest())
+                && existing.last_dirty_ms() == listed.last_dirty_ms()
+                && existing.overridden() != listed.overridden()
+            {
+                let assumed = LocalState::Preexisting(listed.clone());
+                entry.postponed = Some(existing.clone());
+                entry.local = assumed;
+            }
+        }
+    }
+
+    /// Writes a postponed override if the import owns the instance, the cluster's copy is unchanged, and the listing
+    /// matches the uncached copy.
+    pub(super) fn resume_override(
+        &mut self,
+        key: &InstanceKey,
+        cluster: &SourceInstance,
+        uncached: &SourceInstance,
+    ) {
+        let Some(entry) = self.entries.get_mut(key) else { return };
+        let is_confirmed = matches!(&entry.local, LocalState::Registered(listed) if listed.overridden() == uncached.overridden());
+        if is_confirmed
+            && let Some(existing) = entry.postponed.take()
+            && existing.registration.last_updated_ms == cluster.registration.last_updated_ms
+        {
+            entry.local = LocalState::Preexisting(existing);
+            self.refresh(key);
+        }
+    }
+
     /// The entry that would be imported.
     pub(super) fn listed(&self, key: &InstanceKey) -> Option<&SourceInstance> {
         self.entries.get(key)?.newest().map(Arc::as_ref)
@@ -311,6 +344,8 @@ pub(crate) struct ImportEntry {
     pub local: LocalState,
     /// The override that the cluster had in the last pass.
     observed_override: Option<Status>,
+    /// The cluster's copy at startup, if its override differed.
+    postponed: Option<Arc<SourceInstance>>,
 }
 
 /// One source's version of an instance.

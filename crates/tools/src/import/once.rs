@@ -89,6 +89,11 @@ impl Import {
         Ok(())
     }
 
+    /// For a continuous import, which settles these later. Call after [`Import::compare`].
+    pub(crate) fn postpone_overrides(&mut self) {
+        self.reconciler.postpone_overrides();
+    }
+
     /// The number of instances that already match the sources. Valid after [`Import::compare`].
     pub(crate) fn existing_count(&self) -> usize {
         self.reconciler.existing_count()

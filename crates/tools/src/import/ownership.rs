@@ -25,6 +25,8 @@ use super::writer::{ImportStep, ImportTask};
 const MAX_READS_PER_PASS: usize = 500;
 /// A new registration reaches Eureka's cached listings within this time.
 const CACHE_DELAY: Duration = Duration::from_secs(60);
+/// The leader retries a change to a reachable Eureka server within this time.
+const REPLICATION_DELAY: Duration = Duration::from_secs(10);
 /// Replication and the import settle an ordinary change within this time.
 const REPORT_DELAY: Duration = Duration::from_secs(45);
 
@@ -127,6 +129,11 @@ impl SideComparison {
             }
             if let Some(eureka) = eureka {
                 tracked.compare_status(key, eureka, now, &mut corrections);
+                if let Some((cluster, _)) = &tracked.cluster
+                    && tracked.differs_since.is_some_and(|since| now >= since + REPLICATION_DELAY)
+                {
+                    reconciler.resume_override(key, cluster, eureka);
+                }
             }
         }
         corrections
