@@ -27,8 +27,9 @@ impl AuditedProposer {
         mode: WriteMode,
     ) -> Result<CommittedBatch, ProposeError> {
         let Self { proposer, audit } = self;
-        // Only renewals are deferred, and they are not attributed.
-        let author = if mode == WriteMode::Deferrable { Author::default() } else { requester.author() };
+        // Periodic renewals are not attributed.
+        let is_periodic = mode == WriteMode::Deferrable && matches!(commands, [Command::Renew { .. }]);
+        let author = if is_periodic { Author::default() } else { requester.author() };
         let issuer = requester.issuer().map(IssuerId::of);
         let submission =
             Submission::Client { commands, author: &author, issuer, connection: &requester.connection, mode };

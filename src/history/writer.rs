@@ -21,6 +21,8 @@ use crate::storage::fix_hint;
 const MAX_QUEUED_BYTES: usize = 32 * 1024 * 1024;
 /// How long a sync or a query waits for the thread.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Entries accumulate for this long unless a caller is waiting, so that each does not cost a wakeup and a write.
+const BATCH_DELAY: Duration = Duration::from_millis(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -79,8 +81,10 @@ impl Writer {
         }
         queue.bytes += size_of::<Job>() + capture.bytes;
         queue.jobs.push(Job::Entry(position, capture));
-        drop(queue);
-        self.0.has_work.notify_one();
+        if queue.jobs.len() == 1 {
+            drop(queue);
+            self.0.has_work.notify_one();
+        }
     }
 
     pub(super) fn push_gap(&self, from_ms: i64, to: AppliedPosition, cause: GapCause) {
@@ -142,8 +146,14 @@ impl Shared {
             let is_idle =
                 |it: &mut Queue| it.jobs.is_empty() && it.requested == it.completed && !it.is_closed;
             let waited = self.has_work.wait_while(lock(&self.queue), is_idle);
-            let mut queue =
-                Some(waited.unwrap_or_else(PoisonError::into_inner)).filter(|it| !it.is_closed)?;
+            let queue = waited.unwrap_or_else(PoisonError::into_inner);
+            let waited = self.has_work.wait_timeout_while(queue, BATCH_DELAY, |queue| {
+                queue.requested == queue.completed && !queue.is_closed
+            });
+            let (mut queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            if queue.is_closed {
+                return None;
+            }
             let (jobs, sync_to, request) = (take(&mut queue.jobs), queue.sync_to.take(), queue.requested);
             let is_requested = request > queue.completed;
             queue.bytes = 0;

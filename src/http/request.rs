@@ -28,6 +28,10 @@ pub struct ConnectedClient {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AfterIdle;
 
+/// Marks the first request on a connection that the client intends to keep.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FirstRequest;
+
 /// Marks a request on a single-request connection slot, which must not be held for long.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SingleRequestSlot;

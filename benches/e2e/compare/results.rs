@@ -150,7 +150,7 @@ pub fn markdown(settings: &CompareConfig, machine: &HostInfo, results: &BenchRes
 fn methodology(settings: &CompareConfig) -> String {
     format!(
         "\nMedians of {} rounds, with the minimum and maximum in parentheses. Each round measures every server in turn. \
-         Each load runs for {} s after a {} s warm-up (plus 10 s of writes per JVM), over 64 connections spread across all \
+         Each load runs for {} s after a {} s warm-up (plus 40 s of writes per JVM), over 64 connections spread across all \
          nodes, on the same cores as the servers. The paced workload is measured {} s after registration, when deltas {}.\n\n\
          - rs-registry acknowledges a write once it is synced (`fdatasync`) on two of three nodes, which share one disk.\n\
          - Bare axum is one process that replays a node's responses and stores nothing. Each read is measured \

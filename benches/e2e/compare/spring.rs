@@ -41,7 +41,7 @@ const EUREKA_DEFAULT_ARGS: [&str; 6] = [
 ];
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(240);
 /// JIT warm-up time per JVM and write workload.
-const JVM_WARM_UP_SECS: usize = 5;
+const JVM_WARM_UP_SECS: usize = 20;
 
 impl<'a> Spring<'a> {
     /// Builds the Eureka server. Requires a JDK and Maven.

@@ -5,6 +5,7 @@ pub(crate) mod read;
 pub(crate) mod register;
 pub(crate) mod rejection_log;
 mod replication;
+pub(crate) mod start_burst;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -75,16 +76,8 @@ pub(crate) async fn handle(
             Ok(read::server_status(state, format))
         }
         EurekaAction::Register => {
-            Box::pin(register::register(
-                state,
-                requester,
-                &qualified_name,
-                lane.as_ref(),
-                headers,
-                format,
-                body,
-            ))
-            .await
+            Box::pin(register::register(state, requester, &qualified_name, lane.as_ref(), head, format, body))
+                .await
         }
         EurekaAction::Renew => instance::renew(state, requester, instance, lane.as_ref(), head, format).await,
         EurekaAction::Cancel => instance::cancel(state, requester, instance, head).await,

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use axum::body::Body;
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
@@ -24,21 +25,35 @@ pub(crate) async fn register(
     requester: &Requester,
     app: &str,
     lane: Option<&LaneName>,
-    headers: &HeaderMap,
+    head: &Parts,
     format: WireFormat,
     body: Body,
 ) -> Result<HttpResponse, HttpError> {
+    let headers = &head.headers;
     let registration = parse_registration(state, app, lane, headers, format, body).await;
     let registration = registration.inspect_err(|error| rejection_log::log(requester, app, "", error))?;
     state.misconfigurations.check(&registration);
     let origin = request::origin(headers);
+    let is_new = || {
+        let key = &registration.key;
+        state
+            .state_machine
+            .view()
+            .application(&key.app)
+            .and_then(|app| app.instance(key.id.as_str()))
+            .is_none()
+    };
+    let is_start =
+        origin == Origin::Client && head.extensions.get::<request::FirstRequest>().is_some() && is_new();
+    let start = is_start.then(|| state.start_bursts.record_start());
+    let mode = start.as_ref().map_or(WriteMode::Immediate, |start| start.mode);
     let command = Command::Register {
         key: registration.key,
         instance: registration.instance.into(),
         last_dirty_ms: registration.last_dirty_ms.or_else(|| default_last_dirty_ms(state, origin)),
         origin,
     };
-    state.write(requester, command, WriteMode::Immediate).await?;
+    state.write(requester, command, mode).await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }
 

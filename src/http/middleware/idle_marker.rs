@@ -4,15 +4,15 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use hyper::Request;
 use hyper::service::Service;
+use hyper::{Request, Version, header};
 
-use crate::http::request::AfterIdle;
+use crate::http::request::{AfterIdle, FirstRequest};
 
 /// Equal to the maximum batching delay, so a delayed client keeps at least half of its request rate.
 const IDLE_THRESHOLD: Duration = Duration::from_millis(100);
 
-/// Per-connection service that marks requests with [`AfterIdle`].
+/// Per-connection service that marks requests with [`AfterIdle`] and [`FirstRequest`].
 pub(crate) struct IdleMarker<S> {
     service: S,
     last_request: Cell<Option<Instant>>,
@@ -30,6 +30,9 @@ impl<S: Service<Request<B>>, B> Service<Request<B>> for IdleMarker<S> {
     type Future = S::Future;
 
     fn call(&self, mut request: Request<B>) -> S::Future {
+        if self.last_request.get().is_none() && is_persistent(&request) {
+            request.extensions_mut().insert(FirstRequest);
+        }
         let now = Instant::now();
         if self
             .last_request
@@ -40,6 +43,14 @@ impl<S: Service<Request<B>>, B> Service<Request<B>> for IdleMarker<S> {
         }
         self.service.call(request)
     }
+}
+
+fn is_persistent<B>(request: &Request<B>) -> bool {
+    let closes = request
+        .headers()
+        .get(header::CONNECTION)
+        .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"close"));
+    request.version() >= Version::HTTP_11 && !closes
 }
 
 #[cfg(test)]
