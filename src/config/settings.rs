@@ -28,6 +28,7 @@ const PROCESS: &str = "Process, logs and traces";
 
 /// Node configuration. The first paragraph of each field's doc comment is its `--help` text.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
+#[allow(rustdoc::broken_intra_doc_links, reason = "the comments are help text, where brackets are literal")]
 pub struct Config {
     /// Node ID, 1 or higher; a node that loses its disk keeps its ID
     #[arg(long, help_heading = CLUSTER, value_name = "ID")]

@@ -136,8 +136,12 @@ impl Collapser {
         let first = || Repeats { first_ms: event.at_ms, min_up: u32::MAX, ..Repeats::default() };
         let mut repeats = self.open.remove(&key).and_then(|it| it.repeats).unwrap_or_else(first);
         repeats.count += 1;
-        for counts in event.before.iter().chain(&event.after) {
-            (repeats.min_up, repeats.max_up) = (repeats.min_up.min(counts.up), repeats.max_up.max(counts.up));
+        // The timeline spreads this range over all repeats, so it must not include what other events have changed.
+        if let Some((before, after)) = event.before.zip(event.after)
+            && before.up != after.up
+        {
+            repeats.min_up = repeats.min_up.min(before.up).min(after.up);
+            repeats.max_up = repeats.max_up.max(before.up).max(after.up);
         }
         if !event.id.is_empty() && !repeats.ids.contains(&event.id) {
             if repeats.ids.len() < MAX_REPEAT_IDS {

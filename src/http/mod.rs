@@ -1,12 +1,12 @@
 //! The HTTP server for clients, browsers and operators.
 //!
-//! [`route_table`] lists every route. [`server`] accepts clients, admits requests and tracks response
-//! delivery. [`service`] then dispatches each request, using [`routing`]:
+//! `route_table` lists every route. `server` accepts clients, admits requests and tracks response
+//! delivery. `service` then dispatches each request, using `routing`:
 //!
-//! - [`eureka`] serves Eureka clients. Write handlers propose a command and map its outcome to a response.
+//! - `eureka` serves Eureka clients. Write handlers propose a command and map its outcome to a response.
 //!   Reads are served from the local view.
-//! - [`watch`] handles requests that wait for changes: long polls, watches and drains.
-//! - [`admin`] serves health checks, metrics, the dashboard and the admin API.
+//! - `watch` handles requests that wait for changes: long polls, watches and drains.
+//! - `admin` serves health checks, metrics, the dashboard and the admin API.
 //!
 //! Each module depends only on later ones in this list: `server`, `service`, `admin`, `eureka`,
 //! `watch`, `state`, and the shared helpers.

@@ -83,7 +83,7 @@ impl ClusterIdentity {
         self.ids.borrow().current()
     }
 
-    /// The [`CLUSTER_ID_HEADER`] value for outgoing requests.
+    /// The `CLUSTER_ID_HEADER` value for outgoing requests.
     pub fn id_header_value(&self) -> Option<String> {
         let proposed = || *lock(&self.proposed);
         let ids = self.ids.borrow();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{Document, Request, until};
 
-/// What [`story`] returns after [`play`].
+/// What `story` returns after [`play`].
 pub const STORY: [&str; 8] = [
     "registered orders-1 1.0",
     "registered orders-2 2.0",

@@ -2,8 +2,8 @@
 //!
 //! - [`cli`] has one module per subcommand, plus the shared client code.
 //! - [`import`] copies the registry of running Eureka servers into a cluster.
-//! - [`bench`] load tests a running server or cluster.
-//! - [`spring`] loads Spring Boot configuration files, and [`translate`] converts a Eureka server's
+//! - [`mod@bench`] load tests a running server or cluster.
+//! - `spring` loads Spring Boot configuration files, and `translate` converts a Eureka server's
 //!   configuration to a node's.
 //!
 //! The Rust items of this crate are internal and may change in any release.

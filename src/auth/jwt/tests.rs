@@ -172,7 +172,7 @@ async fn every_asymmetric_algorithm_verifies() {
     assert_eq!(tokens.len(), 9);
     for (name, token) in tokens {
         let expected = if name == "RS256 with 1024 bits" {
-            "error: the token has an invalid signature"
+            "error: the token is signed with a key that was skipped because it has fewer than 2,048 bits"
         } else {
             "u admin "
         };

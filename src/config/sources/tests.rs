@@ -211,7 +211,7 @@ fn image_defaults_override_nothing() {
         let config = Config::load(&ConfigFlags::default(), file, variables).expect("valid config");
         format!("{} {} {}", config.http_addr, config.peer_addr, config.data_dir.display())
     };
-    assert_eq!(load(None, &[]), "0.0.0.0:8761 127.0.0.1:9761 /data/node");
+    assert_eq!(load(None, &[]), "[::]:8761 127.0.0.1:9761 /data/node");
     let file = file("http_addr = \"10.0.0.1:80\"\ndata_dir = \"/mine\"\n");
     assert_eq!(load(Some(file.path()), &[]), "10.0.0.1:80 127.0.0.1:1080 /mine");
     let variables = [("RS_REGISTRY_HTTP_ADDR", "10.0.0.1:80"), ("RS_REGISTRY_DATA_DIR", "/mine")];

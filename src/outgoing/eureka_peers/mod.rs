@@ -1,8 +1,8 @@
 //! Outbound replication to Eureka servers, using Eureka's peer replication protocol. This lets the cluster
 //! act as one of their peers during a migration.
 //!
-//! The [sender] subscribes to the change feed and [scans](renewals) for renewals. A new leader
-//! [reconstructs](outbox) a peer's backlog from the registry. Replicated and imported changes are not
+//! The sender subscribes to the change feed and scans for renewals. A new leader
+//! reconstructs a peer's backlog from the registry. Replicated and imported changes are not
 //! forwarded. Neither are lanes, which belong to this cluster's developers or to another site.
 
 mod items;
@@ -20,7 +20,6 @@ use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl, S
 use rs_registry_support::input::{self, Reloading};
 use rs_registry_support::runtime::lock;
 use rs_registry_support::tls::CertKeyFiles;
-use rs_registry_tools::cli::nodes::Credentials;
 use tokio::time::Instant;
 
 use crate::config;
@@ -104,8 +103,7 @@ impl EurekaPeer {
         let client = client
             .and_then(|client| client.preload_roots(&urls).map(|()| client))
             .map_err(|source| EurekaPeersError::Client { peer: peer(), source: Box::new(source) })?;
-        let urls = Credentials::from_token_file(configured.token_file.clone())
-            .apply_to(urls)
+        let urls = with_token(urls, configured.token_file.clone())
             .map_err(|source| EurekaPeersError::Token { peer: peer(), source })?;
         Ok(Self { name, urls, client, queue: Mutex::default(), health: Mutex::default() })
     }
@@ -117,6 +115,17 @@ impl EurekaPeer {
     fn health(&self) -> MutexGuard<'_, EurekaPeerHealth> {
         lock(&self.health)
     }
+}
+
+/// Adds the token to the URLs without a user. It is reloaded, because JWTs are short-lived.
+fn with_token(urls: Vec<ServerUrl>, file: Option<PathBuf>) -> anyhow::Result<Reloading<Vec<ServerUrl>>> {
+    let Some(file) = file else { return Ok(Reloading::fixed(urls)) };
+    Reloading::new("Eureka peer token", vec![file], input::MAX_SECRET_FILE_BYTES, move |contents| {
+        let token = input::decode(&contents.concat())?.trim().to_owned();
+        anyhow::ensure!(!token.is_empty(), "the file is empty");
+        let authorize = |url: ServerUrl| if url.has_user() { Ok(url) } else { url.with_token(&token) };
+        Ok(urls.iter().cloned().map(authorize).collect::<Result<_, _>>()?)
+    })
 }
 
 #[derive(Debug, Default)]

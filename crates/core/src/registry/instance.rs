@@ -21,7 +21,7 @@ pub const MAX_DIRTY_MS: i64 = 253_402_300_799_999;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance {
-    /// Verbatim from the client, even if empty. The registry key ([`super::Key::id`]) may differ: it falls
+    /// Verbatim from the client, even if empty. The registry key ([`super::InstanceKey::id`]) may differ: it falls
     /// back to `hostName` or the AWS instance ID.
     pub instance_id: Option<Box<str>>,
     pub host_name: Box<str>,

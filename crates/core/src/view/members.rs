@@ -172,7 +172,7 @@ impl RoutableInstance {
 
 impl View {
     /// The endpoints of the applications called `name`, falling back to the instances with that VIP. `name`
-    /// must be [normalized](super::normalized). Returns `None` if there is no such application or VIP.
+    /// must be [normalized]. Returns `None` if there is no such application or VIP.
     pub fn endpoints(&self, name: &str) -> Option<Vec<&Endpoint>> {
         self.routable(name)
             .map(|instances| instances.into_iter().map(|routable| &routable.endpoint).collect())
@@ -197,7 +197,7 @@ impl View {
     }
 
     /// Whether any application or VIP name is a subdomain of `name`, which must be
-    /// [normalized](super::normalized).
+    /// [normalized].
     pub fn has_subdomains(&self, name: &str) -> bool {
         self.app_names.has_subdomains(name) || self.vips.has_subdomains(name)
     }

@@ -1,7 +1,7 @@
 //! A load generator for servers that implement the Eureka protocol.
 //!
-//! A [`plan::BenchPlan`] specifies the servers and the workload. The [`fleet`] registers the instances, and
-//! [`check`] validates one response from each server. Each connection then sends requests ([`drive`]) and
+//! A [`plan::BenchPlan`] specifies the servers and the workload. The `fleet` registers the instances, and
+//! `check` validates one response from each server. Each connection then sends requests (`drive`) and
 //! records its own statistics. Finally the fleet deregisters the instances and [`report`] merges the results.
 //! Only the Eureka protocol is used, so any compatible server can be benchmarked.
 
