@@ -277,9 +277,14 @@ impl<'s> ScannedApplication<'s> {
         if in_service.is_empty() {
             min_instances = min_instances.max(history.and_then(AppHistory::last_min_instances));
         }
+        // An instance that started just before the failure was recognized is trusted, but must not end the alert.
+        let is_failing = history.is_some_and(|history| history.is_failing);
+        let is_unproven = |scanned: &ScannedInstance<'_>| {
+            is_failing && scanned.health == InstanceHealth::Up && !scanned.instance.has_renewed()
+        };
         let successors = in_service
             .iter()
-            .filter(|scanned| scanned.health != InstanceHealth::OutOfService)
+            .filter(|scanned| scanned.health != InstanceHealth::OutOfService && !is_unproven(scanned))
             .map(|scanned| Successor::new(scanned.id, scanned.registration()));
         let missing = history.map(|history| history.vacancies.open(successors, now_ms)).unwrap_or_default();
         let is_in_lane =
