@@ -17,7 +17,7 @@ use super::webhooks::{WebhookReceiver, read_request};
 fn register(addr: SocketAddr, app: &str, id: u8, status: &str) {
     let document =
         Document::new(app, &format!("i-{id}")).set("ipAddr", json!(format!("10.1.{}.{id}", app.len())));
-    let document = document.set("status", json!(status));
+    let document = document.set("status", json!(status)).lease_secs(600);
     document.register().expect_eventually(addr, 204);
     // After a failure, only a heartbeat makes it healthy.
     document.renew().expect_eventually(addr, 200);
@@ -160,14 +160,7 @@ fn webhooks_hear_an_alert_start_escalate_and_resolve_across_a_leader_change() {
     let addr = cluster.addrs()[(leader + 1) % 3];
     let until_last = |expected: &str| {
         for receiver in [&alerts, &troubles] {
-            until(expected, || {
-                let last = receiver.texts().into_iter().rfind(|text| text.contains("LEDGER"));
-                if last.as_ref().is_some_and(|text| text.starts_with(expected)) {
-                    Ok(())
-                } else {
-                    Err(format!("{last:?}"))
-                }
-            });
+            until_last_message(receiver, "LEDGER", expected);
         }
     };
     (1..=4).for_each(|id| register(addr, "LEDGER", id, if id == 1 { "DOWN" } else { "UP" }));

@@ -161,8 +161,9 @@ fn history_survives_a_rollback_and_the_upgrade_of_the_format() {
         let list = Request::get("/api/changes?app=RECORDED").expect(addr).value();
         assert_eq!(list["changes"][0]["kind"], "registered", "{list}");
         let list = Request::get("/api/changes?app=UNRECORDED").expect(addr).value();
-        assert_eq!(list["changes"], json!([]));
-        assert!(list["gaps"].as_array().unwrap().iter().any(|gap| gap["cause"] == "not_recorded"), "{list}");
+        // Releases before format 8 store no history.
+        let has_gap = list["gaps"].as_array().unwrap().iter().any(|gap| gap["cause"] == "not_recorded");
+        assert_eq!([has_gap, list["changes"] == json!([])], [format < 8; 2], "{list}");
     }
 }
 

@@ -116,6 +116,9 @@ class Application:
 
     # The client has no need of that lock while the node answers that it used last.
     def override(self, status):
+        # The heartbeat thread may still hold it, for a registration that is already visible.
+        while self.client._EurekaClient__net_lock.locked():
+            time.sleep(0.001)
         self.loop.run_until_complete(self.client.status_update(status))
         return "done"
 

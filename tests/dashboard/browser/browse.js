@@ -9,8 +9,8 @@ export const given = JSON.parse(process.env.GIVEN);
 const DESKTOP = { width: 1440, height: 900 };
 export const PHONE = { width: 390, height: 844, deviceScaleFactor: 2, isMobile: true, hasTouch: true };
 const AXE = readFileSync(new URL("../node_modules/axe-core/axe.min.js", import.meta.url), "utf8");
-/** Covers the 15 s before instances that report DOWN raise a warning. */
-const PATIENCE_MS = 40_000;
+/** Covers the 45 s before instances that report DOWN raise a warning. */
+const PATIENCE_MS = 70_000;
 
 /** Opens a page and passes it to `work`. Afterwards there must be no unexpected errors. */
 export async function browse(work, { url = given.url, viewport = DESKTOP, dark = false, credentials, expected = [] } = {}) {
