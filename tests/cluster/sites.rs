@@ -67,10 +67,20 @@ impl FailoverCaller {
         Self { stop_flag, calls, handle }
     }
 
+    /// Returns once a whole call has seen the current state, however quickly the test proceeds.
+    fn wait_for_call(&self) {
+        let in_flight = self.calls.load(Ordering::Relaxed) + 1;
+        until("the caller completes another call", || {
+            assert!(!self.handle.is_finished(), "caller panicked");
+            let calls = self.calls.load(Ordering::Relaxed);
+            if calls > in_flight { Ok(()) } else { Err(format!("{calls} calls")) }
+        });
+    }
+
     fn stop(self) {
+        self.wait_for_call();
         self.stop_flag.store(true, Ordering::Relaxed);
         self.handle.join().expect("caller panicked");
-        assert!(self.calls.load(Ordering::Relaxed) > 10);
     }
 }
 
@@ -94,6 +104,7 @@ fn callers_fail_over_and_back_despite_node_and_site_loss() {
     assert_eq!(local.cancel().expect(eu_addr).status, 200);
     wait_for_orders(eu_addr, "/eureka/else-us", &["away"]);
     wait_for_orders(us_addrs[1], "/eureka/else-eu", &["away"]);
+    caller.wait_for_call();
     assert_eq!(local.register().expect(eu_addr).status, 204);
     wait_for_orders(eu_addr, "/eureka/else-us", &["home"]);
 
@@ -102,11 +113,13 @@ fn callers_fail_over_and_back_despite_node_and_site_loss() {
     let second = document("second", "10.1.0.2");
     assert_eq!(second.register().expect(eu_addr).status, 204);
     wait_for_orders(us_addrs[1], "/eureka/lane-eu", &["home", "second"]);
+    caller.wait_for_call();
 
     us.nodes.iter_mut().skip(1).for_each(|node| node.kill());
     assert_eq!(second.cancel().expect(eu_addr).status, 200);
     assert_eq!(orders(eu_addr, "/eureka/else-us"), ["home"]);
     assert_eq!(orders(eu_addr, "/eureka/lane-us"), ["away"], "site loss should look like a partition");
+    caller.wait_for_call();
     us.start_nodes();
     wait_for_orders(us_addrs[2], "/eureka/lane-eu", &["home"]);
     caller.stop();
