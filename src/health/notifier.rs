@@ -28,8 +28,8 @@ pub(crate) struct Notifier {
     pending_since_ms: HashMap<(String, Discriminant<AlertUpdate>), i64>,
     /// The fewest healthy instances that this leader has seen during each availability alert above `info`.
     min_healthy: HashMap<String, usize>,
-    /// The fewest overdue instances since each wide alert stopped firing.
-    min_overdue: HashMap<String, usize>,
+    /// The most healthy instances since each wide alert stopped firing.
+    max_healthy: HashMap<String, usize>,
     /// Since when each application has been failing without that being recorded.
     failing_since_ms: HashMap<AppName, i64>,
 }
@@ -61,16 +61,16 @@ impl Notifier {
     /// Restarts the delay of a wide alert's ending while instances keep returning, because its record defers the
     /// alerts of those that have yet to.
     fn postpone_wide_endings(&mut self, updates: &[(String, AlertUpdate)], evaluation: &Evaluation) {
-        let previous = take(&mut self.min_overdue);
+        let previous = take(&mut self.max_healthy);
         for (key, update) in updates.iter().filter(|(_, update)| matches!(update, AlertUpdate::End { .. })) {
             let wide = evaluation.notification(key).filter(|last| last.application().is_none());
             let Some(scope) = wide.and_then(scope) else { continue };
-            let overdue = evaluation.instances.tally(scope).overdue;
-            let min_overdue = previous.get(key).copied().unwrap_or(overdue);
-            if overdue < min_overdue {
+            let healthy = evaluation.instances.tally(scope).healthy;
+            let max_healthy = previous.get(key).copied().unwrap_or(healthy);
+            if healthy > max_healthy {
                 self.pending_since_ms.remove(&(key.clone(), discriminant(update)));
             }
-            self.min_overdue.insert(key.clone(), overdue.min(min_overdue));
+            self.max_healthy.insert(key.clone(), healthy.max(max_healthy));
         }
     }
 

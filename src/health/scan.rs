@@ -146,7 +146,11 @@ impl<'v> ScannedInstance<'v> {
         summary.metadata.retain(|(name, _)| keep(name));
         summary.metadata.shrink_to_fit();
         let late_ms = late_after_ms(instance.registration().lease_terms());
-        let is_late = if instance.is_overdue() == Some(true) {
+        // An instance is also marked when it becomes `UP` during a failure. The mark proves missed heartbeats only if
+        // a heartbeat followed the last change. Otherwise, only the time in which the instance could renew counts.
+        let has_renewed_since_change =
+            instance.has_renewed() && instance.registration().last_updated_ms < instance.heartbeat_ms();
+        let is_late = if instance.is_overdue() == Some(true) && has_renewed_since_change {
             instance.heartbeat_ms().saturating_add_unsigned(late_ms) < clock.now_ms
         } else {
             clock.has_not_renewed_for(instance, late_ms)

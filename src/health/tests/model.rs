@@ -22,9 +22,10 @@ use crate::health::{AlertKind, application_silence_key};
 use crate::outgoing::webhooks::reconcile::pending;
 
 const QUICK_SEEDS: u64 = 30;
-/// Seeds that found bugs: a deployment as self-preservation ended, a recovery before the alert was sent, and a silence
-/// that expired during a recovery.
-const REGRESSION_SEEDS: [u64; 6] = [111, 372, 1344, 3214, 4199, 8884];
+/// Seeds that found bugs: a deployment as self-preservation ended, a recovery before the alert was sent, a silence
+/// that expired during a recovery, a quorum loss before a first heartbeat, and expiries that postponed a recovery.
+const REGRESSION_SEEDS: [u64; 13] =
+    [111, 372, 1344, 3214, 4199, 8884, 5308, 5539, 7466, 5399, 6319, 6699, 6691];
 const ACTIONS: usize = 14;
 const STEP_MS: i64 = 5000;
 /// Two thirds of the default lease, and a step.
@@ -573,11 +574,23 @@ impl Model {
             let received = self.last_messages.get(key.as_str()).and_then(firing_severity);
             // An alert that never exceeded `info` is not sent.
             let matches = received == severity || (severity == Some(Severity::Info) && received.is_none());
+            let since_ms =
+                if severity.is_none() { since_ms.max(self.last_wide_recovery_ms(&key)) } else { since_ms };
             ensure(matches || !is_settled || now_ms - since_ms < CONVERGENCE_MS, || {
                 format!("receiver has {received:?} for {key}, which is {severity:?}")
             })?;
         }
         Ok(())
+    }
+
+    /// An alert that spans applications resolves only after the last of its instances has returned.
+    fn last_wide_recovery_ms(&self, key: &str) -> i64 {
+        let notification = &self.last_messages[key].notification;
+        if notification.application().is_some() {
+            return START_MS;
+        }
+        let affected = self.instances.iter().filter(|instance| instance.is_in(&notification.labels));
+        affected.map(|instance| instance.recovered_ms).max().unwrap_or(START_MS)
     }
 }
 
