@@ -28,6 +28,7 @@ fi
 run_suite dashboard "$@"
 
 if [ "${PICTURES:-}" = docs ]; then
+    cp "$there/demo.png" docs/dashboard-demo.png
     cp "$there/incident-overview-desktop-light.png" docs/dashboard-now.png
     cp "$there/incident-application-desktop-light.png" docs/dashboard-application.png
     cp "$there/incident-overview-phone-dark.png" docs/dashboard-phone.png

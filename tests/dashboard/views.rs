@@ -1,6 +1,8 @@
-//! The instance table, the Alerts page and the layout of the overview. The scripts register their own instances.
+//! The instance table, the Alerts page and the layout of the overview.
 
 use rs_registry_testkit::Cluster;
+use rs_registry_testkit::dev::DevCluster;
+use serde_json::json;
 
 use super::{run_browser_script, script_params};
 
@@ -25,4 +27,11 @@ fn alerts_page_lists_firing_silenced_and_resolved_alerts() {
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn overview_stays_compact_and_views_take_the_focus() {
     run_on_empty_registry("overview.js");
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn the_demo_shows_a_healthy_fleet_and_a_deployment() {
+    let dev = DevCluster::start("--demo");
+    run_browser_script("demo.js", &json!({"url": format!("http://127.0.0.1:{}/", dev.first_port)}));
 }

@@ -5,6 +5,7 @@
 
 mod clients;
 mod cluster;
+pub mod dev;
 pub mod golden;
 mod http;
 mod http2;

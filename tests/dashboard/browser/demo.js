@@ -1,0 +1,11 @@
+// What a newcomer sees after `rs-registry dev --demo`. The README shows this screenshot.
+
+import { accessible, browse, picture, seen } from "./browse.js";
+
+await browse(async (page) => {
+  await seen(page, "#applications-rows", "DEMO-ORDERS");
+  await seen(page, "#latest", "deregistered");
+  await seen(page, "#headline", "All instances healthy");
+  await accessible(page);
+  await picture(page, "demo");
+}, { viewport: { width: 1280, height: 480 } });
