@@ -80,10 +80,12 @@ async function silence(page) {
 async function clearing(page) {
   await otherCart.report("UP");
   await otherCart.crash();
-  await expectHeadline(page, "ok", "All instances healthy", { [EXPIRED]: 1, Up: 2 });
+  await expectHeadline(page, "warning", DEGRADED, { [EXPIRED]: 1, Up: 2 });
+  await start("CART", "cart-replacement");
+  await expectHeadline(page, "ok", "All instances healthy", { [EXPIRED]: 1, Up: 3 });
   await pressOnAlert(page, "CART lost 1 instance", "Clear expired instances");
   await confirm(page);
-  await expectHeadline(page, "ok", "All instances healthy", { Up: 2 });
+  await expectHeadline(page, "ok", "All instances healthy", { Up: 3 });
 }
 
 async function timedOverride(page) {

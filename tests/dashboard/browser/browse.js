@@ -116,6 +116,12 @@ export async function showInfo(page) {
   await toggle.evaluate((button) => button.getAttribute("aria-expanded") === "true" || button.click());
 }
 
+/** Scrolls an element clear of the sticky bars, and clicks it once it has stopped moving. */
+export async function scrollAndClick(page, selector) {
+  await page.$eval(selector, (element) => element.scrollIntoView({ block: "center" }));
+  await page.locator(selector).click();
+}
+
 /** Goes to a view by its address. */
 export const go = (page, hash) => page.evaluate((hash) => { location.hash = hash; }, hash);
 

@@ -14,7 +14,10 @@ await browse(async (page) => {
     headers: { "Content-Type": "application/json" },
     body: document.querySelector("#first-steps").textContent.match(/-d '(.*?\}\}\})'/)[1],
   }));
-  await page.waitForFunction(async () => (await (await fetch("api/instances/DEMO/demo-1")).json()).metadata["min-instances"] === "0");
+  await page.waitForFunction(async () => {
+    const { metadata } = await (await fetch("api/instances/DEMO/demo-1")).json();
+    return new Map(metadata).get("min-instances") === "0";
+  });
   await seen(page, "#headline", "All instances healthy");
   await seen(page, "#counts", "Up 1");
   await page.waitForSelector("#first-steps[hidden]");

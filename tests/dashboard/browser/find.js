@@ -1,7 +1,7 @@
 // Looks around, lists, searches, filters and sorts instances and opens one: on a desktop, in dark mode and on a phone.
 
 import assert from "node:assert/strict";
-import { PHONE, accessible, browse, fits, go, listed, openInstance, picture, seen, shown, headline } from "./browse.js";
+import { PHONE, accessible, browse, fits, go, listed, openInstance, picture, scrollAndClick, seen, shown, headline } from "./browse.js";
 
 const id = (app, number) => `${app}-${number}.shop.internal:8080`;
 const orders = [1, 2, 3, 4, 5, 6].map((number) => id("orders", number));
@@ -81,7 +81,7 @@ await browse(async (page) => {
   await page.click("#matrix button");
   await seen(page, "#selection", "1 selected");
   await accessible(page);
-  await page.click("#filters [data-pin]");
+  await scrollAndClick(page, "#filters [data-pin]");
   await seen(page, "#pinned a[aria-current]", "BILLING");
 
   await openInstance(page, billing[0]);

@@ -55,6 +55,12 @@ const SCENARIOS = {
   },
 
   async nightlyJob(page) {
+    // A declared job leaves nothing behind, even if it is killed.
+    const declared = await start("REPORT", "sunday", { metadata: { "min-instances": "0" } });
+    await expectHeadline(page, "ok", HEALTHY, { Up: 3 }, STAYS_QUIET);
+    await declared.crash();
+    await expectHeadline(page, "ok", HEALTHY, { Up: 2 }, STAYS_QUIET);
+    await page.waitForSelector(NO_ALERTS);
     for (const night of ["monday", "tuesday"]) {
       const job = await start("REPORT", night, { status: "STARTING" });
       await expectHeadline(page, "info", "2 of 3 instances healthy", { Starting: 1, Up: 2 }, STAYS_QUIET);
@@ -63,12 +69,6 @@ const SCENARIOS = {
       await job.stop();
       await expectHeadline(page, "info", `${HEALTHY}; 1 application without instances`, { Up: 2 }, STAYS_QUIET);
     }
-    // A declared job leaves nothing behind, even if it is killed.
-    const declared = await start("REPORT", "wednesday", { metadata: { "min-instances": "0" } });
-    await expectHeadline(page, "ok", HEALTHY, { Up: 3 }, STAYS_QUIET);
-    await declared.crash();
-    await expectHeadline(page, "ok", HEALTHY, { Up: 2 }, STAYS_QUIET);
-    await page.waitForSelector(NO_ALERTS);
   },
 
   async autoscaling(page) {
@@ -77,7 +77,9 @@ const SCENARIOS = {
     await Promise.all(added.map((instance) => instance.report("UP")));
     await expectHeadline(page, "ok", HEALTHY, { Up: 7 }, STAYS_QUIET);
     await added.pop().crash();
-    await expectHeadline(page, "ok", HEALTHY, { [EXPIRED]: 1, Up: 6 }, STAYS_QUIET);
+    await expectHeadline(page, "info", "6 of 7 instances healthy", { [EXPIRED]: 1, Up: 6 }, STAYS_QUIET);
+    added.push(await start("CART", "cart-8"));
+    await expectHeadline(page, "ok", HEALTHY, { [EXPIRED]: 1, Up: 7 }, STAYS_QUIET);
     await stopAll(added);
     await expectHeadline(page, "ok", HEALTHY, { [EXPIRED]: 1, Up: 2 }, STAYS_QUIET);
     await seen(page, "#applications-rows tr", "CART2/2");
@@ -98,7 +100,7 @@ const SCENARIOS = {
     await pressOnAlert(page, "Zone c is down", "Silence");
     await page.type("#confirm-reason", "retired");
     await confirm(page);
-    await expectHeadline(page, "ok", HEALTHY, { [EXPIRED]: 3, Up: 5 });
+    await expectHeadline(page, "info", "5 of 8 instances healthy", { [EXPIRED]: 3, Up: 5 });
   },
 
   async minInstances(page) {

@@ -44,7 +44,7 @@ await browse(async (page) => {
     scrollTo(0, document.documentElement.scrollHeight);
     return document.querySelector("#rows tr:last-child a")?.textContent === id;
   }, { polling: 200 }, longId);
-  const boxes = await page.$$eval("#rows tr", (rows) => rows.map((row) => row.getBoundingClientRect().toJSON()));
+  const boxes = await page.evaluate(() => [...document.querySelectorAll("#rows tr")].map((row) => row.getBoundingClientRect().toJSON()));
   assert.ok(boxes.at(-1).height > 40 && boxes.slice(1).every(({ top }, index) => Math.abs(top - boxes[index].bottom) < 1), JSON.stringify(boxes));
   // More than the node answers with at once.
   await go(page, "#q=i-12");

@@ -13,7 +13,7 @@ await browse(
     await seen(page, "#cluster-summary", `leader: node ${leader.id},`);
     await seen(page, "#health", "3 of 3 nodes · Fault tolerance: 1");
     kill(third);
-    await seen(page, "#alerts li", `Node ${third.id} is unreachable The cluster still has a quorum. Fault tolerance: 0.`);
+    await seen(page, "#alerts li", `Node ${third.id} is unreachable The cluster still has a quorum; rs-registry get holds lists any leases that wait for this node. Fault tolerance: 0.`);
     await seen(page, "#nodes tr[data-state='silent']", "unreachable from this node");
     await seen(page, "#health", "2 of 3 nodes · Fault tolerance: 0");
     await picture(page, "node-lost");

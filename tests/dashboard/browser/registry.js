@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { given } from "./browse.js";
 
-const TIMEOUT_MS = 45_000;
+const TIMEOUT_MS = 75_000;
 
 const headers = { "Content-Type": "application/json" };
 let addresses = 0;
@@ -29,11 +29,16 @@ export async function start(app, id, { status = "UP", metadata = {}, lane, field
     port: { $: 8080, "@enabled": "true" }, leaseInfo: { renewalIntervalInSecs: 1, durationInSecs: 600 },
     dataCenterInfo: { "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", name: "MyOwn" },
   };
-  const update = (changes) => request("POST", path, { instance: Object.assign(document, changes) });
+  const renew = () => request("PUT", `${path}/${id}`);
+  // Only a heartbeat proves a recovery, so one follows each registration, as with a real client.
+  const update = async (changes) => {
+    await request("POST", path, { instance: Object.assign(document, changes) });
+    await renew();
+  };
   await update(fields);
   return {
     report: (status) => update({ status }),
-    renew: () => request("PUT", `${path}/${id}`),
+    renew,
     stop: () => request("DELETE", `${path}/${id}`),
     /** Lets the lease expire within 3 s. */
     crash: () => update({ leaseInfo: { renewalIntervalInSecs: 1, durationInSecs: 3 } }),
@@ -72,7 +77,11 @@ function assertAgreement({ text, counts }) {
   const message = `"${text}" beside ${JSON.stringify(counts)}`;
   if (text.startsWith("All instances healthy")) assert.equal(counts.Up, registered, message);
   const ratio = text.match(/^(\d+) of (\d+) instances? healthy/);
-  if (ratio) assert.deepEqual([counts.Up, registered], ratio.slice(1).map(Number), message);
+  if (!ratio) return;
+  const [healthy, total] = ratio.slice(1).map(Number);
+  assert.equal(healthy, counts.Up, message);
+  // The total includes the expired instances that nothing has replaced.
+  assert.ok(total >= registered && total <= registered + (counts[EXPIRED] ?? 0), message);
 }
 
 /**

@@ -1,7 +1,7 @@
 // Undo takes back what an action has changed, and nothing else. Cancel stops what was not sent yet.
 
 import assert from "node:assert/strict";
-import { alert, browse, given, go, hear, openInstance, picture, seen, showInfo } from "./browse.js";
+import { alert, browse, given, go, hear, openInstance, picture, scrollAndClick, seen, showInfo } from "./browse.js";
 
 const id = (app, number) => `${app}-${number}.shop.internal:8080`;
 const MANY = 20;
@@ -45,7 +45,7 @@ async function putBackChangesOnlyOverrides(page) {
   await colleagueTakesOut(page, "BILLING", held);
   await go(page, "#app=BILLING");
   await seen(page, "#rows .status", "Out of service");
-  await page.click("#select-all");
+  await scrollAndClick(page, "#select-all");
   await seen(page, "#selection", "3 selected");
   await click(page, "#selection", "Return to service");
   await seen(page, "#confirm-text", `${held} of BILLING.`);
@@ -98,7 +98,7 @@ async function theKeyUndoesOnceAndOnlyWhatIsShown(page, writes) {
 async function cancelStopsTheRest(page, writes) {
   await go(page, "#app=MANY");
   await seen(page, "#matched", `${MANY} of`);
-  await page.click("#select-all");
+  await scrollAndClick(page, "#select-all");
   await seen(page, "#selection", `${MANY} selected`);
   await page.keyboard.press("o");
   await page.type("#confirm .remaining input", "many");
