@@ -5,8 +5,8 @@
 // request allocates. Free memory is released after 50 ms. Huge pages would double the RSS of an empty node.
 const char *_rjem_malloc_conf = "narenas:1,dirty_decay_ms:50,muzzy_decay_ms:0,tcache_max:8192,thp:never";
 
-// glibc's, in all others. GLIBC_TUNABLES replaces them. By default glibc raises the size from which on memory is given back at
-// once, and then keeps what a node needs only while it stores its state.
+// glibc's, in all other builds; GLIBC_TUNABLES replaces them. By default glibc raises its mmap threshold over time, and then
+// retains the buffers of each checkpoint. See "Source builds" in docs/benchmarks.md for what these settings save.
 #include <stdlib.h>
 
 #ifdef __GLIBC__
