@@ -18,7 +18,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(5);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
 const INSTANCES_PER_APP: usize = 100;
-const REGISTRATION_CONNECTIONS: usize = 32;
+const REGISTRATION_CONNECTIONS: usize = 256;
 /// A lease that outlasts any scenario.
 pub const LONG_LEASE_SECS: u32 = 24 * 3600;
 

@@ -28,7 +28,12 @@ pub fn history(cluster: &mut Cluster, runtime: &Runtime) {
     for round in 0..EVENTS_PER_INSTANCE {
         let metadata = json!({"zone": "eu-west-1a", "version": format!("2.{round}.0")});
         documents = documents.into_iter().map(|it| it.set("metadata", metadata.clone())).collect();
+        let started = Instant::now();
         register(runtime, &addrs, &documents);
+        report(
+            format!("filling the history, round {} of {EVENTS_PER_INSTANCE}", round + 1),
+            format!("{:.0?}", started.elapsed()),
+        );
     }
     // Query the leader, which also commits every heartbeat.
     let query = |path| Request::get(path).expect(addrs[leader]).value();
