@@ -246,7 +246,8 @@ fn degraded(
 ) -> Option<Alert> {
     let Failures { unhealthy, since_ms, inhibitions, lasting } = failures;
     let expected = app.serving() + since_ms.len();
-    let threshold = expected.div_ceil(DEGRADED_THRESHOLD_DIVISOR);
+    // The next attempt of a crash loop must not raise the threshold.
+    let threshold = (expected - app.unproven).div_ceil(DEGRADED_THRESHOLD_DIVISOR).max(1);
     let since_ms = *since_ms.get(threshold - 1)?;
     let is_continued =
         recorded > Some(Severity::Info) || app.history.is_some_and(|history| history.is_failing);

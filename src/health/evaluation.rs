@@ -18,7 +18,7 @@ use super::alert::{
 };
 use super::failure_domains::{FailureDomains, Preservation};
 use super::overview::{overview, row, with_history};
-use super::scan::{LeaseClock, applications, history};
+use super::scan::{self, LeaseClock, applications, history};
 use super::steady::{Digest, Selection, select};
 use super::{availability, configuration, holds};
 use crate::raft::NodeId;
@@ -74,6 +74,8 @@ pub(super) struct Tally {
     pub registered: usize,
     pub healthy: usize,
     pub overdue: usize,
+    /// The instances that are overdue, `DOWN`, or expired and not replaced.
+    pub failed: usize,
     /// Whether an instance counts as healthy only because the cluster could not accept its renewal. An alert does not
     /// end on that basis.
     pub is_unconfirmed: bool,
@@ -123,9 +125,17 @@ impl InstanceReport {
             tally.registered += 1;
             tally.healthy += usize::from(is_healthy);
             tally.overdue += usize::from(instance.health == InstanceHealth::Overdue);
+            tally.failed += usize::from(instance.health.is_failed());
             tally.is_unconfirmed |= is_healthy
                 && instance.due_ms() < clock.now_ms
                 && !clock.has_missed_heartbeats(instance.instance);
+        }
+        for app in &applications {
+            for vacancy in &app.missing {
+                for scope in scan::scopes(app.name, vacancy.zone.as_deref(), &vacancy.ip_addr) {
+                    tallies.entry(scope).and_modify(|tally| tally.failed += 1);
+                }
+            }
         }
         for Digest { row, .. } in steady.iter().map(Arc::as_ref) {
             let zones = row.zones.iter().map(|(zone, (up, _))| (("zone", zone.as_str()), *up));

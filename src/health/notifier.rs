@@ -12,7 +12,7 @@ use rs_registry_core::registry::{
 use super::alert::{AlertKind, Inhibition, scope};
 use super::availability::availability_key;
 use super::cluster::NODE_LABEL;
-use super::evaluation::{ActiveAlert, Evaluation};
+use super::evaluation::{ActiveAlert, Evaluation, Tally};
 
 /// How long a condition must persist before notifying. Warnings wait longer, to outlast a graceful shutdown.
 const CRITICAL_DELAY_MS: i64 = 5_000;
@@ -28,8 +28,8 @@ pub(crate) struct Notifier {
     pending_since_ms: HashMap<(String, Discriminant<AlertUpdate>), i64>,
     /// The fewest healthy instances that this leader has seen during each availability alert above `info`.
     min_healthy: HashMap<String, usize>,
-    /// The most healthy instances since each wide alert stopped firing.
-    max_healthy: HashMap<String, usize>,
+    /// The tally with the fewest failed instances since each wide alert stopped firing.
+    best_tallies: HashMap<String, Tally>,
     /// Since when each application has been failing without that being recorded.
     failing_since_ms: HashMap<AppName, i64>,
 }
@@ -59,18 +59,19 @@ impl Notifier {
     }
 
     /// Restarts the delay of a wide alert's ending while instances keep returning, because its record defers the
-    /// alerts of those that have yet to.
+    /// alerts of those that have yet to. Each restart needs fewer failed instances than ever before, so the alert does end.
     fn postpone_wide_endings(&mut self, updates: &[(String, AlertUpdate)], evaluation: &Evaluation) {
-        let previous = take(&mut self.max_healthy);
+        let previous = take(&mut self.best_tallies);
         for (key, update) in updates.iter().filter(|(_, update)| matches!(update, AlertUpdate::End { .. })) {
             let wide = evaluation.notification(key).filter(|last| last.application().is_none());
             let Some(scope) = wide.and_then(scope) else { continue };
-            let healthy = evaluation.instances.tally(scope).healthy;
-            let max_healthy = previous.get(key).copied().unwrap_or(healthy);
-            if healthy > max_healthy {
+            let tally = evaluation.instances.tally(scope);
+            let best = previous.get(key).copied().unwrap_or(tally);
+            let has_fewer_failures = tally.failed < best.failed;
+            if has_fewer_failures && tally.healthy > best.healthy {
                 self.pending_since_ms.remove(&(key.clone(), discriminant(update)));
             }
-            self.max_healthy.insert(key.clone(), healthy.max(max_healthy));
+            self.best_tallies.insert(key.clone(), if has_fewer_failures { tally } else { best });
         }
     }
 

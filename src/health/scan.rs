@@ -92,7 +92,8 @@ impl LeaseClock {
             let earliest_ms =
                 heartbeat_ms.saturating_add_unsigned(instance.registration().lease.duration_ms / 2);
             if earliest_ms < latest_ms
-                && instance.is_overdue() == Some(false)
+                && instance.is_overdue().is_some()
+                && !instance.has_timed_out()
                 && self.has_missed_heartbeats(instance)
             {
                 overdue.push((InstanceKey::new(app.clone(), id.clone()), heartbeat_ms));
@@ -146,23 +147,12 @@ impl<'v> ScannedInstance<'v> {
         summary.metadata.retain(|(name, _)| keep(name));
         summary.metadata.shrink_to_fit();
         let late_ms = late_after_ms(instance.registration().lease_terms());
-        // An instance is also marked when it becomes `UP` during a failure. The mark proves missed heartbeats only if
-        // a heartbeat followed the last change. Otherwise, only the time in which the instance could renew counts.
-        let has_renewed_since_change =
-            instance.has_renewed() && instance.registration().last_updated_ms < instance.heartbeat_ms();
-        let is_late = if instance.is_overdue() == Some(true) && has_renewed_since_change {
-            instance.heartbeat_ms().saturating_add_unsigned(late_ms) < clock.now_ms
-        } else {
-            clock.has_not_renewed_for(instance, late_ms)
-        };
+        let is_late = instance.has_timed_out() || clock.has_not_renewed_for(instance, late_ms);
         Self { app, id, instance, summary: summary.redacted(), health: clock.health(instance), is_late }
     }
 
     pub(super) fn scopes(&self) -> impl Iterator<Item = Scope<'_>> {
-        let zone = self.summary.zone.as_deref().map(|zone| ("zone", zone));
-        [(APPLICATION_LABEL, self.app.as_str()), ("host", &self.summary.ip_addr), ALL_INSTANCES]
-            .into_iter()
-            .chain(zone)
+        scopes(self.app.as_str(), self.summary.zone.as_deref(), &self.summary.ip_addr)
     }
 
     /// When it becomes overdue if the cluster accepts renewals throughout.
@@ -212,6 +202,16 @@ impl<'v> ScannedInstance<'v> {
     }
 }
 
+/// The scopes that contain an instance or its vacancy.
+pub(super) fn scopes<'s>(
+    app: &'s str,
+    zone: Option<&'s str>,
+    ip_addr: &'s str,
+) -> impl Iterator<Item = Scope<'s>> {
+    let zone = zone.map(|zone| ("zone", zone));
+    [(APPLICATION_LABEL, app), ("host", ip_addr), ALL_INSTANCES].into_iter().chain(zone)
+}
+
 /// All instances, ordered by application and id. They are decoded lazily: the metadata of a large registry takes hundreds of
 /// megabytes.
 pub(crate) fn scan(view: &View, clock: LeaseClock) -> impl Iterator<Item = ScannedInstance<'_>> {
@@ -246,6 +246,8 @@ pub(crate) struct ScannedApplication<'s> {
     pub(super) in_service: Vec<&'s ScannedInstance<'s>>,
     /// The expired instances that nothing has replaced.
     pub(super) missing: Vec<&'s Vacancy>,
+    /// The healthy instances of a failing application that have yet to send a heartbeat. They replace nothing.
+    pub(super) unproven: usize,
     pub counts: Counts,
     pub min_instances: Option<usize>,
     pub is_lane: bool,
@@ -286,6 +288,7 @@ impl<'s> ScannedApplication<'s> {
         let is_unproven = |scanned: &ScannedInstance<'_>| {
             is_failing && scanned.health == InstanceHealth::Up && !scanned.instance.has_renewed()
         };
+        let unproven = in_service.iter().filter(|scanned| is_unproven(scanned)).count();
         let successors = in_service
             .iter()
             .filter(|scanned| scanned.health != InstanceHealth::OutOfService && !is_unproven(scanned))
@@ -302,6 +305,7 @@ impl<'s> ScannedApplication<'s> {
             expired,
             in_service,
             missing,
+            unproven,
             counts,
             min_instances,
             is_lane,

@@ -26,6 +26,8 @@ use crate::health::scan::LeaseClock;
 use crate::history::tests::{EPOCH_MS, TestNode};
 
 const QUICK_SEEDS: u64 = 40;
+/// An attempt of a crash loop raised the threshold of its own alert.
+const REGRESSION_SEEDS: [u64; 1] = [21313];
 const STEP_S: i64 = 2;
 const INTERVAL_S: i64 = 30;
 const LEASE_S: i64 = 90;
@@ -450,7 +452,7 @@ fn notifications_and_timeline_match_the_truth() {
     let first = env_value("ALERT_FIRST_SEED").unwrap_or(1);
     let seeds = first..first + env_value("ALERT_SEEDS").unwrap_or(QUICK_SEEDS);
     let violations: Vec<String> =
-        seeds.filter_map(|seed| violation(seed, StorageFormat::HEARTBEATS)).collect();
+        seeds.chain(REGRESSION_SEEDS).filter_map(|seed| violation(seed, StorageFormat::HEARTBEATS)).collect();
     assert!(violations.is_empty(), "{}", violations.join("\n\n"));
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the application alert rules, individually and in realistic scenarios.
 
+use rs_registry_core::command::Command;
 use rs_registry_core::registry::Severity;
 use rs_registry_core::registry::Status::{Down, Starting, Up};
 use rs_registry_core::registry::{AlertUpdate, LaneName, MIN_INSTANCES_KEY, OverdueStats, PreservationScope};
@@ -518,6 +519,46 @@ fn a_host_is_down_only_if_none_of_its_instances_renews() {
     let host = ["host_outage", "critical", "", "10.9.9.9"].map(str::to_owned);
     assert!(world.evaluate().metric_series().contains_key(&host));
     assert!(world.alerts()[0].starts_with("critical host_outage"), "{:?}", world.alerts());
+}
+
+#[test]
+fn a_restarted_node_knows_which_instances_never_sent_a_heartbeat() {
+    for is_failing in [false, true] {
+        let mut world = World::new();
+        world.holds_leases = true;
+        for (app, port) in [("A", 1), ("B", 2)] {
+            world.start(app, "ab", Up);
+            let failing = Command::SetFailing { app: key_of(app, "c").app, is_failing };
+            failing.apply(&mut world.registry, &mut Vec::new());
+            world.start_with(app, "c", Up, |instance| {
+                instance.ip_addr = "10.9.9.9".into();
+                instance.port.number = port;
+            });
+            world.dead.insert(key_of(app, "c"));
+        }
+        world.wait(2 * MINUTE);
+        let before = world.alerts();
+        assert!(before[0].starts_with("critical host_outage"), "{before:?}");
+        world.restart();
+        assert_eq!(world.alerts(), before);
+    }
+}
+
+#[test]
+fn scaling_out_does_not_postpone_the_end_of_a_wide_alert() {
+    let mut world = World::new();
+    for app in ["A", "B"] {
+        world.start(app, "ab", Up);
+        world.kill(app, "ab");
+    }
+    world.wait(75);
+    world.dead.clear();
+    for id in ["c", "d", "e", "f"] {
+        world.wait(10);
+        world.start("A", id, Up);
+    }
+    assert_eq!(world.notifications.len(), 2, "{:?}", world.notifications);
+    assert_eq!(world.notifications[1], "Resolved critical: All instances are missing heartbeats");
 }
 
 fn silence(world: &mut World, key: &str, max_severity: Option<Severity>) {

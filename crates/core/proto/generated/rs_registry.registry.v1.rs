@@ -174,6 +174,8 @@ pub struct Heartbeat {
     pub kind: i32,
     #[prost(bool, tag = "5")]
     pub is_overdue: bool,
+    #[prost(bool, tag = "6")]
+    pub has_timed_out: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OverdueLease {

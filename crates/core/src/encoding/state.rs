@@ -163,6 +163,7 @@ fn lease_to_message(registration: &Registration) -> message::Lease {
             issuer: IssuerId::to_stored(heartbeat.issuer),
             kind: heartbeat.kind as i32,
             is_overdue: heartbeat.is_overdue,
+            has_timed_out: heartbeat.has_timed_out,
         }),
     }
 }
@@ -184,6 +185,7 @@ fn decode_heartbeat(message: message::Heartbeat, renewed_ms: i64) -> Result<Hear
         issuer: IssuerId::from_stored(message.issuer),
         kind,
         is_overdue: message.is_overdue,
+        has_timed_out: message.has_timed_out,
     })
 }
 

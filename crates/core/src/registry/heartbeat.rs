@@ -76,11 +76,18 @@ pub struct Heartbeat {
     pub kind: HeartbeatKind,
     /// The instance has missed heartbeats, or became `UP` while its application was failing.
     pub is_overdue: bool,
+    /// The leader has reported missed heartbeats, and the instance has sent nothing since. Implies `is_overdue`.
+    pub has_timed_out: bool,
 }
 
 impl Lease {
     pub fn is_overdue(&self) -> bool {
         self.heartbeat.is_some_and(|heartbeat| heartbeat.is_overdue)
+    }
+
+    /// See [`Heartbeat::has_timed_out`].
+    pub fn has_timed_out(&self) -> bool {
+        self.heartbeat.is_some_and(|heartbeat| heartbeat.has_timed_out)
     }
 
     /// Whether the instance got further than its registration. Assumed for a lease from an older format.
@@ -103,7 +110,7 @@ impl Registry {
     ) -> CommandOutcome {
         for (key, heartbeat_ms) in leases {
             let last = self.get(key).and_then(|registration| registration.lease.heartbeat);
-            if last.is_some_and(|last| last.at_ms == *heartbeat_ms && !last.is_overdue) {
+            if last.is_some_and(|last| last.at_ms == *heartbeat_ms && !last.has_timed_out) {
                 let update = UpdateOptions {
                     cause: ChangeCause::Overdue,
                     lease: LeaseEffect::Overdue,
@@ -185,6 +192,7 @@ impl Registry {
             issuer,
             kind,
             is_overdue: false,
+            has_timed_out: false,
         })
     }
 }

@@ -83,6 +83,7 @@ impl InstanceHandle<'_> {
             (is_overdue != registration.lease.is_overdue()).then(|| Box::new(registration.lease));
         if let Some(heartbeat) = &mut registration.lease.heartbeat {
             heartbeat.is_overdue = is_overdue;
+            heartbeat.has_timed_out |= matches!(lease, LeaseEffect::Overdue);
         }
         if matches!(lease, LeaseEffect::Renewal | LeaseEffect::Heartbeat(_)) {
             registration.lease.renewed_ms = now_ms;

@@ -74,8 +74,12 @@ pub(super) fn registration_hash(document: u64, registration: &Registration) -> u
         ],
     );
     // Older formats have none of these fields, and their hashes must not change.
-    let hash = lease.heartbeat.map_or(hash, |Heartbeat { at_ms, node_id, issuer, kind, is_overdue }| {
-        let packed = u64::from(IssuerId::to_stored(issuer)) << 16 | u64::from(is_overdue) << 8 | kind as u64;
+    let hash = lease.heartbeat.map_or(hash, |heartbeat| {
+        let Heartbeat { at_ms, node_id, issuer, kind, is_overdue, has_timed_out } = heartbeat;
+        let packed = u64::from(IssuerId::to_stored(issuer)) << 16
+            | u64::from(has_timed_out) << 9
+            | u64::from(is_overdue) << 8
+            | kind as u64;
         words_hash(hash, [at_ms.cast_unsigned(), node_id, packed])
     });
     let hash = registration.client_dirty_ms.map_or(hash, |ms| words_hash(hash, [ms.cast_unsigned()]));

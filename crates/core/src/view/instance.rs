@@ -23,6 +23,7 @@ pub struct InstanceView {
     has_heartbeat: AtomicBool,
     has_renewed: AtomicBool,
     is_overdue: AtomicBool,
+    has_timed_out: AtomicBool,
     /// Updated in place, because finishing a drain is not a visible change and creates no new view.
     is_drained: AtomicBool,
     /// Boxed, because few instances are fetched individually.
@@ -42,6 +43,7 @@ impl InstanceView {
             has_heartbeat: lease.heartbeat.is_some().into(),
             has_renewed: lease.has_renewed().into(),
             is_overdue: lease.is_overdue().into(),
+            has_timed_out: lease.has_timed_out().into(),
             registration,
             renewed_ms,
             renew_seq,
@@ -77,6 +79,11 @@ impl InstanceView {
         self.has_heartbeat.load(Ordering::Relaxed).then(|| self.is_overdue.load(Ordering::Relaxed))
     }
 
+    /// See [`Lease::has_timed_out`].
+    pub fn has_timed_out(&self) -> bool {
+        self.has_timed_out.load(Ordering::Relaxed)
+    }
+
     /// The sequence of the last renewal. Use this to detect renewals: several can share a timestamp.
     pub fn renew_seq(&self) -> u64 {
         self.renew_seq.load(Ordering::Relaxed)
@@ -102,6 +109,7 @@ impl InstanceView {
         self.has_heartbeat.store(lease.heartbeat.is_some(), Ordering::Relaxed);
         self.has_renewed.store(lease.has_renewed(), Ordering::Relaxed);
         self.is_overdue.store(lease.is_overdue(), Ordering::Relaxed);
+        self.has_timed_out.store(lease.has_timed_out(), Ordering::Relaxed);
         match cause {
             ChangeCause::DrainFinished => self.is_drained.store(true, Ordering::Relaxed),
             // The status was set again explicitly, so it must outlive the drain.

@@ -112,7 +112,14 @@ fn fault_covers_the_leases_on_its_path_that_were_not_overdue() {
     let terms = LeaseTerms::from_secs(30, 90);
     let covers = |fault: &PathFault, node_id, at_ms| {
         fault.covers(
-            Some(Heartbeat { at_ms, node_id, issuer: None, kind: HeartbeatKind::Renewal, is_overdue: false }),
+            Some(Heartbeat {
+                at_ms,
+                node_id,
+                issuer: None,
+                kind: HeartbeatKind::Renewal,
+                is_overdue: false,
+                has_timed_out: false,
+            }),
             99_000,
             terms,
         )
