@@ -137,6 +137,7 @@ def check_eureka_peers(chart, rs_registry, plain):
     peers = [
         {"url": "http://eureka-1:8761/eureka/"},
         {"url": "https://registry@eureka-2:8761/eureka/", "passwordSecret": "eureka-user", "caSecret": "eureka-ca"},
+        {"url": "https://eureka-3:8761/eureka/", "tokenSecret": "eureka-token", "certSecret": "eureka-cert"},
     ]
     resources = chart.render({**INSECURE, "eurekaPeers": peers})
     check_settings(rs_registry, resources, {})
@@ -144,6 +145,12 @@ def check_eureka_peers(chart, rs_registry, plain):
     wanted = [
         {"url": peers[0]["url"]},
         {"url": peers[1]["url"], "password_file": f"{files}/1/password", "ca_file": f"{files}/1/ca.crt"},
+        {
+            "url": peers[2]["url"],
+            "token_file": f"{files}/2/token",
+            "cert_file": f"{files}/2/tls.crt",
+            "key_file": f"{files}/2/tls.key",
+        },
     ]
     same("Eureka servers", tomllib.loads(settings_of(resources)["reg-rs-registry-1.toml"])["eureka_peer"], wanted)
     pod = pod_template(resources)["spec"]
@@ -152,6 +159,8 @@ def check_eureka_peers(chart, rs_registry, plain):
         source["secret"]["name"]: [(item["key"], item["path"]) for item in source["secret"]["items"]]
         for source in volume["projected"]["sources"]
     }
+    same("token file", paths.pop("eureka-token"), [("token", "2/token")])
+    same("certificate files", paths.pop("eureka-cert"), [("tls.crt", "2/tls.crt"), ("tls.key", "2/tls.key")])
     same("their files", paths, {"eureka-user": [("password", "1/password")], "eureka-ca": [("ca.crt", "1/ca.crt")]})
     mounted = {mount["name"]: mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"]}
     same("where they are", mounted["eureka-peers"], files)

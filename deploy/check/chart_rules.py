@@ -57,6 +57,7 @@ def check_server_options(chart: Chart, rs_registry: str) -> None:
         return set(re.findall(r"\w+", listed[1])) - {"or"}
 
     peer = {"url": "https://u@a.example", "urls": ["https://u@b.example"], "passwordSecret": "p", "caSecret": "c"}
+    peer |= {"tokenSecret": "t", "certSecret": "k"}
     webhook = {
         "url": 'https://a.example/x?a=1&b="2"',
         "events": "alerts",

@@ -27,8 +27,8 @@ listenHost: 0.0.0.0
 # Additional configuration file settings, such as {max_connections: 20000}. See docs/configuration.md.
 settings: {}
 # Eureka servers to replicate to, such as {url: "https://user@eureka-1.internal:8761/eureka/"}, or {urls: [...]} for
-# the nodes of one remote site. An entry can name Secrets, which nodes read at startup: passwordSecret (key "password")
-# and caSecret (key "ca.crt").
+# the nodes of one remote site. An entry can name Secrets: passwordSecret (key "password", read at startup), tokenSecret
+# (key "token"), certSecret (a client certificate; keys "tls.crt" and "tls.key") and caSecret (key "ca.crt").
 eurekaPeers: []
 # Webhooks, as in the configuration file: {url, events, format, applications, includeSecrets, proxyUrl}. An entry can
 # name Secrets: signingSecret (key "secret"), tokenSecret (key "token") and caSecret (key "ca.crt"). To keep a secret URL

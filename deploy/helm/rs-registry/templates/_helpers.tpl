@@ -201,6 +201,13 @@ password_file = "/etc/rs-registry/eureka-peers/{{ $index }}/password"
 {{- if $peer.caSecret }}
 ca_file = "/etc/rs-registry/eureka-peers/{{ $index }}/ca.crt"
 {{- end }}
+{{- if $peer.tokenSecret }}
+token_file = "/etc/rs-registry/eureka-peers/{{ $index }}/token"
+{{- end }}
+{{- if $peer.certSecret }}
+cert_file = "/etc/rs-registry/eureka-peers/{{ $index }}/tls.crt"
+key_file = "/etc/rs-registry/eureka-peers/{{ $index }}/tls.key"
+{{- end }}
 {{- end }}
 {{- range $index, $webhook := .Values.webhooks }}
 [[webhook]]
@@ -240,6 +247,16 @@ caSecret: ca.crt
 - secret:
     name: {{ $peer.caSecret }}
     items: [{key: ca.crt, path: {{ $index }}/ca.crt}]
+{{- end }}
+{{- if $peer.tokenSecret }}
+- secret:
+    name: {{ $peer.tokenSecret }}
+    items: [{key: token, path: {{ $index }}/token}]
+{{- end }}
+{{- if $peer.certSecret }}
+- secret:
+    name: {{ $peer.certSecret }}
+    items: [{key: tls.crt, path: {{ $index }}/tls.crt}, {key: tls.key, path: {{ $index }}/tls.key}]
 {{- end }}
 {{- end }}
 {{- end -}}
