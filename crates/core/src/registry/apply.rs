@@ -19,6 +19,7 @@ impl Registry {
         let previous_ms = self.now_ms;
         self.now_ms = previous_ms.max(stamped_ms);
         self.trim_delta(changes);
+        self.rehash_histories(previous_ms);
         self.sweep_histories(previous_ms, changes);
     }
 

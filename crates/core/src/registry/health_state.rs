@@ -1,6 +1,7 @@
 //! Replicated alerting state: one history per application and one record per alert, both bounded in number.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::Arc;
 
 use super::alert_record::{AlertEvent, AlertRecord, AlertUpdate};
@@ -19,6 +20,7 @@ pub(super) const MAX_IDLE_HISTORIES: usize = 10_000;
 /// Histories are evicted in batches to amortize the cost of scanning for candidates.
 const EVICTION_BATCH: usize = 1000;
 const SWEEP_INTERVAL_MS: i64 = 60_000;
+const REHASH_INTERVAL_MS: i64 = 1000;
 
 /// Cheap to clone, so that alerts can be evaluated without holding the registry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -245,11 +247,29 @@ impl Registry {
         changes: &mut Vec<Change>,
         update: impl FnOnce(&mut AppHistory, i64),
     ) {
-        let mut history =
-            self.health.applications.get(app).map(|it| AppHistory::clone(it)).unwrap_or_default();
-        update(&mut history, self.now_ms);
-        let history = (!history.is_obsolete(self.now_ms)).then(|| history.into());
-        self.write_health(HealthRecord::Application(app.clone(), history), changes);
+        if self.unhashed_histories.insert(app.clone()) {
+            self.hash.remove(self.history_hash(app));
+        }
+        let history = Arc::make_mut(self.health.applications.entry(app.clone()).or_default());
+        update(history, self.now_ms);
+        if history.is_obsolete(self.now_ms) {
+            self.health.applications.remove(app);
+        }
+        changes.push(Change::HealthRecord(HealthKey::Application(app.clone())));
+    }
+
+    pub(super) fn history_hash(&self, app: &AppName) -> u64 {
+        health_record_hash(&self.health.record(&HealthKey::Application(app.clone())))
+    }
+
+    /// Keeps [`Self::state_hash`] cheap, without changing its value. `previous_ms` is the log time before this entry.
+    pub(super) fn rehash_histories(&mut self, previous_ms: i64) {
+        if previous_ms.div_euclid(REHASH_INTERVAL_MS) == self.now_ms.div_euclid(REHASH_INTERVAL_MS) {
+            return;
+        }
+        for app in take(&mut self.unhashed_histories) {
+            self.hash.add(self.history_hash(&app));
+        }
     }
 
     fn write_health(&mut self, record: HealthRecord, changes: &mut Vec<Change>) {
@@ -258,7 +278,13 @@ impl Registry {
     }
 
     pub(super) fn put_health(&mut self, record: HealthRecord) {
-        self.hash.remove(health_record_hash(&self.health.record(&record.key())));
+        let was_unhashed = match &record {
+            HealthRecord::Application(app, _) => self.unhashed_histories.remove(app),
+            HealthRecord::Alert(..) => false,
+        };
+        if !was_unhashed {
+            self.hash.remove(health_record_hash(&self.health.record(&record.key())));
+        }
         self.hash.add(health_record_hash(&record));
         self.health.put(record);
     }

@@ -37,7 +37,7 @@ mod state_hash;
 mod tests;
 mod vacancy;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use address::parse_address;
@@ -108,6 +108,9 @@ pub struct Registry {
     /// The counter that issues unique, increasing lease and delta sequences.
     sequence: u64,
     hash: StateHash,
+    /// The applications whose histories have just changed, and are left out of `hash`. A history can list hundreds of
+    /// instances, so hashing it for each one that expires would take quadratic time.
+    unhashed_histories: BTreeSet<AppName>,
 }
 
 impl Registry {
@@ -170,6 +173,9 @@ impl Registry {
 
     pub fn state_hash(&self) -> StateHash {
         let mut hash = self.hash;
+        for app in &self.unhashed_histories {
+            hash.add(self.history_hash(app));
+        }
         hash.add(state_hash::clock_hash(self.now_ms, self.sequence));
         hash.add(state_hash::format_hash(self.format));
         hash.add(state_hash::peer_progress_hash(&self.peer_progress));
