@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::alert_record::{AlertEvent, AlertRecord, AlertUpdate};
 use super::app_history::AppHistory;
@@ -247,7 +247,7 @@ impl Registry {
         changes: &mut Vec<Change>,
         update: impl FnOnce(&mut AppHistory, i64),
     ) {
-        if self.unhashed_histories.insert(app.clone()) {
+        if self.unhashed_histories.insert(app.clone(), OnceLock::new()).is_none() {
             self.hash.remove(self.history_hash(app));
         }
         let history = Arc::make_mut(self.health.applications.entry(app.clone()).or_default());
@@ -267,8 +267,9 @@ impl Registry {
         if previous_ms.div_euclid(REHASH_INTERVAL_MS) == self.now_ms.div_euclid(REHASH_INTERVAL_MS) {
             return;
         }
-        for app in take(&mut self.unhashed_histories) {
-            self.hash.add(self.history_hash(&app));
+        for (app, cached) in take(&mut self.unhashed_histories) {
+            let hash = *cached.get_or_init(|| self.history_hash(&app));
+            self.hash.add(hash);
         }
     }
 
@@ -279,7 +280,7 @@ impl Registry {
 
     pub(super) fn put_health(&mut self, record: HealthRecord) {
         let was_unhashed = match &record {
-            HealthRecord::Application(app, _) => self.unhashed_histories.remove(app),
+            HealthRecord::Application(app, _) => self.unhashed_histories.remove(app).is_some(),
             HealthRecord::Alert(..) => false,
         };
         if !was_unhashed {

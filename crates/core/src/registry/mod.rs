@@ -37,8 +37,8 @@ mod state_hash;
 mod tests;
 mod vacancy;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 pub use address::parse_address;
 pub use alert_record::{
@@ -109,8 +109,8 @@ pub struct Registry {
     sequence: u64,
     hash: StateHash,
     /// The applications whose histories have just changed, and are left out of `hash`. A history can list hundreds of
-    /// instances, so hashing it for each one that expires would take quadratic time.
-    unhashed_histories: BTreeSet<AppName>,
+    /// instances, so hashing it for each one that expires would take quadratic time. The hashes here are computed on demand.
+    unhashed_histories: BTreeMap<AppName, OnceLock<u64>>,
 }
 
 impl Registry {
@@ -173,8 +173,8 @@ impl Registry {
 
     pub fn state_hash(&self) -> StateHash {
         let mut hash = self.hash;
-        for app in &self.unhashed_histories {
-            hash.add(self.history_hash(app));
+        for (app, cached) in &self.unhashed_histories {
+            hash.add(*cached.get_or_init(|| self.history_hash(app)));
         }
         hash.add(state_hash::clock_hash(self.now_ms, self.sequence));
         hash.add(state_hash::format_hash(self.format));

@@ -59,6 +59,18 @@ fn notification(severity: Severity) -> Box<Notification> {
 }
 
 proptest! {
+    #[test]
+    fn reading_the_state_hash_does_not_affect_it(entries in entries(30)) {
+        let mut observed = registry(StorageFormat::HEARTBEATS);
+        let mut unobserved = observed.clone();
+        for entry in &entries {
+            drop(entry.apply(&mut observed));
+            drop(entry.apply(&mut unobserved));
+            prop_assert_eq!(observed.snapshot().verify_hash(), Ok(()));
+        }
+        prop_assert_eq!(observed.state_hash(), unobserved.state_hash());
+    }
+
     /// The generated entries may raise the format at any point, so this also covers the migration.
     #[test]
     fn histories_count_the_registered_instances(entries in entries(30), starts_in_format_7: bool) {
