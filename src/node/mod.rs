@@ -290,7 +290,8 @@ pub(crate) async fn listen(addr: SocketAddr) -> anyhow::Result<TcpListener> {
 
 /// `[::]` means every address of both families, regardless of the system's default, and also on a host without IPv6.
 async fn bind(addr: SocketAddr) -> std::io::Result<TcpListener> {
-    /// As in `TcpListener::bind`.
+    /// As in `TcpListener::bind`. Load shedding cannot see the time spent in the accept queue, so with a longer one,
+    /// an overloaded node would perform handshakes for clients that have already timed out.
     const BACKLOG: u32 = 128;
     if addr.ip() != Ipv6Addr::UNSPECIFIED {
         return TcpListener::bind(addr).await;

@@ -149,6 +149,8 @@ pub fn long_polls(cluster: &mut Cluster, runtime: &Runtime) {
     );
 }
 
+/// Fewer than a node's accept queue holds.
+const MAX_CONNECTING_WATCHERS: u64 = 100;
 /// The JSON key that precedes the change's timestamp in an event.
 const TIMESTAMP_KEY: &[u8] = b"\"updated_ms\":";
 #[derive(Default)]
@@ -208,14 +210,11 @@ pub fn watchers(cluster: &mut Cluster, runtime: &Runtime) {
     for number in 0..watchers as usize {
         let query = if apps == 0 { String::new() } else { format!("?app=WATCHED-{}", number % apps) };
         streams.spawn_on(watch(addrs[number % 3], query, stats.clone()), runtime.handle());
-        if number % 500 == 499 {
-            std::thread::sleep(Duration::from_millis(100));
-        }
-    }
-    while stats.active_watchers.load(Ordering::Relaxed) < watchers {
-        std::thread::sleep(Duration::from_millis(100));
-        if let Some(ended) = streams.try_join_next() {
-            panic!("a watch stream closed unexpectedly: {ended:?}");
+        let started = number as u64 + 1;
+        let max_connecting = if started == watchers { 0 } else { MAX_CONNECTING_WATCHERS };
+        while started - stats.active_watchers.load(Ordering::Relaxed) > max_connecting {
+            thread::sleep(Duration::from_millis(5));
+            assert_none_closed(&mut streams);
         }
     }
     let cpu_time = || total_cpu_time(cluster);
@@ -243,7 +242,13 @@ pub fn watchers(cluster: &mut Cluster, runtime: &Runtime) {
     report("CPU cores used while idle", format!("{idle:.2}"));
     report("CPU cores used under load", format!("{used:.2}"));
     report("event delay", stats.delays.lock().expect("lock poisoned"));
-    drop(streams);
+    assert_none_closed(&mut streams);
+}
+
+fn assert_none_closed(streams: &mut JoinSet<std::io::Result<()>>) {
+    if let Some(ended) = streams.try_join_next() {
+        panic!("a watch stream closed unexpectedly: {ended:?}");
+    }
 }
 
 const TYPE_URLS: [&str; 3] = [
