@@ -8,7 +8,7 @@ use rs_registry::state_machine::LogPosition;
 use rs_registry_core::cluster::ClusterId;
 
 pub const MAX_NODES: usize = 5;
-const MAX_ENTRIES: usize = 12;
+const MAX_ENTRIES: usize = 16;
 
 /// Node IDs start at 1.
 pub type NodeId = u8;
