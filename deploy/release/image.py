@@ -35,7 +35,7 @@ def image_settings(dockerfile: str) -> dict:
             case "WORKDIR":
                 settings["WorkingDir"] = value
             case "ENV":
-                if not re.fullmatch(r"\w+=[\w./:-]+", value):
+                if not re.fullmatch(r"\w+=[\w./:\[\]-]+", value):
                     raise SystemExit(f"unsupported ENV {value} in the Dockerfile: use one unquoted NAME=VALUE per line")
                 settings.setdefault("Env", []).append(value)
             case "VOLUME":
