@@ -93,7 +93,11 @@ pub(crate) fn resolve<'v>(view: &'v View, labels: &[String]) -> LookupResult<'v>
         [protocol, service @ ..] if protocol == TCP_LABEL && view.endpoints(&service.join(".")).is_some() => {
             return LookupResult::EmptyNonTerminal;
         }
-        [label] if let Some(address) = parse_target_label(label) => return LookupResult::SrvTarget(address),
+        [label] => {
+            if let Some(address) = parse_target_label(label) {
+                return LookupResult::SrvTarget(address);
+            }
+        }
         _ => {}
     }
     if view.has_subdomains(&name) { LookupResult::EmptyNonTerminal } else { LookupResult::NotFound }

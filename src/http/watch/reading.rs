@@ -66,15 +66,18 @@ pub(crate) fn begin<B>(
     }
     let path = request.uri().path();
     let name = || target.names(path).ok().map(|[name, _]| name);
-    let interest = match action {
-        _ if let Some(lanes) = target.options.lanes(path) => interest_in_lanes(target, action, path, &lanes)?,
-        EurekaAction::Applications | EurekaAction::Delta => match target.options.names(path) {
-            None => Interest::Everything,
-            Some(names) => Interest::Applications(percent_decode_str(names).decode_utf8_lossy()),
-        },
-        EurekaAction::Application => Interest::Applications(name()?),
-        EurekaAction::Vip | EurekaAction::SecureVip => Interest::Vip(name()?),
-        _ => return None,
+    let interest = if let Some(lanes) = target.options.lanes(path) {
+        interest_in_lanes(target, action, path, &lanes)?
+    } else {
+        match action {
+            EurekaAction::Applications | EurekaAction::Delta => match target.options.names(path) {
+                None => Interest::Everything,
+                Some(names) => Interest::Applications(percent_decode_str(names).decode_utf8_lossy()),
+            },
+            EurekaAction::Application => Interest::Applications(name()?),
+            EurekaAction::Vip | EurekaAction::SecureVip => Interest::Vip(name()?),
+            _ => return None,
+        }
     };
     let headers = request.headers();
     if is_cli(headers) {
