@@ -63,10 +63,10 @@ impl DocumentField {
         value.xml().map(|text| text.parse().unwrap_or(0))
     }
 
-    /// Returns the text of this field if it is the scalar called `name`, ignoring case.
+    /// Returns the text of this field if it is the scalar called `name`, ignoring case. Null counts as absent.
     pub fn scalar_text(&self, name: &str) -> Option<String> {
         let DocumentField::Scalar(field_name, value) = self else { return None };
-        field_name.eq_ignore_ascii_case(name).then(|| value.xml().unwrap_or_default())
+        if field_name.eq_ignore_ascii_case(name) { value.xml() } else { None }
     }
 
     pub fn set_latest_timestamp(&mut self) {

@@ -15,8 +15,13 @@ use super::sequence::{Sequence, sequences};
 /// Seeds 1 to this number produce every known difference. As many other seeds can miss a rare one.
 const DEFAULT_SEQUENCES: u64 = 600;
 
-/// Seeds that every run replays. This one overrides an UNKNOWN instance with UNKNOWN.
-const REGRESSION_SEEDS: [u64; 1] = [2_877_913_946];
+/// Seeds that every run replays.
+const REGRESSION_SEEDS: [u64; 2] = [
+    // Overrides an UNKNOWN instance with UNKNOWN.
+    2_877_913_946,
+    // Registers an OUT_OF_SERVICE instance again with a null status.
+    1_616_197_202,
+];
 
 /// Maximum number of attempts to shrink a failing sequence.
 const MAX_SHRINKS: usize = 2_000;
