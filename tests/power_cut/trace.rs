@@ -131,6 +131,10 @@ impl TraceParser {
     fn process_line(&mut self, thread: syscall::TraceThreadId, line: TraceLine) {
         self.position += 1;
         match line {
+            // Another thread can get the same descriptor before `close` returns.
+            TraceLine::Unfinished(call) | TraceLine::Complete(call, _) if call.name == "close" => {
+                self.descriptors.remove(&call.fd(0).expect("a descriptor"));
+            }
             TraceLine::Unfinished(call) => {
                 self.unfinished.begin(thread, self.position);
                 // A write may take effect even if the process exits before it returns.
@@ -181,14 +185,15 @@ impl TraceParser {
                 self.descriptors.extend(file.map(|file| (descriptor.expect("a descriptor"), file)));
                 None
             }
-            "close" => {
-                self.descriptors.remove(&call.fd(0)?);
-                None
-            }
             "lseek" => {
                 Some(OperationKind::Seek { file: self.file(call)?, to: u64::try_from(returned).ok()? })
             }
-            "fsync" | "fdatasync" => Some(OperationKind::Sync { file: self.file(call)? }),
+            "fsync" | "fdatasync" => {
+                // Ignoring the call would look like data loss in the traced process.
+                let file =
+                    self.file(call).unwrap_or_else(|| panic!("sync of an unknown descriptor: {call:?}"));
+                Some(OperationKind::Sync { file })
+            }
             "ftruncate" => Some(OperationKind::SetLength { file: self.file(call)?, length: call.number(1)? }),
             "mkdir" => Some(OperationKind::MakeDir(PathBuf::from(call.text(0)?))),
             "rename" => {
@@ -239,4 +244,21 @@ impl TraceParser {
 /// Resolves the path that follows the directory descriptor in argument `index`, as in `openat`.
 fn path(call: &Syscall, index: usize) -> Option<PathBuf> {
     Some(Path::new(&call.target(index)?).join(call.text(index + 1)?))
+}
+
+#[test]
+fn descriptor_can_be_reused_before_close_returns() {
+    let lines = [
+        r#"1  openat(AT_FDCWD<\x2f>, "\x61", O_RDONLY) = 7<\x2f\x61>"#,
+        r"1  close(7<\x2f\x61> <unfinished ...>",
+        r#"2  openat(AT_FDCWD<\x2f>, "\x62", O_RDONLY) = 7<\x2f\x62>"#,
+        r"1  <... close resumed>) = 0",
+        r"2  fsync(7<\x2f\x62>) = 0",
+    ];
+    let trace = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&trace, lines.join("\n")).unwrap();
+
+    let operations = read(&[trace.path().to_owned()]);
+
+    assert!(matches!(operations.last().unwrap().kind, OperationKind::Sync { file: 1 }), "{operations:?}");
 }
