@@ -57,7 +57,7 @@ def replace(chart, url, by):
         caller = subprocess.Popen([sys.executable, SAMPLE / "caller.py"], env=caller_env, stdout=output)
         stack.callback(end, caller)
         # The registry knows a reader from its second read on.
-        until("the caller reads again", lambda: lines(output)[1:])
+        until("the caller reads again", lambda: lines(output))
         stack.enter_context(new.started())
         old.stop()
         seen = len(lines(output))

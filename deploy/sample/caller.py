@@ -15,6 +15,8 @@ import urllib.request
 REGISTRIES = os.environ.get("RS_REGISTRY_URLS", "http://127.0.0.1:8761").split(",")
 PASSWORD_FILE = os.environ.get("RS_REGISTRY_PASSWORD_FILE")
 TLS = ssl.create_default_context(cafile=os.environ.get("RS_REGISTRY_CA_FILE"))
+# Returning the registry's cookie makes drains wait for this caller, even if its fetches are irregular.
+OPENER = urllib.request.build_opener(urllib.request.HTTPSHandler(context=TLS), urllib.request.HTTPCookieProcessor())
 READ_SECONDS = 5
 
 
@@ -29,7 +31,7 @@ def get(url):
         credentials = f"{urllib.parse.unquote(parts.username)}:{password}"
         headers["Authorization"] = f"Basic {base64.b64encode(credentials.encode()).decode()}"
     request = urllib.request.Request(without_credentials(url), headers=headers)
-    with urllib.request.urlopen(request, timeout=3, context=TLS) as response:
+    with OPENER.open(request, timeout=3) as response:
         return response.read()
 
 
