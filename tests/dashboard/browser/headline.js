@@ -1,8 +1,9 @@
 // The headline, its severity and the counts beside it while applications deploy, crash and scale.
 
 import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
 import { accessible, browse, given, go, listed, picture, seen, showInfo } from "./browse.js";
-import { EXPIRED, confirm, crashAll, expectHeadline, pressOnAlert, start, startMany, stopAll } from "./registry.js";
+import { EXPIRED, RENEWAL_INTERVAL_SECS, confirm, crashAll, expectHeadline, pressOnAlert, start, startMany, stopAll } from "./registry.js";
 
 const HEALTHY = "All instances healthy";
 const NO_ALERTS = "#now:has(#alerts:empty):has(#show-info[hidden])";
@@ -31,6 +32,8 @@ const SCENARIOS = {
   async rollingDeployment(page) {
     const old = await startMany("ORDERS", ["v1-a", "v1-b"]);
     await expectHeadline(page, "ok", HEALTHY, { Up: 4 });
+    // Instances that start within one renewal interval do not replace each other.
+    await sleep(RENEWAL_INTERVAL_SECS * 1000);
     for (const [index, instance] of old.entries()) {
       await start("ORDERS", `v2-${index}`);
       await instance.crash();

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { given } from "./browse.js";
 
 const TIMEOUT_MS = 75_000;
+export const RENEWAL_INTERVAL_SECS = 1;
 
 const headers = { "Content-Type": "application/json" };
 let addresses = 0;
@@ -26,7 +27,7 @@ export async function start(app, id, { status = "UP", metadata = {}, lane, field
   const path = `eureka/${lane ? `lane-${lane}/` : ""}apps/${app}`;
   const document = {
     app, instanceId: id, hostName: id, ipAddr: `10.1.${Math.floor(addresses / 250)}.${addresses % 250}`, status, metadata,
-    port: { $: 8080, "@enabled": "true" }, leaseInfo: { renewalIntervalInSecs: 1, durationInSecs: 600 },
+    port: { $: 8080, "@enabled": "true" }, leaseInfo: { renewalIntervalInSecs: RENEWAL_INTERVAL_SECS, durationInSecs: 600 },
     dataCenterInfo: { "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", name: "MyOwn" },
   };
   const renew = () => request("PUT", `${path}/${id}`);
@@ -41,7 +42,7 @@ export async function start(app, id, { status = "UP", metadata = {}, lane, field
     renew,
     stop: () => request("DELETE", `${path}/${id}`),
     /** Lets the lease expire within 3 s. */
-    crash: () => update({ leaseInfo: { renewalIntervalInSecs: 1, durationInSecs: 3 } }),
+    crash: () => update({ leaseInfo: { renewalIntervalInSecs: RENEWAL_INTERVAL_SECS, durationInSecs: 3 } }),
   };
 }
 
