@@ -130,6 +130,31 @@ fn finished_jobs_are_evicted_before_an_outage() {
     assert!(applications.len() <= MAX_IDLE_HISTORIES && applications.contains_key(&crashed.app));
 }
 
+/// The property tests create too few applications to reach an eviction.
+#[test]
+fn evicted_histories_are_removed_from_the_state_hash() {
+    // A history's hash is cached separately until the next second of log time.
+    for elapsed_ms in [0, 1000] {
+        let mut registry = registry(StorageFormat::HEARTBEATS);
+        let add_idle_history = |registry: &mut Registry, number: usize| {
+            let key = key_of(&format!("CI-{number}"), "a");
+            register(registry, &key, Status::Up, &[]);
+            registry.cancel(&key, Origin::Client, &mut Vec::new());
+        };
+        for number in 0..MAX_IDLE_HISTORIES {
+            add_idle_history(&mut registry, number);
+        }
+        assert_eq!(registry.health().applications.len(), MAX_IDLE_HISTORIES);
+        // Reading the hash fills the cache.
+        assert_eq!(registry.snapshot().verify_hash(), Ok(()));
+
+        registry.advance_time(START_MS + elapsed_ms, &mut Vec::new());
+        add_idle_history(&mut registry, MAX_IDLE_HISTORIES);
+        assert!(registry.health().applications.len() < MAX_IDLE_HISTORIES);
+        assert_eq!(registry.snapshot().verify_hash(), Ok(()), "eviction after {elapsed_ms} ms");
+    }
+}
+
 #[test]
 fn full_store_evicts_only_for_a_higher_priority_alert() {
     let mut registry = registry(StorageFormat::ALERTS);
