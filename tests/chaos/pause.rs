@@ -1,7 +1,9 @@
 //! Freezes nodes with SIGSTOP and resumes them with SIGCONT, simulating a paused virtual machine.
 
-use std::thread::sleep;
+use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
+
+use rs_registry_testkit::Node;
 
 use super::LEASE;
 use super::trial::Trial;
@@ -57,14 +59,40 @@ fn single_node_is_starved_of_cpu() {
     const RUN_DURATION: Duration = Duration::from_millis(15);
     const PAUSE_DURATION: Duration = Duration::from_millis(485);
     let mut trial = Trial::start_sized("the only node starved", 1);
-    trial.with_fault(|trial| {
-        let end = Instant::now() + LEASE.mul_f32(4.0);
-        while Instant::now() < end {
-            trial.cluster.nodes[0].pause();
-            trial.hold(PAUSE_DURATION);
-            trial.cluster.nodes[0].resume();
-            sleep(RUN_DURATION);
-        }
-    });
+    trial.with_fault(|trial| starve(&[&mut trial.cluster.nodes[0]], RUN_DURATION, PAUSE_DURATION));
     trial.finish();
+}
+
+/// A restart moves clients, and possibly leadership, to nodes that cannot keep up with their renewals.
+#[test]
+#[ignore = "takes minutes: tests/chaos/run.sh"]
+fn peers_are_starved_of_cpu_during_a_rolling_restart() {
+    const RUN_DURATION: Duration = Duration::from_millis(1);
+    const PAUSE_DURATION: Duration = Duration::from_millis(100);
+    let mut trial = Trial::start("a rolling restart with starved peers");
+    for index in 0..trial.cluster.nodes.len() {
+        trial.with_fault(|trial| {
+            let mut peers: Vec<&mut Node> = trial.cluster.nodes.iter_mut().collect();
+            let restarted = peers.remove(index);
+            thread::scope(|scope| {
+                scope.spawn(|| starve(&peers, RUN_DURATION, PAUSE_DURATION));
+                let status = restarted.terminate();
+                assert_eq!(status.code(), Some(0), "{status}");
+                restarted.start();
+            });
+            restarted.wait_ready();
+        });
+    }
+    trial.finish();
+}
+
+/// Lets the nodes run only in short bursts, for several lease durations.
+fn starve(nodes: &[&mut Node], run_duration: Duration, pause_duration: Duration) {
+    let end = Instant::now() + LEASE * 4;
+    while Instant::now() < end {
+        nodes.iter().for_each(|node| node.pause());
+        sleep(pause_duration);
+        nodes.iter().for_each(|node| node.resume());
+        sleep(run_duration);
+    }
 }
