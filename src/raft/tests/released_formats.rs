@@ -13,10 +13,10 @@ use rs_registry_core::command::Command;
 
 use super::*;
 
-const NEWEST_RECORDED_FORMAT: u32 = 8;
+const NEWEST_RECORDED_FORMAT: u32 = 9;
 
 /// Each command, and the first format whose recording contains it.
-const COMMANDS: [(&str, u32); 24] = [
+const COMMANDS: [(&str, u32); 28] = [
     ("Register", 1),
     ("Renew", 1),
     ("Cancel", 1),
@@ -41,6 +41,10 @@ const COMMANDS: [(&str, u32); 24] = [
     ("RecordClusterEvent", 8),
     ("AdvanceInitialImport", 8),
     ("ImportInstance", 8),
+    ("SetPathFaults", 9),
+    ("StartDrain", 9),
+    ("MarkOverdue", 9),
+    ("SetFailing", 9),
 ];
 
 /// The commands that only format 6 writes.
