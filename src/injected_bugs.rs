@@ -3,6 +3,7 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::message::StateHeader;
@@ -41,6 +42,10 @@ pub enum InjectedBug {
     HoldsBelowThreshold,
     /// A leader without a quorum keeps sending heartbeats.
     HeartbeatsWithoutQuorum,
+    /// A leader withholds heartbeats as soon as one acknowledgment is late.
+    WithholdsHeartbeatsEarly,
+    /// A vote request times out within one election timeout.
+    AbandonsSlowVotes,
     /// An empty node that reaches no peer votes as a founder.
     BootstrapsOnSilence,
     /// A path fault holds no lease.
@@ -80,6 +85,15 @@ pub fn mutate_command(command: Command, registry: &Registry) -> Command {
             }
         }
         command => command,
+    }
+}
+
+/// How long a leader without a quorum keeps sending every heartbeat.
+pub fn mutate_quorum_loss_delay(delay: Duration, leader_lease: Duration) -> Duration {
+    match ACTIVE_BUG.get() {
+        Some(InjectedBug::HeartbeatsWithoutQuorum) => Duration::MAX,
+        Some(InjectedBug::WithholdsHeartbeatsEarly) => leader_lease,
+        _ => delay,
     }
 }
 

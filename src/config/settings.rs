@@ -218,7 +218,7 @@ pub struct Config {
 
     /// Minimum election timeout in milliseconds, counted from leader lease expiry; at least 1.5 heartbeats
     ///
-    /// A vote request, including the voter's disk write, times out after three quarters of this value.
+    /// Connecting to a peer and requesting its pre-vote must take less than three quarters of this value.
     #[arg(long, help_heading = RAFT, value_name = "MS", default_value_t = 150)]
     pub election_timeout_min_ms: u64,
 

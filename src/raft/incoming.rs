@@ -178,8 +178,12 @@ impl Consensus {
         if let Some(rejection) = self.vote_rejection(&request).await? {
             return Ok(rejection);
         }
-        let response = self.raft.pre_vote(request).await;
-        Ok(rpc::vote_response_to_message(&response.map_err(stopped)?))
+        let mut response = self.raft.pre_vote(request).await.map_err(stopped)?;
+        // Checked last, because the request may have queued behind the sync of a vote.
+        if self.election_timing.is_election_in_flight() {
+            response.vote_granted = false;
+        }
+        Ok(rpc::vote_response_to_message(&response))
     }
 
     /// Returns a rejection if the candidate lacks entries that this node may have acknowledged.

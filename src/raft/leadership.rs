@@ -119,7 +119,7 @@ impl Consensus {
         let mut last_beat = None;
         loop {
             let now = ticks.tick().await;
-            if self.all_followers_acked_recently(last_beat, interval) {
+            if self.all_followers_acked_recently(last_beat, interval) || self.withholds_heartbeats() {
                 continue;
             }
             last_beat = Some(now);

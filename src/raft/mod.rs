@@ -10,6 +10,7 @@ mod blockers;
 mod compaction;
 mod consensus;
 mod diagnosis;
+mod election_timing;
 mod identity;
 mod incoming;
 mod leadership;

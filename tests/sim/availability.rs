@@ -1,4 +1,4 @@
-//! Checks that a connected majority commits, whichever other links are cut.
+//! Checks that a connected majority commits, whichever other links are cut and even if all disks are slow.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,15 @@ use super::network::{NodeId, SimNetwork};
 
 /// Allows for reconnecting and for several rounds of elections. Clients write throughout a run.
 const MAX_STALL_MS: u64 = 7000;
+/// The syncs from the start of an election to the first commit.
+const SYNCS_PER_FAILOVER: u64 = 5;
 
 #[derive(Default)]
 pub struct AvailabilityCheck {
     applied: u64,
     stalled_since_ms: u64,
+    /// The slowest sync during the stall.
+    max_sync_ms: u64,
 }
 
 impl AvailabilityCheck {
@@ -29,13 +33,15 @@ impl AvailabilityCheck {
     ) {
         let applied = hosts.iter().map(SimHost::last_applied).max().unwrap_or(0);
         let must_commit = || match checker.voters().as_slice() {
-            [voters] => faults.only_cuts_links() && has_connected_majority(voters, hosts, network),
+            [voters] => faults.allows_progress() && has_connected_majority(voters, hosts, network),
             _ => false,
         };
         if applied != self.applied || !must_commit() {
-            *self = Self { applied, stalled_since_ms: now_ms };
+            *self = Self { applied, stalled_since_ms: now_ms, max_sync_ms: 0 };
         }
-        if now_ms > self.stalled_since_ms + MAX_STALL_MS {
+        self.max_sync_ms =
+            hosts.iter().map(|host| host.disk.sync_latency_ms()).fold(self.max_sync_ms, u64::max);
+        if now_ms > self.stalled_since_ms + MAX_STALL_MS + SYNCS_PER_FAILOVER * self.max_sync_ms {
             checker.record_violation(format!(
                 "a connected majority has not committed since {}",
                 self.stalled_since_ms

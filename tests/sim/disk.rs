@@ -133,6 +133,10 @@ impl SimDisk {
         self.state().sync_ms = sync_ms;
     }
 
+    pub fn sync_latency_ms(&self) -> u64 {
+        self.state().sync_ms
+    }
+
     /// Starts or ends a stall, during which no sync completes.
     pub fn set_stalled(&self, stalled: bool) {
         self.state().stalled = stalled;
@@ -321,6 +325,12 @@ impl SimLog {
 impl NodeLog for SimLog {
     fn last_index(&self) -> u64 {
         self.disk.state().visible.last().index().unwrap_or(0)
+    }
+
+    fn start_purge(&self, log_id: LogId) -> io::Result<()> {
+        self.write(LogWrite::Purge(log_id));
+        let (done, _) = oneshot::channel();
+        self.sync(SyncWaiter::Waiter(done))
     }
 
     fn failures(&self) -> DiskFailures {

@@ -33,6 +33,13 @@ pub enum FaultKind {
     /// Neither the nodes nor those clients reach the token issuer.
     IssuerOutage,
     SlowDisks,
+    /// Every sync on every node takes this many milliseconds, which is longer than an election timeout.
+    SlowSharedStorage(u64),
+    /// The leader crashes or is isolated during [`FaultKind::SlowSharedStorage`].
+    FailoverOnSlowStorage {
+        sync_ms: u64,
+        is_crash: bool,
+    },
     SlowNetwork,
     ShiftWallClock(TargetNodes, i64),
     /// Restarts the process with an empty disk.
@@ -172,10 +179,17 @@ pub const FAULT_GROUPS: &[FaultGroup] = &[
         enabled_by_default: true,
         kinds: &[FaultKind::AbandonedMemberChange],
     },
+    FaultGroup { name: "slow_storage", enabled_by_default: true, kinds: SLOW_STORAGE },
     FaultGroup { name: "corruption", enabled_by_default: true, kinds: CORRUPTION },
     FaultGroup { name: "paths", enabled_by_default: true, kinds: PATH_FAULTS },
     FaultGroup { name: "operator", enabled_by_default: true, kinds: OPERATOR_ROUTINES },
     FaultGroup { name: "clients", enabled_by_default: true, kinds: CLIENT_FAULTS },
+];
+
+pub const SLOW_STORAGE: &[FaultKind] = &[
+    FaultKind::SlowSharedStorage(900),
+    FaultKind::FailoverOnSlowStorage { sync_ms: 700, is_crash: true },
+    FaultKind::FailoverOnSlowStorage { sync_ms: 900, is_crash: false },
 ];
 
 pub const PATH_FAULTS: &[FaultKind] = &[

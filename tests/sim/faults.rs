@@ -136,9 +136,15 @@ impl FaultInjector {
         active.map(|fault| (fault.kind, fault.nodes.as_slice()))
     }
 
-    /// Whether every active fault only cuts links.
-    pub fn only_cuts_links(&self) -> bool {
-        self.faults.iter().all(|fault| fault.state != FaultState::Active || !fault.links.is_empty())
+    /// Whether every active fault only cuts links, kills the leader or slows down disks.
+    pub fn allows_progress(&self) -> bool {
+        let mut active = self.faults.iter().filter(|fault| fault.state == FaultState::Active);
+        active.all(|fault| match fault.kind {
+            FaultKind::SlowDisks | FaultKind::SlowSharedStorage(_) | FaultKind::Kill(TargetNodes::Leader) => {
+                true
+            }
+            _ => !fault.links.is_empty(),
+        })
     }
 
     pub fn step(&mut self, now_ms: u64, hosts: &mut [SimHost]) {
@@ -228,6 +234,7 @@ impl FaultInjector {
             }
             FaultKind::StallDisk(_) => host.disk.set_stalled(true),
             FaultKind::SlowDisks => host.disk.set_sync_latency(self.rng.random_range(20..400)),
+            FaultKind::SlowSharedStorage(sync_ms) => host.disk.set_sync_latency(sync_ms),
             FaultKind::SlowNetwork => self.network.slow_down(self.rng.random_range(5..40)),
             FaultKind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(by_ms),
             // A copy of the only voter's disk would be a complete cluster of its own.
@@ -250,6 +257,7 @@ impl FaultInjector {
             | FaultKind::RollingRestart
             | FaultKind::CutOff(_)
             | FaultKind::Proxy
+            | FaultKind::FailoverOnSlowStorage { .. }
             | FaultKind::LoseWrites(_)
             | FaultKind::CorruptBeforeCatchUp(_)
             | FaultKind::CorruptBeforePowerCut(_) => {}
@@ -344,7 +352,7 @@ impl FaultInjector {
                 host.repair_storage();
             }
             FaultKind::StallDisk(_) => host.disk.set_stalled(false),
-            FaultKind::SlowDisks => host.disk.set_sync_latency(0),
+            FaultKind::SlowDisks | FaultKind::SlowSharedStorage(_) => host.disk.set_sync_latency(0),
             FaultKind::SlowNetwork => self.network.slow_down(0),
             FaultKind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(-by_ms),
             FaultKind::StaleDisk(_)
@@ -364,6 +372,7 @@ impl FaultInjector {
             | FaultKind::ReplaceMember
             | FaultKind::CutOff(_)
             | FaultKind::Proxy
+            | FaultKind::FailoverOnSlowStorage { .. }
             | FaultKind::LoseWrites(_)
             | FaultKind::Corrupt(..)
             | FaultKind::CorruptBeforeCatchUp(_)
@@ -465,6 +474,13 @@ fn expand(kind: FaultKind, begin_ms: u64, end_ms: u64) -> Vec<ScheduledFault> {
                 fault(FaultKind::Corrupt(TargetNodes::Leader, corruption), corrupt_ms, end_ms + CATCH_UP_MS),
             ];
         }
+        FaultKind::FailoverOnSlowStorage { sync_ms, is_crash } => {
+            let failure = if is_crash { FaultKind::Kill } else { FaultKind::Isolate };
+            return vec![
+                fault(FaultKind::SlowSharedStorage(sync_ms), begin_ms, end_ms),
+                fault(failure(TargetNodes::Leader), begin_ms + (end_ms - begin_ms) / 10, end_ms),
+            ];
+        }
         FaultKind::RollingRestart => {
             let restart = |(step, node): (u64, NodeId)| {
                 let delay_ms = step * RESTART_INTERVAL_MS;
@@ -536,7 +552,10 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
         | FaultKind::SwapMembers(target)
         | FaultKind::Corrupt(target, _)
         | FaultKind::PauseAcrossPurge(target) => target,
-        FaultKind::SlowDisks | FaultKind::SlowNetwork | FaultKind::CutLinks(_) => TargetNodes::All,
+        FaultKind::SlowDisks
+        | FaultKind::SlowSharedStorage(_)
+        | FaultKind::SlowNetwork
+        | FaultKind::CutLinks(_) => TargetNodes::All,
         FaultKind::TransferLeadership | FaultKind::StrandLeader => TargetNodes::Leader,
         FaultKind::SwapClusters => return vec![3, NEIGHBOR_ID_OFFSET + 3],
         FaultKind::AbandonedMemberChange
@@ -546,6 +565,7 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
         | FaultKind::ReplaceMember
         | FaultKind::CutOff(_)
         | FaultKind::Proxy
+        | FaultKind::FailoverOnSlowStorage { .. }
         | FaultKind::LoseWrites(_)
         | FaultKind::CorruptBeforeCatchUp(_)
         | FaultKind::CorruptBeforePowerCut(_) => return Vec::new(),

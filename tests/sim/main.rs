@@ -132,6 +132,16 @@ fn stale_disk_rejoins_after_a_replacement() {
     assert_eq!(overlaps, 2, "too few seeds overlap the two faults");
 }
 
+#[test]
+#[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
+fn slow_storage_does_not_depose_the_leader() {
+    for (seed, sync_ms) in [(1, 350), (2, 700), (3, 900)] {
+        let run = world::run_with(seed, BugInjection::None, &[FaultKind::SlowSharedStorage(sync_ms)]);
+        assert_eq!(run.violations, Vec::<String>::new(), "seed {seed}");
+        assert_eq!(run.last_term, 1, "seed {seed}");
+    }
+}
+
 #[derive(Default)]
 struct SeedResults {
     failed: Vec<u64>,

@@ -93,6 +93,11 @@ fn invariants_detect_unsafe_admission_and_blocked_elections() {
     for (bug, fault, expected) in [
         (InjectedBug::BootstrapsOnSilence, FaultKind::StaggeredReturn, "applied a conflicting entry"),
         (InjectedBug::HeartbeatsWithoutQuorum, FaultKind::StrandLeader, "connected majority"),
+        (
+            InjectedBug::AbandonsSlowVotes,
+            FaultKind::FailoverOnSlowStorage { sync_ms: 700, is_crash: true },
+            "connected majority",
+        ),
     ] {
         let is_detected = |seed: &u64| {
             let run = world::run_with(*seed, BugInjection::AllNodes(bug), &[fault]);
@@ -102,6 +107,13 @@ fn invariants_detect_unsafe_admission_and_blocked_elections() {
         let seed = (1..=SEEDS).find(is_detected).unwrap_or_else(|| panic!("{bug:?} was not detected"));
         assert_eq!(world::run_with(seed, BugInjection::None, &[fault]).violations, Vec::<String>::new());
     }
+}
+
+#[test]
+fn withholding_heartbeats_early_deposes_a_leader_on_slow_storage() {
+    let bug = BugInjection::AllNodes(InjectedBug::WithholdsHeartbeatsEarly);
+    let kinds = [FaultKind::SlowSharedStorage(700)];
+    assert!((1..=3).any(|seed| world::run_with(seed, bug, &kinds).last_term > 1));
 }
 
 #[test]

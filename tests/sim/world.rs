@@ -61,6 +61,7 @@ pub struct RunResult {
     pub restores: usize,
     /// The number of times the operator had to choose which state to keep.
     pub interventions: usize,
+    pub last_term: u64,
 }
 
 struct World {
@@ -220,7 +221,9 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     let quarantines = hosts.iter().map(|host| host.quarantines).sum();
     let restores = hosts.iter().map(|host| host.restores).sum();
     let interventions = world.faults.corrupter.interventions;
-    RunResult { violations, trace, compared, stopped, quarantines, restores, interventions }
+    let terms = hosts.iter().filter_map(SimHost::consensus).map(|consensus| consensus.status().term);
+    let last_term = terms.max().unwrap_or(0);
+    RunResult { violations, trace, compared, stopped, quarantines, restores, interventions, last_term }
 }
 
 /// Settings for all nodes, tuned to create and install snapshots often. With `short_log`, nodes snapshot

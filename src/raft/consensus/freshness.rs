@@ -16,6 +16,8 @@ use crate::state_machine::LogPosition;
 
 /// How often [`Consensus::wait_applied`] checks whether Raft has stopped.
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Followers acknowledge nothing while they sync, so a shorter silence may only mean that their disks are slow.
+const QUORUM_LOSS_DELAY: Duration = Duration::from_secs(4);
 /// Maximum lag, in entries, at which a follower counts as caught up.
 pub(crate) const MAX_CAUGHT_UP_LAG: u64 = 1000;
 
@@ -42,7 +44,21 @@ impl Consensus {
         let metrics = metrics.borrow_watched();
         let last_contact = self.last_contact_from(&metrics);
         let has_leader = self.leader_from_metrics(&metrics) != Leader::Unknown;
-        Freshness { last_contact, knows_leader: has_leader && last_contact <= self.leader_contact_timeout }
+        let contact_timeout = self.leader_lease * 3 / 2;
+        Freshness { last_contact, knows_leader: has_leader && last_contact <= contact_timeout }
+    }
+
+    /// Whether this leader must skip a heartbeat. Once it has lost its quorum, it sends them only in alternate
+    /// periods. Otherwise, a follower that it still reaches would never vote for another candidate.
+    pub(in crate::raft) fn withholds_heartbeats(&self) -> bool {
+        // One leader lease, plus the longest election timeout.
+        let period = self.leader_lease * 2;
+        let delay = QUORUM_LOSS_DELAY.max(period);
+        #[cfg(feature = "injected-bugs")]
+        let delay = crate::injected_bugs::mutate_quorum_loss_delay(delay, self.leader_lease);
+        let without_quorum = self.last_contact().min(self.election_timing.since_last_vote());
+        let Some(elapsed) = without_quorum.checked_sub(delay) else { return false };
+        (elapsed.as_millis() / period.as_millis()).is_multiple_of(2)
     }
 
     fn last_contact_from(&self, metrics: &RaftMetrics<TypeConfig>) -> Duration {

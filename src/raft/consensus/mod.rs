@@ -35,6 +35,7 @@ use rs_registry_support::runtime::blocking;
 pub use status::{Leader, RaftStatus, Role};
 
 use super::blockers::ReadinessBlockers;
+use super::election_timing::{ElectionTiming, TimedLog};
 use super::identity::ClusterIdentity;
 use super::log::NodeLog;
 use super::runtime::PanicMonitor;
@@ -55,6 +56,7 @@ const MAX_MISSED_HEARTBEATS: u32 = 10;
 pub struct Consensus {
     pub(super) raft: RaftHandle,
     pub(super) contact: Arc<LeaderContact>,
+    pub(super) election_timing: ElectionTiming,
     /// Serializes membership changes.
     pub(super) change_queue: Arc<ChangeQueue>,
     pub(super) addresses: AddressBook,
@@ -74,8 +76,8 @@ pub struct Consensus {
     first_term: Arc<OnceLock<u64>>,
     identity: ClusterIdentity,
     node_id: NodeId,
-    /// After this long without contact, the leader counts as unknown.
-    leader_contact_timeout: Duration,
+    /// `election_timeout_max_ms`: for this long after a heartbeat, a follower votes for no other candidate.
+    leader_lease: Duration,
     /// See [`RaftStatus::unresponsive_after`].
     unresponsive_after: Duration,
 }
@@ -105,6 +107,7 @@ impl Consensus {
         let metrics = machine.metrics().clone();
         let addresses = AddressBook::default();
         let log_retention = LogRetention::default();
+        let election_timing = ElectionTiming::default();
         let network = NetworkFactory {
             identity: identity.clone(),
             addresses: addresses.clone(),
@@ -112,8 +115,10 @@ impl Consensus {
             metrics,
             retention: log_retention.clone(),
             log_losses: LogLosses::default(),
+            election_timing: election_timing.clone(),
         };
-        let raft = Raft::new(config.node_id, Arc::new(settings), network, log.clone(), machine.clone());
+        let timed_log = TimedLog::new(log.clone(), config.node_id, election_timing.clone());
+        let raft = Raft::new(config.node_id, Arc::new(settings), network, timed_log, machine.clone());
         let panics = PanicMonitor::default();
         Ok(Self {
             // A failed write, as on a full disk, is not corruption.
@@ -122,6 +127,7 @@ impl Consensus {
                 None => ConsensusError::Storage(error.to_string()),
             })?,
             contact: Arc::default(),
+            election_timing,
             change_queue: Arc::default(),
             addresses,
             machine,
@@ -138,7 +144,7 @@ impl Consensus {
             identity,
             log_bytes: Arc::new(move || log.disk_bytes()),
             node_id: config.node_id,
-            leader_contact_timeout: Duration::from_millis(config.election_timeout_max_ms * 3 / 2),
+            leader_lease: Duration::from_millis(config.election_timeout_max_ms),
             unresponsive_after: Duration::from_millis(config.heartbeat_interval_ms) * MAX_MISSED_HEARTBEATS,
         })
     }
@@ -243,9 +249,8 @@ pub(crate) fn openraft_config(config: &Config) -> Result<openraft::Config, openr
         election_timeout_min: config.election_timeout_min_ms,
         election_timeout_max: config.election_timeout_max_ms,
         enable_pre_vote: Some(true),
-        // A leader without a quorum pauses its heartbeats for long enough that the followers which it still reaches
-        // can vote for another candidate. This is the minimum: one leader lease plus one election timeout.
-        quorum_loss_probe_interval: Some(2 * config.election_timeout_max_ms),
+        // This would start after a single slow sync. See `Consensus::withholds_heartbeats`.
+        quorum_loss_probe_interval: None,
         // Replicate an entry in parallel with the leader's own disk write.
         broadcast_submitted_on_append: Some(true),
         // A restarted leader must campaign like any other node: its leases would otherwise outlast those of
@@ -262,10 +267,6 @@ pub(crate) fn openraft_config(config: &Config) -> Result<openraft::Config, openr
         allow_log_reversion: Some(true),
         ..openraft::Config::default()
     };
-    #[cfg(feature = "injected-bugs")]
-    if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::HeartbeatsWithoutQuorum) {
-        return Ok(openraft::Config { quorum_loss_probe_interval: None, ..settings });
-    }
     settings.validate()
 }
 
@@ -308,6 +309,10 @@ impl Consensus {
     /// Returns the index that a linearizable read starting now must observe, after a quorum has confirmed
     /// this node's leadership (Raft thesis, §6.4, ReadIndex). `None` if this node is not the leader.
     pub async fn read_index(&self) -> Option<u64> {
+        // The confirmation is a round of heartbeats.
+        if self.withholds_heartbeats() {
+            return None;
+        }
         let linearizer = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
         Some(linearizer.ok()?.read_log_id().index())
     }

@@ -38,6 +38,8 @@ pub trait NodeLog: RaftLogStorage<TypeConfig> + Clone {
     fn last_index(&self) -> u64;
     /// Total size of the segment files.
     fn disk_bytes(&self) -> u64;
+    /// Like [`RaftLogStorage::purge`], but does not wait for the sync.
+    fn start_purge(&self, log_id: RaftLogId) -> io::Result<()>;
     /// Write failures of this log.
     fn failures(&self) -> DiskFailures {
         DiskFailures::default()
@@ -135,6 +137,16 @@ impl LogStore {
         let mut log = self.log();
         let added = self.shared.writer.add(|pending| add(&mut log, pending));
         added.inspect_err(|error| failures.report(DiskPart::Log, &self.shared.dir, error))
+    }
+
+    fn add_purge(&self, log_id: RaftLogId) -> io::Result<()> {
+        self.add(|log, pending| {
+            if Some(log_id) > log.contents.state().purged {
+                log.add(&LogRecord::PurgeUpto(log_id), pending)?;
+                pending.purged_before = log.contents.start_offset().unwrap_or(log.end);
+            }
+            Ok(())
+        })
     }
 
     /// Appends a record and waits until it is durable.
@@ -270,6 +282,14 @@ impl NodeLog for LogStore {
         self.shared.writer.files.start_offset().map_or(0, |start| end - start)
     }
 
+    fn start_purge(&self, log_id: RaftLogId) -> io::Result<()> {
+        self.add_purge(log_id)?;
+        // The writer also reports a failure through `failures`.
+        let (done, _) = oneshot::channel();
+        self.shared.writer.sync(SyncReply::Task(done), Vec::new());
+        Ok(())
+    }
+
     fn failures(&self) -> DiskFailures {
         self.shared.failures.clone()
     }
@@ -367,13 +387,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: RaftLogId) -> Result<(), io::Error> {
-        self.add(|log, pending| {
-            if Some(log_id) > log.contents.state().purged {
-                log.add(&LogRecord::PurgeUpto(log_id), pending)?;
-                pending.purged_before = log.contents.start_offset().unwrap_or(log.end);
-            }
-            Ok(())
-        })?;
+        self.add_purge(log_id)?;
         self.sync().await
     }
 }

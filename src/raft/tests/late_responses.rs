@@ -140,6 +140,7 @@ impl Fixture {
             metrics: Arc::default(),
             retention: LogRetention::default(),
             log_losses: LogLosses::default(),
+            election_timing: Default::default(),
         };
         // With one entry per append, the leader is still probing after the first response.
         let config = openraft::Config {

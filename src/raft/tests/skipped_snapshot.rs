@@ -39,6 +39,10 @@ impl NodeLog for SlowDiskLog {
     fn disk_bytes(&self) -> u64 {
         self.log.disk_bytes()
     }
+
+    fn start_purge(&self, log_id: RaftLogId) -> io::Result<()> {
+        self.log.start_purge(log_id)
+    }
 }
 
 impl RaftLogStorage<TypeConfig> for SlowDiskLog {

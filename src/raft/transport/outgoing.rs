@@ -28,10 +28,12 @@ use super::connection::{AddressBook, ConnectError, PeerConnection, PeerConnector
 use super::log_loss::LogLosses;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
-use super::{RpcError, malformed};
+use super::{RpcError, malformed, network_error};
+use crate::raft::election_timing::ElectionTiming;
 use crate::raft::identity::ClusterIdentity;
 use crate::raft::rpc;
 use crate::raft::rpc::peer;
+use crate::raft::runtime::waive_raft_timeout;
 use crate::raft::snapshot::{RaftSnapshot, SnapshotData, verify_for_transfer};
 use crate::raft::types::{
     Node, NodeId, TypeConfig, log_id_to_message, stored_membership_to_message, vote_from_message,
@@ -47,6 +49,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// A peer responds only once the append is on its disk, which may be briefly slow. Resending sooner would add
 /// to its load.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// A voter responds once its vote is on disk, which may have to wait for an append. A new election does not wait
+/// for this timeout.
+const MIN_VOTE_TIMEOUT: Duration = APPEND_TIMEOUT.saturating_mul(2);
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// Maximum time without progress, which must cover the installation of the largest snapshot. HTTP/2
 /// keep-alive detects a dead or frozen peer much sooner.
@@ -61,6 +66,7 @@ pub(crate) struct NetworkFactory {
     pub metrics: Arc<Metrics>,
     pub retention: LogRetention,
     pub log_losses: LogLosses,
+    pub election_timing: ElectionTiming,
 }
 
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
@@ -261,12 +267,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let message = rpc::vote_request_to_message(&request);
-        let response =
-            self.call(
-                message,
-                option.soft_ttl(),
-                |mut client, request| async move { client.vote(request).await },
-            );
+        waive_raft_timeout();
+        let response = self.call(message, vote_timeout(&option), |mut client, request| async move {
+            client.vote(request).await
+        });
         rpc::vote_response_from_message(response.await?).map_err(malformed)
     }
 
@@ -275,6 +279,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        if self.factory.election_timing.is_election_in_flight() {
+            return Err(network_error("the previous election is still in flight"));
+        }
         let message = rpc::vote_request_to_message(&request);
         let response = self.call(message, option.soft_ttl(), |mut client, request| async move {
             client.pre_vote(request).await
@@ -328,6 +335,14 @@ impl RaftNetworkV2<TypeConfig> for Network {
     fn backoff(&self) -> Option<Backoff> {
         Some(Backoff::new(std::iter::repeat(RETRY_DELAY)))
     }
+}
+
+fn vote_timeout(option: &RPCOption) -> Duration {
+    #[cfg(feature = "injected-bugs")]
+    if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::AbandonsSlowVotes) {
+        return option.soft_ttl();
+    }
+    option.soft_ttl().max(MIN_VOTE_TIMEOUT)
 }
 
 /// Streams a snapshot in chunks. A read error ends the stream early, which the receiver detects by the
@@ -388,7 +403,15 @@ mod tests {
         let (identity, connector) = (ClusterIdentity::named("test"), Arc::new(RefusingConnector));
         let (addresses, metrics) = (AddressBook::default(), Arc::default());
         let (retention, log_losses) = (LogRetention::default(), LogLosses::default());
-        let mut factory = NetworkFactory { identity, addresses, connector, metrics, retention, log_losses };
+        let mut factory = NetworkFactory {
+            identity,
+            addresses,
+            connector,
+            metrics,
+            retention,
+            log_losses,
+            election_timing: ElectionTiming::default(),
+        };
         let node = Node { peer_addr: "peer.test:1".to_owned() };
         let option = RPCOption::new(Duration::from_millis(100));
         let time_attempts = async |mut network: Network| {
