@@ -8,11 +8,12 @@ mod admission;
 mod change_queue;
 mod failure;
 mod freshness;
+mod pending_writes;
 mod status;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use admission::Admission;
@@ -27,11 +28,12 @@ pub(super) use freshness::{AppendStreamGuard, MAX_CAUGHT_UP_LAG};
 use openraft::errors::{ClientWriteError, InitializeError, RaftError};
 use openraft::storage::RaftLogReader;
 use openraft::{Raft, ReadPolicy, SnapshotPolicy};
+use pending_writes::PendingWrites;
 use rs_registry_core::cluster::{FormatError, StorageFormatRange};
 use rs_registry_core::encoding::EncodedBatch;
 use rs_registry_core::registry::CommandOutcome;
 use rs_registry_support::metrics::Metrics;
-use rs_registry_support::runtime::blocking;
+use rs_registry_support::runtime::{blocking, lock};
 pub use status::{Leader, RaftStatus, Role};
 
 use super::blockers::ReadinessBlockers;
@@ -57,6 +59,8 @@ pub struct Consensus {
     pub(super) raft: RaftHandle,
     pub(super) contact: Arc<LeaderContact>,
     pub(super) election_timing: ElectionTiming,
+    pending_writes: Arc<Mutex<PendingWrites>>,
+    pub(super) write_timeout: Duration,
     /// Serializes membership changes.
     pub(super) change_queue: Arc<ChangeQueue>,
     pub(super) addresses: AddressBook,
@@ -128,6 +132,8 @@ impl Consensus {
             })?,
             contact: Arc::default(),
             election_timing,
+            pending_writes: Arc::default(),
+            write_timeout: Duration::from_millis(config.write_timeout_ms),
             change_queue: Arc::default(),
             addresses,
             machine,
@@ -293,13 +299,17 @@ impl Consensus {
     /// Proposes a batch as leader and waits until it is applied locally.
     /// The [`WriteError`] variant determines whether a retry is safe.
     pub async fn write(&self, batch: EncodedBatch) -> Result<CommittedBatch, WriteError> {
+        let tracked = self.track_write();
         match self.raft.client_write(batch).await {
             Ok(response) => {
                 self.mark_caught_up();
                 let LogPosition { term, index } = position(&response.log_id);
                 Ok(CommittedBatch { log_index: index, term, outcomes: response.data })
             }
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(WriteError::NotLeader),
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
+                lock(&self.pending_writes).remove_rejected(tracked);
+                Err(WriteError::NotLeader)
+            }
             Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => Err(WriteError::Unknown),
             Err(RaftError::APIError(error)) => Err(WriteError::Stopped(error.to_string())),
             Err(RaftError::Fatal(error)) => Err(WriteError::Stopped(error.to_string())),

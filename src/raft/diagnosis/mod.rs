@@ -68,12 +68,13 @@ impl Consensus {
     pub fn not_ready_reason(&self) -> Option<String> {
         self.local_fault()
             .or_else(|| self.missing_leader())
+            .or_else(|| self.stalled_writes())
             .or_else(|| self.catch_up_pending())
             .or_else(|| self.import_pending())
             .or_else(|| self.forwarding_failure())
     }
 
-    /// Like [`Self::not_ready_reason`], except that a node without a leader counts as ready.
+    /// Like [`Self::not_ready_reason`], except that a node that cannot commit counts as ready.
     pub fn not_ready_reason_ignoring_quorum(&self) -> Option<String> {
         self.local_fault()
             .or_else(|| self.catch_up_pending().filter(|_| self.knows_leader()))
@@ -110,6 +111,16 @@ impl Consensus {
         (!self.knows_leader()).then(|| {
             let last_contact_ms = self.last_contact().as_millis();
             format!("no leader known; last contact with a quorum {last_contact_ms} ms ago")
+        })
+    }
+
+    fn stalled_writes(&self) -> Option<String> {
+        let age = self.oldest_write_age();
+        (age > self.write_timeout).then(|| {
+            format!(
+                "writes are stalled: the oldest has waited {} ms for its commit; check the disk of each voter",
+                age.as_millis()
+            )
         })
     }
 

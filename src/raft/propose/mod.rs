@@ -200,7 +200,7 @@ fn encode_all(
 /// A handle for proposing commands. Clones share one queue.
 #[derive(Clone)]
 pub struct Proposer {
-    node_id: u64,
+    consensus: Consensus,
     queue: mpsc::Sender<Proposal>,
     timeouts: ProposalTimeouts,
     stalled_since: watch::Receiver<Option<Instant>>,
@@ -219,21 +219,27 @@ impl Proposer {
         wall_clock: WallClock,
         timeouts: ProposalTimeouts,
     ) -> (Self, Batcher) {
-        let node_id = consensus.node_id();
         let (queue, proposals) = mpsc::channel(QUEUE_CAPACITY);
         let metrics = machine.metrics().clone();
         let format = machine.watch_format();
         let flush_schedule = FlushSchedule::new(wall_clock.clone(), timeouts.write);
-        let route =
-            BatchRouter { consensus, machine: machine.clone(), peers, wall_clock, queue: queue.downgrade() };
+        let route = BatchRouter {
+            consensus: consensus.clone(),
+            machine: machine.clone(),
+            peers,
+            wall_clock,
+            queue: queue.downgrade(),
+        };
         let (stalled_since, stalled_rx) = watch::channel(None);
         let batcher = Batcher { queue: BatchQueue::new(proposals), flush_schedule, route, stalled_since };
-        (Self { node_id, queue, timeouts, stalled_since: stalled_rx, machine, format, metrics }, batcher)
+        (Self { consensus, queue, timeouts, stalled_since: stalled_rx, machine, format, metrics }, batcher)
     }
 
     /// How long proposals have been pending on this node without any being committed.
     pub fn stalled_for(&self) -> Duration {
-        self.stalled_since.borrow().map_or(Duration::ZERO, |since| since.elapsed())
+        let batches = self.stalled_since.borrow().map_or(Duration::ZERO, |since| since.elapsed());
+        // A batch that has timed out is no longer in flight, but its entry still blocks the log.
+        batches.max(self.consensus.oldest_write_age())
     }
 
     /// Proposes commands as part of one log entry, and returns their outcomes in order.
@@ -247,7 +253,7 @@ impl Proposer {
                 return Ok(CommittedBatch { log_index: 0, term: 0, outcomes: Vec::new() });
             }
             Submission::Client { commands: commands @ [first, ..], author, issuer, connection, mode } => {
-                let path = ClientPath { node_id: self.node_id, issuer };
+                let path = ClientPath { node_id: self.consensus.node_id(), issuer };
                 let (commands, retry) = self.encode(commands, author, path, mode);
                 let request = self.request(commands, ProposalSource::of(first), connection);
                 ProposalRequest { retry, deferrable: mode == WriteMode::Deferrable, ..request }
