@@ -119,32 +119,6 @@ pub(crate) fn with_corruption_remedy(error: anyhow::Error, config: &Config) -> a
     )
 }
 
-/// Resolves once the log has failed on a full disk, and the disk has space again.
-pub(crate) async fn wait_for_freed_space(data_dir: &Path, consensus: Consensus) {
-    /// Enough for a restart and for further log segments.
-    const REQUIRED_BYTES: usize = 4 * LOG_FILE_BYTES;
-    const POLL_INTERVAL: Duration = Duration::from_secs(1);
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        if !consensus.is_log_disk_full() {
-            continue;
-        }
-        // Only a write shows quotas and file size limits. Random bytes take up space even with compression.
-        let log_dir = data_dir.join("log");
-        let probe = blocking(move || {
-            let mut bytes = vec![0_u8; REQUIRED_BYTES];
-            rand::fill(&mut bytes[..]);
-            let mut file = tempfile::tempfile_in(log_dir)?;
-            file.write_all(&bytes)?;
-            file.sync_data()
-        });
-        match probe.await.flatten() {
-            Ok(()) => return,
-            Err(error) => tracing::debug!(%error, "the disk is still full"),
-        }
-    }
-}
-
 /// Rejects the data of a larger cluster, whose other members could not reach the default peer address. This
 /// reads the log too, because the stored state may predate the last membership change.
 fn check_single_member(config: &Config, mut storage: OfflineStorage) -> anyhow::Result<()> {

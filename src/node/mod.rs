@@ -6,6 +6,7 @@
 
 mod background;
 mod data_dir;
+mod disk_recovery;
 mod file_limit;
 mod format_upgrade;
 mod initial_import;
@@ -30,6 +31,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use data_dir::DataDir;
+use futures_util::FutureExt;
 pub use node_core::{NodeCore, NodeDependencies};
 use peer_connections::{PlainPeerConnector, TlsPeerConnector};
 pub use preflight::{PreflightReport, peer_reachability_warning, preflight};
@@ -102,9 +104,16 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
         // The state has diverged, so exit without transferring leadership or persisting it.
         divergence = node.core.divergence() => return Err(data_dir::quarantine(&config, divergence).await),
         error = node.core.join_failure() => return Err(error),
-        () = data_dir::wait_for_freed_space(&config.data_dir, node.core.consensus().clone()) => {
+        () = disk_recovery::log_can_recover(&config, node.core.consensus().clone()) => {
             tracing::info!("disk space is available again; restarting");
             return Ok(NodeExit::Restart);
+        }
+        () = disk_recovery::state_can_recover(&config, node.core.consensus().clone()) => {
+            tracing::info!("the state can be written again; restarting");
+            node.stop_serving(&config).await;
+            // The new process would not know of a signal that arrived in the meantime.
+            let is_stopped = stop.now_or_never().is_some();
+            return Ok(if is_stopped { NodeExit::Stop } else { NodeExit::Restart });
         }
         // Do not persist the state: a panic may have left it partially updated, and the log has every change.
         reason = node.fatal_error() => bail!("{reason}; exiting, restart the node to recover"),
@@ -221,17 +230,23 @@ impl Node {
         }
     }
 
-    /// Shuts down gracefully: fails readiness, transfers leadership, drains client and then peer requests,
-    /// persists the state and flushes traces. Each step gets a share of `stop_timeout_ms`.
+    /// Fails readiness, transfers leadership and drains client requests.
+    async fn stop_serving(&mut self, config: &Config) {
+        let stop_timeout = Duration::from_millis(config.stop_timeout_ms);
+        self.core.step_down(stop_timeout / 10).await;
+        self.stop_http.send_replace(true);
+        if tokio::time::timeout(stop_timeout / 4, &mut self.http).await.is_err() {
+            tracing::warn!("timed out draining in-flight requests");
+            self.http.abort();
+        }
+    }
+
+    /// Shuts down gracefully: stops serving clients and then peers, persists the state and flushes traces.
+    /// Each step gets a share of `stop_timeout_ms`.
     async fn stop(mut self, config: &Config) -> anyhow::Result<()> {
         let stop_timeout = Duration::from_millis(config.stop_timeout_ms);
         let shutdown = async {
-            self.core.step_down(stop_timeout / 10).await;
-            self.stop_http.send_replace(true);
-            if tokio::time::timeout(stop_timeout / 4, &mut self.http).await.is_err() {
-                tracing::warn!("timed out draining in-flight requests");
-                self.http.abort();
-            }
+            self.stop_serving(config).await;
             self.stop_peers.send_replace(true);
             let stored = self.core.stop(stop_timeout / 4).await;
             self.peers.abort();

@@ -40,7 +40,7 @@ impl DiskPart {
 #[derive(Debug)]
 pub struct DiskFailure {
     reason: String,
-    is_disk_full: bool,
+    is_transient: bool,
 }
 
 /// The active disk failures, shared between clones.
@@ -59,9 +59,10 @@ impl DiskFailures {
         let reason = message(part, dir, error);
         let is_new = self.0.send_if_modified(|failures| {
             let is_new = !failures.contains_key(&part);
-            failures
-                .entry(part)
-                .or_insert_with(|| DiskFailure { reason: reason.clone(), is_disk_full: is_disk_full(error) });
+            failures.entry(part).or_insert_with(|| DiskFailure {
+                reason: reason.clone(),
+                is_transient: is_transient(part, error),
+            });
             is_new
         });
         if is_new {
@@ -83,9 +84,9 @@ impl DiskFailures {
         self.0.borrow().get(&part).map(|failure| failure.reason.clone())
     }
 
-    /// Whether `part` is failing for lack of space.
-    pub fn is_disk_full(&self, part: DiskPart) -> bool {
-        self.0.borrow().get(&part).is_some_and(|failure| failure.is_disk_full)
+    /// Whether `part` is failing for lack of a resource, so that the disk needs no repair.
+    pub fn is_transient(&self, part: DiskPart) -> bool {
+        self.0.borrow().get(&part).is_some_and(|failure| failure.is_transient)
     }
 
     /// Subscribes to changes in the set of failures.
@@ -111,8 +112,8 @@ fn message(part: DiskPart, dir: &Path, error: &io::Error) -> String {
              the log cannot be compacted"
         ),
         DiskPart::State => {
-            let next_step = if FdExhaustion::from_error(error).is_some() {
-                "it is retried automatically"
+            let next_step = if is_transient(part, error) {
+                "this node recovers automatically"
             } else {
                 "restart this node"
             };
@@ -126,6 +127,11 @@ fn message(part: DiskPart, dir: &Path, error: &io::Error) -> String {
              snapshots are written and the log cannot be compacted"
         ),
     }
+}
+
+fn is_transient(part: DiskPart, error: &io::Error) -> bool {
+    // sled creates a file for each large page, and cannot always resume if that fails.
+    is_disk_full(error) || (part == DiskPart::State && FdExhaustion::from_error(error).is_some())
 }
 
 fn is_disk_full(error: &io::Error) -> bool {

@@ -3,6 +3,7 @@
 
 pub(crate) mod atomic_file;
 mod backup_file;
+mod bounded_drop;
 mod disk_failures;
 mod low_priority;
 pub mod marker;
@@ -16,6 +17,7 @@ mod state_block;
 mod tests;
 
 pub use backup_file::{Backup, BackupError, read_backup, write_backup};
+pub(crate) use bounded_drop::close_with_timeout;
 pub use disk_failures::{DiskFailures, DiskPart, FdExhaustion, fix_hint, retry_on_fd_exhaustion};
 pub use low_priority::low_priority;
 pub use provenance::{Provenance, ProvenanceFile, move_quarantined, quarantine};

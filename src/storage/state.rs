@@ -21,6 +21,7 @@ use rs_registry_core::registry::{
 };
 use rs_registry_support::runtime::lock;
 
+use super::bounded_drop::BoundedDrop;
 use super::disk_failures::FdExhaustion;
 use super::state_block;
 use super::state_block::{DecodedRecords, StateDecoder, compress, decompress};
@@ -100,7 +101,8 @@ pub type StoredState = (StateHeader, RegistrySnapshot);
 /// header are valid.
 #[derive(Debug)]
 pub struct StateStore {
-    db: sled::Db,
+    /// sled's destructor flushes, and can wait forever after a failed write.
+    db: BoundedDrop<sled::Db>,
     dir: PathBuf,
     /// The last header written, or `None` if the store is empty.
     header: Mutex<Option<StoredHeader>>,
@@ -114,7 +116,7 @@ impl StateStore {
         let config = sled::Config::new().path(dir).cache_capacity(CACHE_BYTES).flush_every_ms(None);
         let opened = catch_panic(dir, || config.open())?;
         let db = opened.map_err(|source| StateStoreError::Sled { dir: dir.to_owned(), source })?;
-        let store = Self { db, dir: dir.to_owned(), header: Mutex::default(), formats };
+        let store = Self { db: BoundedDrop::new(db), dir: dir.to_owned(), header: Mutex::default(), formats };
         *store.header() = catch_panic(dir, || store.read_header())??;
         Ok(store)
     }

@@ -180,10 +180,6 @@ fn fail_component(
                 (view.snapshot_index > Some(0)).then_some(()).ok_or_else(|| format!("{view:?}"))
             });
         }
-    } else {
-        for index in targets {
-            cluster.nodes[index].restart();
-        }
     }
     for index in targets {
         wait_until_ready_with_warning(addrs[index], part, None);

@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::thread;
+use std::time::Duration;
 
 use rs_registry_testkit::{Cluster, Document, Request, applications, copy_dir, until};
 use serde_json::json;
@@ -11,7 +13,7 @@ use tempfile::TempDir;
 
 use super::registration_load::RegistrationLoad;
 use super::run;
-use super::withdrawn::{FaultTarget, assert_withdrawn, wait_until_unready};
+use super::withdrawn::{FaultTarget, assert_withdrawn, wait_until_ready_with_warning, wait_until_unready};
 
 const NO_SPACE: &str = "No space left on device (os error 28)";
 
@@ -140,6 +142,50 @@ fn full_history_disk_costs_only_history() {
         let is_complete = list["changes"].as_array().map(Vec::len) == Some(150) && list["gaps"] == json!([]);
         is_complete.then_some(()).ok_or_else(|| list.to_string())
     });
+}
+
+#[test]
+#[ignore = "mounts a file system: tests/chaos/run.sh"]
+fn full_state_disk_recovers_once_there_is_enough_space() {
+    const FAILURE: &str = "the state cannot be written";
+    let disk = SmallDisk::mount().expect("this test needs permission to mount a tmpfs");
+    let mut cluster = Cluster::start_with(1, &["--state-flush-interval-ms", "100"]);
+    let node = &mut cluster.nodes[0];
+    let addr = node.spec.http;
+    assert!(node.terminate().success());
+    let state = node.spec.data_dir.join("state");
+    fs::remove_dir_all(&state).expect("remove the state");
+    std::os::unix::fs::symlink(disk.0.path().join("data"), &state).expect("link the state");
+    node.restart();
+
+    let mut count = 0;
+    let mut fail_state = || {
+        disk.fill(0);
+        until(FAILURE, || {
+            count += 1;
+            // Incompressible and large, so that sled also writes separate files.
+            let pad: String = (0..2000).map(|_| format!("{:x}", rand::random::<u64>())).collect();
+            let document = Document::new("LARGE", &format!("i-{count}")).set("metadata", json!({"pad": pad}));
+            assert_eq!(document.lease_secs(600).register().expect(addr).status, 204);
+            let readiness = Request::get("/readyz").expect(addr).text();
+            readiness.contains(FAILURE).then_some(count).ok_or(readiness)
+        })
+    };
+    let acknowledged = fail_state();
+    // `fill` would briefly free everything.
+    let filler = File::options().write(true).open(disk.filler()).unwrap();
+    filler.set_len(filler.metadata().unwrap().len() - (5 << 20)).unwrap();
+    drop(filler);
+    thread::sleep(Duration::from_secs(3));
+    assert!(!node.log().contains("restarting"), "a serving node restarted on a nearly full disk");
+
+    disk.free();
+    wait_until_ready_with_warning(addr, "state", None);
+    assert_eq!(applications(addr)["LARGE"].len(), acknowledged);
+
+    // This panics if the shutdown hangs.
+    fail_state();
+    node.terminate();
 }
 
 /// A tmpfs that is unmounted on drop. Large enough for a minute of registrations at any rate.

@@ -8,7 +8,7 @@ use rs_registry_core::cluster::FormatError;
 use super::Consensus;
 use crate::raft::types::{RaftLogId, RaftVote, position};
 use crate::state_machine::LogPosition;
-use crate::storage::DiskPart;
+use crate::storage::{DiskFailures, DiskPart};
 
 impl Consensus {
     /// The failure that keeps this node out of the cluster until it is restarted, if any.
@@ -44,15 +44,18 @@ impl Consensus {
         if self.persistent_failure().is_some() { None } else { self.raft_failure() }
     }
 
-    /// Whether the log has failed only for lack of disk space.
-    pub fn is_log_disk_full(&self) -> bool {
-        self.log_failures.is_disk_full(DiskPart::Log)
+    /// Whether this part of the data directory has failed only for lack of a resource, such as disk space.
+    pub fn has_transient_failure(&self, part: DiskPart) -> bool {
+        self.failures_of(part).is_transient(part)
     }
 
     /// The write failure in this part of the data directory, if any.
     pub fn disk_failure(&self, part: DiskPart) -> Option<String> {
-        let failures = if part == DiskPart::Log { &self.log_failures } else { self.machine().failures() };
-        failures.reason(part)
+        self.failures_of(part).reason(part)
+    }
+
+    fn failures_of(&self, part: DiskPart) -> &DiskFailures {
+        if part == DiskPart::Log { &self.log_failures } else { self.machine().failures() }
     }
 
     /// Set once this node has received a storage format that it cannot read. It cannot participate after

@@ -22,7 +22,7 @@ use tokio::sync::{Notify, oneshot};
 use super::files::{ActiveSegment, OpenSegments, file_name, log_files};
 use super::{LogError, files};
 use crate::raft::types::TypeConfig;
-use crate::storage::{DiskFailures, DiskPart, FdExhaustion};
+use crate::storage::{DiskFailures, DiskPart, FdExhaustion, close_with_timeout};
 
 /// Appends block while this many bytes are waiting to be written.
 const MAX_PENDING_BYTES: usize = 32 << 20;
@@ -158,7 +158,7 @@ impl Drop for LogWriter {
         self.queue.changed.notify_one();
         if let Some(thread) = self.thread.take() {
             // The thread has already reported any panic to its waiters.
-            drop(thread.join());
+            close_with_timeout(move || drop(thread.join()));
         }
     }
 }
