@@ -436,11 +436,14 @@ pub struct DescribeResponse {
     #[prost(bytes = "bytes", tag = "14")]
     pub session_key: ::prost::bytes::Bytes,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeLogRequest {
     /// the caller
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
+    /// the caller's, as in the response
+    #[prost(string, optional, tag = "2")]
+    pub founder_list: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeLogResponse {
@@ -473,6 +476,9 @@ pub struct DescribeLogResponse {
     /// this node or a peer has initial_registry, and it is not imported yet
     #[prost(bool, tag = "9")]
     pub awaits_initial_registry: bool,
+    /// ID=HOST:PORT,... in its first log entry, or in the one that it would write
+    #[prost(string, optional, tag = "10")]
+    pub founder_list: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadersRequest {

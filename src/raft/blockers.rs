@@ -23,6 +23,8 @@ pub enum BlockerKind {
     NotMember,
     /// This node is trying to join automatically but cannot yet.
     CannotJoin,
+    /// No cluster is known, and the configuration prevents a bootstrap.
+    CannotBootstrap,
     /// This node was removed from the cluster.
     Removed,
     /// Fewer than a quorum of voters are reachable, or have their data.
@@ -51,6 +53,7 @@ impl BlockerKind {
             BlockerKind::DuplicateId => "runs_twice",
             BlockerKind::NotMember => "not_taken_in",
             BlockerKind::CannotJoin => "cannot_join",
+            BlockerKind::CannotBootstrap => "cannot_bootstrap",
             BlockerKind::Removed => "removed",
             BlockerKind::NoQuorum => "no_quorum",
             BlockerKind::Unreachable => "silent",

@@ -12,7 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use rs_registry_core::encoding::DecodeError;
 
-use super::consensus::{AppendStreamGuard, Consensus, DivergedHistory, NotAdmitted};
+use super::consensus::{AppendStreamGuard, Consensus, DivergedHistory, FounderMismatch, NotAdmitted};
 use super::rpc::{self, peer};
 use super::types::{NodeId, TypeConfig, log_id_at, position};
 use crate::state_machine::LogPosition;
@@ -33,6 +33,8 @@ pub enum IncomingError {
     Untrusted(#[from] UntrustedSnapshot),
     #[error(transparent)]
     Diverged(#[from] DivergedHistory),
+    #[error(transparent)]
+    Founders(#[from] FounderMismatch),
     #[error("Raft is not running on this node: {0}")]
     Stopped(String),
     #[error(transparent)]
@@ -74,6 +76,7 @@ impl Consensus {
     /// Checks that the sending leader may write to this node's log.
     fn check_append(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), IncomingError> {
         self.admission.state().check_leader(request.vote.leader_id.term)?;
+        self.check_founders(&request.entries)?;
         let entries = request.entries.iter().map(|entry| entry.log_id);
         let log_ids = request.prev_log_id.into_iter().chain(entries).chain(request.leader_commit);
         Ok(self.check_history(&request.vote, log_ids)?)

@@ -81,6 +81,7 @@ fn to_status(error: IncomingError) -> Status {
         | IncomingError::SnapshotPending
         | IncomingError::Untrusted(_)
         | IncomingError::Diverged(_)
+        | IncomingError::Founders(_)
         | IncomingError::Stopped(_)
         | IncomingError::NotAdmitted(_) => Status::unavailable(error.to_string()),
     }
@@ -212,7 +213,11 @@ impl Peer for PeerService {
         &self,
         request: Request<peer::DescribeLogRequest>,
     ) -> RpcResult<peer::DescribeLogResponse> {
-        self.consensus.describe_log(request.into_inner()).await.map(Response::new).map_err(to_status)
+        self.consensus
+            .describe_log(request.into_inner(), &self.peers)
+            .await
+            .map(Response::new)
+            .map_err(to_status)
     }
 
     async fn describe(&self, request: Request<peer::DescribeRequest>) -> RpcResult<peer::DescribeResponse> {

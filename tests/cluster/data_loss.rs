@@ -7,14 +7,14 @@ use std::{fs, thread};
 use rs_registry_testkit::{Cluster, Document, Node, Request, applications, copy_dir, run, run_ok, until};
 
 /// Longer than the delay after which an empty majority bootstraps.
-const LONG_SILENCE: Duration = Duration::from_secs(7);
+pub const LONG_SILENCE: Duration = Duration::from_secs(7);
 
 pub fn register(node: &Node, id: &str) {
     let document = Document::new("DEMO", id).lease_secs(600);
     document.register().expect_eventually(node.spec.http, 204);
 }
 
-fn has_instance(node: &Node, id: &str) -> bool {
+pub fn has_instance(node: &Node, id: &str) -> bool {
     applications(node.spec.http).get("DEMO").is_some_and(|instances| instances.contains_key(id))
 }
 
@@ -24,7 +24,7 @@ fn wait_until_live(node: &Node) {
     });
 }
 
-fn wipe_data_dir(node: &Node) {
+pub fn wipe_data_dir(node: &Node) {
     fs::remove_dir_all(&node.spec.data_dir).expect("removed");
     fs::create_dir(&node.spec.data_dir).expect("created");
 }

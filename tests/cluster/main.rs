@@ -32,6 +32,7 @@ mod import;
 mod lanes;
 mod lease_holds;
 mod many_readers;
+mod member_lists;
 mod membership;
 mod metrics;
 mod no_quorum;

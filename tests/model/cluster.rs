@@ -7,15 +7,14 @@
 //! An append carries any prefix of the leader's log, so it stands for a snapshot too.
 
 use rs_registry::raft::admission_decision::{
-    AdmissionDecision, AdmissionState, Barrier, BootstrapNodes, LocalLogState, PeerLogState, PeerLogs,
-    confirm_barrier,
+    AdmissionDecision, AdmissionState, Barrier, LocalLogState, PeerLogState, PeerLogs, confirm_barrier,
 };
 use stateright::{Model, Property};
 
 use super::flaws::{self, Flaw};
-use super::node::{Log, MAX_NODES, Node, NodeId, PendingBarrier, Role, Voters, is_majority};
+use super::node::{Log, MAX_NODES, Node, NodeConfig, NodeId, PendingBarrier, Role, Voters, is_majority};
 
-pub const SAFETY: &str = "committed entries survive, and each term has one leader";
+pub const SAFETY: &str = "committed entries survive, logs match, and each term has one leader";
 pub const REJOINS: &str = "a wiped node is admitted again";
 
 /// How many more times each event may happen.
@@ -36,6 +35,8 @@ pub struct ClusterModel {
     pub is_bootstrapped: bool,
     pub budget: Budget,
     pub flaw: Option<Flaw>,
+    /// The nodes up to this ID have this configuration instead of the complete one.
+    pub misconfigured: Option<(NodeId, NodeConfig)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -100,8 +101,9 @@ impl Model for ClusterModel {
             actions.extend((2..=self.founders).map(|to| Action::RequestVote { from: 1, to }));
             actions.push(Action::Lead(1));
             actions.extend((2..=self.founders).map(|to| Action::Append { from: 1, to, length: 2 }));
+            let original = Self { misconfigured: None, ..*self };
             for action in actions {
-                cluster = self.next_state(&cluster, action).expect("a valid bootstrap");
+                cluster = original.next_state(&cluster, action).expect("a valid bootstrap");
             }
             cluster.budget = self.budget;
         }
@@ -140,6 +142,22 @@ impl Model for ClusterModel {
 impl ClusterModel {
     fn size(&self) -> u8 {
         self.founders.max(self.final_voters)
+    }
+
+    fn config(&self, id: NodeId) -> NodeConfig {
+        match self.misconfigured {
+            Some((last_id, config)) if id <= last_id => config,
+            _ => NodeConfig { founders: self.founders, known: self.size(), has_typo: false },
+        }
+    }
+
+    fn probe(&self, cluster: &Cluster, from: NodeId, to: NodeId) -> PeerLogState {
+        let mut response = cluster.probe(from, to);
+        let config = self.config(from);
+        if response.last_log.is_none() && from <= config.founders {
+            response.founder_list = Some(config.first_entry().founder_list());
+        }
+        response
     }
 
     fn others(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
@@ -188,17 +206,21 @@ impl ClusterModel {
         if node.admission == AdmissionState::Admitted {
             return;
         }
-        let ids = |size: u8| (1..=u64::from(size)).collect();
-        let nodes = BootstrapNodes { founders: ids(self.founders), all: ids(self.size()) };
+        let config = self.config(id);
+        let nodes = config.bootstrap_nodes();
+        let founder_list = node.log.first().unwrap_or(&config.first_entry()).founder_list();
         let local = LocalLogState {
             id: id.into(),
             state: node.admission,
             last_log: node.log.end(),
             term: node.term.into(),
-            bootstrap: (id <= self.founders).then_some(&nodes),
+            bootstrap: (id <= config.founders).then_some(&nodes),
+            founder_list: Some(&founder_list),
         };
-        let mut silent: PeerLogs =
-            self.others(id).map(|from| (from.into(), cluster.probe(from, id))).collect();
+        // A node learns of other members from its log, or from the peer that reported a cluster.
+        let knows_members = node.log.length > 1 || node.admission.has_lost_state();
+        let probed = self.others(id).filter(|from| knows_members || *from <= config.known);
+        let mut silent: PeerLogs = probed.map(|from| (from.into(), self.probe(cluster, from, id))).collect();
         let peers: Vec<u64> = silent.keys().copied().collect();
         let mut responses = PeerLogs::new();
         // Visits the subsets in Gray code order, in which each step moves one peer.
@@ -302,7 +324,7 @@ impl ClusterModel {
         cluster.budget.campaigns -= 1;
         let node = cluster.node_mut(id);
         if node.admission == AdmissionState::Founding && node.term == 0 {
-            node.append(Voters::uniform(self.founders));
+            node.log.push(self.config(id).first_entry());
         }
         node.follow(id, node.term + 1);
         node.role = Role::Candidate { votes: std::array::from_fn(|voter| voter == usize::from(id)) };
@@ -316,6 +338,8 @@ impl ClusterModel {
             return None;
         }
         let is_append = matches!(sender.role, Role::Leader { .. });
+        // Raft compares only terms and indexes, so it would keep a different first entry.
+        let diverges = is_append && receiver.log.first().is_some_and(|first| *first != sender.log[0]);
         if is_append {
             let checked_term = if self.flaw == Some(Flaw::SkipsTermCheck) { u8::MAX } else { sender.term };
             receiver.admission.check_leader(checked_term.into()).ok()?;
@@ -330,6 +354,7 @@ impl ClusterModel {
             }
         }
         receiver.follow(from, sender.term);
+        cluster.is_safe &= !diverges;
 
         let current = cluster.node_mut(from);
         if current.term == sender.term {

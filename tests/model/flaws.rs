@@ -17,6 +17,8 @@ pub enum Flaw {
     IgnoresAdditionalMembers,
     /// An empty node needs no barrier if a peer does not list it as a voter.
     AdmitsNonVoters,
+    /// Founders do not compare their lists.
+    IgnoresFounderLists,
     /// A node accepts leaders from before its barrier.
     SkipsTermCheck,
 }
@@ -42,6 +44,11 @@ fn flawed_decision(flaw: Flaw, local: &LocalLogState<'_>, peers: &PeerLogs) -> O
             let founders = local.bootstrap?.founders.clone();
             let nodes = BootstrapNodes { all: founders.clone(), founders };
             Some(decide_admission(&LocalLogState { bootstrap: Some(&nodes), ..*local }, peers))
+        }
+        Flaw::IgnoresFounderLists => {
+            let mut peers = peers.clone();
+            peers.values_mut().for_each(|peer| peer.founder_list = None);
+            Some(decide_admission(local, &peers))
         }
         Flaw::AdmitsNonVoters if starts_empty => {
             let is_voter = latest_peer(peers)?.voters.iter().any(|voters| voters.contains(&local.id));

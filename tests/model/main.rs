@@ -13,13 +13,21 @@ use std::thread;
 
 use cluster::{Budget, ClusterModel, REJOINS, SAFETY};
 use flaws::Flaw;
+use node::NodeConfig;
 use stateright::{Checker, HasDiscoveries, Model};
 
 const ONE_WIPE: Budget = Budget { wipes: 1, campaigns: 1, restarts: 0, writes: 0, delays: 0 };
 
 /// A running cluster whose leader is node 1.
 fn running(voters: u8, budget: Budget) -> ClusterModel {
-    ClusterModel { founders: voters, final_voters: voters, is_bootstrapped: true, budget, flaw: None }
+    ClusterModel {
+        founders: voters,
+        final_voters: voters,
+        is_bootstrapped: true,
+        budget,
+        flaw: None,
+        misconfigured: None,
+    }
 }
 
 fn empty(founders: u8, budget: Budget) -> ClusterModel {
@@ -79,6 +87,17 @@ fn two_voters() {
 #[test]
 fn bootstrap() {
     assert_safe(empty(3, Budget { campaigns: 2, restarts: 1, ..ONE_WIPE }));
+}
+
+#[test]
+fn founders_with_different_lists() {
+    let typo = NodeConfig { founders: 3, known: 3, has_typo: true };
+    let incomplete = NodeConfig { founders: 2, known: 2, has_typo: false };
+    for misconfigured in [(1, typo), (2, typo), (1, incomplete)] {
+        let model = empty(3, Budget { campaigns: 2, restarts: 1, ..ONE_WIPE });
+        let model = ClusterModel { misconfigured: Some(misconfigured), ..model };
+        assert_safe_only_without(&[Flaw::IgnoresFounderLists], model);
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::ops::Deref;
 
-use rs_registry::raft::admission_decision::{AdmissionState, LeaderProgress, PeerLogState};
+use rs_registry::raft::admission_decision::{AdmissionState, BootstrapNodes, LeaderProgress, PeerLogState};
 use rs_registry::state_machine::LogPosition;
 use rs_registry_core::cluster::ClusterId;
 
@@ -18,6 +18,37 @@ pub struct Entry {
     pub term: u8,
     /// The membership as of this entry.
     pub voters: Voters,
+    /// Only in a first entry: one of its addresses is misspelled.
+    pub has_typo: bool,
+}
+
+impl Entry {
+    pub fn founder_list(self) -> String {
+        [char::from(b'0' + self.voters.new), if self.has_typo { '?' } else { '.' }].into_iter().collect()
+    }
+}
+
+/// A node's member lists. Each consists of the IDs from 1 to its size.
+#[derive(Debug, Clone, Copy)]
+pub struct NodeConfig {
+    /// A node with a higher ID may only join.
+    pub founders: u8,
+    /// The founders and the additional members.
+    pub known: u8,
+    pub has_typo: bool,
+}
+
+impl NodeConfig {
+    pub fn first_entry(self) -> Entry {
+        Entry { term: 0, voters: Voters::uniform(self.founders), has_typo: self.has_typo }
+    }
+
+    pub fn bootstrap_nodes(self) -> BootstrapNodes {
+        BootstrapNodes {
+            founders: (1..=self.founders.into()).collect(),
+            all: (1..=self.known.into()).collect(),
+        }
+    }
 }
 
 /// Each voter set consists of the IDs from 1 to its size. The sizes differ during a joint configuration.
@@ -137,7 +168,7 @@ impl Node {
     }
 
     pub fn append(&mut self, voters: Voters) {
-        self.log.push(Entry { term: self.term, voters });
+        self.log.push(Entry { term: self.term, voters, has_typo: false });
     }
 
     pub fn follow(&mut self, leader: NodeId, term: u8) {
@@ -179,6 +210,7 @@ impl Node {
             voters: sizes.into_iter().map(|size| (1..=u64::from(size)).collect()).collect(),
             cluster: leader_progress.and_then(|progress| progress.committed).map(|_| ClusterId::new(1)),
             awaits_import: false,
+            founder_list: self.log.first().map(|first| first.founder_list()),
             leader_progress,
         }
     }

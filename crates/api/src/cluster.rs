@@ -155,7 +155,8 @@ pub struct NodeReport {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Blocker {
-    /// - No leader: `no_quorum`, `silent` (a voter is unresponsive), `election` (one is in progress).
+    /// - No leader: `no_quorum`, `silent` (a voter is unresponsive), `election` (one is in progress),
+    ///   `cannot_bootstrap` (the configuration prevents it).
     /// - Wrong address: `wrong_node` (another node responds there), `other_address` (the members expect this
     ///   node elsewhere), `runs_twice` (two processes use one ID).
     /// - Partition: `unheard` (the leader cannot connect to this node), `cut_off` (this node cannot connect

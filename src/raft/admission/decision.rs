@@ -28,6 +28,9 @@ pub struct PeerLogState {
     pub cluster: Option<ClusterId>,
     /// The peer expects an initial registry that is not imported yet.
     pub awaits_import: bool,
+    /// The members in the peer's first entry, or in the one that it would write. `None` if it may only join, has
+    /// a later membership, or runs an older version.
+    pub founder_list: Option<String>,
     /// Set only by a leader.
     pub leader_progress: Option<LeaderProgress>,
 }
@@ -69,6 +72,8 @@ pub struct LocalLogState<'a> {
     pub term: u64,
     /// `None` if the node may only join an existing cluster.
     pub bootstrap: Option<&'a BootstrapNodes>,
+    /// See [`PeerLogState::founder_list`].
+    pub founder_list: Option<&'a str>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -157,6 +162,10 @@ fn decide_without_log(local: &LocalLogState<'_>, peers: &PeerLogs) -> AdmissionD
     let Some(nodes) = local.bootstrap else {
         return AdmissionDecision::Wait;
     };
+    let mut peer_lists = peers.values().filter_map(|peer| peer.founder_list.as_deref());
+    if peer_lists.any(|list| Some(list) != local.founder_list) {
+        return AdmissionDecision::Wait;
+    }
     let is_empty = |id| id == local.id || peers.get(&id).is_some_and(|peer| !peer.has_lost_state);
     // A founder that has voted has passed the second check before, and now probes only the other founders.
     let may_bootstrap =

@@ -6,7 +6,8 @@
 //! - A node with a log resumes, unless the leader saw it acknowledge more than it has.
 //! - An empty or stale node has the leader commit a no-op without it. That entry is its barrier: see
 //!   [`AdmissionState::Rebuilding`]. A new member does the same, because it cannot tell that it is new.
-//! - An empty founder bootstraps if a majority has responded as empty, and no peer reports a cluster.
+//! - An empty founder bootstraps if a majority has responded as empty, and no peer reports a cluster or a
+//!   different list of founders.
 //!
 //! `decision` has the rules, `probe` the requests, and this module executes the decisions. A loss is stored
 //! before it takes effect, so that a restart cannot hide it. `docs/architecture.md` has the safety argument.
@@ -59,7 +60,9 @@ pub async fn run_admission(
         result = task.run() => result?,
         () = consensus.admit_when_caught_up() => {}
     }
-    consensus.blockers().clear(BlockerKind::NotMember);
+    for kind in [BlockerKind::NotMember, BlockerKind::CannotBootstrap, BlockerKind::ClusterMismatch] {
+        consensus.blockers().clear(kind);
+    }
     Ok(())
 }
 
@@ -90,14 +93,24 @@ impl AdmissionTask<'_> {
         let id = self.consensus.node_id();
         let connections = self.peers.connections().into_iter();
         let mut probes: FuturesUnordered<_> = connections
-            .map(|(peer, connection)| async move { Some((peer, probe::probe(id, peer, &connection).await?)) })
+            .map(|(peer, connection)| async move {
+                Some((peer, probe::probe(self.consensus, peer, &connection).await?))
+            })
             .collect();
         let mut responses = PeerLogs::new();
         loop {
             responses.extend(probes.next().await.flatten());
             let (last_log, term) = self.consensus.last_log_and_term().await?;
             let state = self.consensus.admission.state();
-            let local = LocalLogState { id, state, last_log, term, bootstrap: self.bootstrap.as_ref() };
+            let founder_list = self.consensus.founder_list();
+            let local = LocalLogState {
+                id,
+                state,
+                last_log,
+                term,
+                bootstrap: self.bootstrap.as_ref(),
+                founder_list: founder_list.as_deref(),
+            };
             let decision = decide_admission(&local, &responses);
             let may_change = matches!(
                 decision,
@@ -137,7 +150,7 @@ impl AdmissionTask<'_> {
             }
             AdmissionDecision::CommitBarrier { leader: leader_id } => {
                 let leader = &responses[&leader_id];
-                match probe::commit_barrier(self.peers, self.consensus.node_id(), leader_id, leader).await {
+                match probe::commit_barrier(self.consensus, self.peers, leader_id, leader).await {
                     Some(barrier) => self.rebuild(barrier, leader.cluster).await?,
                     None => self.wait(responses).await,
                 }
@@ -153,6 +166,10 @@ impl AdmissionTask<'_> {
     }
 
     async fn allow_bootstrap(&self, responses: &PeerLogs) {
+        if self.founder_mismatch(responses).is_some() {
+            return self.wait(responses).await;
+        }
+        self.consensus.blockers().clear(BlockerKind::CannotBootstrap);
         let peer_ids = self.peers.connections().into_keys();
         let silent: Vec<NodeId> = peer_ids.filter(|id| !responses.contains_key(id)).collect();
         if !silent.is_empty() {
@@ -200,6 +217,7 @@ impl AdmissionTask<'_> {
         {
             self.consensus.set_admission(AdmissionState::Admitted);
         }
+        self.report_blocked_bootstrap(responses);
         if state == AdmissionState::LostState {
             // The configuration, or the membership on a stale disk, may lack the members that joined later.
             if self.peers.add_unknown_members().await {
@@ -212,6 +230,34 @@ impl AdmissionTask<'_> {
         }
         self.report_missing_membership();
         tokio::time::sleep(LOST_STATE_PROBE_INTERVAL).await;
+    }
+
+    fn report_blocked_bootstrap(&self, responses: &PeerLogs) {
+        let reason = match self.consensus.admission.state() {
+            AdmissionState::Probing | AdmissionState::Founding => self.founder_mismatch(responses),
+            _ => None,
+        };
+        match reason {
+            Some(reason) => self.consensus.blockers().set(BlockerKind::CannotBootstrap, reason),
+            None => self.consensus.blockers().clear(BlockerKind::CannotBootstrap),
+        }
+    }
+
+    /// Describes the first peer whose list of founders differs, whichever side sent the probe.
+    fn founder_mismatch(&self, responses: &PeerLogs) -> Option<String> {
+        let local = self.consensus.founder_list()?;
+        let mut lists = self.consensus.caller_founder_lists();
+        lists.extend(responses.iter().filter_map(|(id, peer)| Some((*id, peer.founder_list.clone()?))));
+        let (peer, list) = lists.into_iter().find(|(_, list)| *list != local)?;
+        let mut text = format!(
+            "the founders list different members: node {} has {local}, but node {peer} has {list}. Set the same \
+             initial_cluster on every founder, and restart those that you change",
+            self.consensus.node_id()
+        );
+        if self.consensus.has_first_entry() {
+            text += ". This node has stored its list, but no registry data: to change the list, empty its data directory";
+        }
+        Some(text)
     }
 
     fn report_lost_state(&self, responses: &PeerLogs) {

@@ -26,12 +26,12 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Requests the log state of node `peer_id`. Returns `None` on any failure.
 pub(super) async fn probe(
-    local_id: NodeId,
+    consensus: &Consensus,
     peer_id: NodeId,
     connection: &PeerConnection,
 ) -> Option<PeerLogState> {
     let response =
-        tokio::time::timeout(PROBE_TIMEOUT, request_log_state(local_id, peer_id, connection)).await;
+        tokio::time::timeout(PROBE_TIMEOUT, request_log_state(consensus, peer_id, connection)).await;
     match response.unwrap_or_else(|_| Err(Status::deadline_exceeded("request timed out"))) {
         Ok(state) => Some(state),
         Err(status) => {
@@ -43,12 +43,14 @@ pub(super) async fn probe(
 }
 
 async fn request_log_state(
-    local_id: NodeId,
+    consensus: &Consensus,
     peer_id: NodeId,
     connection: &PeerConnection,
 ) -> Result<PeerLogState, Status> {
     let mut client = connection.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    match client.describe_log(peer::DescribeLogRequest { node_id: local_id }).await {
+    let local_id = consensus.node_id();
+    let request = peer::DescribeLogRequest { node_id: local_id, founder_list: consensus.founder_list() };
+    match client.describe_log(request).await {
         Ok(response) => return Ok(log_state_from_message(response.into_inner())),
         Err(status) if status.code() == Code::Unimplemented => {}
         Err(status) => return Err(status),
@@ -74,6 +76,7 @@ fn log_state_from_message(message: peer::DescribeLogResponse) -> PeerLogState {
         has_lost_state: message.has_forgotten,
         voters: membership.voters.into_iter().map(|set| set.node_ids.into_iter().collect()).collect(),
         cluster: ClusterId::from_bytes(&message.cluster_id),
+        founder_list: message.founder_list,
         awaits_import: message.awaits_initial_registry,
         leader_progress: message.leads.then(|| LeaderProgress {
             committed: message.committed.map(LogPosition::from),
@@ -84,8 +87,8 @@ fn log_state_from_message(message: peer::DescribeLogResponse) -> PeerLogState {
 
 /// Has the leader commit a new no-op. It is forwarded like any write, so a leader of any version can commit it.
 pub(super) async fn commit_barrier(
+    consensus: &Consensus,
     peers: &Peers,
-    local_id: NodeId,
     leader_id: NodeId,
     leader: &PeerLogState,
 ) -> Option<Barrier> {
@@ -98,7 +101,7 @@ pub(super) async fn commit_barrier(
             return None;
         }
     };
-    let after = probe(local_id, leader_id, &peers.connection(leader_id)?).await?;
+    let after = probe(consensus, leader_id, &peers.connection(leader_id)?).await?;
     confirm_barrier(leader, committed.log_index, &after)
 }
 
@@ -107,7 +110,13 @@ impl Consensus {
     pub async fn describe_log(
         &self,
         request: peer::DescribeLogRequest,
+        peers: &Peers,
     ) -> Result<peer::DescribeLogResponse, IncomingError> {
+        if let Some(list) = request.founder_list
+            && peers.connection(request.node_id).is_some()
+        {
+            self.record_caller_founder_list(request.node_id, list);
+        }
         // Read before the log, so that a log from before the end of a rebuild is never reported as intact.
         let has_forgotten = self.admission.state().has_lost_state();
         let describe = |state: &RaftState<TypeConfig>| peer::DescribeLogResponse {
@@ -124,6 +133,7 @@ impl Consensus {
             leads: is_leader,
             cluster_id: self.identity().id().map(|id| id.to_bytes().to_vec().into()).unwrap_or_default(),
             awaits_initial_registry: self.machine().import_gate().awaits_import(),
+            founder_list: self.founder_list(),
             ..log
         };
         if is_leader {

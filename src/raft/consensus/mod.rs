@@ -7,6 +7,7 @@
 mod admission;
 mod change_queue;
 mod failure;
+mod founders;
 mod freshness;
 mod pending_writes;
 mod status;
@@ -22,6 +23,8 @@ pub(crate) use admission::{NotAdmitted, has_entries_after_bootstrap};
 use change_queue::ChangeQueue;
 pub(super) use change_queue::ChangeQueueError;
 pub(crate) use failure::DivergedHistory;
+use founders::FounderLists;
+pub(crate) use founders::FounderMismatch;
 pub use freshness::Freshness;
 use freshness::LeaderContact;
 pub(super) use freshness::{AppendStreamGuard, MAX_CAUGHT_UP_LAG};
@@ -75,6 +78,7 @@ pub struct Consensus {
     diverged: Arc<OnceLock<DivergedHistory>>,
     blockers: ReadinessBlockers,
     pub(super) admission: Admission,
+    founders: Arc<FounderLists>,
     /// Whether this node had registry state at startup.
     had_state: bool,
     first_term: Arc<OnceLock<u64>>,
@@ -145,6 +149,7 @@ impl Consensus {
             diverged: Arc::default(),
             blockers: ReadinessBlockers::default(),
             admission: Admission::new(AdmissionState::Admitted),
+            founders: Arc::new(FounderLists::new(config)),
             had_state,
             first_term: Arc::default(),
             identity,

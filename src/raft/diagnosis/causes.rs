@@ -77,11 +77,17 @@ pub fn readiness_blockers(consensus: &Consensus, peers: &Peers) -> Vec<Readiness
         caller_addresses: peers.caller_addresses(),
     };
     let mut all = consensus.blockers().list();
-    // Do not suggest a manual add: it would prevent nodes with lower IDs from joining.
-    let is_auto_joining = all.iter().any(|registered| registered.kind == BlockerKind::CannotJoin);
-    let is_unwanted =
-        |diagnosed: &ReadinessBlocker| is_auto_joining && diagnosed.kind == BlockerKind::NotMember;
-    all.extend(diagnose(&input).into_iter().filter(|diagnosed| !is_unwanted(diagnosed)));
+    let mut diagnosed = diagnose(&input);
+    for registered in &all {
+        let superseded = match registered.kind {
+            // Do not suggest a manual add: it would prevent nodes with lower IDs from joining.
+            BlockerKind::CannotJoin => BlockerKind::NotMember,
+            BlockerKind::CannotBootstrap => BlockerKind::Election,
+            _ => continue,
+        };
+        diagnosed.retain(|blocker| blocker.kind != superseded);
+    }
+    all.extend(diagnosed);
     all
 }
 

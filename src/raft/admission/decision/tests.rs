@@ -26,7 +26,14 @@ fn leader(acknowledged: u64) -> PeerLogState {
 /// Decides for founder 3 of three. The responses are from nodes 1 and 2.
 fn decide(state: AdmissionState, last_log: Option<LogPosition>, peers: &[PeerLogState]) -> AdmissionDecision {
     let nodes = BootstrapNodes { founders: [1, 2, 3].into(), all: [1, 2, 3].into() };
-    let local = LocalLogState { id: 3, state, last_log, term: 0, bootstrap: Some(&nodes) };
+    let local = LocalLogState {
+        id: 3,
+        state,
+        last_log,
+        term: 0,
+        bootstrap: Some(&nodes),
+        founder_list: Some("ours"),
+    };
     decide_admission(&local, &(1..).zip(peers.iter().cloned()).collect())
 }
 
@@ -55,6 +62,15 @@ fn bootstrap_requires_an_empty_majority_and_no_report_of_a_cluster() {
 }
 
 #[test]
+fn a_different_founder_list_prevents_a_bootstrap_but_not_a_rejoin() {
+    let with_list = |list: &str, peer| PeerLogState { founder_list: Some(list.to_owned()), ..peer };
+    assert_eq!(decide(Probing, None, &[with_list("ours", empty()), empty()]), Bootstrap);
+    assert_eq!(decide(Probing, None, &[with_list("ours", empty()), with_list("other", empty())]), Wait);
+    let decision = decide(Probing, None, &[with_list("other", follower(60))]);
+    assert_eq!(decision, RecordLoss { required_log: entry(2, 60) });
+}
+
+#[test]
 fn founder_that_voted_stays_available_for_the_first_commit() {
     let elected = [PeerLogState { cluster: None, ..follower(1) }];
     assert_eq!(decide(Founding, entry(0, 0), &elected), Wait);
@@ -64,7 +80,14 @@ fn founder_that_voted_stays_available_for_the_first_commit() {
 #[test]
 fn sole_founder_waits_for_additional_members() {
     let nodes = BootstrapNodes { founders: [1].into(), all: [1, 2, 3].into() };
-    let local = LocalLogState { id: 1, state: Probing, last_log: None, term: 0, bootstrap: Some(&nodes) };
+    let local = LocalLogState {
+        id: 1,
+        state: Probing,
+        last_log: None,
+        term: 0,
+        bootstrap: Some(&nodes),
+        founder_list: Some("ours"),
+    };
     assert_eq!(decide_admission(&local, &[].into()), Wait);
     assert_eq!(decide_admission(&local, &[(2, empty())].into()), Bootstrap);
 }
