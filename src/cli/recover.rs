@@ -130,16 +130,18 @@ fn describe_moves(moved: &BTreeMap<NodeId, AddressChange>) -> String {
     describe_moves.collect::<Vec<_>>().join(", ")
 }
 
+/// Without `--join`, a node that lists only itself would bootstrap a second cluster after losing its disk.
 fn next_steps(node_id: NodeId, recovery: &RecoveryPlan, members: &InitialCluster) -> String {
     match recovery {
         RecoveryPlan::SingleMember { peer_addr } => format!(
-            "Start this node with rs-registry serve --peer-addr {peer_addr} \
-             --initial-cluster {node_id}={peer_addr}. Then add other nodes, each with an empty data directory: start it with \
-             --join, and use `rs-registry cluster add-learner` and `promote`."
+            "Start this node with rs-registry serve --join --peer-addr {peer_addr} \
+             --initial-cluster {node_id}={peer_addr}. Keep --join, and remove any replaces setting. Then add other nodes, \
+             each with an empty data directory: start it with --join, and use `rs-registry cluster add-learner` and \
+             `promote`. Finally, list them in this node's --initial-cluster, so that it finds them after a disk loss."
         ),
         RecoveryPlan::ChangeAddresses(_) => format!(
-            "Do the same on every other node. Then start them all with rs-registry serve, each with its new --peer-addr and \
-             --initial-cluster {members}."
+            "Do the same on every other node. Then start them all with rs-registry serve, each with its new --peer-addr, \
+             --join in place of any replaces setting, and --initial-cluster {members}."
         ),
     }
 }

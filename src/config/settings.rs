@@ -80,20 +80,23 @@ pub struct Config {
 
     /// ID of a permanently lost node that this new node replaces; list the others in initial_cluster
     ///
-    /// Only needed on first start. Requires an empty data_dir and a node_id higher than any used before.
+    /// A new node needs an empty data_dir and a node_id higher than any used before. Keep this set: it prevents
+    /// a bootstrap after a disk loss.
     #[arg(long, help_heading = CLUSTER, value_name = "ID")]
     #[serde(default)]
     pub replaces: Option<u64>,
 
     /// Wait to be added to a running cluster with `rs-registry cluster add-learner`
     ///
-    /// Only needed on first start. Requires an empty data_dir and a node_id higher than any used before.
+    /// A new node needs an empty data_dir and a node_id higher than any used before. Keep this set: it prevents
+    /// a bootstrap after a disk loss.
     #[arg(long, help_heading = CLUSTER, value_name = "true|false", action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", default_value_t = false)]
     pub join: bool,
 
     /// Automatically join a running cluster as a learner, through the nodes in initial_cluster
     ///
-    /// Only needed on first start. Requires an empty data_dir and a node_id higher than any used before.
+    /// A new node needs an empty data_dir and a node_id higher than any used before. Keep this set: it prevents
+    /// a bootstrap after a disk loss.
     #[arg(long, help_heading = CLUSTER, value_name = "true|false", action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", default_value_t = false)]
     pub auto_join: bool,
 

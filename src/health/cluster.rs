@@ -264,6 +264,12 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             "is overloaded",
             "Give the nodes more CPU, or make clients fetch less often or fewer applications.",
         ),
+        WarningKind::MemberList => (
+            AlertKind::NodeWarning,
+            Severity::Warning,
+            "has a stale member list",
+            "Update that node's configuration, and restart it.",
+        ),
         WarningKind::Other => {
             (AlertKind::NodeWarning, Severity::Warning, "reports a warning", "Check that node's log.")
         }

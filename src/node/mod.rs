@@ -17,6 +17,7 @@ mod path_monitor;
 mod peer_connections;
 mod preflight;
 mod recover;
+mod rejoin_check;
 mod security;
 mod shared_settings;
 mod supervisor;
@@ -190,6 +191,11 @@ impl Node {
         let exchange =
             shared_settings::SettingsExchange::new(config, accounts, core.peers().clone(), metrics.clone());
         file_tasks.spawn(exchange.run());
+        file_tasks.spawn(rejoin_check::warn_about_stale_lists(
+            config.clone(),
+            core.consensus().clone(),
+            metrics.clone(),
+        ));
         core.serve_subscribers();
         spawn_monitors(config, &mut core);
 

@@ -17,13 +17,13 @@ use super::background::{BackgroundTasks, publish_warnings};
 use super::initial_import::InitialImporter;
 use super::initial_source::InitialSource;
 use super::path_monitor::PathMonitor;
+use super::rejoin_check::bootstrap_nodes;
 use super::supervisor::{TaskSupervisor, first_panic, unexpected_exit};
 use crate::auth::IssuerProbe;
 use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
 use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
-use crate::raft::admission_decision::BootstrapNodes;
 use crate::raft::peer::peer_server::PeerServer;
 use crate::raft::peer_service::{PeerService, RecipientCheck};
 use crate::raft::propose::{Batcher, ProposalTimeouts, Proposer};
@@ -315,11 +315,7 @@ pub(super) async fn bootstrap_or_join(
     importer: Option<InitialImporter>,
 ) -> anyhow::Result<()> {
     let caught_up = consensus.wait_until_caught_up().map(Ok);
-    let bootstrap = (!config.joins_existing_cluster()).then(|| BootstrapNodes {
-        founders: config.initial_cluster.keys().copied().collect(),
-        all: config.known_members().map(|(id, _)| *id).collect(),
-    });
-    let admission = run_admission(&consensus, &peers, &config.data_dir, bootstrap).err_into();
+    let admission = run_admission(&consensus, &peers, &config.data_dir, bootstrap_nodes(&config)).err_into();
     tokio::try_join!(caught_up, admission, enter_cluster(&consensus, &peers, &config, importer)).map(drop)
 }
 

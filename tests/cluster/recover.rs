@@ -4,6 +4,7 @@ use rs_registry_testkit::{
     Cluster, Node, NodeSpec, Request, applications, free_addr, run_err, run_ok, until,
 };
 
+use super::data_loss::wipe_data_dir;
 use super::membership::register;
 
 fn recover<'a>(node: &'a Node, members: &'a str) -> [&'a str; 5] {
@@ -34,6 +35,10 @@ fn last_node_recovers_as_single_member_and_new_nodes_join() {
     let output = run_ok(&with_yes);
     assert!(output.contains("becomes the only member") && output.contains("before-recovery-"), "{output}");
 
+    let command =
+        format!("serve --join --peer-addr {} --initial-cluster {single_member}.", survivor.spec.peer);
+    assert!(output.contains(&command), "{output}");
+    survivor.spec.extra_flags.push("--join".to_owned());
     survivor.spec.initial_cluster = single_member;
     survivor.start();
     survivor.wait_ready();
@@ -63,6 +68,20 @@ fn last_node_recovers_as_single_member_and_new_nodes_join() {
     cluster.nodes.push(new);
     register(&cluster.nodes[1], "together");
     cluster.assert_states_equal();
+
+    // After a disk loss, the survivor starts no second cluster, and the line that it printed leads it back.
+    until("the survivor warns about its list", || {
+        let status = run_ok(&["cluster", "--urls", &urls, "status"]);
+        status.contains(&format!("additional_members = \"4={peer}\"")).then_some(()).ok_or(status)
+    });
+    let survivor = &mut cluster.nodes[0];
+    survivor.kill();
+    wipe_data_dir(survivor);
+    survivor.start();
+    survivor.wait_unready("may only join a cluster");
+    survivor.spec.extra_flags.push(format!("--additional-members=4={peer}"));
+    survivor.restart();
+    assert_eq!(applications(survivor.spec.http)["DEMO"].len(), 32);
 }
 
 #[test]

@@ -101,6 +101,21 @@ fn founders_with_different_lists() {
 }
 
 #[test]
+fn an_incomplete_list_is_unsafe_exactly_if_the_node_warns() {
+    for (voters, wipes, founders, known) in
+        [(2, 1, 1, 1), (2, 1, 1, 2), (3, 1, 1, 1), (3, 1, 1, 2), (4, 1, 3, 3), (5, 2, 3, 3)]
+    {
+        let config = NodeConfig { founders, known, has_typo: false };
+        let model = ClusterModel {
+            misconfigured: Some((wipes, config)),
+            ..running(voters, Budget { wipes, ..ONE_WIPE })
+        };
+        let is_unsafe = check(model).discovery(SAFETY).is_some();
+        assert_eq!(config.bootstrap_nodes().can_split_cluster(voters.into()), is_unsafe, "{model:?}");
+    }
+}
+
+#[test]
 fn membership_change() {
     let flaws = [Flaw::IgnoresAdditionalMembers, Flaw::AdmitsNonVoters];
     assert_safe_only_without(&flaws, resizing(1, 3, Budget { writes: 1, ..ONE_WIPE }));

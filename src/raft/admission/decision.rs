@@ -63,6 +63,16 @@ pub struct BootstrapNodes {
     pub all: BTreeSet<NodeId>,
 }
 
+impl BootstrapNodes {
+    /// Whether a cluster with this many voters survives a disk loss that leaves a majority of these nodes empty.
+    /// They could then bootstrap a second cluster beside it.
+    pub fn can_split_cluster(&self, voters: usize) -> bool {
+        // With fewer than three voters, the other members still have the data.
+        let tolerated_losses = (voters.saturating_sub(1) / 2).max(1);
+        tolerated_losses > self.all.len() / 2
+    }
+}
+
 /// The starting node. Read its log after the responses arrive: they may be the result of its own vote.
 #[derive(Debug, Clone, Copy)]
 pub struct LocalLogState<'a> {

@@ -45,6 +45,10 @@ const CAMPAIGN_DEFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an empty majority waits for the other nodes, any of which may hold an existing cluster's data.
 const BOOTSTRAP_DELAY: Duration = Duration::from_secs(5);
 
+const NO_CLUSTER_TO_JOIN: &str = "this node is empty and may only join a cluster, but no listed node reports one. \
+    Start the members, or list them in initial_cluster. If all data is lost, see \"Start empty\" in backup.md: remove \
+    join, auto_join and replaces on every node";
+
 /// Admits this node as soon as that is safe. Returns once it participates without restrictions, or Raft has
 /// stopped. Call on every start, after [`Consensus::close_admission`]. After an error, the node must exit.
 pub async fn run_admission(
@@ -234,6 +238,9 @@ impl AdmissionTask<'_> {
 
     fn report_blocked_bootstrap(&self, responses: &PeerLogs) {
         let reason = match self.consensus.admission.state() {
+            AdmissionState::Probing if self.bootstrap.is_none() => {
+                (self.started_at.elapsed() > BOOTSTRAP_DELAY).then(|| NO_CLUSTER_TO_JOIN.to_owned())
+            }
             AdmissionState::Probing | AdmissionState::Founding => self.founder_mismatch(responses),
             _ => None,
         };

@@ -22,6 +22,8 @@ pub enum WarningKind {
     Overload,
     Reload,
     UnusableCertificate,
+    /// The configuration would not lead this node back to its cluster after a disk loss.
+    MemberList,
     /// A setting differs from that of other nodes, which may be a rolling change.
     RecentDrift,
     LastingDrift,
@@ -48,6 +50,7 @@ impl WarningKind {
             Self::Overload => "overload",
             Self::Reload => "reload",
             Self::UnusableCertificate => "unusable_certificate",
+            Self::MemberList => "member_list",
             Self::RecentDrift => "recent_drift",
             Self::LastingDrift => "lasting_drift",
             Self::Unprotected => "unprotected",
@@ -67,6 +70,7 @@ impl WarningKind {
             Self::Overload,
             Self::Reload,
             Self::UnusableCertificate,
+            Self::MemberList,
         ];
         known.into_iter().chain(Self::DRIFT).find(|kind| kind.as_str() == name).unwrap_or(Self::Other)
     }
