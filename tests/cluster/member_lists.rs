@@ -66,3 +66,22 @@ fn first_entry_of_an_abandoned_bootstrap_does_not_enter_the_cluster() {
     node.restart();
     assert!(has_instance(node, "first"));
 }
+
+#[test]
+fn wiped_node_finds_a_peer_that_has_moved() {
+    let mut cluster = Cluster::start(3);
+    register(&cluster.nodes[0], "first");
+    let moved = &mut cluster.nodes[2];
+    assert!(moved.terminate().success());
+    let previous = std::mem::replace(&mut moved.spec.peer, free_addr());
+    moved.spec.initial_cluster =
+        moved.spec.initial_cluster.replace(&previous.to_string(), &moved.spec.peer.to_string());
+    moved.restart();
+    run_ok(&["cluster", "wait-healthy", &format!("--urls=http://{}", moved.spec.http)]);
+
+    let wiped = &mut cluster.nodes[0];
+    wiped.kill();
+    wipe_data_dir(wiped);
+    wiped.restart();
+    assert!(has_instance(wiped, "first"));
+}

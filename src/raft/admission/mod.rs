@@ -223,8 +223,8 @@ impl AdmissionTask<'_> {
         }
         self.report_blocked_bootstrap(responses);
         if state == AdmissionState::LostState {
-            // The configuration, or the membership on a stale disk, may lack the members that joined later.
-            if self.peers.add_unknown_members().await {
+            // The configuration, or the membership on a stale disk, may predate a join or a move.
+            if self.peers.discover_members().await {
                 return;
             }
             self.report_lost_state(responses);

@@ -34,7 +34,7 @@ pub async fn auto_join(
     }
     let change = MembershipChange::AddLearner { node_id, peer_addr: peer_addr.to_owned() };
     while !consensus.status().nodes.contains_key(&node_id) {
-        peers.add_unknown_members().await;
+        peers.discover_members().await;
         let rejection = match join_target(peers.latest_report().as_ref(), &lower_ids) {
             Ok(Some(leader)) => match peers.change_membership(leader, &change, REQUEST_TIMEOUT).await {
                 Err(MembershipError::Rejected(reason)) => Some(reason),

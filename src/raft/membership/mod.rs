@@ -49,20 +49,35 @@ impl Consensus {
 }
 
 impl Peers {
-    /// Polls all peers and adds any members that are not peers yet. Returns whether any were added.
-    pub(in crate::raft) async fn add_unknown_members(&self) -> bool {
+    /// Polls all peers, adds the members that they report, and follows those that have moved. Returns whether
+    /// anything changed.
+    pub(in crate::raft) async fn discover_members(&self) -> bool {
         self.poll_all().await;
-        let connections = self.connections();
-        let local_id = self.describe_request().node_id;
-        let members = self.latest_report().map(|latest| latest.members).unwrap_or_default();
-        let is_new = |id: &NodeId| *id != local_id && !connections.contains_key(id);
-        let new: BTreeMap<NodeId, String> = members.into_iter().filter(|(id, _)| is_new(id)).collect();
-        let found_any = !new.is_empty();
-        if found_any {
-            let existing = connections.into_iter().map(|(id, connection)| (id, connection.addr().to_owned()));
-            self.set(existing.chain(new));
+        let mut members = self.latest_report().map(|latest| latest.members).unwrap_or_default();
+        members.remove(&self.describe_request().node_id);
+        let mut discovered = BTreeMap::new();
+        for (id, addr) in members {
+            if self.connection(id).is_none() || self.has_moved_to(id, &addr).await {
+                discovered.insert(id, addr);
+            }
         }
-        found_any
+        if discovered.is_empty() {
+            return false;
+        }
+        for (id, connection) in self.connections() {
+            discovered.entry(id).or_insert_with(|| connection.addr().to_owned());
+        }
+        self.set(discovered);
+        true
+    }
+
+    /// A report can be older than this node's configuration, so only a response proves which address is current.
+    async fn has_moved_to(&self, id: NodeId, reported_addr: &str) -> bool {
+        let Some((addr, result)) = self.poll_results().remove(&id) else { return false };
+        if addr == reported_addr || result.is_reachable() {
+            return false;
+        }
+        self.describe_at(id, reported_addr).await.is_ok()
     }
 
     /// The report with the latest membership; `None` if no reachable peer knows the members.

@@ -55,7 +55,7 @@ pub async fn replace_lost_node(consensus: &Consensus, peers: &Peers, peer_addr: 
             format!("node {} has not replaced node {replaces} yet: {last_reason}", request.node_id),
         );
         // The leader may have joined after `initial_cluster` was written.
-        peers.add_unknown_members().await;
+        peers.discover_members().await;
         for (id, connection) in peers.connections() {
             let call = async {
                 let mut client = connection.client().await.ok()?;

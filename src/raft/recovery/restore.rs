@@ -143,6 +143,8 @@ impl Peers {
         };
         let deadline = Instant::now() + OFFER_TIMEOUT;
         while Instant::now() < deadline {
+            // The configuration may predate a join or a move.
+            self.discover_members().await;
             for (peer, connection) in self.connections() {
                 match fetch_from(&connection, min_index, snapshot_dir).await {
                     Ok(snapshot) if is_usable(&snapshot) => return Some(snapshot),
