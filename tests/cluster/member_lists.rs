@@ -85,3 +85,23 @@ fn wiped_node_finds_a_peer_that_has_moved() {
     wiped.restart();
     assert!(has_instance(wiped, "first"));
 }
+
+#[test]
+fn nodes_that_were_emptied_in_turn_explain_how_to_start_empty() {
+    let mut cluster = Cluster::start(3);
+    register(&cluster.nodes[0], "first");
+    cluster.nodes[1].kill();
+    for node in &mut cluster.nodes {
+        node.kill();
+        wipe_data_dir(node);
+        node.start();
+        node.wait_unready("this node's data directory is empty");
+    }
+    for node in &cluster.nodes {
+        node.wait_unready("To start empty instead, empty every data directory while all nodes are stopped");
+    }
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes.iter().for_each(wipe_data_dir);
+    cluster.start_nodes();
+    register(&cluster.nodes[0], "second");
+}

@@ -288,7 +288,9 @@ impl DiagnosisInput {
             return None;
         }
         let recovery = match survivors[..] {
-            [] => "restore a backup with rs-registry restore".to_owned(),
+            [] => "restore a backup with rs-registry restore. To start empty instead, empty every data directory \
+                   while all nodes are stopped"
+                .to_owned(),
             [id] => format!(
                 "run rs-registry recover --data-dir DIR --members {id}={} on node {id}",
                 self.latest_report().1.members.get(&id).map_or("HOST:PORT", String::as_str)
@@ -298,11 +300,15 @@ impl DiagnosisInput {
         let text = format!(
             "no quorum: {} of {} voters ({}) have an empty or stale data directory and cannot vote, so the \
              cluster cannot recover automatically. If their data still exists, such as on an unmounted volume, \
-             restart them with it. Otherwise stop all nodes and {recovery}; see \"{}\" in backup.md",
+             restart them with it. Otherwise stop all nodes and {recovery}; see {} in backup.md",
             lost.len(),
             voters.len(),
             ids(&lost),
-            if survivors.is_empty() { "Restore" } else { "Permanent quorum loss" },
+            if survivors.is_empty() {
+                r#""Restore" and "Start empty""#
+            } else {
+                r#""Permanent quorum loss""#
+            },
         );
         Some(ReadinessBlocker { kind: BlockerKind::NoQuorum, text })
     }
