@@ -2,6 +2,7 @@
 //! ID is assigned along with the first format that can store it, and the import of an initial registry begins in
 //! the same entry.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rs_registry_core::cluster::StorageFormat;
@@ -44,12 +45,19 @@ async fn upgrade_while_leading(
         tokio::time::sleep(APPLIED_CHECK_INTERVAL).await;
     }
     // Before the first registration, an unreachable member cannot hold any data in an older format.
-    let is_new_cluster = machine.with_registry(|registry| registry.sequence() == 0);
+    let was_empty = machine.with_registry(|registry| registry.sequence() == 0);
+    let descriptions = peers.descriptions().into_iter();
+    let mut last_reported: BTreeMap<_, _> = descriptions.map(|(id, peer)| (id, peer.max_format)).collect();
     loop {
         let members = consensus.status().nodes;
         let others = members.into_keys().filter(|id| *id != consensus.node_id());
         let supported = peers.newest_formats_of(others).await;
-        let target = newest_common_format(supported.into_values(), highest, is_new_cluster);
+        last_reported.retain(|id, _| supported.contains_key(id));
+        last_reported.extend(supported.iter().filter_map(|(id, format)| Some((*id, (*format)?))));
+        // A member's limit still applies after it has stopped.
+        let allowed = last_reported.values().copied().fold(highest, StorageFormat::min);
+        let is_new_cluster = was_empty && machine.format() == StorageFormat::FIRST;
+        let target = newest_common_format(supported.into_values(), allowed, is_new_cluster);
         let begins_import = machine.import_gate().must_begin();
         // An upgrade without the import would let the cluster serve an empty registry.
         let target = target.filter(|target| !begins_import || *target >= StorageFormat::INITIAL_REGISTRY);

@@ -1,8 +1,9 @@
 //! Member lists that are wrong, incomplete or stale must neither split a cluster nor strand a node.
 
 use std::thread;
+use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Node, TestDir, free_addr, run_ok, until};
+use rs_registry_testkit::{Cluster, Node, Request, TestDir, free_addr, run_ok, until};
 
 use super::data_loss::{LONG_SILENCE, has_instance, register, wipe_data_dir};
 
@@ -104,4 +105,28 @@ fn nodes_that_were_emptied_in_turn_explain_how_to_start_empty() {
     cluster.nodes.iter().for_each(wipe_data_dir);
     cluster.start_nodes();
     register(&cluster.nodes[0], "second");
+}
+
+#[test]
+fn stopped_member_still_limits_the_format_under_the_first_leader() {
+    for limit in [1, 8] {
+        let mut cluster =
+            Cluster::start_prepared(3, |specs| specs[2].extra_flags = vec![format!("--max-format={limit}")]);
+        let addr = cluster.addrs()[0];
+        let status = || Request::get("/api/cluster").expect(addr).value();
+        register(&cluster.nodes[0], "first");
+        until("the format reaches the limit", || {
+            (status()["format"] == limit).then_some(()).ok_or(status().to_string())
+        });
+        cluster.nodes[2].kill();
+        thread::sleep(Duration::from_secs(3));
+        assert_eq!(status()["format"], limit);
+
+        cluster.nodes[2].spec.extra_flags.clear();
+        cluster.nodes[2].start();
+        until("the format is raised", || {
+            let status = status();
+            (status["format"] == status["newest_format"]).then_some(()).ok_or(status.to_string())
+        });
+    }
 }
