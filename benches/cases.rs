@@ -29,7 +29,8 @@ use rs_registry_core::eureka::{
     response_format,
 };
 use rs_registry_core::registry::{
-    AppName, DELTA_RETENTION_MS, InstanceId, InstanceKey, Origin, Registration, Registry, Status,
+    AppName, DELTA_RETENTION_MS, ExpiryPolicy, InstanceId, InstanceKey, Origin, Registration, Registry,
+    Status,
 };
 use rs_registry_core::view::View;
 use rs_registry_tools::bench::documents::InstanceGenerator;
@@ -158,7 +159,8 @@ impl BenchNode {
         let store = StateStore::open(&dir.path().join("state"), StorageFormatRange::SUPPORTED).unwrap();
         let snapshots =
             SnapshotDir::open(&dir.path().join("snapshot"), StorageFormatRange::SUPPORTED).unwrap();
-        let lessor = Arc::new(Lessor::new(Duration::from_millis(250), self_preservation()));
+        let lessor =
+            Arc::new(Lessor::new(Duration::from_millis(250), ExpiryPolicy::default(), self_preservation()));
         let machine = StateMachine::open(store, None, snapshots, lessor.clone(), Arc::default()).unwrap();
         machine.with_registry(|registry| lessor.promote(registry));
         let mut node = Self {
@@ -244,12 +246,7 @@ impl BenchNode {
 }
 
 fn self_preservation() -> SelfPreservationSettings {
-    SelfPreservationSettings {
-        enabled: true,
-        threshold_percent: 15,
-        window: Duration::from_secs(30),
-        max_hold: Duration::from_secs(600),
-    }
+    SelfPreservationSettings { enabled: true, threshold_percent: 15, window: Duration::from_secs(30) }
 }
 
 pub struct ViewFixture {

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::message::StateHeader;
-use rs_registry_core::registry::{ClusterOutage, InstanceKey, Registry, RegistryLoadError, RegistrySnapshot};
+use rs_registry_core::registry::{
+    ClusterOutage, InstanceKey, IssuerId, LeaseFacts, PathFaultCause, Registry, RegistryLoadError,
+    RegistrySnapshot, TimedFault,
+};
 
 use crate::state_machine::StateMachine;
 
@@ -97,13 +100,21 @@ pub fn mutate_quorum_loss_delay(delay: Duration, leader_lease: Duration) -> Dura
     }
 }
 
-/// Whether a path fault covers a lease, if a bug decides that.
-pub fn mutated_hold() -> Option<bool> {
-    match ACTIVE_BUG.get() {
-        Some(InjectedBug::IgnoresPathFaults) => Some(false),
-        Some(InjectedBug::HoldsEveryPath) => Some(true),
-        _ => None,
+/// The lease with the path that a bug attributes to it.
+pub fn mutate_path<T>(mut lease: LeaseFacts<T>, faults: &[TimedFault<T>]) -> LeaseFacts<T> {
+    let (Some(heartbeat), Some(latest)) = (&mut lease.heartbeat, faults.last()) else { return lease };
+    if is_injected(InjectedBug::IgnoresPathFaults) {
+        heartbeat.node_id = u64::MAX;
+        heartbeat.issuer = None;
+    } else if is_injected(InjectedBug::HoldsEveryPath) {
+        match &latest.fault.cause {
+            PathFaultCause::NodeUnreachable(id) | PathFaultCause::NodeOverloaded(id) => {
+                heartbeat.node_id = *id
+            }
+            PathFaultCause::IssuerUnreachable(url) => heartbeat.issuer = Some(IssuerId::of(url)),
+        }
     }
+    lease
 }
 
 /// The outage to record instead of the detected one.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::registry::ExpiryPolicy;
 
 use super::{Config, ConfigViolation, HostPort};
 
@@ -96,16 +97,14 @@ impl Config {
     }
 }
 
-/// Controls when and for how long leases are held if many become overdue at the same time.
+/// Controls when leases are held because many are expiring at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SelfPreservationSettings {
     pub enabled: bool,
-    /// Self-preservation activates when more than this percentage of leases is overdue.
+    /// Self-preservation activates when more than this percentage of leases is expiring.
     pub threshold_percent: u32,
-    /// A lease counts as overdue this long before it expires. Capped at a third of the lease duration.
+    /// A lease counts as expiring this long before it expires. Capped at a third of the lease duration.
     pub window: Duration,
-    /// Maximum time that a lease is held past its expiry.
-    pub max_hold: Duration,
 }
 
 /// How long a fault of a node or of a token issuer may hold a lease past its expiry.
@@ -116,6 +115,10 @@ pub struct PathHoldLimits {
 }
 
 impl Config {
+    pub fn expiry_policy(&self) -> ExpiryPolicy {
+        ExpiryPolicy { self_preservation_limit_ms: self.self_preservation_longest_hold_ms }
+    }
+
     pub fn path_hold_limits(&self) -> PathHoldLimits {
         if !self.lease_holds {
             return PathHoldLimits::default();
@@ -131,7 +134,6 @@ impl Config {
             enabled: self.self_preservation,
             threshold_percent: self.self_preservation_threshold_percent,
             window: Duration::from_millis(self.self_preservation_window_ms),
-            max_hold: Duration::from_millis(self.self_preservation_longest_hold_ms),
         }
     }
 }

@@ -273,11 +273,11 @@ pub struct Config {
     #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = true)]
     pub self_preservation: bool,
 
-    /// Enter self-preservation when over this percentage of leases is overdue, per application or overall
+    /// Enter self-preservation when over this percentage of leases is expiring, per application or overall
     #[arg(long, help_heading = LEASES, value_name = "PERCENT", default_value_t = 15)]
     pub self_preservation_threshold_percent: u32,
 
-    /// Count a lease as overdue this many milliseconds before it expires; capped at a third of its duration
+    /// Count a lease as expiring this many milliseconds before its expiry; capped at a third of its duration
     #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 30_000)]
     pub self_preservation_window_ms: u64,
 

@@ -11,7 +11,7 @@ use rs_registry_core::registry::{AppName, ExpiredInstance, HealthState};
 use rs_registry_core::view::{AppView, View};
 
 use crate::health::reachability::{LookupNameCounter, is_local, warnings};
-use crate::health::scan::{LeaseClock, ScannedApplication, ScannedInstance, scan};
+use crate::health::scan::{HealthClock, ScannedApplication, ScannedInstance, scan};
 
 /// Response size limits: metadata can differ on every instance.
 const MAX_METADATA_KEYS: usize = 100;
@@ -27,7 +27,7 @@ pub(crate) fn application_detail(
     app: &AppName,
     health: &HealthState,
     view: &View,
-    clock: LeaseClock,
+    clock: HealthClock,
 ) -> Option<ApplicationDetail> {
     let app_instances = view.application(app).into_iter().flat_map(AppView::named_instances);
     let scanned: Vec<ScannedInstance<'_>> =
@@ -148,7 +148,7 @@ mod tests {
             registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
         }
         let view = View::from_registry(&registry, 1);
-        let clock = LeaseClock::new(0, None);
+        let clock = HealthClock::new(0, None);
         let detail_for =
             |app| application_detail(&key_of(app, "a").app, &HealthState::default(), &view, clock);
         let detail = detail_for("A").expect("application should exist");

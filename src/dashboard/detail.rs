@@ -11,7 +11,7 @@ use rs_registry_core::registry::{Instance, InstanceKey, InstanceSummary, LeaseOw
 use rs_registry_core::view::{AppView, View};
 
 use super::changes::{api_diff, api_gaps, author_and_reason, non_empty};
-use crate::health::scan::LeaseClock;
+use crate::health::scan::HealthClock;
 use crate::history::message::{Event, EventKind};
 use crate::history::{EventRange, HistoryReader};
 
@@ -24,7 +24,7 @@ pub(crate) fn detail(
     view: &View,
     key: &InstanceKey,
     owner: Option<LeaseOwner>,
-    clock: LeaseClock,
+    clock: HealthClock,
     history: InstanceHistory,
 ) -> Option<InstanceDetail> {
     let app = view.application(&key.app)?;
@@ -210,7 +210,7 @@ mod tests {
         );
         let view = View::from_registry(&registry, 1);
         let health_at = |now_ms| {
-            let clock = LeaseClock::new(now_ms, Some(0));
+            let clock = HealthClock::new(now_ms, Some(0));
             let detail =
                 detail(&view, &key, None, clock, InstanceHistory::default()).expect("instance should exist");
             json!(detail)["standing"].clone()

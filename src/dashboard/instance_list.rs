@@ -18,7 +18,7 @@ use rs_registry_core::view::{AppView, View};
 use self::natural::NaturalKey;
 use super::changes::author_and_reason;
 use crate::health::DigestCache;
-use crate::health::scan::{LeaseClock, ScannedInstance};
+use crate::health::scan::{HealthClock, ScannedInstance};
 
 /// Maximum number of zones in a response. Most registries have only a few.
 const MAX_ZONES: usize = 100;
@@ -95,7 +95,7 @@ pub(crate) fn list_instances<'v>(
     view: &'v View,
     query: &InstanceQuery,
     digests: &DigestCache,
-    clock: LeaseClock,
+    clock: HealthClock,
 ) -> InstancePage<'v> {
     let mut zones: BTreeMap<String, usize> = BTreeMap::new();
     let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|health| (health, 0)));

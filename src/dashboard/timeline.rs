@@ -10,7 +10,7 @@ use rs_registry_core::view::{AppView, View};
 
 use super::changes::{MAX_LIMIT, RowBuilder, api_gaps, parse_time};
 use super::instance_list::QueryError;
-use crate::health::scan::{LeaseClock, ScannedInstance};
+use crate::health::scan::{HealthClock, ScannedInstance};
 use crate::history::message::{Event, EventKind, Gap, InstanceCounts};
 use crate::history::{EventRange, HistoryReader, TimelineRole};
 
@@ -48,7 +48,7 @@ pub(crate) struct CurrentInstances {
 }
 
 impl CurrentInstances {
-    pub(crate) fn new(app: &AppName, view: &View, clock: LeaseClock) -> Self {
+    pub(crate) fn new(app: &AppName, view: &View, clock: HealthClock) -> Self {
         let mut current = Self::default();
         for named in view.application(app.as_str()).into_iter().flat_map(AppView::named_instances) {
             let it = ScannedInstance::new(named, clock);

@@ -11,7 +11,7 @@ use rs_registry_core::registry::{HealthState, RECENT_WINDOW_MS, STARTUP_GRACE_MS
 use super::alert::{Alert, AlertKind, Inhibition, abbreviated_list, key, plural};
 use super::configuration::{DRAIN_NEXT_STEP, is_drain};
 use super::failure_domains::FailureDomains;
-use super::scan::{LeaseClock, ScannedApplication, ScannedInstance};
+use super::scan::{HealthClock, ScannedApplication, ScannedInstance};
 
 /// An application is degraded when at least one in N instances is unhealthy.
 const DEGRADED_THRESHOLD_DIVISOR: usize = 5;
@@ -29,7 +29,7 @@ pub(crate) fn alerts(
     app: &ScannedApplication<'_>,
     domains: &FailureDomains<'_>,
     state: &HealthState,
-    clock: LeaseClock,
+    clock: HealthClock,
 ) -> Vec<Alert> {
     if app.is_lane {
         return Vec::new();
@@ -58,7 +58,7 @@ pub(crate) fn alerts(
 }
 
 /// Whether the application's new instances must send a heartbeat before they count as healthy.
-pub(super) fn is_failing(app: &ScannedApplication<'_>, alerts: &[Alert], clock: LeaseClock) -> bool {
+pub(super) fn is_failing(app: &ScannedApplication<'_>, alerts: &[Alert], clock: HealthClock) -> bool {
     let is_failure = |alert: &Alert| {
         alert.severity == Severity::Critical
             || (alert.severity == Severity::Warning
@@ -73,7 +73,7 @@ fn has_failed_instances(app: &ScannedApplication<'_>) -> bool {
 }
 
 /// Whether an instance has recently died before its first heartbeat, and no later one has sent any.
-fn is_crash_looping(app: &ScannedApplication<'_>, clock: LeaseClock) -> bool {
+fn is_crash_looping(app: &ScannedApplication<'_>, clock: HealthClock) -> bool {
     let vacancies = app.history.iter().flat_map(|history| history.vacancies.recent(clock.now_ms));
     let mut failed_start_ms =
         vacancies.filter(|vacancy| vacancy.is_failed_start).map(|vacancy| vacancy.fillable_from_ms).max();
@@ -185,7 +185,7 @@ struct Failures<'s> {
 }
 
 impl<'s> Failures<'s> {
-    fn of(app: &ScannedApplication<'s>, domains: &FailureDomains<'_>, clock: LeaseClock) -> Self {
+    fn of(app: &ScannedApplication<'s>, domains: &FailureDomains<'_>, clock: HealthClock) -> Self {
         let mut failures = Self {
             unhealthy: Vec::new(),
             since_ms: app.missing.iter().map(|vacancy| vacancy.expired_ms).collect(),

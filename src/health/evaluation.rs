@@ -17,10 +17,11 @@ use super::alert::{
     ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, application_silence_key, plural, scope,
 };
 use super::failure_domains::{FailureDomains, Preservation};
+use super::holds::HoldEstimator;
 use super::overview::{overview, row, with_history};
-use super::scan::{self, LeaseClock, applications, history};
+use super::scan::{self, HealthClock, applications, history};
 use super::steady::{Digest, Selection, select};
-use super::{availability, configuration, holds};
+use super::{availability, configuration};
 use crate::raft::NodeId;
 use crate::state_machine::DuplicateId;
 
@@ -40,16 +41,13 @@ pub(super) struct RegistryFacts {
 }
 
 impl RegistryFacts {
-    pub(super) fn of(registry: &Registry, max_hold_ms: u64, now_ms: i64) -> Self {
+    pub(super) fn of(registry: &Registry, clock: HealthClock) -> Self {
+        let holds = HoldEstimator::new(registry, clock);
         let scopes = registry.self_preservation().map(|(scope, active)| (scope.clone(), *active)).collect();
         Self {
             health: registry.health(),
             unregistered_overrides: registry.pending_overrides(),
-            preservation: Preservation {
-                scopes,
-                max_hold_ms,
-                on_broken_paths: holds::on_broken_paths(registry, now_ms),
-            },
+            preservation: Preservation { scopes, on_broken_paths: holds.on_broken_paths(registry), holds },
             duplicate_ids: Vec::new(),
             events_since_ms: 0,
         }
@@ -86,12 +84,12 @@ impl InstanceReport {
     pub(super) fn new(
         view: &View,
         facts: &RegistryFacts,
-        clock: LeaseClock,
+        clock: HealthClock,
         digest: impl Fn(&Arc<AppView>) -> Option<Arc<Digest>>,
     ) -> Self {
         let Selection { instances, steady } = select(view, &facts.health, clock, digest);
         let applications = applications(view, &instances, &facts.health, clock.now_ms);
-        let domains = FailureDomains::find(&applications, &steady, &facts.preservation, &facts.health, clock);
+        let domains = FailureDomains::find(&applications, &steady, &facts.preservation, &facts.health);
         let mut alerts = Vec::new();
         let mut failing = BTreeSet::new();
         for app in &applications {

@@ -14,18 +14,19 @@ use rs_registry_core::registry::{
 };
 
 use super::alert::{ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, key, plural, scope};
-use super::scan::{LeaseClock, ScannedApplication, ScannedInstance};
+use super::holds::HoldEstimator;
+use super::scan::{ScannedApplication, ScannedInstance};
 use super::steady::Digest;
 
 /// Minimum number of failed instances for a correlated failure. Fewer could be a coincidence.
 const MIN_FAILED_INSTANCES: usize = 3;
 const HOST_KEY_PREFIX: &str = "host_lost";
 
-/// The scopes in which self-preservation is active, and the maximum time it holds a lease.
+/// The scopes in which self-preservation is active, and the leases that are held.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Preservation {
     pub scopes: Vec<(PreservationScope, SelfPreservation)>,
-    pub max_hold_ms: u64,
+    pub holds: HoldEstimator,
     /// The overdue instances that are held for a node or an issuer instead.
     pub on_broken_paths: BTreeSet<InstanceKey>,
 }
@@ -36,7 +37,6 @@ pub(crate) struct FailureDomains<'s> {
     failed: BTreeMap<Scope<'s>, Inhibition>,
     zones_out_of_service: BTreeSet<&'s str>,
     preservation: &'s Preservation,
-    clock: LeaseClock,
 }
 
 /// The instances of a zone or host.
@@ -109,13 +109,12 @@ impl<'s> FailureDomains<'s> {
         steady: &'s [Arc<Digest>],
         preservation: &'s Preservation,
         state: &'s HealthState,
-        clock: LeaseClock,
     ) -> Self {
         let recorded = state.alerts.values().filter_map(|record| record.notification.as_ref());
         let outages = recorded.filter(|last| last.severity == Severity::Critical).filter_map(scope);
         let failed = outages.map(|scope| (scope, Inhibition::Deferred)).collect();
         let mut found =
-            Self { alerts: Vec::new(), failed, zones_out_of_service: BTreeSet::new(), preservation, clock };
+            Self { alerts: Vec::new(), failed, zones_out_of_service: BTreeSet::new(), preservation };
         let (mut all, mut zones) = (Domain::default(), BTreeMap::<&str, Domain<'_>>::new());
         for app in applications.iter().filter(|app| !app.is_lane) {
             for instance in
@@ -201,12 +200,10 @@ impl<'s> FailureDomains<'s> {
         &self,
         instances: impl Iterator<Item = &'i ScannedInstance<'i>>,
     ) -> Option<i64> {
-        let is_held = |it: &&ScannedInstance<'_>| {
-            it.health == InstanceHealth::Overdue
-                && self.preservation.scopes.iter().any(|(scope, _)| scope.contains(it.app, it.registration()))
-        };
-        let expiry_ms = instances.filter(is_held).map(|it| self.clock.expiry_ms(it.instance)).max()?;
-        Some(expiry_ms.saturating_add_unsigned(self.preservation.max_hold_ms))
+        let overdue = instances.filter(|scanned| scanned.health == InstanceHealth::Overdue);
+        let deadline =
+            overdue.filter_map(|scanned| self.preservation.holds.preserved_until(scanned)).max()?;
+        Some(deadline.0)
     }
 
     fn outage(&self, alert: Alert, domain: &Domain<'_>, next_step: &str) -> Alert {

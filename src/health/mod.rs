@@ -14,7 +14,7 @@ mod cluster;
 mod configuration;
 mod evaluation;
 mod failure_domains;
-mod holds;
+pub(crate) mod holds;
 mod monitor;
 mod notifier;
 mod overview;

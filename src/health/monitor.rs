@@ -9,7 +9,8 @@ use rs_registry_api::cluster::NodeReport;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{ClusterEvent, Command};
 use rs_registry_core::registry::{
-    AlertUpdate, CommandOutcome, HealthState, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES, Registry,
+    AlertUpdate, CommandOutcome, ExpiryPolicy, HealthState, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES,
+    Registry,
 };
 use rs_registry_support::metrics::{Warning, WarningKind};
 use rs_registry_support::runtime::{WallClock, blocking, lock, millis};
@@ -19,9 +20,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use super::alert::{Alert, truncated};
 use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
-use super::holds::HoldEstimator;
 use super::notifier::Notifier;
-use super::scan::LeaseClock;
+use super::scan::HealthClock;
 use super::steady::DigestCache;
 use crate::raft::propose::{Proposer, Submission};
 use crate::raft::{Consensus, Peers, Role, StateComparison, readiness_blockers};
@@ -38,6 +38,8 @@ const TICKS_PER_ROUND: u32 = 2;
 const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// A node that was paused for longer than this cannot know whether the cluster kept its quorum.
 const MAX_PAUSE_MS: i64 = 3000;
+/// A longer stall of writes interrupts the period in which an instance must renew.
+const MAX_STALL: Duration = Duration::from_secs(3);
 
 /// A shorter time without a leader is an election, and not recorded as a quorum loss.
 const MIN_QUORUM_LOSS_MS: i64 = 5000;
@@ -58,9 +60,9 @@ pub struct HealthMonitor {
     peers: Arc<Peers>,
     comparison: watch::Receiver<StateComparison>,
     wall_clock: WallClock,
-    max_hold: Duration,
+    proposer: Proposer,
     /// The clock, and the term of the leader as of its last update.
-    lease_run: Mutex<(LeaseClock, Option<u64>)>,
+    lease_run: Mutex<(HealthClock, Option<u64>)>,
     cluster_watch: Mutex<ClusterHealthTracker>,
     /// Locked during a scan, so that concurrent callers share one.
     cached: Mutex<Option<CachedReport>>,
@@ -68,24 +70,24 @@ pub struct HealthMonitor {
 }
 
 impl HealthMonitor {
-    /// `max_hold` is how long self-preservation holds a lease.
     pub fn new(
         consensus: Consensus,
         machine: StateMachine,
         peers: Arc<Peers>,
         comparison: watch::Receiver<StateComparison>,
         wall_clock: WallClock,
-        max_hold: Duration,
+        proposer: Proposer,
+        policy: ExpiryPolicy,
     ) -> Self {
-        let (lease_run, cluster_watch, cached, digests) = Default::default();
+        let (cluster_watch, cached, digests) = Default::default();
         Self {
             consensus,
             machine,
             peers,
             comparison,
             wall_clock,
-            max_hold,
-            lease_run,
+            proposer,
+            lease_run: Mutex::new((HealthClock::with_policy(policy), None)),
             cluster_watch,
             cached,
             digests,
@@ -97,18 +99,15 @@ impl HealthMonitor {
         self.machine.log_clock().estimate_ms(self.wall_clock.epoch_ms())
     }
 
-    pub fn lease_clock(&self) -> LeaseClock {
-        let leader_term = self.consensus.knows_leader().then(|| self.consensus.status().term);
+    pub fn clock(&self) -> HealthClock {
+        let accepts_renewals = self.proposer.renewal_blocker(MAX_STALL).is_none();
+        let leader_term = accepts_renewals.then(|| self.consensus.status().term);
         let (clock, term) = &mut *lock(&self.lease_run);
         let now_ms = self.now_ms();
         let is_continuous =
             std::mem::replace(term, leader_term) == leader_term && now_ms - clock.now_ms <= MAX_PAUSE_MS;
-        clock.advance(now_ms, leader_term.is_some(), is_continuous);
+        clock.advance(now_ms, accepts_renewals, is_continuous);
         *clock
-    }
-
-    pub fn holds(&self) -> HoldEstimator {
-        HoldEstimator { clock: self.lease_clock(), max_hold_ms: millis(self.max_hold) }
     }
 
     /// Evaluates alerts, reusing a cached scan that may be up to one second stale. Blocking.
@@ -146,11 +145,10 @@ impl HealthMonitor {
     }
 
     fn scan(&self) -> CachedReport {
-        let (started, clock) = (Instant::now(), self.lease_clock());
+        let (started, clock) = (Instant::now(), self.clock());
         // The view is published under the registry's lock, so both are from the same log entry.
-        let (view, facts) = self.machine.with_registry(|registry| {
-            (self.machine.view(), RegistryFacts::of(registry, millis(self.max_hold), clock.now_ms))
-        });
+        let (view, facts) =
+            self.machine.with_registry(|registry| (self.machine.view(), RegistryFacts::of(registry, clock)));
         let (duplicate_ids, events_since_ms) = (
             self.machine.duplicate_ids().active(clock.now_ms),
             self.machine.history().extent(clock.now_ms).0,
@@ -217,15 +215,16 @@ impl HealthMonitor {
 
     /// Monitors the cluster. On the leader, also records alert transitions and expires timed overrides. Runs
     /// until dropped.
-    pub async fn run(self: Arc<Self>, proposer: Proposer) {
+    pub async fn run(self: Arc<Self>) {
+        let proposer = &self.proposer;
         let lead = || async {
             tokio::join!(
-                self.notify(&proposer),
-                self.expire_overrides(&proposer),
-                self.record_cluster_events(&proposer)
+                self.notify(proposer),
+                self.expire_overrides(proposer),
+                self.record_cluster_events(proposer)
             );
         };
-        tokio::join!(self.watch(), self.record_quorum_losses(&proposer), self.consensus.while_leading(lead));
+        tokio::join!(self.watch(), self.record_quorum_losses(proposer), self.consensus.while_leading(lead));
     }
 
     /// Polls even when there are no requests, because durations must not have gaps.
@@ -234,7 +233,7 @@ impl HealthMonitor {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            self.lease_clock();
+            self.clock();
             self.digests.prune();
             let monitor = self.clone();
             // This fails only during shutdown.
@@ -274,7 +273,7 @@ impl HealthMonitor {
     }
 
     async fn mark_overdue(&self, proposer: &Proposer) {
-        let clock = self.lease_clock();
+        let clock = self.clock();
         let view = self.machine.view();
         let overdue = blocking(move || clock.newly_overdue(&view)).await.unwrap_or_default();
         for leases in overdue.chunks(MAX_MARKS_PER_ENTRY) {

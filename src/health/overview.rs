@@ -7,7 +7,7 @@ use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::AppHistory;
 use rs_registry_core::view::View;
 
-use super::scan::{LeaseClock, ScannedApplication};
+use super::scan::{HealthClock, ScannedApplication};
 
 /// Each zone is a dashboard column; more would be unreadable, and most registries have only a few.
 const MAX_ZONES: usize = 12;
@@ -20,7 +20,7 @@ pub(super) fn overview(
     view: &View,
     mut applications: Vec<ApplicationRow>,
     history_since_ms: i64,
-    clock: LeaseClock,
+    clock: HealthClock,
 ) -> Overview {
     let counts: Counts = applications.iter().map(|app| app.counts).sum();
     let without_instances = applications.iter().filter(|app| app.counts.registered() == 0).count();

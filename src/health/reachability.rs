@@ -210,7 +210,7 @@ mod tests {
     use rs_registry_core::view::View;
 
     use super::*;
-    use crate::health::scan::{LeaseClock, scan};
+    use crate::health::scan::{HealthClock, scan};
 
     #[test]
     fn single_edit_counts_as_misspelling() {
@@ -246,7 +246,7 @@ mod tests {
         }
         let view = View::from_registry(&registry, 1);
         let lookup_names = |app: &str| {
-            let all: Vec<ScannedInstance<'_>> = scan(&view, LeaseClock::new(0, None)).collect();
+            let all: Vec<ScannedInstance<'_>> = scan(&view, HealthClock::new(0, None)).collect();
             let mut names =
                 LookupNameCounter::of(app, all.iter().filter(|scanned| scanned.app.as_str() == app));
             all.iter().for_each(|scanned| names.count(scanned));

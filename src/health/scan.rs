@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use rs_registry_api::applications::Counts;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, AppHistory, AppName, Author, ExpiredInstance, HealthState, InstanceId, InstanceKey,
-    InstanceSummary, LaneApp, LeaseTerms, MIN_INSTANCES_KEY, Registration, Status, Successor, Vacancy,
+    APPLICATION_LABEL, AppHistory, AppName, Author, ExpiredInstance, ExpiryPolicy, HealthState, InstanceId,
+    InstanceKey, InstanceSummary, LaneApp, LeaseTerms, LogTime, MIN_INSTANCES_KEY, Registration, Status,
+    Successor, Vacancy,
 };
 use rs_registry_core::view::{AppView, InstanceView, NamedInstance, View};
 
@@ -31,23 +32,30 @@ pub(super) fn late_after_ms(terms: LeaseTerms) -> u64 {
 /// An instance is overdue if it failed to renew for too long within one uninterrupted period. An interruption
 /// therefore neither makes a live instance overdue nor a dead one healthy.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct LeaseClock {
+pub struct HealthClock {
     pub now_ms: i64,
-    /// When the current leader restarted all leases. `None` without a quorum, when clients cannot renew.
+    /// When the current leader restarted all leases. `None` while clients cannot renew.
     pub leases_restarted_ms: Option<i64>,
+    /// This node's settings, which stand in for the leader's.
+    pub policy: ExpiryPolicy,
     /// The start and end of earlier periods, longest and oldest first. Unused entries are empty.
     earlier_periods: [(i64, i64); MAX_EARLIER_PERIODS],
 }
 
-impl LeaseClock {
+impl HealthClock {
     #[cfg(test)]
     pub(crate) fn new(now_ms: i64, leases_restarted_ms: Option<i64>) -> Self {
-        Self { now_ms, leases_restarted_ms, ..Self::default() }
+        let policy = ExpiryPolicy { self_preservation_limit_ms: 600_000 };
+        Self { now_ms, leases_restarted_ms, ..Self::with_policy(policy) }
+    }
+
+    pub(super) fn with_policy(policy: ExpiryPolicy) -> Self {
+        Self { policy, ..Self::default() }
     }
 
     /// Advances to `now_ms`. Unless `is_continuous`, the current period ended with the previous call.
-    pub(super) fn advance(&mut self, now_ms: i64, has_leader: bool, is_continuous: bool) {
-        if let Some(since_ms) = self.leases_restarted_ms.take_if(|_| !(has_leader && is_continuous)) {
+    pub(super) fn advance(&mut self, now_ms: i64, accepts_renewals: bool, is_continuous: bool) {
+        if let Some(since_ms) = self.leases_restarted_ms.take_if(|_| !(accepts_renewals && is_continuous)) {
             let longer =
                 self.earlier_periods.iter().take_while(|(start, end)| end - start > self.now_ms - since_ms);
             let index = longer.count().min(MAX_EARLIER_PERIODS - 1);
@@ -55,7 +63,8 @@ impl LeaseClock {
             self.earlier_periods[index] = (since_ms, self.now_ms);
         }
         // The estimate is not monotonic: it follows this node's wall clock until the leader writes an entry.
-        self.leases_restarted_ms = has_leader.then(|| self.leases_restarted_ms.unwrap_or(now_ms).min(now_ms));
+        self.leases_restarted_ms =
+            accepts_renewals.then(|| self.leases_restarted_ms.unwrap_or(now_ms).min(now_ms));
         self.now_ms = now_ms;
     }
 
@@ -114,10 +123,9 @@ impl LeaseClock {
         })
     }
 
-    /// Returns the lease expiry time, ignoring self-preservation.
-    pub(super) fn expiry_ms(self, instance: &InstanceView) -> i64 {
-        let start_ms = instance.renewed_ms().max(self.leases_restarted_ms.unwrap_or(self.now_ms));
-        start_ms.saturating_add_unsigned(instance.registration().lease_terms().effective_ms())
+    /// When a period that began at `time_ms` began for the current leader, which starts each one again.
+    pub(super) fn restarted(&self, time_ms: i64) -> LogTime {
+        LogTime(time_ms.max(self.leases_restarted_ms.unwrap_or(self.now_ms)))
     }
 }
 
@@ -134,13 +142,13 @@ pub(crate) struct ScannedInstance<'v> {
 }
 
 impl<'v> ScannedInstance<'v> {
-    pub(crate) fn new(named: NamedInstance<'v>, clock: LeaseClock) -> Self {
+    pub(crate) fn new(named: NamedInstance<'v>, clock: HealthClock) -> Self {
         Self::with_metadata(named, clock, |_| true)
     }
 
     fn with_metadata(
         (app, id, instance): NamedInstance<'v>,
-        clock: LeaseClock,
+        clock: HealthClock,
         keep: fn(&str) -> bool,
     ) -> Self {
         let mut summary = instance.registration().instance.summary();
@@ -214,7 +222,7 @@ pub(super) fn scopes<'s>(
 
 /// All instances, ordered by application and id. They are decoded lazily: the metadata of a large registry takes hundreds of
 /// megabytes.
-pub(crate) fn scan(view: &View, clock: LeaseClock) -> impl Iterator<Item = ScannedInstance<'_>> {
+pub(crate) fn scan(view: &View, clock: HealthClock) -> impl Iterator<Item = ScannedInstance<'_>> {
     view.applications()
         .flat_map(AppView::named_instances)
         .map(move |named| ScannedInstance::new(named, clock))
@@ -224,7 +232,7 @@ pub(crate) fn scan(view: &View, clock: LeaseClock) -> impl Iterator<Item = Scann
 /// together.
 pub(super) fn scan_application(
     app: &AppView,
-    clock: LeaseClock,
+    clock: HealthClock,
 ) -> impl Iterator<Item = ScannedInstance<'_>> {
     let keep = |name: &str| name == "version" || name == MIN_INSTANCES_KEY;
     app.named_instances().map(move |named| ScannedInstance::with_metadata(named, clock, keep))

@@ -19,7 +19,7 @@ use super::alert::scope;
 use super::configuration::client_misconfigurations;
 use super::overview;
 use super::reachability::is_local;
-use super::scan::{LeaseClock, ScannedApplication, ScannedInstance, late_after_ms, scan_application};
+use super::scan::{HealthClock, ScannedApplication, ScannedInstance, late_after_ms, scan_application};
 
 /// What an evaluation needs to know about a steady application.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ impl Digest {
             return None;
         }
         // The digest is used only while no instance is overdue, which can change without a new view.
-        let mut instances: Vec<_> = scan_application(app, LeaseClock::default()).collect();
+        let mut instances: Vec<_> = scan_application(app, HealthClock::default()).collect();
         instances.iter_mut().for_each(|scanned| scanned.health = InstanceHealth::Up);
         let no_history = HealthState::default();
         let scanned = ScannedApplication::new(app.name(), &instances, &no_history, 0)?;
@@ -82,7 +82,7 @@ impl Digest {
 
 impl DigestCache {
     /// Returns the application's digest if it is steady at this time.
-    pub(crate) fn get(&self, app: &Arc<AppView>, clock: LeaseClock) -> Option<Arc<Digest>> {
+    pub(crate) fn get(&self, app: &Arc<AppView>, clock: HealthClock) -> Option<Arc<Digest>> {
         let is_current = |entry: &&CacheEntry| entry.version.as_ptr() == Arc::as_ptr(app);
         let cached = lock(&self.0).get(app.name()).filter(is_current).map(|entry| entry.digest.clone());
         let digest = cached.unwrap_or_else(|| {
@@ -108,7 +108,7 @@ impl DigestCache {
 pub(super) fn select<'v>(
     view: &'v View,
     state: &HealthState,
-    clock: LeaseClock,
+    clock: HealthClock,
     digest: impl Fn(&Arc<AppView>) -> Option<Arc<Digest>>,
 ) -> Selection<'v> {
     let decode = |app: &'v AppView| scan_application(app, clock);

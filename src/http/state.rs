@@ -132,7 +132,8 @@ impl AppState {
             cluster.peers.clone(),
             cluster.comparison.clone(),
             wall_clock.clone(),
-            config.self_preservation_settings().max_hold,
+            proposer.clone(),
+            config.expiry_policy(),
         );
         let (metrics, voter) = (state_machine.metrics().clone(), consensus.clone());
         let is_electing = move || !voter.knows_leader() && voter.last_contact() < MAX_ELECTION_DURATION;

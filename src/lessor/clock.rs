@@ -1,11 +1,13 @@
-//! The monotonic clock that drives lease expiration, and the conditions that pause it. It excludes time
+//! The monotonic clock that drives lease expiration. It excludes time
 //! during which the process was not running.
 
-use std::fmt;
 use std::time::Duration;
 
+use rs_registry_core::registry::LeaseTime;
 use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
+
+use crate::raft::propose::RenewalBlocker;
 
 /// Advances on each pulse by the elapsed time, capped at two pulse intervals. A process that was suspended or
 /// starved of CPU could not accept renewals either, so that time must not count against any lease.
@@ -30,14 +32,14 @@ impl LeaseClock {
         self.last_pulse = now;
     }
 
-    pub(crate) fn at_last_pulse_ms(&self) -> u64 {
-        millis(self.at_last_pulse)
+    pub(crate) fn at_last_pulse(&self) -> LeaseTime {
+        LeaseTime(millis(self.at_last_pulse))
     }
 
     /// Returns the current time, including the time since the last pulse.
-    pub(crate) fn now_ms(&self, now: Instant) -> u64 {
+    pub(crate) fn now(&self, now: Instant) -> LeaseTime {
         // Round up so that a deadline derived from this reading never fires early.
-        millis(self.at_last_pulse + self.step(now)) + 1
+        LeaseTime(millis(self.at_last_pulse + self.step(now)) + 1)
     }
 
     fn step(&self, now: Instant) -> Duration {
@@ -45,39 +47,8 @@ impl LeaseClock {
     }
 }
 
-/// Above this write latency, renewals may time out at the client or on this node.
-const SLOW_WRITE_THRESHOLD: Duration = Duration::from_millis(300);
 /// Pauses at least this long are logged.
 const PAUSE_LOG_THRESHOLD: Duration = Duration::from_secs(1);
-
-/// A condition that can keep renewals from being committed. Leases must not expire while it holds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PauseReason {
-    QuorumUnreachable,
-    SlowWrites,
-}
-
-impl PauseReason {
-    /// `stalled_for` is how long writes have been pending on this node without any of them completing.
-    pub(crate) fn detect(has_quorum: bool, stalled_for: Duration) -> Option<Self> {
-        if !has_quorum {
-            Some(Self::QuorumUnreachable)
-        } else if stalled_for > SLOW_WRITE_THRESHOLD {
-            Some(Self::SlowWrites)
-        } else {
-            None
-        }
-    }
-}
-
-impl fmt::Display for PauseReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::QuorumUnreachable => "quorum is unreachable",
-            Self::SlowWrites => "writes are slow; check disk latency and CPU usage on the nodes",
-        })
-    }
-}
 
 /// Tracks the current pause of the lease clock, if any.
 #[derive(Debug, Default)]
@@ -88,7 +59,7 @@ pub(crate) struct ExpiryPause {
 
 impl ExpiryPause {
     /// Starts, continues or ends the pause. A long pause logs one warning when detected and one when it ends.
-    pub(crate) fn update(&mut self, now: Instant, reason: Option<PauseReason>) {
+    pub(crate) fn update(&mut self, now: Instant, reason: Option<RenewalBlocker>) {
         let Some(reason) = reason else {
             if let Self { since: Some(since), is_logged: true } = self {
                 let for_ms = millis(now - *since);
@@ -116,9 +87,9 @@ mod tests {
         let start = Instant::now();
         let mut clock = LeaseClock::new(PULSE, start);
         clock.pulse(start + PULSE, true);
-        assert_eq!(clock.at_last_pulse_ms(), 50);
+        assert_eq!(clock.at_last_pulse(), LeaseTime(50));
         clock.pulse(start + PULSE * 3, true);
-        assert_eq!(clock.at_last_pulse_ms(), 150);
+        assert_eq!(clock.at_last_pulse(), LeaseTime(150));
     }
 
     #[test]
@@ -126,8 +97,8 @@ mod tests {
         let start = Instant::now();
         let mut clock = LeaseClock::new(PULSE, start);
         clock.pulse(start + Duration::from_secs(60), true);
-        assert_eq!(clock.at_last_pulse_ms(), 100);
-        assert!(clock.now_ms(start + Duration::from_secs(120)) <= 201);
+        assert_eq!(clock.at_last_pulse(), LeaseTime(100));
+        assert!(clock.now(start + Duration::from_secs(120)) <= LeaseTime(201));
     }
 
     #[test]
@@ -135,8 +106,8 @@ mod tests {
         let start = Instant::now();
         let mut clock = LeaseClock::new(PULSE, start);
         clock.pulse(start + PULSE, false);
-        assert_eq!(clock.at_last_pulse_ms(), 0);
+        assert_eq!(clock.at_last_pulse(), LeaseTime(0));
         clock.pulse(start + PULSE * 2, true);
-        assert_eq!(clock.at_last_pulse_ms(), 50);
+        assert_eq!(clock.at_last_pulse(), LeaseTime(50));
     }
 }

@@ -1,4 +1,4 @@
-//! Total and overdue lease counts for the cluster, each site and each application. The counts are maintained
+//! Total and expiring lease counts for the cluster, each site and each application. The counts are maintained
 //! incrementally, so reading them never requires a scan.
 
 use foldhash::HashMap;
@@ -9,11 +9,11 @@ use super::replacements::{ReplacementRole, ReplacementTracker};
 /// The state of a lease as tracked by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaseState {
-    /// Not renewed since this node became leader, or since its path broke, but not yet overdue.
+    /// Not renewed since this node became leader, or since its path broke, but not yet expiring.
     Inherited,
     Renewed,
     /// Expired or about to expire.
-    Overdue,
+    Expiring,
     /// Expired, but held by self-preservation.
     Held,
 }
@@ -26,13 +26,13 @@ pub(crate) struct CountedLease {
     pub is_from_site: bool,
 }
 
-/// Lease counts for one scope, excluding overdue leases that a new instance has replaced.
+/// Lease counts for one scope, excluding expiring leases that a new instance has replaced.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct LeaseCounts {
     pub leases: u32,
     pub inherited: u32,
     /// Includes held leases.
-    pub overdue: u32,
+    pub expiring: u32,
 }
 
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ pub(crate) struct CountsByScope {
 #[derive(Debug, Clone, Copy, Default)]
 struct ScopeTotals {
     counts: LeaseCounts,
-    overdue_applications: u32,
+    expiring_applications: u32,
 }
 
 #[derive(Debug)]
@@ -68,9 +68,9 @@ impl CountsByScope {
         }
     }
 
-    /// Returns the number of applications with overdue leases in the cluster or a site.
-    pub(crate) fn overdue_applications(&self, scope: &PreservationScope) -> u32 {
-        self.totals(scope).overdue_applications
+    /// Returns the number of applications with expiring leases in the cluster or a site.
+    pub(crate) fn expiring_applications(&self, scope: &PreservationScope) -> u32 {
+        self.totals(scope).expiring_applications
     }
 
     /// The scopes that contain an application's leases, widest first.
@@ -102,8 +102,8 @@ impl CountsByScope {
         let counts = application.counts();
         let totals = self.totals.entry(application.enclosing.clone()).or_default();
         totals.counts.replace(previous, counts);
-        totals.overdue_applications =
-            totals.overdue_applications + u32::from(counts.overdue > 0) - u32::from(previous.overdue > 0);
+        totals.expiring_applications =
+            totals.expiring_applications + u32::from(counts.expiring > 0) - u32::from(previous.expiring > 0);
         if totals.counts.leases == 0 {
             self.totals.remove(&application.enclosing);
         }
@@ -126,8 +126,8 @@ impl ApplicationCounts {
     }
 
     fn counts(&self) -> LeaseCounts {
-        let LeaseCounts { leases, inherited, overdue } = self.all;
-        LeaseCounts { leases: leases - self.replaced, inherited, overdue: overdue - self.replaced }
+        let LeaseCounts { leases, inherited, expiring } = self.all;
+        LeaseCounts { leases: leases - self.replaced, inherited, expiring: expiring - self.replaced }
     }
 
     fn update(&mut self, before: Option<CountedLease>, after: Option<CountedLease>) {
@@ -145,12 +145,12 @@ impl LeaseCounts {
         if let Some(state) = before {
             self.leases -= 1;
             self.inherited -= u32::from(state == LeaseState::Inherited);
-            self.overdue -= u32::from(is_overdue(state));
+            self.expiring -= u32::from(is_expiring(state));
         }
         if let Some(state) = after {
             self.leases += 1;
             self.inherited += u32::from(state == LeaseState::Inherited);
-            self.overdue += u32::from(is_overdue(state));
+            self.expiring += u32::from(is_expiring(state));
         }
     }
 
@@ -158,12 +158,12 @@ impl LeaseCounts {
     fn replace(&mut self, previous: Self, current: Self) {
         self.leases = self.leases + current.leases - previous.leases;
         self.inherited = self.inherited + current.inherited - previous.inherited;
-        self.overdue = self.overdue + current.overdue - previous.overdue;
+        self.expiring = self.expiring + current.expiring - previous.expiring;
     }
 }
 
-fn is_overdue(state: LeaseState) -> bool {
-    matches!(state, LeaseState::Overdue | LeaseState::Held)
+fn is_expiring(state: LeaseState) -> bool {
+    matches!(state, LeaseState::Expiring | LeaseState::Held)
 }
 
 #[cfg(test)]
@@ -179,7 +179,7 @@ mod tests {
         CountedLease { state: LeaseState::Inherited, role: ReplacementRole::None, is_from_site: false },
         CountedLease { state: LeaseState::Renewed, role: ReplacementRole::Started(5), is_from_site: false },
         CountedLease { state: LeaseState::Renewed, role: ReplacementRole::Started(20), is_from_site: false },
-        CountedLease { state: LeaseState::Overdue, role: ReplacementRole::Stopped(30), is_from_site: false },
+        CountedLease { state: LeaseState::Expiring, role: ReplacementRole::Stopped(30), is_from_site: false },
         CountedLease { state: LeaseState::Held, role: ReplacementRole::Stopped(10), is_from_site: false },
     ];
 
@@ -190,7 +190,7 @@ mod tests {
         LeaseCounts {
             leases: leases.len() as u32 - replaced,
             inherited: count(&LEASES[..1]),
-            overdue: count(&LEASES[3..]) - replaced,
+            expiring: count(&LEASES[3..]) - replaced,
         }
     }
 
@@ -203,16 +203,16 @@ mod tests {
             let mut counts = CountsByScope::default();
             let mut tracked: HashMap<(usize, usize), CountedLease> = HashMap::default();
             let compare = |counts: &CountsByScope, tracked: &HashMap<(usize, usize), CountedLease>| {
-                let (mut all, mut overdue_applications) = (LeaseCounts::default(), 0);
+                let (mut all, mut expiring_applications) = (LeaseCounts::default(), 0);
                 for (index, app) in apps.iter().enumerate() {
                     let of_app = tracked.iter().filter(|((app, _), _)| *app == index).map(|(_, tracked)| *tracked);
                     let expected = expected_counts(&of_app.collect::<Vec<_>>());
                     all.replace(LeaseCounts::default(), expected);
-                    overdue_applications += u32::from(expected.overdue > 0);
+                    expiring_applications += u32::from(expected.expiring > 0);
                     assert_eq!(counts.get(&PreservationScope::Application(app.clone())), expected);
                 }
                 assert_eq!(counts.get(&PreservationScope::Cluster), all);
-                assert_eq!(counts.overdue_applications(&PreservationScope::Cluster), overdue_applications);
+                assert_eq!(counts.expiring_applications(&PreservationScope::Cluster), expiring_applications);
             };
             for (app, id, after) in changes {
                 let before = tracked.insert((app, id), after);

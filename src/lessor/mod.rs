@@ -7,35 +7,38 @@
 mod clock;
 mod counts;
 mod deadlines;
-mod path_holds;
 mod replacements;
 mod self_preservation;
 #[cfg(test)]
 mod tests;
+mod tracked_lease;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use clock::{ExpiryPause, LeaseClock, PauseReason};
-use deadlines::{Deadlines, LeaseDiscovery, LeaseProfile};
+use clock::{ExpiryPause, LeaseClock};
+use deadlines::Deadlines;
+pub use deadlines::SuspectPaths;
 use foldhash::HashSet;
-pub use path_holds::SuspectPaths;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    Change, ChangeCause, ClusterOutage, CommandOutcome, InstanceKey, Lease, LeaseTerms, OverdueStats,
-    PathFault, PreservationScope, Registration, Registry,
+    Change, ChangeCause, ClusterOutage, CommandOutcome, ExpiryPolicy, InstanceKey, Lease, LeaseTerms,
+    LeaseTime, OverdueStats, PathFault, PreservationScope, Registration, Registry, Timestamp,
 };
 use rs_registry_support::runtime::lock;
 use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tracked_lease::{LeaseDiscovery, LeaseProfile};
 
 use crate::config::SelfPreservationSettings;
-use crate::raft::propose::{Proposer, Submission};
+use crate::raft::propose::{Proposer, RenewalBlocker, Submission};
 use crate::state_machine::StateObserver;
 
 /// How often the lease clock advances. Pulses that a starved process misses are not counted.
 const PULSE_INTERVAL: Duration = Duration::from_millis(50);
+/// Above this write latency, renewals may time out at the client or on this node.
+const SLOW_WRITE_THRESHOLD: Duration = Duration::from_millis(300);
 /// Leases taken over per batch. Log entries cannot be applied while a batch runs.
 const TAKEOVER_BATCH_SIZE: usize = 2000;
 /// Minimum interval between entries that only advance log time.
@@ -64,8 +67,8 @@ struct LessorState {
     detected_outage: Option<ClusterOutage>,
     /// The detected and the replicated outages, as of the takeover.
     outages: Vec<ClusterOutage>,
-    /// When this leader last advanced log time, on the lease clock.
-    last_write_ms: Option<u64>,
+    /// When this leader last advanced log time.
+    last_write: Option<LeaseTime>,
 }
 
 /// A new leader's progress in assigning deadlines to the leases that it inherited.
@@ -80,11 +83,11 @@ enum TakeoverProgress {
 
 impl Lessor {
     /// Creates a lessor that checks for expired leases every `tick`.
-    pub fn new(tick: Duration, settings: SelfPreservationSettings) -> Self {
+    pub fn new(tick: Duration, policy: ExpiryPolicy, settings: SelfPreservationSettings) -> Self {
         let state = LessorState {
             is_leader: false,
             clock: LeaseClock::new(PULSE_INTERVAL, Instant::now()),
-            deadlines: Deadlines::new(tick, settings.window),
+            deadlines: Deadlines::new(policy, tick, settings.window),
             self_preservation: SelfPreservation::new(settings),
             expiry_pause: ExpiryPause::default(),
             take_over: TakeoverProgress::Done,
@@ -92,7 +95,7 @@ impl Lessor {
             startup_log_ms: None,
             detected_outage: None,
             outages: Vec::new(),
-            last_write_ms: None,
+            last_write: None,
         };
         Self { state: Mutex::new(state) }
     }
@@ -129,8 +132,8 @@ impl Lessor {
     /// Holds the leases that these faults cover. They need not be replicated yet.
     pub fn set_path_faults(&self, faults: &[PathFault]) {
         let mut state = self.state();
-        let now_ms = state.clock.at_last_pulse_ms();
-        state.deadlines.set_path_faults(faults, now_ms);
+        let now = state.clock.at_last_pulse();
+        state.deadlines.set_path_faults(faults, now);
     }
 
     /// Returns the paths of the leases that have become overdue since the last call.
@@ -139,7 +142,7 @@ impl Lessor {
     }
 
     /// Advances the lease clock, or pauses it if `reason` may be keeping clients from renewing.
-    fn pulse(&self, reason: Option<PauseReason>) {
+    fn pulse(&self, reason: Option<RenewalBlocker>) {
         let mut state = self.state();
         let now = Instant::now();
         state.clock.pulse(now, reason.is_none());
@@ -148,25 +151,25 @@ impl Lessor {
     }
 
     /// Decides which leases expire. Returns `None` unless this node is the leader and has finished the
-    /// takeover, because the overdue counts are incomplete until then.
+    /// takeover, because the counts are incomplete until then.
     fn decide(&self) -> Option<LessorDecisions> {
         let LessorState { is_leader, clock, deadlines, self_preservation, take_over, .. } =
             &mut *self.state();
         let is_ready = *is_leader && matches!(take_over, TakeoverProgress::Done);
-        is_ready.then(|| self_preservation.decide(deadlines, clock.at_last_pulse_ms()))
+        is_ready.then(|| self_preservation.decide(deadlines, clock.at_last_pulse()))
     }
 
     /// Whether an entry must be written only to advance log time. An outage is measured from the last entry, so
     /// a log that is idle because all clients are cut off would make a brief restart look like a long stop.
     fn should_advance_log_time(&self) -> bool {
         let mut state = self.state();
-        let now_ms = state.clock.at_last_pulse_ms();
+        let now = state.clock.at_last_pulse();
         let max_idle_ms = state.deadlines.shortest_ms().map(|ms| (ms / 3).max(MIN_IDLE_MS));
         let is_due = state.is_leader
             && state.self_preservation.is_enabled()
-            && max_idle_ms.is_some_and(|max_ms| state.last_write_ms.is_none_or(|ms| now_ms > ms + max_ms));
+            && max_idle_ms.is_some_and(|max_ms| state.last_write.is_none_or(|at| now > at.plus_ms(max_ms)));
         if is_due {
-            state.last_write_ms = Some(now_ms);
+            state.last_write = Some(now);
         }
         is_due
     }
@@ -182,9 +185,9 @@ impl StateObserver for Lessor {
         if !state.is_leader {
             return;
         }
-        let now_ms = state.clock.now_ms(Instant::now());
+        let now = state.clock.now(Instant::now());
         if !changes.is_empty() {
-            state.last_write_ms = Some(now_ms);
+            state.last_write = Some(now);
         }
         for change in changes {
             match change {
@@ -197,12 +200,12 @@ impl StateObserver for Lessor {
                 Change::Put { key, registration, .. } => {
                     let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
                     let discovery = state.classify(lease, profile, state.discovery_of_write(lease));
-                    state.deadlines.put(key, lease, profile, discovery, now_ms);
+                    state.deadlines.put(key, lease, profile, discovery, now);
                 }
                 Change::Renewed { key, lease, .. } => {
                     let discovery = state.discovery_of_write(lease);
                     if matches!(state.take_over, TakeoverProgress::Done) || state.deadlines.contains(key) {
-                        state.deadlines.renew(key, lease, discovery, now_ms);
+                        state.deadlines.renew(key, lease, discovery, now);
                     } else if discovery == LeaseDiscovery::Renewed {
                         state.renewed_early.insert(key.clone());
                     }
@@ -253,7 +256,7 @@ impl LessorState {
         self.deadlines.reserve(registry.instance_count());
         self.take_over = TakeoverProgress::NotStarted;
         self.renewed_early.clear();
-        self.last_write_ms = None;
+        self.last_write = None;
         let active = registry.self_preservation();
         self.self_preservation.reset(active.map(|(scope, entry)| (scope.clone(), entry.stats)));
     }
@@ -280,7 +283,7 @@ impl LessorState {
         &mut self,
         registrations: impl Iterator<Item = (InstanceKey, &'r Arc<Registration>)>,
     ) -> Option<InstanceKey> {
-        let now_ms = self.clock.now_ms(Instant::now());
+        let now = self.clock.now(Instant::now());
         let mut count = 0;
         for (key, registration) in registrations {
             let discovery = if self.deadlines.is_renewed(&key) || self.renewed_early.contains(&key) {
@@ -289,7 +292,7 @@ impl LessorState {
                 LeaseDiscovery::Inherited
             };
             let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
-            self.deadlines.put(&key, lease, profile, self.classify(lease, profile, discovery), now_ms);
+            self.deadlines.put(&key, lease, profile, self.classify(lease, profile, discovery), now);
             count += 1;
             if count == TAKEOVER_BATCH_SIZE {
                 return Some(key);
@@ -301,11 +304,11 @@ impl LessorState {
 
 /// Advances the lease clock as long as renewals can be committed: this node can reach a quorum, and its writes
 /// complete promptly. Must run while this node is the leader; runs until dropped.
-pub async fn run(lessor: &Lessor, proposer: &Proposer, has_quorum: impl Fn() -> bool) {
+pub async fn run(lessor: &Lessor, proposer: &Proposer) {
     let mut pulses = interval(PULSE_INTERVAL);
     loop {
         pulses.tick().await;
-        lessor.pulse(PauseReason::detect(has_quorum(), proposer.stalled_for()));
+        lessor.pulse(proposer.renewal_blocker(SLOW_WRITE_THRESHOLD));
     }
 }
 
@@ -365,16 +368,16 @@ pub async fn expire(
 async fn expire_due_leases(proposer: &Proposer, decisions: LessorDecisions) -> bool {
     let LessorDecisions { expire: expired, activate, update, deactivate, has_more: _ } = decisions;
     let mut committed = true;
-    for (scope, overdue_counts) in activate {
-        let OverdueStats { overdue: silent, leases } = overdue_counts;
+    for (scope, stats) in activate {
+        let OverdueStats { overdue: silent, leases } = stats;
         tracing::warn!(
             %scope, silent, leases,
             "self-preservation activated: too many overdue leases; expiration is suspended"
         );
-        committed &= set_self_preservation(proposer, scope, Some(overdue_counts)).await;
+        committed &= set_self_preservation(proposer, scope, Some(stats)).await;
     }
-    for (scope, overdue_counts) in update {
-        committed &= set_self_preservation(proposer, scope, Some(overdue_counts)).await;
+    for (scope, stats) in update {
+        committed &= set_self_preservation(proposer, scope, Some(stats)).await;
     }
     for (scope, end_reason) in deactivate {
         let reason = match end_reason {
@@ -425,9 +428,9 @@ fn format_lease_list(leases: &[(InstanceKey, u64)]) -> String {
 async fn set_self_preservation(
     proposer: &Proposer,
     scope: PreservationScope,
-    overdue_counts: Option<OverdueStats>,
+    stats: Option<OverdueStats>,
 ) -> bool {
-    let command = Command::SetSelfPreservation { scope: scope.clone(), stats: overdue_counts };
+    let command = Command::SetSelfPreservation { scope: scope.clone(), stats };
     match proposer.propose(Submission::Leader(&[command])).await {
         Ok(_) => true,
         Err(error) => {

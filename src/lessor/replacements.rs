@@ -1,4 +1,4 @@
-//! Detects overdue leases whose instances were replaced: another instance of the same application started
+//! Detects expiring leases whose instances were replaced: another instance of the same application started
 //! when they stopped renewing, or shortly before. This distinguishes a deployment from a network partition,
 //! during which no new instance can register.
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ pub(crate) enum ReplacementRole {
     None,
     /// Renewed, and `UP` since this time.
     Started(i64),
-    /// Overdue. An instance that started after this time can replace it.
+    /// Expiring. An instance that started after this time can replace it.
     Stopped(i64),
 }
 
@@ -23,7 +23,7 @@ impl ReplacementRole {
         if up_ms == 0 { Self::None } else { Self::Started(up_ms.div_euclid(1000)) }
     }
 
-    pub(crate) fn overdue(up_ms: i64, renewed_ms: i64) -> Self {
+    pub(crate) fn expiring(up_ms: i64, renewed_ms: i64) -> Self {
         Self::Stopped(replaced_after_ms(up_ms, renewed_ms).div_euclid(1000))
     }
 }
@@ -59,7 +59,7 @@ impl ReplacementTracker {
         }
     }
 
-    /// Returns the number of overdue leases that can each be matched to a distinct replacement.
+    /// Returns the number of expiring leases that can each be matched to a distinct replacement.
     pub(crate) fn count(&self) -> u32 {
         let Some((first, _)) = self.stopped.first_key_value() else {
             return 0;
@@ -170,14 +170,14 @@ mod tests {
     #[test]
     fn replacement_may_start_before_the_old_instance_stops() {
         let (up_ms, renewed_ms) = (1_000_000, 2_000_000);
-        assert_eq!(ReplacementRole::overdue(up_ms, renewed_ms), ReplacementRole::Stopped(1910));
+        assert_eq!(ReplacementRole::expiring(up_ms, renewed_ms), ReplacementRole::Stopped(1910));
         assert_eq!(
-            ReplacementRole::overdue(renewed_ms - 60_000, renewed_ms),
+            ReplacementRole::expiring(renewed_ms - 60_000, renewed_ms),
             ReplacementRole::Stopped(2000),
             "recent start"
         );
         assert_eq!(
-            ReplacementRole::overdue(renewed_ms - 1_000, renewed_ms),
+            ReplacementRole::expiring(renewed_ms - 1_000, renewed_ms),
             ReplacementRole::Stopped(2029),
             "concurrent start"
         );

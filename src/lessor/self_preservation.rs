@@ -1,38 +1,41 @@
-//! Self-preservation: holds leases past their deadline when many become overdue at the same time.
+//! Self-preservation: holds leases past their expiry when many are expiring at the same time.
 //!
-//! A network failure between clients and the cluster makes many leases overdue together, whereas a crash
+//! A network failure between clients and the cluster makes many leases expire together, whereas a crash
 //! affects only a few. Self-preservation activates for an application, a site or the cluster when a lease in
-//! that scope expires while the overdue ratio is above the threshold, and deactivates once it no longer is.
+//! that scope expires while the expiring ratio is above the threshold, and deactivates once it no longer is.
 //! No lease is held for longer than the maximum hold time. Two kinds of leases are neither counted nor held:
-//! overdue instances that a deployment has replaced, and developer instances in lanes.
+//! expiring instances that a deployment has replaced, and developer instances in lanes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rs_registry_core::registry::{InstanceKey, OverdueStats, PreservationScope};
+use rs_registry_core::registry::{
+    InstanceKey, LeaseTime, OverdueStats, PreservationScope, PreservationState, Timestamp,
+};
 
 use super::counts::LeaseCounts;
-use super::deadlines::{Deadlines, Exemption, ExpiredLease};
+use super::deadlines::{Deadlines, ExpiredLease};
+use super::tracked_lease::Exemption;
 use crate::config::SelfPreservationSettings;
 
-/// Below this size the overdue ratio is not evidence of a network fault: a small application can crash
+/// Below this size the expiring ratio is not evidence of a network fault: a small application can crash
 /// entirely.
 const MIN_LEASES: u32 = 6;
-/// Minimum number of overdue leases. A single one indicates an instance failure, not a network fault.
-const MIN_OVERDUE_PER_APPLICATION: u32 = 2;
-const MIN_OVERDUE_PER_CLUSTER: u32 = 5;
+/// Minimum number of expiring leases. A single one indicates an instance failure, not a network fault.
+const MIN_EXPIRING_PER_APPLICATION: u32 = 2;
+const MIN_EXPIRING_PER_CLUSTER: u32 = 5;
 /// A network fault affects more than one application.
-const MIN_OVERDUE_APPLICATIONS: u32 = 2;
+const MIN_EXPIRING_APPLICATIONS: u32 = 2;
 /// Recheck delay for a lease that is held while the activation is not yet committed.
 const PROVISIONAL_HOLD_MS: u64 = 1000;
-/// Minimum interval between log entries that update the overdue counts.
+/// Minimum interval between log entries that update the expiring counts.
 const UPDATE_INTERVAL_MS: u64 = 1000;
 
-type HoldDecision = Result<(PreservationScope, u64), &'static str>;
+type HoldDecision = Result<(PreservationScope, LeaseTime), &'static str>;
 
 /// Why self-preservation was deactivated in a scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DeactivationReason {
-    /// The overdue ratio recovered: the leases were renewed, or expired after the maximum hold time.
+    /// The expiring ratio recovered: the leases were renewed, or expired after the maximum hold time.
     BelowThreshold,
     Disabled,
 }
@@ -45,7 +48,7 @@ pub(crate) struct LessorDecisions {
     /// Whether another batch is already due.
     pub has_more: bool,
     pub activate: BTreeMap<PreservationScope, OverdueStats>,
-    /// Scopes whose overdue counts have changed.
+    /// Scopes whose expiring counts have changed.
     pub update: Vec<(PreservationScope, OverdueStats)>,
     pub deactivate: Vec<(PreservationScope, DeactivationReason)>,
 }
@@ -58,46 +61,56 @@ pub(crate) struct SelfPreservation {
     /// Scopes with a proposed deactivation, which no longer hold leases. The proposal is repeated in the next
     /// round unless it has been committed by then.
     deactivating: BTreeSet<PreservationScope>,
-    updated_ms: u64,
+    updated_at: LeaseTime,
 }
 
 impl SelfPreservation {
     pub(crate) fn new(settings: SelfPreservationSettings) -> Self {
-        Self { settings, active: BTreeMap::new(), deactivating: BTreeSet::new(), updated_ms: 0 }
+        Self {
+            settings,
+            active: BTreeMap::new(),
+            deactivating: BTreeSet::new(),
+            updated_at: LeaseTime::default(),
+        }
     }
 
-    pub(crate) fn set(&mut self, scope: &PreservationScope, overdue_counts: Option<OverdueStats>) {
-        match overdue_counts {
-            Some(overdue_counts) => self.active.insert(scope.clone(), overdue_counts),
+    pub(crate) fn set(&mut self, scope: &PreservationScope, expiring_counts: Option<OverdueStats>) {
+        match expiring_counts {
+            Some(expiring_counts) => self.active.insert(scope.clone(), expiring_counts),
             None => self.active.remove(scope),
         };
     }
 
     pub(crate) fn reset(&mut self, active: impl Iterator<Item = (PreservationScope, OverdueStats)>) {
         self.active = active.collect();
-        self.updated_ms = 0;
+        self.updated_at = LeaseTime::default();
     }
 
     /// Decides which leases expire, and which scopes to activate, update or deactivate.
-    pub(crate) fn decide(&mut self, deadlines: &mut Deadlines, now_ms: u64) -> LessorDecisions {
-        deadlines.release_replaced(now_ms);
-        let due = deadlines.take_expired(now_ms);
+    pub(crate) fn decide(&mut self, deadlines: &mut Deadlines, now: LeaseTime) -> LessorDecisions {
+        deadlines.release_replaced(now);
+        let due = deadlines.take_expired(now);
         let mut decisions =
-            LessorDecisions { has_more: deadlines.has_backlog(now_ms), ..LessorDecisions::default() };
-        self.deactivate_scopes(deadlines, &mut decisions, now_ms);
+            LessorDecisions { has_more: deadlines.has_backlog(now), ..LessorDecisions::default() };
+        self.deactivate_scopes(deadlines, &mut decisions, now);
         for lease in due {
-            let hold = self.hold(&lease, deadlines, &mut decisions);
-            log_decision(&lease, &hold, deadlines);
+            let hold = self.hold(&lease, deadlines, &mut decisions, now);
+            log_decision(&lease, &hold, deadlines, now);
             match hold {
-                Ok((_, hold_ms)) => deadlines.hold(&lease.key, now_ms.saturating_add(hold_ms)),
+                Ok((_, until)) => deadlines.hold(&lease.key, until),
                 Err(_) => decisions.expire.push((lease.key, lease.renew_seq)),
             }
         }
-        self.update_overdue_counts(deadlines, &mut decisions, now_ms);
+        self.update_expiring_counts(deadlines, &mut decisions, now);
         decisions
     }
 
-    fn deactivate_scopes(&mut self, deadlines: &mut Deadlines, decisions: &mut LessorDecisions, now_ms: u64) {
+    fn deactivate_scopes(
+        &mut self,
+        deadlines: &mut Deadlines,
+        decisions: &mut LessorDecisions,
+        now: LeaseTime,
+    ) {
         let reason = |(scope, _): (&PreservationScope, &OverdueStats)| {
             if !self.settings.enabled {
                 Some((scope.clone(), DeactivationReason::Disabled))
@@ -109,73 +122,67 @@ impl SelfPreservation {
         };
         decisions.deactivate = self.active.iter().filter_map(reason).collect();
         self.deactivating = decisions.deactivate.iter().map(|(scope, _)| scope.clone()).collect();
-        let max_hold_ms = self.max_hold_ms();
         for (scope, reason) in &decisions.deactivate {
-            deadlines.release(
-                scope,
-                |scope| self.is_active(scope),
-                |expired_ms, duration_ms| match reason {
-                    // Grant a grace period: the remaining overdue leases may be about to renew too.
-                    DeactivationReason::BelowThreshold => {
-                        now_ms.saturating_add(duration_ms).min(expired_ms.saturating_add(max_hold_ms))
-                    }
-                    DeactivationReason::Disabled => now_ms,
-                },
-            );
+            let new_state = match reason {
+                DeactivationReason::BelowThreshold => PreservationState::Ended(now),
+                DeactivationReason::Disabled => PreservationState::Inactive,
+            };
+            deadlines.release(scope, |scope| self.is_active(scope), new_state);
         }
     }
 
-    /// Returns the scope that holds an expired lease and for how long, or the reason to let it expire.
+    /// Returns the scope that holds an expired lease and until when, or the reason to let it expire.
     fn hold(
         &self,
         lease: &ExpiredLease,
         deadlines: &Deadlines,
         decisions: &mut LessorDecisions,
+        now: LeaseTime,
     ) -> HoldDecision {
-        let remaining_ms = self.max_hold_ms().saturating_sub(lease.overdue_ms);
         match lease.exemption {
             _ if !self.settings.enabled => return Err("self-preservation is disabled"),
             Some(Exemption::Lane) => return Err("instances in lanes are never held"),
             Some(Exemption::Abandoned) => return Err("not renewed after a stop of the whole cluster"),
-            None if remaining_ms == 0 => return Err("the maximum hold time has passed"),
+            None if lease.preserved_until <= now => return Err("the maximum hold time has passed"),
             None => {}
         }
         let scopes = deadlines.counts().scopes_of(&lease.key.app);
         let [_, application] = &scopes;
-        if deadlines.counts().get(application).overdue == 0 {
+        if deadlines.counts().get(application).expiring == 0 {
             return Err("a new instance has replaced it");
         }
         if let Some(scope) = scopes.iter().find(|scope| self.is_active(scope)) {
-            return Ok((scope.clone(), remaining_ms));
+            return Ok((scope.clone(), lease.preserved_until));
         }
         let activating = scopes.iter().find(|scope| decisions.activate.contains_key(scope));
         let scope = activating
             .or_else(|| scopes.iter().find(|scope| self.should_activate(scope, deadlines)))
-            .ok_or("too few leases are overdue for self-preservation")?;
+            .ok_or("too few leases are expiring for self-preservation")?;
         decisions
             .activate
             .entry(scope.clone())
-            .or_insert_with(|| overdue_counts(deadlines.counts().get(scope)));
-        Ok((scope.clone(), remaining_ms.min(PROVISIONAL_HOLD_MS)))
+            .or_insert_with(|| expiring_counts(deadlines.counts().get(scope)));
+        Ok((scope.clone(), lease.preserved_until.min(now.plus_ms(PROVISIONAL_HOLD_MS))))
     }
 
-    fn update_overdue_counts(&mut self, deadlines: &Deadlines, decisions: &mut LessorDecisions, now_ms: u64) {
-        if now_ms < self.updated_ms.saturating_add(UPDATE_INTERVAL_MS) {
+    fn update_expiring_counts(
+        &mut self,
+        deadlines: &Deadlines,
+        decisions: &mut LessorDecisions,
+        now: LeaseTime,
+    ) {
+        if now < self.updated_at.plus_ms(UPDATE_INTERVAL_MS) {
             return;
         }
         let continuing = self.active.iter().filter(|(scope, _)| !self.deactivating.contains(scope));
         let changed = continuing.filter_map(|(scope, committed)| {
-            let current = overdue_counts(deadlines.counts().get(scope));
+            let current = expiring_counts(deadlines.counts().get(scope));
             (current != *committed).then(|| (scope.clone(), current))
         });
         decisions.update = changed.collect();
         if !decisions.update.is_empty() {
-            self.updated_ms = now_ms;
+            self.updated_at = now;
         }
-    }
-
-    fn max_hold_ms(&self) -> u64 {
-        u64::try_from(self.settings.max_hold.as_millis()).unwrap_or(u64::MAX)
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
@@ -192,45 +199,49 @@ impl SelfPreservation {
             return true;
         }
         let counts = deadlines.counts();
-        let LeaseCounts { leases, overdue, .. } = counts.get(scope);
-        let min_overdue = match scope {
-            PreservationScope::Application(_) => MIN_OVERDUE_PER_APPLICATION,
-            _ if counts.overdue_applications(scope) < MIN_OVERDUE_APPLICATIONS => return false,
-            PreservationScope::Cluster | PreservationScope::Site(_) => MIN_OVERDUE_PER_CLUSTER,
+        let LeaseCounts { leases, expiring, .. } = counts.get(scope);
+        let min_expiring = match scope {
+            PreservationScope::Application(_) => MIN_EXPIRING_PER_APPLICATION,
+            _ if counts.expiring_applications(scope) < MIN_EXPIRING_APPLICATIONS => return false,
+            PreservationScope::Cluster | PreservationScope::Site(_) => MIN_EXPIRING_PER_CLUSTER,
         };
-        leases >= MIN_LEASES && overdue >= min_overdue && self.exceeds_threshold(overdue, leases)
+        leases >= MIN_LEASES && expiring >= min_expiring && self.exceeds_threshold(expiring, leases)
     }
 
-    /// Inherited leases count as overdue here, because a new leader does not yet know whether they are being
+    /// Inherited leases count as expiring here, because a new leader does not yet know whether they are being
     /// renewed.
     fn should_stay_active(&self, counts: LeaseCounts) -> bool {
-        self.exceeds_threshold(counts.overdue + counts.inherited, counts.leases)
+        self.exceeds_threshold(counts.expiring + counts.inherited, counts.leases)
     }
 
-    fn exceeds_threshold(&self, overdue: u32, leases: u32) -> bool {
-        u64::from(overdue) * 100 > u64::from(leases) * u64::from(self.settings.threshold_percent)
+    fn exceeds_threshold(&self, expiring: u32, leases: u32) -> bool {
+        u64::from(expiring) * 100 > u64::from(leases) * u64::from(self.settings.threshold_percent)
     }
 }
 
-fn log_decision(lease: &ExpiredLease, decision: &HoldDecision, deadlines: &Deadlines) {
+fn log_decision(lease: &ExpiredLease, decision: &HoldDecision, deadlines: &Deadlines, now: LeaseTime) {
     if !tracing::enabled!(tracing::Level::DEBUG) {
         return;
     }
-    let ExpiredLease { key, overdue_ms, .. } = lease;
+    let key = &lease.key;
     let counts = deadlines.counts();
     let [enclosing, application] = counts.scopes_of(&key.app).map(|scope| {
-        let LeaseCounts { overdue, leases, .. } = counts.get(&scope);
-        format!("{overdue} of {leases} in {scope}")
+        let LeaseCounts { expiring, leases, .. } = counts.get(&scope);
+        format!("{expiring} of {leases} in {scope}")
     });
+    // The names of these fields are part of the released log format.
     let overdue = format!("{application}, {enclosing}");
+    let overdue_ms = now.ms_since(lease.expiry);
     match decision {
-        Ok((scope, hold_ms)) => tracing::debug!(instance = %key, %scope, hold_ms, overdue, "holding lease"),
+        Ok((scope, until)) => {
+            tracing::debug!(instance = %key, %scope, hold_ms = until.ms_since(now), overdue, "holding lease");
+        }
         Err(reason) => tracing::debug!(instance = %key, reason, overdue_ms, overdue, "expiring lease"),
     }
 }
 
-fn overdue_counts(counts: LeaseCounts) -> OverdueStats {
-    OverdueStats { overdue: counts.overdue, leases: counts.leases }
+fn expiring_counts(counts: LeaseCounts) -> OverdueStats {
+    OverdueStats { overdue: counts.expiring, leases: counts.leases }
 }
 
 #[cfg(test)]

@@ -103,8 +103,10 @@ struct Simulation {
 impl Simulation {
     fn new() -> Self {
         let (start, tick) = (Instant::now(), Duration::from_millis(TICK_MS));
-        let (clock, deadlines) =
-            (LeaseClock::new(tick, start), Deadlines::new(tick, Duration::from_secs(30)));
+        let (clock, deadlines) = (
+            LeaseClock::new(tick, start),
+            Deadlines::new(ExpiryPolicy::default(), tick, Duration::from_secs(30)),
+        );
         Self { start, now_ms: 0, next_seq: 1, clock, deadlines, leases: Default::default() }
     }
 
@@ -136,15 +138,15 @@ impl Simulation {
         let now = self.instant(length_ms);
         self.now_ms += length_ms;
         self.clock.pulse(now, kind != IntervalKind::QuorumUnreachable);
-        self.check(self.clock.at_last_pulse_ms());
+        self.check(self.clock.at_last_pulse());
     }
 
     fn renew(&mut self, id: usize, key: &InstanceKey, at_ms: u64, duration_ms: u64, kind: IntervalKind) {
         let renew_seq = self.next_seq;
         self.next_seq += 1;
         let lease = Lease { duration_ms, renew_seq, ..Lease::default() };
-        let clock_ms = self.clock.now_ms(self.instant(at_ms));
-        self.deadlines.renew(key, &lease, LeaseDiscovery::Renewed, clock_ms);
+        let now = self.clock.now(self.instant(at_ms));
+        self.deadlines.renew(key, &lease, LeaseDiscovery::Renewed, now);
         let renewed_without_quorum = kind == IntervalKind::QuorumUnreachable;
         self.leases[id] = Some(ModelLease {
             renew_seq,
@@ -157,8 +159,8 @@ impl Simulation {
         });
     }
 
-    fn check(&mut self, clock_ms: u64) {
-        let due = self.deadlines.take_expired(clock_ms);
+    fn check(&mut self, now: LeaseTime) {
+        let due = self.deadlines.take_expired(now);
         for (index, ExpiredLease { key, renew_seq, .. }) in due.iter().enumerate() {
             assert!(due[..index].iter().all(|other| other.key != *key), "{key} reported twice in one batch");
             let id = IDS.iter().position(|id| key.id.as_str() == *id).unwrap();
@@ -217,9 +219,8 @@ fn lessor_with(self_preservation: bool) -> Lessor {
         enabled: self_preservation,
         threshold_percent: 15,
         window: Duration::from_secs(30),
-        max_hold: Duration::from_secs(600),
     };
-    Lessor::new(Duration::from_millis(TICK_MS), settings)
+    Lessor::new(Duration::from_millis(TICK_MS), ExpiryPolicy::default(), settings)
 }
 
 fn lease(duration_ms: u64) -> Lease {
@@ -281,7 +282,7 @@ async fn no_lease_expires_while_writes_are_stalled() {
     for (stalled_for, expected) in [(Duration::from_secs(1), 0), (Duration::ZERO, 1)] {
         for _ in 0..100 {
             tokio::time::advance(PULSE_INTERVAL).await;
-            lessor.pulse(PauseReason::detect(true, stalled_for));
+            lessor.pulse(RenewalBlocker::detect(true, stalled_for, SLOW_WRITE_THRESHOLD));
         }
         let decisions = lessor.decide().unwrap();
         assert_eq!(decisions.expire.len(), expected, "with writes stalled for {stalled_for:?}");

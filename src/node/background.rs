@@ -163,11 +163,8 @@ impl BackgroundTasks {
     async fn expire_leases(self) {
         let Self { config, consensus, state_machine, proposer, peers, lessor, downtime } = self;
         let tick = Duration::from_millis(config.lease_tick_ms);
-        // After this long without contact with a quorum, the node rejects writes, including renewals.
-        let quorum_timeout = Duration::from_millis(config.election_timeout_max_ms);
-        let has_quorum_contact = || consensus.last_contact() < quorum_timeout;
         let work = || async {
-            let clock_task = lessor::run(&lessor, &proposer, &has_quorum_contact);
+            let clock_task = lessor::run(&lessor, &proposer);
             let take_over = || state_machine.with_registry(|registry| lessor.take_over(registry));
             let expiry_task = async {
                 if state_machine.import_gate().awaits_import() {

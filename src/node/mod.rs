@@ -148,7 +148,7 @@ impl Node {
         let peer_tls = security::peer_tls(config, &metrics, &mut file_tasks)?;
 
         let tick = Duration::from_millis(config.lease_tick_ms);
-        let lessor = Arc::new(Lessor::new(tick, config.self_preservation_settings()));
+        let lessor = Arc::new(Lessor::new(tick, config.expiry_policy(), config.self_preservation_settings()));
         let outgoing = Outgoing {
             eureka_peers: Arc::new(EurekaPeers::new(&config.eureka_peer)?),
             webhooks: Webhooks::new(&config.webhook, &config.cluster_name, &metrics)?,

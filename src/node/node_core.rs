@@ -186,7 +186,7 @@ impl NodeCore {
         let state = self.app_state.clone();
         supervisor.spawn("dashboard", move || http::send_dashboard_events(state.clone()));
         let state = self.app_state.clone();
-        supervisor.spawn("troubles", move || state.health.clone().run(state.proposer.clone()));
+        supervisor.spawn("troubles", move || state.health.clone().run());
         let state = self.app_state.clone();
         supervisor.spawn("warnings", move || publish_warnings(state.clone()));
         let serving_monitor = self.app_state.serving.clone();

@@ -29,7 +29,11 @@ impl PeerConnector for NoPeers {
 
 pub async fn single_node_leader(dir: &Path) -> NodeCore {
     let config = Config::single_node(dir);
-    let lessor = Arc::new(Lessor::new(Duration::from_secs(1), config.self_preservation_settings()));
+    let lessor = Arc::new(Lessor::new(
+        Duration::from_secs(1),
+        config.expiry_policy(),
+        config.self_preservation_settings(),
+    ));
     let path = |name| dir.join(name);
     let store = StateStore::open(&path("state"), StorageFormatRange::SUPPORTED).unwrap();
     let snapshots = SnapshotDir::open(&path("snapshot"), StorageFormatRange::SUPPORTED).unwrap();

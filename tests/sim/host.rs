@@ -197,7 +197,11 @@ impl SimHost {
         *lock(&self.issuer.last_check) = None;
         let tick = Duration::from_millis(self.config.lease_tick_ms);
         let (dependencies, needs_peers) = runtime.block_on(async {
-            let lessor = Arc::new(Lessor::new(tick, self.config.self_preservation_settings()));
+            let lessor = Arc::new(Lessor::new(
+                tick,
+                self.config.expiry_policy(),
+                self.config.self_preservation_settings(),
+            ));
             let store =
                 open_state(&self.dir.path().join(format!("{}{}", disk::STATE_DIR_PREFIX, self.lost_states)));
             let stored = store.load().expect("load the persisted state");

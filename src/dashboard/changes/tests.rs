@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::dashboard::{CurrentInstances, timeline};
-use crate::health::scan::LeaseClock;
+use crate::health::scan::HealthClock;
 use crate::history::tests::{EPOCH_MS, TestNode, cancel, put_back, register, take_out};
 
 /// Registers ten instances. Later, `oncall` takes three out of service, and one deregisters.
@@ -120,7 +120,7 @@ fn timeline_shows_a_deployment_a_crash_and_a_rollback() {
     node.apply(110 * MINUTE, "ann: leak", [take_out("A", "d", true)]);
     node.apply(120 * MINUTE, "", []);
     let now_ms = node.now_ms();
-    let current = CurrentInstances::new(&app, &node.machine.view(), LeaseClock::new(now_ms, None));
+    let current = CurrentInstances::new(&app, &node.machine.view(), HealthClock::new(now_ms, None));
     let timeline = timeline(&app, now_ms - 60 * MINUTE..now_ms, &current, Some(node.reader()), now_ms);
     let minute = |at_ms: i64| (at_ms - EPOCH_MS) / MINUTE;
     let mut levels: Vec<_> = (0..)
@@ -148,7 +148,7 @@ fn timeline_has_no_data_before_the_first_event_and_without_a_quorum() {
     node.apply(140_000, "", [Command::RecordClusterEvent { event }]);
     let now_ms = EPOCH_MS + 180_000;
     let app = AppName::parse("A").unwrap();
-    let current = CurrentInstances::new(&app, &node.machine.view(), LeaseClock::new(now_ms, None));
+    let current = CurrentInstances::new(&app, &node.machine.view(), HealthClock::new(now_ms, None));
     let buckets = timeline(&app, EPOCH_MS..now_ms, &current, Some(node.reader()), now_ms).buckets;
     let healthy = [30, 80, 120, 160].map(|second| buckets[second].map(|bucket| bucket.min_healthy));
     assert_eq!(healthy, [None, Some(1), None, Some(1)]);

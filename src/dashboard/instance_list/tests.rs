@@ -34,10 +34,10 @@ fn view() -> View {
 }
 
 fn listed(query: &str) -> Value {
-    listed_at(query, LeaseClock::new(99, None))
+    listed_at(query, HealthClock::new(99, None))
 }
 
-fn listed_at(query: &str, clock: LeaseClock) -> Value {
+fn listed_at(query: &str, clock: HealthClock) -> Value {
     let parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
     let query = InstanceQuery::parse(parameters).unwrap();
     serde_json::to_value(list_instances(&view(), &query, &DigestCache::default(), clock)).unwrap()
@@ -102,7 +102,7 @@ fn page_includes_totals_and_facet_counts() {
 
 #[test]
 fn status_counts_match_filter_results() {
-    let clock = LeaseClock::new(80_000, Some(0));
+    let clock = HealthClock::new(80_000, Some(0));
     for (status, number) in [("UP", 0), ("SILENT", 3), ("DOWN", 1), ("OUT_OF_SERVICE", 0)] {
         let listed = listed_at(&format!("status={status}"), clock);
         assert_eq!(
@@ -125,7 +125,7 @@ fn completed_drains_are_flagged() {
     registry.finish_drain(&keys[0], &mut Vec::new());
     let view = View::from_registry(&registry, 1);
     let listed =
-        list_instances(&view, &InstanceQuery::default(), &DigestCache::default(), LeaseClock::new(99, None));
+        list_instances(&view, &InstanceQuery::default(), &DigestCache::default(), HealthClock::new(99, None));
     assert_eq!(listed.instances.iter().map(|row| row.drained).collect::<Vec<_>>(), [true, false]);
 }
 
@@ -162,7 +162,7 @@ fn zones_beyond_the_limit_are_counted() {
     }
     let view = View::from_registry(&registry, 1);
     let listed =
-        list_instances(&view, &InstanceQuery::default(), &DigestCache::default(), LeaseClock::new(99, None));
+        list_instances(&view, &InstanceQuery::default(), &DigestCache::default(), HealthClock::new(99, None));
     assert_eq!((listed.zones.len(), listed.more_zones), (MAX_ZONES, 3));
 }
 
@@ -198,7 +198,7 @@ fn text_columns_sort_naturally_and_addresses_numerically() {
         ("sort=address", ["i-10", "i-9", "i-2", "i-30", "i-1"]),
     ] {
         let parsed = InstanceQuery::parse(form_urlencoded::parse(query.as_bytes()).into_owned()).unwrap();
-        let page = list_instances(&view, &parsed, &DigestCache::default(), LeaseClock::new(99, None));
+        let page = list_instances(&view, &parsed, &DigestCache::default(), HealthClock::new(99, None));
         assert_eq!(page.instances.iter().map(|row| &*row.id).collect::<Vec<_>>(), expected, "{query}");
     }
 }

@@ -22,7 +22,7 @@ use crate::dashboard::{CurrentInstances, timeline};
 use crate::health::DigestCache;
 use crate::health::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use crate::health::notifier::Notifier;
-use crate::health::scan::LeaseClock;
+use crate::health::scan::HealthClock;
 use crate::history::tests::{EPOCH_MS, TestNode};
 
 const QUICK_SEEDS: u64 = 40;
@@ -63,7 +63,7 @@ enum Message {
 /// The system under test.
 struct Leader {
     node: TestNode,
-    clock: LeaseClock,
+    clock: HealthClock,
     notifier: Notifier,
     digests: DigestCache,
 }
@@ -82,7 +82,7 @@ impl Leader {
                 [Command::MarkOverdue { leases: clock.newly_overdue(&machine.view()) }],
             );
         }
-        let facts = machine.with_registry(|registry| RegistryFacts::of(registry, 600_000, clock.now_ms));
+        let facts = machine.with_registry(|registry| RegistryFacts::of(registry, clock));
         let report = InstanceReport::new(&machine.view(), &facts, clock, |app| self.digests.get(app, clock));
         let evaluation =
             Evaluation::new(Arc::new(report), Vec::new(), BTreeSet::new(), facts.health, clock.now_ms);
@@ -125,7 +125,7 @@ impl World {
         node.apply(0, "", [Command::RaiseFormat { to: format }]);
         let leader = Leader {
             node,
-            clock: LeaseClock::default(),
+            clock: HealthClock::new(0, None),
             notifier: Notifier::default(),
             digests: DigestCache::default(),
         };
@@ -298,7 +298,7 @@ impl World {
             if elapsed_s == bound_s + 50 {
                 self.add_distraction();
                 self.log("all nodes restart".to_owned());
-                self.leader.clock = LeaseClock::default();
+                self.leader.clock = HealthClock::new(0, None);
                 self.leader.notifier = Notifier::default();
             }
         }

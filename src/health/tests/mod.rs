@@ -15,7 +15,7 @@ use rs_registry_core::view::View;
 
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
-use super::scan::LeaseClock;
+use super::scan::HealthClock;
 use super::steady::DigestCache;
 
 const MINUTE: i64 = 60;
@@ -31,7 +31,7 @@ struct World {
     leader_since_ms: i64,
     /// Without a quorum, time passes but nothing is committed.
     has_quorum: bool,
-    clock: LeaseClock,
+    clock: HealthClock,
     addresses: BTreeMap<InstanceKey, usize>,
     /// What an `alerts` webhook received.
     notifications: Vec<String>,
@@ -50,7 +50,7 @@ impl World {
             holds_leases: false,
             leader_since_ms: 0,
             has_quorum: true,
-            clock: LeaseClock::new(START_MS, Some(0)),
+            clock: HealthClock::new(START_MS, Some(0)),
             addresses,
             notifications,
         }
@@ -130,7 +130,7 @@ impl World {
 
     /// Restarts all nodes, so that only replicated state remains.
     fn restart(&mut self) {
-        self.clock = LeaseClock::default();
+        self.clock = HealthClock::new(0, None);
         self.change_leader();
     }
 
@@ -197,7 +197,7 @@ impl World {
 
     fn evaluate(&self) -> Evaluation {
         let clock = self.clock;
-        let facts = RegistryFacts::of(&self.registry, 600_000, clock.now_ms);
+        let facts = RegistryFacts::of(&self.registry, clock);
         let (view, digests) = (View::from_registry(&self.registry, 1), DigestCache::default());
         let report = InstanceReport::new(&view, &facts, clock, |app| digests.get(app, clock));
         assert_eq!(report, InstanceReport::new(&view, &facts, clock, |_| None), "digests change the result");

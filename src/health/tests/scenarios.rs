@@ -730,7 +730,7 @@ fn digest_is_reused_only_while_its_application_is_unchanged_and_renewing() {
     world.start("PAY", "ab", Status::Up);
     let (before, cache) = (View::from_registry(&world.registry, 1), DigestCache::default());
     let digests = |view: &View, now_ms| -> Vec<_> {
-        view.shared_applications().map(|app| cache.get(app, LeaseClock::new(now_ms, Some(0)))).collect()
+        view.shared_applications().map(|app| cache.get(app, HealthClock::new(now_ms, Some(0)))).collect()
     };
     let old = digests(&before, START_MS);
     let (key, mut changes) = (key_of("ORDERS", "c"), Vec::new());

@@ -13,13 +13,12 @@ use rs_registry_api::cluster::{
     TransferLeaderRequest, VoterChange,
 };
 use rs_registry_core::command::{ClusterEvent, Command};
-use rs_registry_core::registry::{
-    Author, InstanceKey, PeerProgress, PreservationScope, Registry, SelfPreservation,
-};
+use rs_registry_core::registry::{Author, InstanceKey, PeerProgress, PreservationScope, SelfPreservation};
 use rs_registry_support::runtime::millis;
 
 use crate::auth::audit::Requester;
 use crate::config::HostPort;
+use crate::health::holds::HoldEstimator;
 use crate::http::admin::probes::disk_failures;
 use crate::http::error::HttpError;
 use crate::http::request::QueryParameters;
@@ -139,27 +138,31 @@ const MAX_LISTED_INSTANCES: usize = 100;
 /// For `/api/cluster`.
 pub(crate) fn preservation_status(state: &AppState) -> PreservationStatus {
     let settings = &state.config.self_preservation_settings();
-    let now_ms = state.health.now_ms();
+    let clock = state.health.clock();
     let active = state.state_machine.with_registry(|registry| {
+        let holds = HoldEstimator::new(registry, clock);
         let active = registry.self_preservation();
-        active.map(|(scope, active)| active_preservation(registry, scope, active, now_ms)).collect()
+        active
+            .map(|(scope, active)| {
+                active_preservation(&holds.preserved(registry, scope), scope, active, clock.now_ms)
+            })
+            .collect()
     });
     PreservationStatus {
         enabled: settings.enabled,
         threshold_percent: settings.threshold_percent,
         window_ms: millis(settings.window),
-        longest_hold_ms: millis(settings.max_hold),
+        longest_hold_ms: clock.policy.self_preservation_limit_ms,
         active,
     }
 }
 
 fn active_preservation(
-    registry: &Registry,
+    held: &[InstanceKey],
     scope: &PreservationScope,
     active: &SelfPreservation,
     now_ms: i64,
 ) -> ActivePreservation {
-    let held: Vec<InstanceKey> = registry.overdue(scope, now_ms).collect();
     let listed = held
         .iter()
         .take(MAX_LISTED_INSTANCES)

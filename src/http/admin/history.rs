@@ -65,7 +65,7 @@ pub(super) async fn get_timeline(
         Err(error) => return Ok(json_error(StatusCode::BAD_REQUEST, error)),
     };
     let response = read(state, QUERY_TIMEOUT, move |state, history, now_ms| {
-        let current = CurrentInstances::new(&app, &state.state_machine.view(), state.health.lease_clock());
+        let current = CurrentInstances::new(&app, &state.state_machine.view(), state.health.clock());
         as_json(&timeline(&app, period, &current, history, now_ms))
     });
     Ok(response.await.unwrap_or_else(identity))

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::dashboard::{InstanceQuery, application_detail, detail, list_instances, override_list};
 use crate::drain::DrainCallers;
+use crate::health::holds::HoldEstimator;
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary, with_monitor};
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::admin::history;
@@ -65,10 +66,10 @@ pub(crate) async fn get_instances(state: &Arc<AppState>, query: Option<&str>) ->
         Err(error) => return json_error(StatusCode::BAD_REQUEST, error),
     };
     listing(state, move |state| {
-        let (view, clock) = (state.state_machine.view(), state.health.lease_clock());
+        let (view, clock) = (state.state_machine.view(), state.health.clock());
         let mut list = list_instances(&view, &query, &state.health.digests, clock);
-        let holds = state.health.holds();
         state.state_machine.with_registry(|registry| {
+            let holds = HoldEstimator::new(registry, clock);
             for row in &mut list.instances {
                 row.hold = request::key(&row.app, &row.id).ok().and_then(|key| holds.get(registry, &key));
             }
@@ -85,15 +86,16 @@ pub(crate) async fn list_holds(
     const MAX_LISTED_HOLDS: usize = 1000;
     let app = QueryParameters::new(query).first("app").map(|app| AppName::parse(&app)).transpose()?;
     let response = listing(state, move |state| {
-        let estimator = state.health.holds();
+        let clock = state.health.clock();
         let list = state.state_machine.with_registry(|registry| {
-            let mut held =
-                estimator.all(registry).filter(|(key, _)| app.as_ref().is_none_or(|app| key.app == *app));
+            let mut held = HoldEstimator::new(registry, clock)
+                .all(registry)
+                .filter(|(key, _)| app.as_ref().is_none_or(|app| key.app == *app));
             let listed = held.by_ref().take(MAX_LISTED_HOLDS);
             let holds: Vec<_> = listed
                 .map(|(key, hold)| HeldInstance { app: key.app.to_string(), id: key.id.to_string(), hold })
                 .collect();
-            HoldList { now_ms: estimator.clock.now_ms, total: holds.len() + held.count(), holds }
+            HoldList { now_ms: clock.now_ms, total: holds.len() + held.count(), holds }
         });
         as_json(&list)
     });
@@ -115,10 +117,12 @@ pub(crate) async fn get_instance(
         machine.with_registry(|registry| registry.get(&key).map(|registration| registration.lease.owner));
     let history = history::of_instance(state, key.clone()).await;
     let response = listing(state, move |state| {
-        match detail(&view, &key, owner, state.health.lease_clock(), history.clone()) {
+        let clock = state.health.clock();
+        match detail(&view, &key, owner, clock, history.clone()) {
             Some(mut detail) => {
-                let holds = state.health.holds();
-                detail.lease.hold = state.state_machine.with_registry(|registry| holds.get(registry, &key));
+                detail.lease.hold = state
+                    .state_machine
+                    .with_registry(|registry| HoldEstimator::new(registry, clock).get(registry, &key));
                 as_json(&detail)
             }
             None => json_response(
@@ -147,7 +151,7 @@ pub(crate) async fn list_applications(
 pub(crate) async fn get_application(state: &Arc<AppState>, app: &str) -> Result<HttpResponse, HttpError> {
     let app = AppName::parse(app)?;
     let response = listing(state, move |state| {
-        let (view, clock) = (state.state_machine.view(), state.health.lease_clock());
+        let (view, clock) = (state.state_machine.view(), state.health.clock());
         match application_detail(&app, &state.state_machine.with_registry(Registry::health), &view, clock) {
             Some(mut application) => {
                 application.renewed_elsewhere = state.state_machine.with_registry(|registry| {

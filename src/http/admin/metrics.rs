@@ -12,6 +12,7 @@ use rs_registry_support::metrics::{ExpositionFormat, LabeledFamily, ProcessStats
 use rs_registry_support::runtime::blocking;
 use tokio::time::Instant;
 
+use crate::health::holds::HoldEstimator;
 use crate::http::admin::probes::not_ready_reason;
 use crate::http::request;
 use crate::http::response::{HttpResponse, empty, text};
@@ -109,13 +110,14 @@ struct ActiveScope {
 }
 
 fn active_scopes(state: &AppState) -> Vec<ActiveScope> {
-    let now_ms = state.health.now_ms();
+    let clock = state.health.clock();
     state.state_machine.with_registry(|registry| {
+        let holds = HoldEstimator::new(registry, clock);
         let scopes = registry.self_preservation().map(|(scope, active)| {
             // The metric's only label is `application`, so a site appears as a wildcard application name.
             let site = scope.site().map(|site| site.qualify_app("*"));
             let application = site.or_else(|| scope.application().map(ToString::to_string));
-            let held = registry.overdue(scope, now_ms).count() as u64;
+            let held = holds.preserved(registry, scope).len() as u64;
             ActiveScope { application, overdue: active.stats.overdue.into(), held }
         });
         scopes.collect()
@@ -131,10 +133,10 @@ fn config_drift(to: &mut Scrape, state: &AppState) {
 }
 
 fn held_leases(to: &mut Scrape, state: &AppState) {
-    let holds = state.health.holds();
-    let causes: Vec<HoldCause> = state
-        .state_machine
-        .with_registry(|registry| holds.all(registry).map(|(_, hold)| hold.cause).collect());
+    let clock = state.health.clock();
+    let causes: Vec<HoldCause> = state.state_machine.with_registry(|registry| {
+        HoldEstimator::new(registry, clock).all(registry).map(|(_, hold)| hold.cause).collect()
+    });
     let count = |cause| causes.iter().filter(|other| **other == cause).count() as u64;
     let series = [
         ("node_unreachable", count(HoldCause::NodeUnreachable)),

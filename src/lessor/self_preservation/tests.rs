@@ -184,7 +184,7 @@ fn overdue_count_updates_are_rate_limited() {
     sim.disconnect(10..20);
     sim.advance(DURATION_MS);
     assert_eq!(sim.self_preservation.active[&scope], OverdueStats { overdue: 20, leases: 20 });
-    let decisions = sim.self_preservation.decide(&mut sim.deadlines, sim.now_ms + 1);
+    let decisions = sim.self_preservation.decide(&mut sim.deadlines, LeaseTime(sim.now_ms + 1));
     assert_eq!(decisions, LessorDecisions::default());
 }
 
@@ -200,7 +200,7 @@ fn uncommitted_deactivation_is_retried_and_holds_no_leases() {
     }
     for _ in 0..3 {
         sim.now_ms += TICK_MS;
-        let decisions = sim.self_preservation.decide(&mut sim.deadlines, sim.now_ms);
+        let decisions = sim.self_preservation.decide(&mut sim.deadlines, LeaseTime(sim.now_ms));
         assert_eq!(decisions.deactivate, [(PreservationScope::Cluster, DeactivationReason::BelowThreshold)]);
         assert!(!sim.self_preservation.is_active(&PreservationScope::Cluster));
     }

@@ -88,7 +88,7 @@ impl PathMonitor {
             let now_ms = self.now_ms();
             let gap = now - last_tick;
             let is_continuous = gap < MAX_GAP && now_ms.abs_diff(last_tick_ms) < millis(MAX_GAP);
-            let accepts_renewals = consensus.knows_leader() && proposer.stalled_for() < MAX_GAP;
+            let accepts_renewals = proposer.renewal_blocker(MAX_GAP).is_none();
             if gap > LONG_PAUSE {
                 pause = Some(last_tick..now + PAUSE_AFTERMATH);
             }

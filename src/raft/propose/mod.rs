@@ -8,6 +8,7 @@
 //! read-your-writes consistency on this node.
 
 mod batch_queue;
+mod renewal_blocker;
 mod route;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 pub use batch_queue::Batcher;
 use batch_queue::{BatchQueue, FlushSchedule};
+pub use renewal_blocker::RenewalBlocker;
 use route::BatchRouter;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{Command, RetryPolicy};
@@ -236,7 +238,7 @@ impl Proposer {
     }
 
     /// How long proposals have been pending on this node without any being committed.
-    pub fn stalled_for(&self) -> Duration {
+    fn stalled_for(&self) -> Duration {
         let batches = self.stalled_since.borrow().map_or(Duration::ZERO, |since| since.elapsed());
         // A batch that has timed out is no longer in flight, but its entry still blocks the log.
         batches.max(self.consensus.oldest_write_age())

@@ -12,6 +12,7 @@ mod churn;
 mod delta;
 mod encoded_instance;
 mod endpoint;
+mod expiry;
 mod format_6;
 mod health_message;
 mod health_state;
@@ -35,6 +36,7 @@ mod self_preservation;
 mod state_hash;
 #[cfg(test)]
 mod tests;
+mod time;
 mod vacancy;
 
 use std::collections::BTreeMap;
@@ -51,6 +53,9 @@ pub use churn::{InstanceChurn, LostInstance, replaced_after_ms};
 pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
 pub use encoded_instance::{DeclaredStatus, EncodedInstance, InstanceSummary, VipAddresses};
 pub use endpoint::{Endpoint, Host, scoped_ipv6};
+pub use expiry::{
+    Deadline, DeadlineReason, ExpiryPolicy, HoldConditions, LeaseFacts, PreservationState, TimedFault,
+};
 use format_6::LegacyAlerts;
 pub use format_6::{LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES};
 pub use health_state::{HealthKey, HealthRecord, HealthState, MAX_ALERT_RECORDS};
@@ -75,6 +80,7 @@ pub use path_fault::{MAX_BACKOFF_INTERVALS, MAX_PATH_FAULTS, PathFault, PathFaul
 pub use secrets::{REDACTED, redact_text, redact_value};
 pub use self_preservation::{OverdueStats, PreservationScope, SelfPreservation};
 pub use state_hash::StateHash;
+pub use time::{LeaseTime, LogTime, Timestamp};
 pub use vacancy::{Successor, Vacancies, Vacancy};
 
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
@@ -92,6 +98,8 @@ pub struct Registry {
     lost_count: usize,
     legacy_alerts: LegacyAlerts,
     self_preservation: BTreeMap<PreservationScope, SelfPreservation>,
+    /// When self-preservation last ended in each scope. Only for display, so it is neither stored nor hashed.
+    preservation_ends: BTreeMap<PreservationScope, LogTime>,
     path_faults: Vec<PathFault>,
     outages: Vec<ClusterOutage>,
     initial_import: InitialImport,

@@ -1,12 +1,12 @@
 //! Faults that keep clients from renewing, and the rule for which leases they hold.
 //!
 //! The leader observes the faults and replicates them, so that its successor and every other node apply the same
-//! rule. The lessor measures the length of a hold on its own clock.
+//! rule. [`super::ExpiryPolicy::deadline`] determines the length of a hold.
 
 use std::fmt;
 use std::ops::Range;
 
-use super::{CommandOutcome, Heartbeat, IssuerId, LeaseTerms, Registry};
+use super::{CommandOutcome, Heartbeat, IssuerId, LeaseFacts, LeaseTerms, LogTime, Registry};
 
 /// The leader drops the oldest ended faults beyond this number.
 pub const MAX_PATH_FAULTS: usize = 64;
@@ -26,7 +26,7 @@ pub enum PathFaultCause {
 }
 
 impl PathFaultCause {
-    fn affects(&self, heartbeat: Option<Heartbeat>) -> bool {
+    pub(super) fn affects(&self, heartbeat: Option<Heartbeat>) -> bool {
         // A lease from an older format, or from the initial registry, may use any node.
         let Some(heartbeat) = heartbeat.filter(|heartbeat| heartbeat.node_id != 0) else {
             return matches!(self, Self::NodeOverloaded(_));
@@ -61,17 +61,15 @@ pub struct PathFault {
 }
 
 impl PathFault {
-    /// Whether this fault may be the reason why a lease has not been renewed. `renewed_ms` stands in for a heartbeat
-    /// that an older format did not record, and for the latest of several registrations.
-    pub fn covers(&self, heartbeat: Option<Heartbeat>, renewed_ms: i64, terms: LeaseTerms) -> bool {
-        let proof = heartbeat.filter(|heartbeat| heartbeat.kind.is_proof_of_life());
-        let heartbeat_ms = proof.map_or(renewed_ms, |heartbeat| heartbeat.at_ms);
+    /// Whether the timing allows this fault to be the reason why a lease has not been renewed.
+    pub(super) fn coincides_with_silence<T>(&self, lease: &LeaseFacts<T>) -> bool {
+        let LogTime(heartbeat_ms) = lease.silent_since();
         let overdue_ms =
-            heartbeat_ms.max(self.worked_ms.start).saturating_add_unsigned(terms.overdue_after_ms());
+            heartbeat_ms.max(self.worked_ms.start).saturating_add_unsigned(lease.terms.overdue_after_ms());
         let was_overdue_before = overdue_ms <= self.worked_ms.end;
         let has_returned =
             self.ended_ms.is_some_and(|ended_ms| heartbeat_ms > ended_ms + QUEUED_HEARTBEAT_MS);
-        self.max_hold_ms > 0 && !was_overdue_before && !has_returned && self.cause.affects(heartbeat)
+        !was_overdue_before && !has_returned
     }
 
     /// `None` while the fault lasts.
@@ -79,13 +77,11 @@ impl PathFault {
         Some(u64::try_from(self.ended_ms? - self.since_ms).unwrap_or(0))
     }
 
-    /// How long after its end the fault still holds a lease: one lease, plus the client's backoff. That backoff
-    /// doubles with each failure, so it grows with the length of the fault.
-    pub fn grace_ms(&self, terms: LeaseTerms) -> u64 {
+    /// How long a client may wait after the fault. Its backoff doubles with each failure, so it grows with the length
+    /// of the fault.
+    pub(super) fn backoff_ms(&self, terms: LeaseTerms) -> u64 {
         let max_backoff_ms = terms.interval_ms.saturating_mul(MAX_BACKOFF_INTERVALS.into());
-        let backoff_ms =
-            self.duration_ms().map_or(max_backoff_ms, |duration_ms| duration_ms.min(max_backoff_ms));
-        terms.effective_ms().saturating_add(backoff_ms)
+        self.duration_ms().map_or(max_backoff_ms, |duration_ms| duration_ms.min(max_backoff_ms))
     }
 }
 

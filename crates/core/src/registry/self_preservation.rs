@@ -4,10 +4,14 @@
 //! This module holds only the replicated record, which any node can report. The leader's lessor decides when
 //! to activate and deactivate it, because only the leader tracks deadlines.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::state_hash::self_preservation_hash;
-use super::{AppName, Change, CommandOutcome, InstanceKey, LaneApp, LaneName, Registration, Registry};
+use super::{AppName, Change, CommandOutcome, LaneApp, LaneName, LogTime, Registration, Registry, Timestamp};
+
+/// No hold can be configured to last longer.
+const END_RETENTION_MS: u64 = 86_400_000;
 
 /// The set of leases that self-preservation applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,7 +63,7 @@ impl fmt::Display for PreservationScope {
     }
 }
 
-/// How many of a scope's leases are overdue, meaning past or close to their deadline.
+/// How many of a scope's leases are expiring, meaning past or close to their expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OverdueStats {
     pub overdue: u32,
@@ -81,22 +85,9 @@ impl Registry {
         self.self_preservation.iter()
     }
 
-    /// The leases in a scope that are past their duration at `now_ms` (epoch milliseconds). Only an estimate
-    /// for display: the leader uses its own clock and restarts all leases at the start of its term.
-    pub fn overdue(&self, scope: &PreservationScope, now_ms: i64) -> impl Iterator<Item = InstanceKey> {
-        let in_scope = |app: &AppName| scope.application().is_none_or(|scope_app| scope_app == app);
-        let applications = self.instances.applications().filter(move |(app, _)| in_scope(app));
-        applications.flat_map(move |(app, instances)| {
-            let overdue = instances.filter(move |(_, entry)| {
-                let registration = &entry.registration;
-                let is_past = |ms: u64| registration.lease.renewed_ms.saturating_add_unsigned(ms) < now_ms;
-                // Check the stored duration first: the remaining checks have to decode the document.
-                is_past(registration.lease.duration_ms)
-                    && is_past(registration.lease_terms().effective_ms())
-                    && scope.contains(app, registration)
-            });
-            overdue.map(|(id, _)| InstanceKey::new(app.clone(), id.clone()))
-        })
+    /// When self-preservation last ended in each scope, if this process applied that entry.
+    pub fn preservation_ends(&self) -> &BTreeMap<PreservationScope, LogTime> {
+        &self.preservation_ends
     }
 
     /// Activates self-preservation in a scope, updates its statistics, or deactivates it (`None`).
@@ -114,6 +105,11 @@ impl Registry {
         });
         if before.is_none() && after.is_none() {
             return CommandOutcome::NotFound;
+        }
+        if after.is_none() {
+            let now = LogTime(self.now_ms);
+            self.preservation_ends.retain(|_, ended| now < ended.plus_ms(END_RETENTION_MS));
+            self.preservation_ends.insert(scope.clone(), now);
         }
         self.put_self_preservation(scope.clone(), after);
         changes.push(Change::SelfPreservation { scope, active: after });

@@ -5,11 +5,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rs_registry_core::registry::arbitrary::key_of;
-use rs_registry_core::registry::{InstanceKey, Lease, LeaseOwner};
+use rs_registry_core::registry::{ExpiryPolicy, InstanceKey, Lease, LeaseOwner, LeaseTime};
 
 use crate::config::SelfPreservationSettings;
-use crate::lessor::deadlines::{Deadlines, LeaseDiscovery, LeaseProfile};
+use crate::lessor::deadlines::Deadlines;
 use crate::lessor::self_preservation::{LessorDecisions, SelfPreservation};
+use crate::lessor::tracked_lease::{LeaseDiscovery, LeaseProfile};
 
 pub(crate) const TICK_MS: u64 = 250;
 pub(crate) const DURATION_MS: u64 = 90_000;
@@ -25,7 +26,6 @@ pub(crate) fn settings() -> SelfPreservationSettings {
         enabled: true,
         threshold_percent: 15,
         window: Duration::from_millis(INTERVAL_MS),
-        max_hold: Duration::from_millis(HOLD_MS),
     }
 }
 
@@ -57,7 +57,11 @@ impl Simulation {
     pub(crate) fn new(settings: SelfPreservationSettings, sizes: &[usize]) -> Self {
         let mut sim = Self {
             settings,
-            deadlines: Deadlines::new(Duration::from_millis(TICK_MS), settings.window),
+            deadlines: Deadlines::new(
+                ExpiryPolicy { self_preservation_limit_ms: HOLD_MS },
+                Duration::from_millis(TICK_MS),
+                settings.window,
+            ),
             self_preservation: SelfPreservation::new(settings),
             now_ms: 0,
             renew_seq: 0,
@@ -82,7 +86,7 @@ impl Simulation {
                 let service_up_ms = LOG_EPOCH_MS + self.now_ms as i64;
                 let lease = Lease { duration_ms: DURATION_MS, service_up_ms, ..Lease::default() };
                 let profile = LeaseProfile { interval_ms: INTERVAL_MS, is_in_lane: false };
-                self.deadlines.put(&key, &lease, profile, LeaseDiscovery::Renewed, self.now_ms);
+                self.deadlines.put(&key, &lease, profile, LeaseDiscovery::Renewed, LeaseTime(self.now_ms));
                 self.clients.push(SimulatedClient { key, phase_ms, renewed_ms: 0, lease, profile });
                 self.renew(index);
             }
@@ -100,7 +104,7 @@ impl Simulation {
                 &client.lease,
                 client.profile,
                 LeaseDiscovery::Renewed,
-                self.now_ms,
+                LeaseTime(self.now_ms),
             );
         }
     }
@@ -111,7 +115,7 @@ impl Simulation {
         client.renewed_ms = self.now_ms;
         client.lease.renew_seq = self.renew_seq;
         client.lease.renewed_ms = LOG_EPOCH_MS + self.now_ms as i64;
-        self.deadlines.renew(&client.key, &client.lease, LeaseDiscovery::Renewed, self.now_ms);
+        self.deadlines.renew(&client.key, &client.lease, LeaseDiscovery::Renewed, LeaseTime(self.now_ms));
     }
 
     pub(crate) fn advance(&mut self, length_ms: u64) {
@@ -131,7 +135,7 @@ impl Simulation {
     /// Runs one decision round and commits all of its results.
     pub(crate) fn check(&mut self) {
         let LessorDecisions { expire, activate, update, deactivate, has_more: _ } =
-            self.self_preservation.decide(&mut self.deadlines, self.now_ms);
+            self.self_preservation.decide(&mut self.deadlines, LeaseTime(self.now_ms));
         self.activations += activate.len();
         for (scope, overdue_counts) in activate.into_iter().chain(update) {
             self.self_preservation.set(&scope, Some(overdue_counts));
@@ -162,7 +166,13 @@ impl Simulation {
         let mut clients = std::mem::take(&mut self.clients);
         for (index, client) in clients.iter_mut().enumerate() {
             if !self.expired.contains_key(&index) {
-                self.deadlines.put(&client.key, &client.lease, client.profile, discovery, self.now_ms);
+                self.deadlines.put(
+                    &client.key,
+                    &client.lease,
+                    client.profile,
+                    discovery,
+                    LeaseTime(self.now_ms),
+                );
                 client.renewed_ms = self.now_ms;
             }
         }

@@ -106,37 +106,3 @@ fn heartbeats_and_faults_are_stored_and_hashed() {
         None;
     assert!(snapshot.verify_hash().is_err());
 }
-
-#[test]
-fn fault_covers_the_leases_on_its_path_that_were_not_overdue() {
-    let terms = LeaseTerms::from_secs(30, 90);
-    let covers = |fault: &PathFault, node_id, at_ms| {
-        fault.covers(
-            Some(Heartbeat {
-                at_ms,
-                node_id,
-                issuer: None,
-                kind: HeartbeatKind::Renewal,
-                is_overdue: false,
-                has_timed_out: false,
-            }),
-            99_000,
-            terms,
-        )
-    };
-    let frozen = fault(PathFaultCause::NodeUnreachable(2));
-    assert!(covers(&frozen, 2, 40_001) && covers(&frozen, 2, 201_000));
-    assert!(!covers(&frozen, 1, 90_000), "another node");
-    assert!(!covers(&frozen, 2, 40_000), "already overdue");
-    assert!(!covers(&frozen, 2, 204_000), "renewed after the fault");
-    assert!(
-        covers(&PathFault { worked_ms: 50_000..100_000, ..frozen.clone() }, 2, 0),
-        "could not renew earlier"
-    );
-    assert!(!covers(&fault(PathFaultCause::IssuerUnreachable("https://sso".into())), 2, 90_000), "no token");
-    assert!(!frozen.covers(None, 99_000, terms));
-    assert!(fault(PathFaultCause::NodeOverloaded(2)).covers(None, 99_000, terms));
-
-    assert_eq!(frozen.grace_ms(terms), 90_000 + 99_000);
-    assert_eq!(PathFault { ended_ms: Some(900_000), ..frozen }.grace_ms(terms), 90_000 + 300_000);
-}

@@ -1,0 +1,126 @@
+//! Decides when a lease is removed, and why.
+//!
+//! A lease's **expiry** is one lifetime after its last renewal. Its **deadline** is the expiry, or the end of its
+//! longest hold. Every hold's limit counts from the expiry, so holds never add up.
+//!
+//! [`ExpiryPolicy::deadline`] is the only calculation of a deadline. The lessor calls it in [`super::LeaseTime`] and
+//! acts on the result. The API and the alerts call it in [`LogTime`], which gives an estimate. Applying the log never
+//! calls it, so a rule can change without a new storage format. A new hold needs its input in [`HoldConditions`]
+//! and a [`DeadlineReason`].
+
+use super::{Heartbeat, LeaseTerms, LogTime, PathFault, Timestamp};
+
+/// The settings that determine deadlines. Each path fault carries its own limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ExpiryPolicy {
+    pub self_preservation_limit_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct LeaseFacts<T> {
+    /// The last renewal, or the later time at which a new leader restarted the lease.
+    pub started: T,
+    pub terms: LeaseTerms,
+    pub heartbeat: Option<Heartbeat>,
+    pub renewed: LogTime,
+}
+
+/// A path fault on the caller's clock.
+#[derive(Debug, Clone)]
+pub struct TimedFault<T> {
+    pub fault: PathFault,
+    /// When the current leader learned that the fault had ended.
+    pub ended: Option<T>,
+}
+
+/// The state of self-preservation in a lease's scopes. A greater one holds the lease for longer.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PreservationState<T> {
+    #[default]
+    Inactive,
+    Ended(T),
+    Active,
+}
+
+/// What may hold a lease. The default holds nothing.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct HoldConditions<'f, T> {
+    pub faults: &'f [TimedFault<T>],
+    pub preservation: PreservationState<T>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Deadline<'f, T> {
+    pub at: T,
+    pub reason: DeadlineReason<'f>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeadlineReason<'f> {
+    /// Nothing holds the lease.
+    Expiry,
+    /// The fault affects the path of its last heartbeat.
+    BrokenPath(&'f PathFault),
+    SelfPreservation,
+}
+
+impl ExpiryPolicy {
+    /// The deadline if the conditions stay as they are.
+    pub fn deadline<'f, T: Timestamp>(
+        &self,
+        lease: &LeaseFacts<T>,
+        conditions: HoldConditions<'f, T>,
+    ) -> Deadline<'f, T> {
+        let lifetime_ms = lease.terms.effective_ms();
+        let expiry = lease.started.plus_ms(lifetime_ms);
+        let mut deadline = Deadline { at: expiry, reason: DeadlineReason::Expiry };
+
+        for TimedFault { fault, ended } in conditions.faults {
+            if !fault.coincides_with_silence(lease) {
+                continue;
+            }
+            let grace_end =
+                ended.map(|ended| ended.plus_ms(lifetime_ms).plus_ms(fault.backoff_ms(lease.terms)));
+            if fault.cause.affects(lease.heartbeat) {
+                deadline.extend(
+                    DeadlineReason::BrokenPath(fault),
+                    expiry.plus_ms(fault.max_hold_ms),
+                    grace_end,
+                );
+            }
+        }
+
+        let limit = expiry.plus_ms(self.self_preservation_limit_ms);
+        match conditions.preservation {
+            PreservationState::Active => deadline.extend(DeadlineReason::SelfPreservation, limit, None),
+            // The leases that were still held may be about to renew too.
+            PreservationState::Ended(ended) if expiry <= ended => {
+                deadline.extend(DeadlineReason::SelfPreservation, limit, Some(ended.plus_ms(lifetime_ms)));
+            }
+            PreservationState::Ended(_) | PreservationState::Inactive => {}
+        }
+        deadline
+    }
+}
+
+impl<'f, T: Timestamp> Deadline<'f, T> {
+    /// Applies a hold. `grace_end` is `None` while its cause lasts.
+    fn extend(&mut self, reason: DeadlineReason<'f>, limit: T, grace_end: Option<T>) {
+        let at = grace_end.map_or(limit, |grace_end| grace_end.min(limit));
+        if at > self.at {
+            *self = Self { at, reason };
+        }
+    }
+}
+
+impl<T> LeaseFacts<T> {
+    /// When the instance last showed that it is alive. The last renewal stands in for a heartbeat that an older
+    /// format did not record, and for the latest of several registrations.
+    pub fn silent_since(&self) -> LogTime {
+        let proof = self.heartbeat.filter(|heartbeat| heartbeat.kind.is_proof_of_life());
+        proof.map_or(self.renewed, |heartbeat| LogTime(heartbeat.at_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,78 @@
+//! Deadlines of a default client, whose lease lasts 90 s. All times are in seconds.
+
+use super::*;
+use crate::registry::{HeartbeatKind, IssuerId, PathFaultCause};
+
+const POLICY: ExpiryPolicy = ExpiryPolicy { self_preservation_limit_ms: 600_000 };
+const FROZEN: PathFaultCause = PathFaultCause::NodeUnreachable(2);
+
+fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {
+    let renewed = LogTime(renewed_secs * 1000);
+    let heartbeat = Heartbeat {
+        at_ms: renewed.0,
+        node_id,
+        issuer: None,
+        kind: HeartbeatKind::Renewal,
+        is_overdue: false,
+        has_timed_out: false,
+    };
+    LeaseFacts { started: renewed, terms: LeaseTerms::from_secs(30, 90), heartbeat: Some(heartbeat), renewed }
+}
+
+/// A fault that starts at 100 s.
+fn fault(cause: PathFaultCause, ended_secs: Option<i64>) -> [TimedFault<LogTime>; 1] {
+    let ended_ms = ended_secs.map(|secs| secs * 1000);
+    let fault = PathFault { cause, worked_ms: 0..100_000, since_ms: 100_000, ended_ms, max_hold_ms: 600_000 };
+    [TimedFault { fault, ended: ended_ms.map(LogTime) }]
+}
+
+fn deadline_secs(lease: LeaseFacts<LogTime>, faults: &[TimedFault<LogTime>]) -> i64 {
+    POLICY.deadline(&lease, HoldConditions { faults, ..HoldConditions::default() }).at.0 / 1000
+}
+
+fn preserved_secs(lease: LeaseFacts<LogTime>, preservation: PreservationState<LogTime>) -> i64 {
+    POLICY.deadline(&lease, HoldConditions { preservation, ..HoldConditions::default() }).at.0 / 1000
+}
+
+#[test]
+fn fault_holds_the_leases_on_its_path_that_were_not_overdue() {
+    let mut frozen = fault(FROZEN, None);
+    assert_eq!(deadline_secs(lease(2, 41), &frozen), 41 + 90 + 600);
+    assert_eq!(deadline_secs(lease(1, 41), &frozen), 41 + 90, "another node");
+    assert_eq!(deadline_secs(lease(2, 40), &frozen), 40 + 90, "already overdue");
+    frozen[0].fault.worked_ms.start = 50_000;
+    assert_eq!(deadline_secs(lease(2, 0), &frozen), 90 + 600, "could not renew earlier");
+
+    let unknown_path = LeaseFacts { heartbeat: None, ..lease(2, 99) };
+    assert_eq!(deadline_secs(unknown_path, &frozen), 99 + 90);
+    assert_eq!(deadline_secs(unknown_path, &fault(PathFaultCause::NodeOverloaded(2), None)), 99 + 90 + 600);
+}
+
+#[test]
+fn issuer_fault_holds_only_its_own_tokens() {
+    let outage = fault(PathFaultCause::IssuerUnreachable("https://sso".into()), None);
+    for (issuer, expected) in [(None, 180), (Some("https://other"), 180), (Some("https://sso"), 780)] {
+        let mut lease = lease(2, 90);
+        lease.heartbeat.as_mut().unwrap().issuer = issuer.map(IssuerId::of);
+        assert_eq!(deadline_secs(lease, &outage), expected, "{issuer:?}");
+    }
+}
+
+#[test]
+fn grace_after_a_fault_covers_the_backoff_within_the_limit() {
+    assert_eq!(deadline_secs(lease(2, 90), &fault(FROZEN, Some(200))), 200 + 90 + 100);
+    assert_eq!(deadline_secs(lease(2, 900), &fault(FROZEN, Some(900))), 900 + 90 + 300);
+    assert_eq!(deadline_secs(lease(2, 90), &fault(FROZEN, Some(700))), 90 + 90 + 600);
+    let overload = fault(PathFaultCause::NodeOverloaded(2), Some(200));
+    assert_eq!(deadline_secs(lease(2, 204), &overload), 204 + 90, "renewed after the fault");
+}
+
+#[test]
+fn self_preservation_grants_one_more_lifetime_to_the_leases_that_it_held() {
+    use PreservationState::*;
+    assert_eq!(preserved_secs(lease(1, 0), Inactive), 90);
+    assert_eq!(preserved_secs(lease(1, 0), Active), 690);
+    assert_eq!(preserved_secs(lease(1, 0), Ended(LogTime(89_000))), 90);
+    assert_eq!(preserved_secs(lease(1, 0), Ended(LogTime(200_000))), 290);
+    assert_eq!(preserved_secs(lease(1, 0), Ended(LogTime(680_000))), 690);
+}

@@ -1,0 +1,152 @@
+//! What the leader retains about each lease.
+
+use rs_registry_core::registry::{
+    AppName, Heartbeat, LaneApp, Lease, LeaseFacts, LeaseTerms, LeaseTime, LogTime, PreservationScope,
+    Registration,
+};
+
+use super::counts::{CountedLease, LeaseState};
+use super::replacements::ReplacementRole;
+
+/// The path over which renewals arrive. Each path can fail independently.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RenewalSource {
+    Clients,
+    /// Eureka peers and imports for [`PreservationScope::Cluster`], or another site.
+    Replication(PreservationScope),
+}
+
+/// The instance fields that the lessor needs, cached so that a renewal does not decode the instance.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct LeaseProfile {
+    pub interval_ms: u64,
+    pub is_in_lane: bool,
+}
+
+impl LeaseProfile {
+    pub(crate) fn of(app: &AppName, registration: &Registration) -> Self {
+        let is_in_lane = LaneApp::from_instance(app, &registration.instance).is_some();
+        Self { interval_ms: registration.lease_terms().interval_ms, is_in_lane }
+    }
+}
+
+/// How this leader learned of a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LeaseDiscovery {
+    /// It was just renewed.
+    Renewed,
+    /// It already existed when this node became leader.
+    Inherited,
+    /// It was inherited, and last renewed before a stop of the whole cluster that outlasted it.
+    Restored,
+}
+
+/// Whether a lease has been renewed since the last stop of the whole cluster that outlasted it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Provenance {
+    Live,
+    /// Not renewed since. Treated as live, because the network may still be down.
+    Restored,
+    /// Restored and not renewed although its source is reachable, so it is not evidence of a network fault.
+    Abandoned,
+}
+
+/// Why a lease is neither counted nor held by self-preservation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Exemption {
+    Lane,
+    Abandoned,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TrackedLease {
+    /// See [`LeaseFacts::started`].
+    pub started: LeaseTime,
+    /// As declared by the client.
+    pub duration_ms: u64,
+    pub renew_seq: u64,
+    /// A key can appear in several buckets; only the entry in this one is valid.
+    pub bucket: u64,
+    pub state: LeaseState,
+    pub profile: LeaseProfile,
+    pub is_client_owned: bool,
+    pub provenance: Provenance,
+    pub up_since: LogTime,
+    pub renewed: LogTime,
+    pub heartbeat: Option<Heartbeat>,
+}
+
+impl TrackedLease {
+    /// The caller assigns the bucket.
+    pub(super) fn new(
+        lease: &Lease,
+        profile: LeaseProfile,
+        discovery: LeaseDiscovery,
+        now: LeaseTime,
+    ) -> Self {
+        let (state, provenance) = match discovery {
+            LeaseDiscovery::Renewed => (LeaseState::Renewed, Provenance::Live),
+            LeaseDiscovery::Inherited => (LeaseState::Inherited, Provenance::Live),
+            LeaseDiscovery::Restored => (LeaseState::Inherited, Provenance::Restored),
+        };
+        Self {
+            started: now,
+            duration_ms: lease.duration_ms,
+            renew_seq: lease.renew_seq,
+            bucket: 0,
+            state,
+            profile,
+            is_client_owned: lease.owner.is_client(),
+            provenance,
+            up_since: LogTime(lease.service_up_ms),
+            renewed: LogTime(lease.renewed_ms),
+            heartbeat: lease.heartbeat,
+        }
+    }
+
+    pub(super) fn terms(&self) -> LeaseTerms {
+        LeaseTerms { interval_ms: self.profile.interval_ms, duration_ms: self.duration_ms }
+    }
+
+    pub(super) fn facts(&self) -> LeaseFacts<LeaseTime> {
+        LeaseFacts {
+            started: self.started,
+            terms: self.terms(),
+            heartbeat: self.heartbeat,
+            renewed: self.renewed,
+        }
+    }
+
+    /// Must match [`PreservationScope::enclosing`], but does not need the decoded instance.
+    pub(super) fn source(&self, app: &AppName) -> RenewalSource {
+        if self.is_client_owned {
+            return RenewalSource::Clients;
+        }
+        let site = self.profile.is_in_lane.then(|| LaneApp::from_qualified_name(app)).flatten();
+        RenewalSource::Replication(
+            site.map_or(PreservationScope::Cluster, |named| PreservationScope::Site(named.lane)),
+        )
+    }
+
+    pub(super) fn exemption(&self) -> Option<Exemption> {
+        if self.profile.is_in_lane && self.is_client_owned {
+            return Some(Exemption::Lane);
+        }
+        (self.provenance == Provenance::Abandoned).then_some(Exemption::Abandoned)
+    }
+
+    /// Returns `None` if the lease is exempt from self-preservation.
+    pub(super) fn as_counted(&self) -> Option<CountedLease> {
+        if self.exemption().is_some() {
+            return None;
+        }
+        let role = match self.state {
+            LeaseState::Inherited => ReplacementRole::None,
+            LeaseState::Renewed => ReplacementRole::renewed(self.up_since.0),
+            LeaseState::Expiring | LeaseState::Held => {
+                ReplacementRole::expiring(self.up_since.0, self.renewed.0)
+            }
+        };
+        Some(CountedLease { state: self.state, role, is_from_site: self.profile.is_in_lane })
+    }
+}
