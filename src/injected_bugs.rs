@@ -55,6 +55,8 @@ pub enum InjectedBug {
     IgnoresPathFaults,
     /// A path fault holds every lease, whatever its path.
     HoldsEveryPath,
+    /// An unreachable node holds only the leases that were last renewed there.
+    IgnoresFloor,
 }
 
 thread_local! {

@@ -285,9 +285,13 @@ pub struct Config {
     #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 600_000)]
     pub self_preservation_longest_hold_ms: u64,
 
-    /// Hold a lease while the node or token issuer that it last used is unreachable or overloaded
+    /// Hold a lease while a fault of a node or token issuer may keep its client from renewing
     #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = true)]
     pub lease_holds: bool,
+
+    /// Maximum time in milliseconds that an unreachable node holds the leases of a mostly unhealthy application; 0 disables it
+    #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 1_800_000)]
+    pub floor_max_hold_ms: u64,
 
     /// Maximum time in milliseconds that an outage of its token issuer holds a lease past its expiry
     #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 12 * 3_600_000)]

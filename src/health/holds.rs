@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rs_registry_api::instances::{HoldCause, LeaseHold};
 use rs_registry_core::registry::{
-    AppName, DeadlineReason, HoldConditions, InstanceKey, LeaseFacts, LogTime, PathFaultCause,
-    PreservationScope, PreservationState, Registration, Registry, TimedFault, Timestamp,
+    AppName, ApplicationHealth, ClusterOutage, DeadlineReason, ExpiryPolicy, HoldConditions, InstanceKey,
+    LeaseFacts, LogTime, PathFaultCause, PreservationScope, PreservationState, Registration, Registry,
+    Status, TimedFault, Timestamp,
 };
 
 use super::scan::{HealthClock, ScannedInstance};
@@ -18,6 +19,9 @@ pub struct HoldEstimator {
     clock: HealthClock,
     faults: Vec<TimedFault<LogTime>>,
     scopes: BTreeMap<PreservationScope, PreservationState<LogTime>>,
+    outages: Vec<ClusterOutage>,
+    /// Filled on demand.
+    applications: BTreeMap<AppName, ApplicationHealth>,
 }
 
 impl HoldEstimator {
@@ -35,23 +39,29 @@ impl HoldEstimator {
         scopes.extend(
             registry.self_preservation().map(|(scope, _)| (scope.clone(), PreservationState::Active)),
         );
-        Self { clock, faults: faults.collect(), scopes }
+        Self {
+            clock,
+            faults: faults.collect(),
+            scopes,
+            outages: registry.outages().to_vec(),
+            applications: BTreeMap::new(),
+        }
     }
 
     /// All held leases, ordered by application and ID. Scans the registry only if something can hold a lease.
-    pub fn all(self, registry: &Registry) -> impl Iterator<Item = (InstanceKey, LeaseHold)> {
+    pub fn all(mut self, registry: &Registry) -> impl Iterator<Item = (InstanceKey, LeaseHold)> {
         let may_hold = !self.faults.is_empty() || !self.scopes.is_empty();
         let applications = may_hold.then(|| registry.applications()).into_iter().flatten();
         let instances =
             applications.flat_map(|(app, instances)| instances.map(move |instance| (app, instance)));
         instances.filter_map(move |(app, (id, registration))| {
-            let hold = self.hold(app, registration)?;
+            let hold = self.hold(registry, app, registration)?;
             Some((InstanceKey::new(app.clone(), id.clone()), hold))
         })
     }
 
-    pub fn get(&self, registry: &Registry, key: &InstanceKey) -> Option<LeaseHold> {
-        self.hold(&key.app, registry.get(key)?)
+    pub fn get(&mut self, registry: &Registry, key: &InstanceKey) -> Option<LeaseHold> {
+        self.hold(registry, &key.app, registry.get(key)?)
     }
 
     /// The leases that self-preservation holds in an active scope.
@@ -73,10 +83,12 @@ impl HoldEstimator {
     /// When self-preservation releases an instance, if it holds it or is about to.
     pub(super) fn preserved_until(&self, scanned: &ScannedInstance<'_>) -> Option<LogTime> {
         let (preservation, _) = self.preservation(scanned.app, scanned.registration())?;
+        let registered = self.facts(scanned.registration());
         // A view's registration does not reflect renewals.
         let lease = LeaseFacts {
             started: self.clock.restarted(scanned.instance.renewed_ms()),
-            ..self.facts(scanned.registration())
+            has_renewed: registered.has_renewed || scanned.instance.has_renewed(),
+            ..registered
         };
         let deadline =
             self.clock.policy.deadline(&lease, HoldConditions { preservation, ..HoldConditions::default() });
@@ -90,11 +102,9 @@ impl HoldEstimator {
         if faults.is_empty() {
             return keys;
         }
-        let conditions = HoldConditions { faults, ..HoldConditions::default() };
         for (app, instances) in registry.applications() {
             for (id, registration) in instances.filter(|(_, registration)| registration.lease.is_overdue()) {
-                let deadline = self.clock.policy.deadline(&self.facts(registration), conditions);
-                if deadline.reason != DeadlineReason::Expiry && deadline.at > self.now() {
+                if self.may_be_blocked(self.facts(registration), faults) {
                     keys.insert(InstanceKey::new(app.clone(), id.clone()));
                 }
             }
@@ -102,15 +112,40 @@ impl HoldEstimator {
         keys
     }
 
-    fn hold(&self, app: &AppName, registration: &Registration) -> Option<LeaseHold> {
+    /// Any client may hang on an unreachable node, but that explains its silence only until one interval after its
+    /// expiry. A proxy has retried by then, and a real crash must not go unreported for as long as the floor holds it.
+    fn may_be_blocked(&self, lease: LeaseFacts<LogTime>, faults: &[TimedFault<LogTime>]) -> bool {
+        let policy = self.clock.policy;
+        let conditions = HoldConditions { faults, ..HoldConditions::default() };
+        let on_own_path = policy.deadline(&lease, conditions);
+
+        let floor_limit_ms = policy.floor_limit_ms.min(lease.terms.interval_ms);
+        let on_any_node = ExpiryPolicy { floor_limit_ms, ..policy }.deadline(
+            &LeaseFacts { started: lease.renewed, ..lease },
+            HoldConditions { application: Some(ApplicationHealth { up: 1, healthy: 0 }), ..conditions },
+        );
+        [on_own_path, on_any_node]
+            .iter()
+            .any(|hold| hold.reason != DeadlineReason::Expiry && hold.at > self.now())
+    }
+
+    fn hold(&mut self, registry: &Registry, app: &AppName, registration: &Registration) -> Option<LeaseHold> {
         let lease = self.past_expiry(registration)?;
         let (preservation, scope) = self.preservation(app, registration).unzip();
-        let conditions =
-            HoldConditions { faults: &self.faults, preservation: preservation.unwrap_or_default() };
+        let application =
+            *self.applications.entry(app.clone()).or_insert_with(|| application_health(registry, app));
+        let conditions = HoldConditions {
+            faults: &self.faults,
+            preservation: preservation.unwrap_or_default(),
+            application: Some(application),
+        };
         let deadline = self.clock.policy.deadline(&lease, conditions);
         let (cause, reason) = match deadline.reason {
             DeadlineReason::Expiry => return None,
             DeadlineReason::BrokenPath(fault) => (hold_cause(&fault.cause), fault.cause.to_string()),
+            DeadlineReason::Floor(fault) => {
+                (hold_cause(&fault.cause), format!("{}, with too few healthy instances", fault.cause))
+            }
             DeadlineReason::SelfPreservation => {
                 (HoldCause::SelfPreservation, format!("self-preservation in {}", scope?))
             }
@@ -147,17 +182,29 @@ impl HoldEstimator {
     fn facts(&self, registration: &Registration) -> LeaseFacts<LogTime> {
         let lease = &registration.lease;
         let terms = registration.lease_terms();
+        let is_restored = self.outages.iter().any(|outage| outage.outlasted(lease, terms.effective_ms()));
         LeaseFacts {
             started: self.clock.restarted(lease.renewed_ms),
             terms,
             heartbeat: lease.heartbeat,
             renewed: LogTime(lease.renewed_ms),
+            is_up: registration.status == Status::Up,
+            has_renewed: lease.has_renewed() || is_restored,
         }
     }
 
     fn now(&self) -> LogTime {
         LogTime(self.clock.now_ms)
     }
+}
+
+fn application_health(registry: &Registry, app: &AppName) -> ApplicationHealth {
+    let mut health = ApplicationHealth::default();
+    for (_, registration) in registry.instances_of(app) {
+        health.up += u32::from(registration.status == Status::Up);
+        health.healthy += u32::from(registration.is_healthy());
+    }
+    health
 }
 
 fn hold_cause(cause: &PathFaultCause) -> HoldCause {
@@ -171,9 +218,29 @@ fn hold_cause(cause: &PathFaultCause) -> HoldCause {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
-    use rs_registry_core::registry::{Origin, OverdueStats};
+    use rs_registry_core::registry::{LeaseTerms, Origin, OverdueStats, PathFault};
 
     use super::*;
+
+    #[test]
+    fn unreachable_node_delays_the_alert_for_other_leases_only_briefly() {
+        let cause = PathFaultCause::NodeUnreachable(3);
+        let fault = PathFault { cause, worked_ms: 0..0, since_ms: 0, ended_ms: None, max_hold_ms: 600_000 };
+        let faults = [TimedFault { fault, ended: None }];
+        let lease = LeaseFacts {
+            started: LogTime(50_000),
+            terms: LeaseTerms::from_secs(30, 90),
+            heartbeat: None,
+            renewed: LogTime(0),
+            is_up: true,
+            has_renewed: true,
+        };
+        for (now_ms, expected) in [(119_000, true), (120_000, false)] {
+            let estimator = HoldEstimator::new(&Registry::default(), HealthClock::new(now_ms, Some(0)));
+            assert_eq!(estimator.may_be_blocked(lease, &faults), expected, "at {now_ms}");
+            assert!(!estimator.may_be_blocked(lease, &[]));
+        }
+    }
 
     #[test]
     fn grace_after_self_preservation_is_listed_as_a_hold() {

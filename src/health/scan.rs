@@ -45,7 +45,7 @@ pub struct HealthClock {
 impl HealthClock {
     #[cfg(test)]
     pub(crate) fn new(now_ms: i64, leases_restarted_ms: Option<i64>) -> Self {
-        let policy = ExpiryPolicy { self_preservation_limit_ms: 600_000 };
+        let policy = ExpiryPolicy { self_preservation_limit_ms: 600_000, floor_limit_ms: 1_800_000 };
         Self { now_ms, leases_restarted_ms, ..Self::with_policy(policy) }
     }
 

@@ -13,12 +13,14 @@ use rs_registry_core::registry::{
 };
 use rs_registry_support::runtime::millis;
 
+use super::application_health::HealthByApplication;
 use super::counts::{CountsByScope, LeaseState};
 use super::tracked_lease::{
     Exemption, LeaseDiscovery, LeaseProfile, Provenance, RenewalSource, TrackedLease,
 };
 
-/// An expired lease is reported again after this delay, in case its expiration was not committed.
+/// An expired lease is reported again after this delay, in case its expiration was not committed or the floor has
+/// released it.
 const EXPIRY_RETRY_DELAY_MS: u64 = 1000;
 
 /// Every lease is checked at least this often, so that the bucket entry of a removed lease does not linger
@@ -40,6 +42,7 @@ pub(crate) struct Deadlines {
     buckets: BTreeMap<u64, Vec<InstanceKey>>,
     leases: HashMap<InstanceKey, TrackedLease>,
     counts: CountsByScope,
+    health: HealthByApplication,
     held: BTreeMap<AppName, BTreeSet<InstanceKey>>,
     /// When this leader first saw a renewal from each source.
     first_contacts: BTreeMap<RenewalSource, LeaseTime>,
@@ -79,6 +82,7 @@ impl Deadlines {
             buckets: BTreeMap::new(),
             leases: HashMap::default(),
             counts: CountsByScope::default(),
+            health: HealthByApplication::default(),
             held: BTreeMap::new(),
             first_contacts: BTreeMap::new(),
             shortest_ms: u64::MAX,
@@ -107,7 +111,7 @@ impl Deadlines {
             self.faults.push(TimedFault { fault: fault.clone(), ended });
         }
         let mut changed = Vec::new();
-        for (key, lease) in self.leases.iter().filter(|(_, lease)| self.first_check(lease) <= now) {
+        for (key, lease) in self.leases.iter().filter(|(_, lease)| self.overdue_at(lease) <= now) {
             if self.path_deadline(lease, &previous).max(now)
                 != self.path_deadline(lease, &self.faults).max(now)
             {
@@ -176,6 +180,11 @@ impl Deadlines {
         self.update(key, lease, Some(profile), discovery, now);
     }
 
+    /// Replaces the cached profile after an update that did not renew the lease.
+    pub(crate) fn set_profile(&mut self, key: &InstanceKey, profile: LeaseProfile) {
+        self.modify(key, |lease| lease.profile = profile);
+    }
+
     fn update(
         &mut self,
         key: &InstanceKey,
@@ -188,7 +197,7 @@ impl Deadlines {
         let profile = new_profile.or(previous.map(|previous| previous.profile)).unwrap_or_default();
         let mut renewed = TrackedLease::new(lease, profile, discovery, now);
         self.shortest_ms = self.shortest_ms.min(renewed.terms().effective_ms());
-        renewed.bucket = self.bucket(self.first_check(&renewed).min(now.plus_ms(MAX_CHECK_INTERVAL_MS)));
+        renewed.bucket = self.bucket(self.overdue_at(&renewed).min(now.plus_ms(MAX_CHECK_INTERVAL_MS)));
         match previous {
             Some(previous) if previous.bucket <= renewed.bucket => renewed.bucket = previous.bucket,
             _ => self.buckets.entry(renewed.bucket).or_default().push(key.clone()),
@@ -272,6 +281,20 @@ impl Deadlines {
         self.buckets.first_key_value().is_some_and(|(bucket, _)| *bucket <= now.0 / self.bucket_ms)
     }
 
+    /// Whether an expired lease must stay because a node is unreachable and its application is below the floor.
+    pub(crate) fn is_held_by_floor(&self, key: &InstanceKey, now: LeaseTime) -> bool {
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresFloor) {
+            return false;
+        }
+        let Some(lease) = self.leases.get(key) else { return false };
+        let application = Some(self.health.get(&key.app));
+        now < self.deadline(
+            lease,
+            HoldConditions { faults: &self.faults, application, ..HoldConditions::default() },
+        )
+    }
+
     /// Holds an expired lease for self-preservation, and reports it again at `until`.
     pub(crate) fn hold(&mut self, key: &InstanceKey, until: LeaseTime) {
         self.reschedule(key, until, LeaseState::Held);
@@ -316,16 +339,22 @@ impl Deadlines {
             lease = self.abandon_if_reachable(&key, lease);
         }
         let latest_check = now.plus_ms(MAX_CHECK_INTERVAL_MS);
-        let first_check = self.first_check(&lease);
-        if now < first_check {
-            self.reschedule(&key, first_check.min(latest_check), lease.state);
+        let overdue_at = self.overdue_at(&lease);
+        if now < overdue_at {
+            self.reschedule(&key, overdue_at.min(latest_check), lease.state);
             return None;
         }
+        if !lease.is_overdue {
+            self.modify(&key, |lease| lease.is_overdue = true);
+            self.suspect_paths.nodes = true;
+        }
 
+        let expiry = self.deadline(&lease, HoldConditions::default());
         let deadline = self.path_deadline(&lease, &self.faults);
         let expiring_at = deadline.minus_ms(self.window_ms(&lease));
         if now < expiring_at {
-            self.reschedule(&key, expiring_at.min(latest_check), LeaseState::Inherited);
+            let state = if deadline > expiry { LeaseState::Inherited } else { lease.state };
+            self.reschedule(&key, expiring_at.min(latest_check), state);
             return None;
         }
         if matches!(lease.state, LeaseState::Inherited | LeaseState::Renewed) {
@@ -342,17 +371,14 @@ impl Deadlines {
         Some(ExpiredLease {
             key,
             renew_seq: lease.renew_seq,
-            expiry: self.preserved_deadline(&lease, PreservationState::Inactive),
+            expiry,
             preserved_until: self.preserved_deadline(&lease, PreservationState::Active),
             exemption: lease.exemption(),
         })
     }
 
     fn path_deadline(&self, lease: &TrackedLease, faults: &[TimedFault<LeaseTime>]) -> LeaseTime {
-        let facts = lease.facts();
-        #[cfg(feature = "injected-bugs")]
-        let facts = crate::injected_bugs::mutate_path(facts, faults);
-        self.policy.deadline(&facts, HoldConditions { faults, ..HoldConditions::default() }).at
+        self.deadline(lease, HoldConditions { faults, ..HoldConditions::default() })
     }
 
     fn preserved_deadline(
@@ -360,12 +386,20 @@ impl Deadlines {
         lease: &TrackedLease,
         preservation: PreservationState<LeaseTime>,
     ) -> LeaseTime {
-        self.policy.deadline(&lease.facts(), HoldConditions { preservation, ..HoldConditions::default() }).at
+        self.deadline(lease, HoldConditions { preservation, ..HoldConditions::default() })
     }
 
-    /// Nothing about a lease changes before this time.
-    fn first_check(&self, lease: &TrackedLease) -> LeaseTime {
-        lease.started.plus_ms(lease.terms().effective_ms() - self.window_ms(lease))
+    fn deadline(&self, lease: &TrackedLease, conditions: HoldConditions<'_, LeaseTime>) -> LeaseTime {
+        let facts = lease.facts();
+        #[cfg(feature = "injected-bugs")]
+        let facts = crate::injected_bugs::mutate_path(facts, conditions.faults);
+        self.policy.deadline(&facts, conditions).at
+    }
+
+    /// When a lease becomes overdue. One that expires between heartbeats is overdue as soon as it is expiring.
+    fn overdue_at(&self, lease: &TrackedLease) -> LeaseTime {
+        let expiring_after_ms = lease.terms().effective_ms() - self.window_ms(lease);
+        lease.started.plus_ms(lease.terms().overdue_after_ms().min(expiring_after_ms))
     }
 
     /// How long before its deadline a lease is expiring.
@@ -404,6 +438,7 @@ impl Deadlines {
             before.and_then(TrackedLease::as_counted),
             after.and_then(TrackedLease::as_counted),
         );
+        self.health.update(&key.app, before, after);
         let was_held = before.is_some_and(|lease| lease.state == LeaseState::Held);
         let is_held = after.is_some_and(|lease| lease.state == LeaseState::Held);
         if was_held == is_held {

@@ -4,6 +4,7 @@
 //! a path fault or self-preservation holds them. The state machine makes the final decision, because a renewal may be
 //! committed first.
 
+mod application_health;
 mod clock;
 mod counts;
 mod deadlines;
@@ -192,8 +193,11 @@ impl StateObserver for Lessor {
         for change in changes {
             match change {
                 // Not every update renews the lease.
-                Change::Put { registration, previous: Some(previous), .. }
-                    if registration.lease.renew_seq == previous.lease.renew_seq => {}
+                Change::Put { key, registration, previous: Some(previous), .. }
+                    if registration.lease.renew_seq == previous.lease.renew_seq =>
+                {
+                    state.deadlines.set_profile(key, LeaseProfile::of(&key.app, registration));
+                }
                 Change::Renewed { key, lease, cause }
                     if !matches!(cause, ChangeCause::Renewed(_))
                         && state.deadlines.is_current(key, lease) => {}

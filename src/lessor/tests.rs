@@ -295,7 +295,7 @@ fn only_an_outage_longer_than_the_lease_marks_it_as_restored() {
         let lessor = lessor();
         let mut state = lessor.state();
         state.outages = vec![ClusterOutage { since_ms: 1000, duration_ms }];
-        let profile = LeaseProfile { interval_ms: 5000, is_in_lane: false };
+        let profile = LeaseProfile { interval_ms: 5000, ..LeaseProfile::default() };
         state.classify(&Lease { renewed_ms, ..lease(lease_ms) }, profile, LeaseDiscovery::Inherited)
     };
     assert_eq!(classify(1000, 90_001, 90_000), LeaseDiscovery::Restored);

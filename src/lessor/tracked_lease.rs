@@ -2,7 +2,7 @@
 
 use rs_registry_core::registry::{
     AppName, Heartbeat, LaneApp, Lease, LeaseFacts, LeaseTerms, LeaseTime, LogTime, PreservationScope,
-    Registration,
+    Registration, Status,
 };
 
 use super::counts::{CountedLease, LeaseState};
@@ -17,16 +17,27 @@ pub(super) enum RenewalSource {
 }
 
 /// The instance fields that the lessor needs, cached so that a renewal does not decode the instance.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct LeaseProfile {
     pub interval_ms: u64,
     pub is_in_lane: bool,
+    pub is_up: bool,
+}
+
+impl Default for LeaseProfile {
+    fn default() -> Self {
+        Self { interval_ms: 0, is_in_lane: false, is_up: true }
+    }
 }
 
 impl LeaseProfile {
     pub(crate) fn of(app: &AppName, registration: &Registration) -> Self {
         let is_in_lane = LaneApp::from_instance(app, &registration.instance).is_some();
-        Self { interval_ms: registration.lease_terms().interval_ms, is_in_lane }
+        Self {
+            interval_ms: registration.lease_terms().interval_ms,
+            is_in_lane,
+            is_up: registration.status == Status::Up,
+        }
     }
 }
 
@@ -71,6 +82,10 @@ pub(super) struct TrackedLease {
     pub profile: LeaseProfile,
     pub is_client_owned: bool,
     pub provenance: Provenance,
+    /// Anticipates the replicated mark, which can commit too late for a short lease.
+    pub is_overdue: bool,
+    /// See [`LeaseFacts::has_renewed`].
+    pub has_renewed: bool,
     pub up_since: LogTime,
     pub renewed: LogTime,
     pub heartbeat: Option<Heartbeat>,
@@ -98,6 +113,8 @@ impl TrackedLease {
             profile,
             is_client_owned: lease.owner.is_client(),
             provenance,
+            is_overdue: lease.is_overdue(),
+            has_renewed: lease.has_renewed() || discovery == LeaseDiscovery::Restored,
             up_since: LogTime(lease.service_up_ms),
             renewed: LogTime(lease.renewed_ms),
             heartbeat: lease.heartbeat,
@@ -114,6 +131,8 @@ impl TrackedLease {
             terms: self.terms(),
             heartbeat: self.heartbeat,
             renewed: self.renewed,
+            is_up: self.profile.is_up,
+            has_renewed: self.has_renewed,
         }
     }
 

@@ -119,6 +119,7 @@ fn digests(config: &Config) -> Digests {
         ("eureka_peer", unordered(config.eureka_peer.iter().map(eureka_peer))),
         ("tls_client_ca_file", config.tls_client_ca_file.is_some().to_string()),
         ("lease_holds", config.lease_holds.to_string()),
+        ("floor_max_hold_ms", config.floor_max_hold_ms.to_string()),
         ("issuer_max_hold_ms", config.issuer_max_hold_ms.to_string()),
         ("self_preservation", config.self_preservation.to_string()),
         ("self_preservation_threshold_percent", config.self_preservation_threshold_percent.to_string()),

@@ -25,6 +25,8 @@ fn register(id: &str, addr: SocketAddr) -> Document {
 
 /// Returns once every earlier lease that is not held has expired.
 fn outlive_leases(addr: SocketAddr) {
+    // The floor does not apply to an application with a healthy half.
+    Document::new("MAIL", "alive").lease_secs(3600).register().expect_eventually(addr, 204);
     let dead = Document::new("MAIL", "dead").lease_secs(LEASE_SECS + 1);
     dead.register().expect_eventually(addr, 204);
     dead.read().expect_eventually(addr, 404);
@@ -36,6 +38,7 @@ fn frozen_follower_holds_only_its_own_leases_and_explains_them() {
     let frozen = cluster.follower();
     let healthy = cluster.addrs()[(frozen + 1) % 3];
     let stuck = register("stuck", cluster.addrs()[frozen]);
+    Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(healthy, 204);
     cluster.nodes[frozen].pause();
     outlive_leases(healthy);
 
@@ -59,8 +62,29 @@ fn frozen_follower_holds_only_its_own_leases_and_explains_them() {
 }
 
 #[test]
+fn floor_holds_the_last_instance_on_any_node_until_it_is_replaced() {
+    let mut cluster = Cluster::start(3);
+    let frozen = cluster.follower();
+    let healthy = cluster.addrs()[(frozen + 1) % 3];
+    cluster.nodes[frozen].pause();
+    let stuck = register("stuck", healthy);
+    outlive_leases(healthy);
+
+    let reason = format!("outage of node {}, with too few healthy instances", cluster.nodes[frozen].spec.id);
+    until("the hold is explained", || {
+        let holds = Request::get("/api/holds").expect(healthy).value();
+        if holds["holds"][0]["hold"]["reason"] == reason { Ok(()) } else { Err(holds.to_string()) }
+    });
+    let replacement = Document::new("ORDERS", "new").lease_secs(3600);
+    replacement.register().expect_eventually(healthy, 204);
+    replacement.renew().expect_eventually(healthy, 200);
+    stuck.read().expect_eventually(healthy, 404);
+}
+
+#[test]
 fn next_leader_holds_the_leases_of_a_frozen_leader_up_to_the_limit() {
-    let mut cluster = Cluster::start_with(3, &["--self-preservation-longest-hold-ms", "12000"]);
+    let mut cluster =
+        Cluster::start_with(3, &["--self-preservation-longest-hold-ms", "12000", "--floor-max-hold-ms", "0"]);
     let frozen = cluster.leader();
     let healthy = cluster.addrs()[(frozen + 1) % 3];
     let started_at = Instant::now();

@@ -69,7 +69,7 @@ pub(crate) async fn get_instances(state: &Arc<AppState>, query: Option<&str>) ->
         let (view, clock) = (state.state_machine.view(), state.health.clock());
         let mut list = list_instances(&view, &query, &state.health.digests, clock);
         state.state_machine.with_registry(|registry| {
-            let holds = HoldEstimator::new(registry, clock);
+            let mut holds = HoldEstimator::new(registry, clock);
             for row in &mut list.instances {
                 row.hold = request::key(&row.app, &row.id).ok().and_then(|key| holds.get(registry, &key));
             }

@@ -13,7 +13,7 @@ fn lease(duration_ms: u64, renew_seq: u64) -> Lease {
 }
 
 fn deadlines() -> Deadlines {
-    let policy = ExpiryPolicy { self_preservation_limit_ms: 600_000 };
+    let policy = ExpiryPolicy { self_preservation_limit_ms: 600_000, floor_limit_ms: 1_800_000 };
     Deadlines::new(policy, Duration::from_millis(100), Duration::from_secs(30))
 }
 
@@ -140,7 +140,7 @@ fn renewal_releases_a_hold() {
 #[test]
 fn short_lease_extension_applies_to_later_renewals() {
     let mut deadlines = deadlines();
-    let profile = LeaseProfile { interval_ms: 5_000, is_in_lane: false };
+    let profile = LeaseProfile { interval_ms: 5_000, ..LeaseProfile::default() };
     deadlines.put(&key("a"), &lease(5_000, 1), profile, LeaseDiscovery::Renewed, LeaseTime(0));
     assert!(due(&mut deadlines, 5_300).is_empty());
     deadlines.renew(&key("a"), &lease(5_000, 2), LeaseDiscovery::Renewed, LeaseTime(5_300));

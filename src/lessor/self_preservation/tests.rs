@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use rs_registry_core::registry::LeaseOwner;
 use rs_registry_core::registry::arbitrary::key_of;
+use rs_registry_core::registry::{LeaseOwner, PathFault, PathFaultCause};
 use simulation::{DURATION_MS, HOLD_MS, INTERVAL_MS, SLACK_MS, Simulation, TICK_MS, settings};
 
 use super::*;
@@ -276,6 +276,25 @@ fn leader_change_during_partial_network_fault_expires_nothing() {
     sim.change_leader();
     sim.advance(3 * DURATION_MS);
     assert_eq!((sim.active_scopes(), sim.expired.len()), (vec!["the cluster".to_owned()], 0));
+}
+
+#[test]
+fn floor_holds_only_applications_below_it_and_only_up_to_its_limit() {
+    let mut sim = Simulation::new(settings(), &[1, 1, 2, 40]);
+    let cause = PathFaultCause::NodeUnreachable(3);
+    let fault = PathFault { cause, worked_ms: 0..0, since_ms: 0, ended_ms: None, max_hold_ms: HOLD_MS };
+    sim.deadlines.set_path_faults(&[fault], LeaseTime(sim.now_ms));
+    sim.disconnect(0..3);
+    sim.advance(2 * DURATION_MS);
+    sim.assert_expired(2..3, ON_TIME);
+    assert_eq!(sim.expired.len(), 1);
+
+    sim.start(&[1]);
+    sim.advance(1000 + SLACK_MS);
+    assert!(sim.expired.contains_key(&0), "a replacement lifts the application to the floor");
+    sim.advance(3 * HOLD_MS);
+    let limit_ms = DURATION_MS + 3 * HOLD_MS;
+    sim.assert_expired(1..2, limit_ms..limit_ms + 1000 + SLACK_MS);
 }
 
 /// A sequence of partitions: the range of disconnected clients and the duration in milliseconds.

@@ -14,6 +14,8 @@ use super::{Heartbeat, LeaseTerms, LogTime, PathFault, Timestamp};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ExpiryPolicy {
     pub self_preservation_limit_ms: u64,
+    /// 0 disables the floor.
+    pub floor_limit_ms: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -23,6 +25,9 @@ pub struct LeaseFacts<T> {
     pub terms: LeaseTerms,
     pub heartbeat: Option<Heartbeat>,
     pub renewed: LogTime,
+    pub is_up: bool,
+    /// Whether the instance got further than its registration. Assumed for imported and restored leases.
+    pub has_renewed: bool,
 }
 
 /// A path fault on the caller's clock.
@@ -42,11 +47,29 @@ pub enum PreservationState<T> {
     Active,
 }
 
+/// The `UP` instances of an application, and how many of them are not overdue.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ApplicationHealth {
+    pub up: u32,
+    pub healthy: u32,
+}
+
+impl ApplicationHealth {
+    /// Whether the application is too unhealthy to lose this lease, as in Envoy's panic mode. An instance that never
+    /// renewed is more likely to have crashed, so it is needed only if callers have no other.
+    fn needs<T>(self, lease: &LeaseFacts<T>) -> bool {
+        let is_below_floor = if lease.has_renewed { self.healthy * 2 < self.up } else { self.healthy == 0 };
+        lease.is_up && is_below_floor
+    }
+}
+
 /// What may hold a lease. The default holds nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct HoldConditions<'f, T> {
     pub faults: &'f [TimedFault<T>],
     pub preservation: PreservationState<T>,
+    /// `None` to disregard the floor.
+    pub application: Option<ApplicationHealth>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +84,8 @@ pub enum DeadlineReason<'f> {
     Expiry,
     /// The fault affects the path of its last heartbeat.
     BrokenPath(&'f PathFault),
+    /// Any client may hang on this unreachable node, and the application has too few healthy instances.
+    Floor(&'f PathFault),
     SelfPreservation,
 }
 
@@ -75,6 +100,7 @@ impl ExpiryPolicy {
         let expiry = lease.started.plus_ms(lifetime_ms);
         let mut deadline = Deadline { at: expiry, reason: DeadlineReason::Expiry };
 
+        let is_needed = conditions.application.is_some_and(|application| application.needs(lease));
         for TimedFault { fault, ended } in conditions.faults {
             if !fault.coincides_with_silence(lease) {
                 continue;
@@ -87,6 +113,9 @@ impl ExpiryPolicy {
                     expiry.plus_ms(fault.max_hold_ms),
                     grace_end,
                 );
+            }
+            if is_needed && fault.cause.traps_clients() {
+                deadline.extend(DeadlineReason::Floor(fault), expiry.plus_ms(self.floor_limit_ms), grace_end);
             }
         }
 

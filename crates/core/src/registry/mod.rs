@@ -54,7 +54,8 @@ pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
 pub use encoded_instance::{DeclaredStatus, EncodedInstance, InstanceSummary, VipAddresses};
 pub use endpoint::{Endpoint, Host, scoped_ipv6};
 pub use expiry::{
-    Deadline, DeadlineReason, ExpiryPolicy, HoldConditions, LeaseFacts, PreservationState, TimedFault,
+    ApplicationHealth, Deadline, DeadlineReason, ExpiryPolicy, HoldConditions, LeaseFacts, PreservationState,
+    TimedFault,
 };
 use format_6::LegacyAlerts;
 pub use format_6::{LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES};

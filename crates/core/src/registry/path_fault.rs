@@ -13,7 +13,9 @@ pub const MAX_PATH_FAULTS: usize = 64;
 /// After a timeout, Netflix's client doubles its delay up to this many intervals.
 pub const MAX_BACKOFF_INTERVALS: u32 = 10;
 /// A node that resumes commits the heartbeats that queued in its sockets. Their clients may have timed out.
-const QUEUED_HEARTBEAT_MS: i64 = 3000;
+const QUEUED_HEARTBEAT_MS: u64 = 3000;
+/// TCP doubles the delay between retransmissions up to this limit.
+const MAX_RETRANSMISSION_DELAY_MS: u64 = 120_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PathFaultCause {
@@ -26,6 +28,11 @@ pub enum PathFaultCause {
 }
 
 impl PathFaultCause {
+    /// Whether a client that arrives during the fault hangs instead of failing over.
+    pub(super) fn traps_clients(&self) -> bool {
+        matches!(self, Self::NodeUnreachable(_))
+    }
+
     pub(super) fn affects(&self, heartbeat: Option<Heartbeat>) -> bool {
         // A lease from an older format, or from the initial registry, may use any node.
         let Some(heartbeat) = heartbeat.filter(|heartbeat| heartbeat.node_id != 0) else {
@@ -67,9 +74,18 @@ impl PathFault {
         let overdue_ms =
             heartbeat_ms.max(self.worked_ms.start).saturating_add_unsigned(lease.terms.overdue_after_ms());
         let was_overdue_before = overdue_ms <= self.worked_ms.end;
-        let has_returned =
-            self.ended_ms.is_some_and(|ended_ms| heartbeat_ms > ended_ms + QUEUED_HEARTBEAT_MS);
+        let has_returned = self.ended_ms.is_some_and(|ended_ms| {
+            heartbeat_ms > ended_ms.saturating_add_unsigned(self.late_heartbeat_ms())
+        });
         !was_overdue_before && !has_returned
+    }
+
+    /// How long after the fault a heartbeat can arrive although its client has given up on it and is backing off.
+    fn late_heartbeat_ms(&self) -> u64 {
+        if !self.cause.traps_clients() {
+            return QUEUED_HEARTBEAT_MS;
+        }
+        self.duration_ms().unwrap_or(0).clamp(QUEUED_HEARTBEAT_MS, MAX_RETRANSMISSION_DELAY_MS)
     }
 
     /// `None` while the fault lasts.

@@ -58,7 +58,7 @@ impl Simulation {
         let mut sim = Self {
             settings,
             deadlines: Deadlines::new(
-                ExpiryPolicy { self_preservation_limit_ms: HOLD_MS },
+                ExpiryPolicy { self_preservation_limit_ms: HOLD_MS, floor_limit_ms: 3 * HOLD_MS },
                 Duration::from_millis(TICK_MS),
                 settings.window,
             ),
@@ -85,7 +85,7 @@ impl Simulation {
                 let phase_ms = (index as u64 * 7_919) % INTERVAL_MS / TICK_MS * TICK_MS;
                 let service_up_ms = LOG_EPOCH_MS + self.now_ms as i64;
                 let lease = Lease { duration_ms: DURATION_MS, service_up_ms, ..Lease::default() };
-                let profile = LeaseProfile { interval_ms: INTERVAL_MS, is_in_lane: false };
+                let profile = LeaseProfile { interval_ms: INTERVAL_MS, ..LeaseProfile::default() };
                 self.deadlines.put(&key, &lease, profile, LeaseDiscovery::Renewed, LeaseTime(self.now_ms));
                 self.clients.push(SimulatedClient { key, phase_ms, renewed_ms: 0, lease, profile });
                 self.renew(index);

@@ -3,7 +3,7 @@
 use super::*;
 use crate::registry::{HeartbeatKind, IssuerId, PathFaultCause};
 
-const POLICY: ExpiryPolicy = ExpiryPolicy { self_preservation_limit_ms: 600_000 };
+const POLICY: ExpiryPolicy = ExpiryPolicy { self_preservation_limit_ms: 600_000, floor_limit_ms: 1_800_000 };
 const FROZEN: PathFaultCause = PathFaultCause::NodeUnreachable(2);
 
 fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {
@@ -16,7 +16,14 @@ fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {
         is_overdue: false,
         has_timed_out: false,
     };
-    LeaseFacts { started: renewed, terms: LeaseTerms::from_secs(30, 90), heartbeat: Some(heartbeat), renewed }
+    LeaseFacts {
+        started: renewed,
+        terms: LeaseTerms::from_secs(30, 90),
+        heartbeat: Some(heartbeat),
+        renewed,
+        is_up: true,
+        has_renewed: true,
+    }
 }
 
 /// A fault that starts at 100 s.
@@ -75,4 +82,39 @@ fn self_preservation_grants_one_more_lifetime_to_the_leases_that_it_held() {
     assert_eq!(preserved_secs(lease(1, 0), Ended(LogTime(89_000))), 90);
     assert_eq!(preserved_secs(lease(1, 0), Ended(LogTime(200_000))), 290);
     assert_eq!(preserved_secs(lease(1, 0), Ended(LogTime(680_000))), 690);
+}
+
+#[test]
+fn late_heartbeat_does_not_end_a_hold_during_the_backoff() {
+    let frozen = fault(FROZEN, Some(700));
+    assert_eq!(deadline_secs(lease(2, 820), &frozen), 700 + 90 + 300);
+    assert_eq!(deadline_secs(lease(2, 821), &frozen), 821 + 90);
+    assert_eq!(deadline_secs(lease(2, 111), &fault(FROZEN, Some(105))), 111 + 90, "a brief fault");
+}
+
+fn floor_secs(lease: LeaseFacts<LogTime>, faults: &[TimedFault<LogTime>], healthy: u32, up: u32) -> i64 {
+    let application = Some(ApplicationHealth { up, healthy });
+    POLICY.deadline(&lease, HoldConditions { faults, application, ..HoldConditions::default() }).at.0 / 1000
+}
+
+#[test]
+fn floor_holds_a_lease_on_any_node_while_fewer_than_half_are_healthy() {
+    let frozen = fault(FROZEN, None);
+    for (healthy, up, expected) in [(0, 1, 2090), (1, 2, 290), (1, 3, 2090), (2, 3, 290), (5, 10, 290)] {
+        assert_eq!(floor_secs(lease(1, 200), &frozen, healthy, up), expected, "{healthy} of {up}");
+    }
+    assert_eq!(floor_secs(lease(1, 200), &fault(FROZEN, Some(700)), 0, 1), 700 + 90 + 300);
+
+    let new = LeaseFacts { has_renewed: false, ..lease(1, 200) };
+    assert_eq!(floor_secs(new, &frozen, 0, 3), 2090);
+    assert_eq!(floor_secs(new, &frozen, 1, 3), 290, "a crash loop");
+}
+
+#[test]
+fn floor_needs_an_unreachable_node_that_can_explain_the_silence() {
+    let frozen = fault(FROZEN, None);
+    assert_eq!(floor_secs(lease(1, 200), &[], 0, 1), 290);
+    assert_eq!(floor_secs(lease(1, 200), &fault(PathFaultCause::NodeOverloaded(2), None), 0, 1), 290);
+    assert_eq!(floor_secs(lease(1, 40), &frozen, 0, 1), 130, "already overdue");
+    assert_eq!(floor_secs(LeaseFacts { is_up: false, ..lease(1, 200) }, &frozen, 0, 1), 290);
 }
