@@ -40,11 +40,10 @@ struct Freeze {
 
 impl Freeze {
     /// When the readers that timed out have fetched again. A client's backoff doubles, so it never exceeds twice the
-    /// length of the freeze, and every client leaves the node after its socket timeout.
+    /// length of the freeze. A client may stay with a frozen node indefinitely, so this is always after `seen_at`.
     fn readers_return_at(self) -> Instant {
         let max_backoff = DEFAULT_POLL_INTERVAL * (MAX_BACKOFF_INTERVALS + 1);
-        let until_failover = (DEFAULT_SOCKET_TIMEOUT + max_backoff).saturating_sub(self.duration);
-        self.seen_at + until_failover.min(self.duration * 2)
+        self.seen_at + (DEFAULT_SOCKET_TIMEOUT + max_backoff).min(self.duration * 2)
     }
 }
 
@@ -136,11 +135,12 @@ impl DrainCallers {
         let ClusterReaders { behind, total, unresponsive, older_versions: older, frozen, restarted } =
             reported;
         let unlisted = total.saturating_sub(behind.len());
+        let mut without_readers = BTreeSet::new();
         for (node, interval) in unresponsive {
             if interval == Some(Duration::ZERO) {
-                // The node had no readers.
-                self.freezes.remove(&node);
-            } else if frozen.contains(&node) {
+                without_readers.insert(node);
+            }
+            if frozen.contains(&node) {
                 let freeze =
                     self.freezes.entry(node).or_insert(Freeze { duration: Duration::ZERO, seen_at: now });
                 let elapsed = now - freeze.seen_at;
@@ -157,7 +157,15 @@ impl DrainCallers {
         // The deadline still applies if the node becomes responsive again.
         let mut deadlines = self.failover_deadlines.clone();
         let restarts = restarted.into_iter().map(|(node, remaining)| (node, now + remaining));
-        let freezes = self.freezes.iter().map(|(node, freeze)| (*node, freeze.readers_return_at()));
+        // For one interval, the other nodes still list any reader that has moved to a frozen node.
+        let may_have_readers = |(node, freeze): &(&NodeId, &Freeze)| {
+            !without_readers.contains(*node) || freeze.duration >= DEFAULT_POLL_INTERVAL
+        };
+        let freezes = self
+            .freezes
+            .iter()
+            .filter(may_have_readers)
+            .map(|(node, freeze)| (*node, freeze.readers_return_at()));
         for (node, at) in restarts.chain(freezes) {
             deadlines.entry(node).and_modify(|existing| *existing = at.max(*existing)).or_insert(at);
         }
@@ -274,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_of_a_frozen_node_are_pending_until_their_default_timeout_and_backoff() {
+    fn readers_of_a_frozen_node_are_pending_until_it_returns_and_their_backoff_ends() {
         let frozen = || ClusterReaders {
             unresponsive: vec![(2, Some(DEFAULT_POLL_INTERVAL))],
             frozen: [2].into(),
@@ -294,8 +302,17 @@ mod tests {
             ended_ms,
             max_hold_ms: 0,
         };
-        assert_eq!(secs_until_done(&[], frozen), Some(510));
-        assert_eq!(secs_until_done(&[fault(None)], frozen), Some(310));
+        assert_eq!(secs_until_done(&[], frozen), None);
+        assert_eq!(secs_until_done(&[fault(None)], frozen), None);
+        let without_readers = || ClusterReaders {
+            unresponsive: vec![(2, Some(Duration::ZERO))],
+            frozen: [2].into(),
+            ..ClusterReaders::default()
+        };
+        assert_eq!(secs_until_done(&[], without_readers), Some(FAILOVER_TIME.as_secs()));
+        assert_eq!(secs_until_done(&[fault(None)], without_readers), None, "readers may have moved there");
+        let long_freeze = PathFault { since_ms: -3_600_000, ..fault(Some(200_000)) };
+        assert_eq!(secs_until_done(&[long_freeze], ClusterReaders::default), Some(510));
         assert_eq!(secs_until_done(&[fault(Some(80_000))], ClusterReaders::default), Some(40));
         assert_eq!(secs_until_done(&[fault(Some(2000))], ClusterReaders::default), Some(0));
     }
