@@ -72,7 +72,9 @@ impl HoldEstimator {
                 continue;
             }
             for (id, registration) in instances {
-                if self.past_expiry(registration).is_some() && scope.contains(app, registration) {
+                if self.past_expiry(registration).is_some_and(|lease| lease.is_preservable())
+                    && scope.contains(app, registration)
+                {
                     keys.push(InstanceKey::new(app.clone(), id.clone()));
                 }
             }

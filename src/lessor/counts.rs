@@ -18,10 +18,17 @@ pub(crate) enum LeaseState {
     Held,
 }
 
+impl LeaseState {
+    pub(crate) fn is_expiring(self) -> bool {
+        matches!(self, Self::Expiring | Self::Held)
+    }
+}
+
 /// The attributes that determine how a lease is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CountedLease {
-    pub state: LeaseState,
+    /// `None` if the lease only takes part in replacement matching.
+    pub state: Option<LeaseState>,
     pub role: ReplacementRole,
     pub is_from_site: bool,
 }
@@ -107,7 +114,7 @@ impl CountsByScope {
         if totals.counts.leases == 0 {
             self.totals.remove(&application.enclosing);
         }
-        if application.all.leases == 0 {
+        if application.all.leases == 0 && application.replacements.is_empty() {
             self.applications.remove(app);
         }
     }
@@ -131,7 +138,7 @@ impl ApplicationCounts {
     }
 
     fn update(&mut self, before: Option<CountedLease>, after: Option<CountedLease>) {
-        self.all.update(before.map(|lease| lease.state), after.map(|lease| lease.state));
+        self.all.update(before.and_then(|lease| lease.state), after.and_then(|lease| lease.state));
         let (before, after) = (before.map(|lease| lease.role), after.map(|lease| lease.role));
         if before != after {
             self.replacements.update(before, after);
@@ -145,12 +152,12 @@ impl LeaseCounts {
         if let Some(state) = before {
             self.leases -= 1;
             self.inherited -= u32::from(state == LeaseState::Inherited);
-            self.expiring -= u32::from(is_expiring(state));
+            self.expiring -= u32::from(state.is_expiring());
         }
         if let Some(state) = after {
             self.leases += 1;
             self.inherited += u32::from(state == LeaseState::Inherited);
-            self.expiring += u32::from(is_expiring(state));
+            self.expiring += u32::from(state.is_expiring());
         }
     }
 
@@ -160,10 +167,6 @@ impl LeaseCounts {
         self.inherited = self.inherited + current.inherited - previous.inherited;
         self.expiring = self.expiring + current.expiring - previous.expiring;
     }
-}
-
-fn is_expiring(state: LeaseState) -> bool {
-    matches!(state, LeaseState::Expiring | LeaseState::Held)
 }
 
 #[cfg(test)]
@@ -176,11 +179,27 @@ mod tests {
 
     /// `LEASES[2]` started after `LEASES[4]` stopped, so it counts as a replacement for that lease.
     const LEASES: [CountedLease; 5] = [
-        CountedLease { state: LeaseState::Inherited, role: ReplacementRole::None, is_from_site: false },
-        CountedLease { state: LeaseState::Renewed, role: ReplacementRole::Started(5), is_from_site: false },
-        CountedLease { state: LeaseState::Renewed, role: ReplacementRole::Started(20), is_from_site: false },
-        CountedLease { state: LeaseState::Expiring, role: ReplacementRole::Stopped(30), is_from_site: false },
-        CountedLease { state: LeaseState::Held, role: ReplacementRole::Stopped(10), is_from_site: false },
+        CountedLease { state: Some(LeaseState::Inherited), role: ReplacementRole::None, is_from_site: false },
+        CountedLease {
+            state: Some(LeaseState::Renewed),
+            role: ReplacementRole::Started(5),
+            is_from_site: false,
+        },
+        CountedLease {
+            state: Some(LeaseState::Renewed),
+            role: ReplacementRole::Started(20),
+            is_from_site: false,
+        },
+        CountedLease {
+            state: Some(LeaseState::Expiring),
+            role: ReplacementRole::Stopped(30),
+            is_from_site: false,
+        },
+        CountedLease {
+            state: Some(LeaseState::Held),
+            role: ReplacementRole::Stopped(10),
+            is_from_site: false,
+        },
     ];
 
     fn expected_counts(leases: &[CountedLease]) -> LeaseCounts {

@@ -181,8 +181,11 @@ impl Deadlines {
     }
 
     /// Replaces the cached profile after an update that did not renew the lease.
-    pub(crate) fn set_profile(&mut self, key: &InstanceKey, profile: LeaseProfile) {
+    pub(crate) fn set_profile(&mut self, key: &InstanceKey, profile: LeaseProfile, now: LeaseTime) {
         self.modify(key, |lease| lease.profile = profile);
+        if !profile.is_up && self.leases.get(key).is_some_and(|lease| lease.state.is_expiring()) {
+            self.reschedule(key, now, LeaseState::Expiring);
+        }
     }
 
     fn update(
@@ -249,7 +252,10 @@ impl Deadlines {
     pub(crate) fn remove(&mut self, key: &InstanceKey) {
         if let Some(previous) = self.leases.remove(key) {
             // Count the lease as expiring first, to consume its replacement so that it cannot match another lease.
-            let stopped = TrackedLease { state: LeaseState::Expiring, ..previous };
+            // That also applies to an instance that was drained.
+            let profile = LeaseProfile { is_up: true, ..previous.profile };
+            let stopped =
+                TrackedLease { state: LeaseState::Expiring, profile, has_renewed: true, ..previous };
             self.update_counts(key, Some(&previous), Some(&stopped));
             self.update_counts(key, Some(&stopped), None);
         }
@@ -357,7 +363,7 @@ impl Deadlines {
             self.reschedule(&key, expiring_at.min(latest_check), state);
             return None;
         }
-        if matches!(lease.state, LeaseState::Inherited | LeaseState::Renewed) {
+        if !lease.state.is_expiring() {
             self.suspect_paths.nodes = true;
             self.suspect_paths.issuers |= lease.heartbeat.is_some_and(|last| last.issuer.is_some());
             lease.state = LeaseState::Expiring;

@@ -196,7 +196,7 @@ impl StateObserver for Lessor {
                 Change::Put { key, registration, previous: Some(previous), .. }
                     if registration.lease.renew_seq == previous.lease.renew_seq =>
                 {
-                    state.deadlines.set_profile(key, LeaseProfile::of(&key.app, registration));
+                    state.deadlines.set_profile(key, LeaseProfile::of(&key.app, registration), now);
                 }
                 Change::Renewed { key, lease, cause }
                     if !matches!(cause, ChangeCause::Renewed(_))

@@ -59,6 +59,10 @@ impl ReplacementTracker {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.started.is_empty() && self.stopped.is_empty()
+    }
+
     /// Returns the number of expiring leases that can each be matched to a distinct replacement.
     pub(crate) fn count(&self) -> u32 {
         let Some((first, _)) = self.stopped.first_key_value() else {

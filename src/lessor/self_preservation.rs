@@ -3,8 +3,8 @@
 //! A network failure between clients and the cluster makes many leases expire together, whereas a crash
 //! affects only a few. Self-preservation activates for an application, a site or the cluster when a lease in
 //! that scope expires while the expiring ratio is above the threshold, and deactivates once it no longer is.
-//! No lease is held for longer than the maximum hold time. Two kinds of leases are neither counted nor held:
-//! expiring instances that a deployment has replaced, and developer instances in lanes.
+//! No lease is held for longer than the maximum hold time. An instance is neither counted nor held if a
+//! deployment has replaced it, or if it has an [`Exemption`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -147,6 +147,7 @@ impl SelfPreservation {
             _ if !self.settings.enabled => return Err("self-preservation is disabled"),
             Some(Exemption::Lane) => return Err("instances in lanes are never held"),
             Some(Exemption::Abandoned) => return Err("not renewed after a stop of the whole cluster"),
+            Some(Exemption::NotServing) => return Err("it is not UP, or has never renewed"),
             None if lease.preserved_until <= now => return Err("the maximum hold time has passed"),
             None => {}
         }

@@ -67,6 +67,8 @@ pub(super) enum Provenance {
 pub(crate) enum Exemption {
     Lane,
     Abandoned,
+    /// See [`LeaseFacts::is_preservable`].
+    NotServing,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -151,14 +153,20 @@ impl TrackedLease {
         if self.profile.is_in_lane && self.is_client_owned {
             return Some(Exemption::Lane);
         }
-        (self.provenance == Provenance::Abandoned).then_some(Exemption::Abandoned)
+        if self.provenance == Provenance::Abandoned {
+            return Some(Exemption::Abandoned);
+        }
+        (!self.facts().is_preservable()).then_some(Exemption::NotServing)
     }
 
-    /// Returns `None` if the lease is exempt from self-preservation.
+    /// Returns `None` if the lease does not affect self-preservation.
     pub(super) fn as_counted(&self) -> Option<CountedLease> {
-        if self.exemption().is_some() {
-            return None;
-        }
+        let state = match (self.exemption(), self.state) {
+            (None, state) => Some(state),
+            // A new instance replaces an old one even before its first renewal.
+            (Some(Exemption::NotServing), LeaseState::Renewed) => None,
+            (Some(_), _) => return None,
+        };
         let role = match self.state {
             LeaseState::Inherited => ReplacementRole::None,
             LeaseState::Renewed => ReplacementRole::renewed(self.up_since.0),
@@ -166,6 +174,6 @@ impl TrackedLease {
                 ReplacementRole::expiring(self.up_since.0, self.renewed.0)
             }
         };
-        Some(CountedLease { state: self.state, role, is_from_site: self.profile.is_in_lane })
+        Some(CountedLease { state, role, is_from_site: self.profile.is_in_lane })
     }
 }

@@ -293,7 +293,9 @@ fn an_outage_stays_critical_through_a_leader_change() {
         let document =
             Document::new("ORDERS", &format!("i-{id}")).set("ipAddr", json!(format!("10.0.1.{id}")));
         let lease = json!({"renewalIntervalInSecs": 2, "durationInSecs": 6});
-        document.set("leaseInfo", lease).register().expect_eventually(addrs[leader], 204);
+        let document = document.set("leaseInfo", lease);
+        document.register().expect_eventually(addrs[leader], 204);
+        document.renew().expect_eventually(addrs[leader], 200);
     }
     until_last_message(&receiver, "ORDERS has no healthy", "Critical: ORDERS");
     for addr in &addrs {

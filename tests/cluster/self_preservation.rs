@@ -31,6 +31,7 @@ impl RenewingClients {
         let documents: Vec<Document> = (0..count).map(document).collect();
         for (client, document) in documents.iter().enumerate() {
             assert_eq!(document.register().expect(addrs[client % addrs.len()]).status, 204);
+            assert_eq!(document.renew().expect(addrs[client % addrs.len()]).status, 200);
         }
         let muted = documents.iter().map(|_| AtomicBool::new(false)).collect();
         Self { documents, muted, stop: AtomicBool::new(false) }

@@ -198,10 +198,11 @@ fn instances_held_by_self_preservation_are_shown_as_overdue() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     for number in 1..=8 {
-        // No instance sends heartbeats, so the two short leases become overdue.
+        // Each instance sends only one heartbeat, so the two short leases become overdue.
         let lease_secs = if number <= 2 { 3 } else { 600 };
         let document = Document::new("QUIET", &format!("quiet-{number}")).lease_secs(lease_secs);
         assert_eq!(document.register().expect(addr).status, 204);
+        assert_eq!(document.renew().expect(addr).status, 200);
     }
     run_browser_script("self_preservation.js", &script_params(&cluster));
 }

@@ -297,6 +297,49 @@ fn floor_holds_only_applications_below_it_and_only_up_to_its_limit() {
     sim.assert_expired(1..2, limit_ms..limit_ms + 1000 + SLACK_MS);
 }
 
+#[test]
+fn instances_that_never_renewed_or_are_out_of_service_are_neither_counted_nor_held() {
+    for exempt in [Simulation::register_only, Simulation::take_out_of_service] {
+        let mut sim = Simulation::new(settings(), &[20]);
+        exempt(&mut sim, 0..10);
+        sim.disconnect(0..11);
+        sim.advance(DURATION_MS + INTERVAL_MS);
+        sim.assert_expired(0..11, ON_TIME);
+        assert_eq!(sim.activations, 0);
+    }
+}
+
+#[test]
+fn held_lease_expires_when_it_is_taken_out_of_service() {
+    let mut sim = Simulation::new(settings(), &[20]);
+    sim.disconnect(0..10);
+    sim.advance(2 * DURATION_MS);
+    sim.take_out_of_service(0..1);
+    sim.advance(SLACK_MS);
+    assert_eq!(sim.expired.keys().collect::<Vec<_>>(), [&0]);
+}
+
+#[test]
+fn restored_leases_count_as_renewed() {
+    let mut sim = Simulation::new(settings(), &[20]);
+    sim.register_only(0..20);
+    sim.disconnect(0..20);
+    sim.restart_cluster();
+    sim.advance(2 * DURATION_MS);
+    assert!(sim.expired.is_empty(), "{:?}", sim.expired);
+}
+
+#[test]
+fn new_instance_is_a_replacement_before_its_first_renewal() {
+    let mut sim = Simulation::new(settings(), &[6]);
+    sim.disconnect(0..6);
+    sim.advance(INTERVAL_MS);
+    sim.start(&[6]);
+    sim.register_only(6..12);
+    sim.advance(DURATION_MS);
+    sim.assert_expired(0..6, ON_TIME);
+}
+
 /// A sequence of partitions: the range of disconnected clients and the duration in milliseconds.
 fn partitions() -> impl Strategy<Value = Vec<(Range<usize>, u64)>> {
     let partition = (0..40_usize, 1..40_usize, 1..1_500_000_u64);

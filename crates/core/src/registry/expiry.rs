@@ -119,6 +119,9 @@ impl ExpiryPolicy {
             }
         }
 
+        if !lease.is_preservable() {
+            return deadline;
+        }
         let limit = expiry.plus_ms(self.self_preservation_limit_ms);
         match conditions.preservation {
             PreservationState::Active => deadline.extend(DeadlineReason::SelfPreservation, limit, None),
@@ -143,6 +146,12 @@ impl<'f, T: Timestamp> Deadline<'f, T> {
 }
 
 impl<T> LeaseFacts<T> {
+    /// Whether self-preservation may count and hold the lease. Callers do not use an instance that is not `UP`, and
+    /// one that never renewed is no evidence of a network fault.
+    pub fn is_preservable(&self) -> bool {
+        self.is_up && self.has_renewed
+    }
+
     /// When the instance last showed that it is alive. The last renewal stands in for a heartbeat that an older
     /// format did not record, and for the latest of several registrations.
     pub fn silent_since(&self) -> LogTime {

@@ -5,7 +5,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rs_registry_core::registry::arbitrary::key_of;
-use rs_registry_core::registry::{ExpiryPolicy, InstanceKey, Lease, LeaseOwner, LeaseTime};
+use rs_registry_core::registry::{
+    ExpiryPolicy, Heartbeat, HeartbeatKind, InstanceKey, Lease, LeaseOwner, LeaseTime,
+};
 
 use crate::config::SelfPreservationSettings;
 use crate::lessor::deadlines::Deadlines;
@@ -106,6 +108,28 @@ impl Simulation {
                 LeaseDiscovery::Renewed,
                 LeaseTime(self.now_ms),
             );
+        }
+    }
+
+    /// Makes the last request of these clients a first registration.
+    pub(crate) fn register_only(&mut self, indexes: Range<usize>) {
+        for index in indexes {
+            self.clients[index].lease.heartbeat = Some(Heartbeat {
+                at_ms: LOG_EPOCH_MS + self.now_ms as i64,
+                node_id: 1,
+                issuer: None,
+                kind: HeartbeatKind::Registration,
+                is_overdue: false,
+                has_timed_out: false,
+            });
+            self.renew(index);
+        }
+    }
+
+    pub(crate) fn take_out_of_service(&mut self, indexes: Range<usize>) {
+        for client in &mut self.clients[indexes] {
+            client.profile.is_up = false;
+            self.deadlines.set_profile(&client.key, client.profile, LeaseTime(self.now_ms));
         }
     }
 

@@ -118,3 +118,12 @@ fn floor_needs_an_unreachable_node_that_can_explain_the_silence() {
     assert_eq!(floor_secs(lease(1, 40), &frozen, 0, 1), 130, "already overdue");
     assert_eq!(floor_secs(LeaseFacts { is_up: false, ..lease(1, 200) }, &frozen, 0, 1), 290);
 }
+
+#[test]
+fn self_preservation_holds_only_instances_that_are_up_and_have_renewed() {
+    assert_eq!(preserved_secs(LeaseFacts { is_up: false, ..lease(1, 0) }, PreservationState::Active), 90);
+    assert_eq!(
+        preserved_secs(LeaseFacts { has_renewed: false, ..lease(1, 0) }, PreservationState::Active),
+        90
+    );
+}
