@@ -117,6 +117,7 @@ pub struct PathHoldLimits {
 impl Config {
     pub fn expiry_policy(&self) -> ExpiryPolicy {
         ExpiryPolicy {
+            double_leases: self.double_leases,
             self_preservation_limit_ms: self.self_preservation_longest_hold_ms,
             floor_limit_ms: if self.lease_holds { self.floor_max_hold_ms } else { 0 },
         }

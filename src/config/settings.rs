@@ -269,6 +269,10 @@ pub struct Config {
     #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 250)]
     pub lease_tick_ms: u64,
 
+    /// Give a renewed lease twice its duration, as Eureka does: tolerates longer pauses, but removes crashes later
+    #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]
+    pub double_leases: bool,
+
     /// Suspend lease expiry when many instances miss heartbeats together, which suggests a network failure
     #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = true)]
     pub self_preservation: bool,

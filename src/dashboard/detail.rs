@@ -31,7 +31,8 @@ pub(crate) fn detail(
     let instance_view = app.instance(key.id.as_str())?;
     let mut registration = instance_view.registration().redacted();
     registration.lease.renewed_ms = instance_view.renewed_ms();
-    let detail = base_detail(key, &registration, owner);
+    let mut detail = base_detail(key, &registration, owner);
+    detail.lease.effective_duration_ms = clock.lifetime_ms(instance_view);
     Some(InstanceDetail {
         now_ms: Some(clock.now_ms),
         health: Some(clock.health(instance_view)),

@@ -150,7 +150,7 @@ pub(crate) fn list_instances<'v>(
             applications.insert(name.into(), application_counts(app));
         }
         let label = labels.get(name).map(|labels| labels.label(scanned.id)).unwrap_or_default();
-        instances.push(row(scanned, label));
+        instances.push(row(scanned, label, clock));
     }
     InstancePage {
         view_index: view.index(),
@@ -181,7 +181,7 @@ fn application_counts(app: &AppView) -> ApplicationCounts {
     ApplicationCounts { instances: app.instance_count(), up: up.count() }
 }
 
-fn row(scanned: ScannedInstance<'_>, label: String) -> InstanceRow<'_> {
+fn row(scanned: ScannedInstance<'_>, label: String, clock: HealthClock) -> InstanceRow<'_> {
     let registration = scanned.instance.registration();
     let terms = registration.lease_terms();
     let version = scanned.summary.version().map(str::to_owned);
@@ -208,7 +208,7 @@ fn row(scanned: ScannedInstance<'_>, label: String) -> InstanceRow<'_> {
         override_expires_ms: origin.and_then(|origin| origin.expires_ms),
         drained: scanned.instance.is_drained(),
         duration_ms: terms.duration_ms,
-        effective_duration_ms: terms.effective_ms(),
+        effective_duration_ms: clock.lifetime_ms(scanned.instance),
         overdue_after_ms: terms.overdue_after_ms(),
         renewed_ms: scanned.instance.renewed_ms(),
         updated_ms: registration.last_updated_ms,

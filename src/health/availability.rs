@@ -197,7 +197,7 @@ impl<'s> Failures<'s> {
             // A deployment either kills an instance, which is then overdue until it expires, or lets it report DOWN.
             let is_lasting = match scanned.health {
                 InstanceHealth::Overdue => {
-                    let lease_ms = scanned.registration().lease_terms().effective_ms();
+                    let lease_ms = clock.lifetime_ms(scanned.instance);
                     clock.has_not_renewed_for(scanned.instance, lease_ms.saturating_add(EXPIRY_TOLERANCE_MS))
                 }
                 InstanceHealth::Down => age_ms >= SHUTDOWN_GRACE_MS,

@@ -178,7 +178,8 @@ impl HoldEstimator {
             return None;
         }
         let lease = self.facts(registration);
-        (renewed.plus_ms(lease.terms.effective_ms()) < self.now()).then_some(lease)
+        let expiry = renewed.plus_ms(self.clock.policy.lifetime_ms(lease.terms, lease.has_renewed));
+        (expiry < self.now()).then_some(lease)
     }
 
     fn facts(&self, registration: &Registration) -> LeaseFacts<LogTime> {

@@ -45,7 +45,11 @@ pub struct HealthClock {
 impl HealthClock {
     #[cfg(test)]
     pub(crate) fn new(now_ms: i64, leases_restarted_ms: Option<i64>) -> Self {
-        let policy = ExpiryPolicy { self_preservation_limit_ms: 600_000, floor_limit_ms: 1_800_000 };
+        let policy = ExpiryPolicy {
+            double_leases: false,
+            self_preservation_limit_ms: 600_000,
+            floor_limit_ms: 1_800_000,
+        };
         Self { now_ms, leases_restarted_ms, ..Self::with_policy(policy) }
     }
 
@@ -121,6 +125,10 @@ impl HealthClock {
         periods.any(|(start, end)| {
             instance.heartbeat_ms().max(*start).saturating_add_unsigned(duration_ms) < *end
         })
+    }
+
+    pub(crate) fn lifetime_ms(&self, instance: &InstanceView) -> u64 {
+        self.policy.lifetime_ms(instance.registration().lease_terms(), instance.has_renewed())
     }
 
     /// When a period that began at `time_ms` began for the current leader, which starts each one again.

@@ -404,7 +404,8 @@ impl Deadlines {
 
     /// When a lease becomes overdue. One that expires between heartbeats is overdue as soon as it is expiring.
     fn overdue_at(&self, lease: &TrackedLease) -> LeaseTime {
-        let expiring_after_ms = lease.terms().effective_ms() - self.window_ms(lease);
+        let expiring_after_ms =
+            self.policy.lifetime_ms(lease.terms(), lease.has_renewed) - self.window_ms(lease);
         lease.started.plus_ms(lease.terms().overdue_after_ms().min(expiring_after_ms))
     }
 

@@ -82,6 +82,21 @@ fn floor_holds_the_last_instance_on_any_node_until_it_is_replaced() {
 }
 
 #[test]
+fn double_leases_doubles_only_renewed_leases() {
+    let cluster = Cluster::start_with(1, &["--double-leases", "true"]);
+    let addr = cluster.addrs()[0];
+    let started_at = Instant::now();
+    let renewed = register("renewed", addr);
+    renewed.renew().expect_eventually(addr, 200);
+    register("registered", addr).read().expect_eventually(addr, 404);
+
+    let detail = Request::get("/api/instances/ORDERS/renewed").expect(addr).value();
+    assert_eq!(detail["lease"]["effective_duration_ms"], 12_000, "{detail}");
+    renewed.read().expect_eventually(addr, 404);
+    assert!(started_at.elapsed() >= Duration::from_secs(12), "expired after {:?}", started_at.elapsed());
+}
+
+#[test]
 fn next_leader_holds_the_leases_of_a_frozen_leader_up_to_the_limit() {
     let mut cluster =
         Cluster::start_with(3, &["--self-preservation-longest-hold-ms", "12000", "--floor-max-hold-ms", "0"]);

@@ -13,6 +13,7 @@ use super::{Heartbeat, LeaseTerms, LogTime, PathFault, Timestamp};
 /// The settings that determine deadlines. Each path fault carries its own limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ExpiryPolicy {
+    pub double_leases: bool,
     pub self_preservation_limit_ms: u64,
     /// 0 disables the floor.
     pub floor_limit_ms: u64,
@@ -90,13 +91,19 @@ pub enum DeadlineReason<'f> {
 }
 
 impl ExpiryPolicy {
+    /// The time from the last renewal to the expiry. Eureka doubles a lease on renewal, but not on registration.
+    #[inline]
+    pub fn lifetime_ms(&self, terms: LeaseTerms, has_renewed: bool) -> u64 {
+        if self.double_leases && has_renewed { terms.doubled_ms() } else { terms.effective_ms() }
+    }
+
     /// The deadline if the conditions stay as they are.
     pub fn deadline<'f, T: Timestamp>(
         &self,
         lease: &LeaseFacts<T>,
         conditions: HoldConditions<'f, T>,
     ) -> Deadline<'f, T> {
-        let lifetime_ms = lease.terms.effective_ms();
+        let lifetime_ms = self.lifetime_ms(lease.terms, lease.has_renewed);
         let expiry = lease.started.plus_ms(lifetime_ms);
         let mut deadline = Deadline { at: expiry, reason: DeadlineReason::Expiry };
 

@@ -167,7 +167,7 @@ impl LeaseTerms {
         Self { interval_ms: u64::from(interval_secs) * 1000, duration_ms: u64::from(duration_secs) * 1000 }
     }
 
-    /// The time from a renewal until the lease expires.
+    /// The time from a renewal until the lease expires, unless [`super::ExpiryPolicy::lifetime_ms`] doubles it.
     pub fn effective_ms(self) -> u64 {
         let (doubled_ms, three_intervals_ms) = (self.doubled_ms(), self.interval_ms.saturating_mul(3));
         if self.duration_ms < three_intervals_ms && !self.expires_between_heartbeats() {
@@ -200,7 +200,7 @@ impl LeaseTerms {
         self.missed_heartbeat_ms().map_or(effective_ms, |missed_ms| missed_ms.max(effective_ms / 3 * 2))
     }
 
-    fn doubled_ms(self) -> u64 {
+    pub(super) fn doubled_ms(self) -> u64 {
         self.duration_ms.saturating_mul(2)
     }
 }

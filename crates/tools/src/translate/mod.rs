@@ -140,6 +140,11 @@ fn header(config: &LoadedConfig, keys: &KeyReader<'_>) -> Output {
 
 pub(crate) fn write(keys: &mut KeyReader<'_>, output: &mut Output) {
     output.blank_line();
+    output.comment(
+        "As in Eureka, a renewed lease lasts twice its duration. Without this line, a crashed instance",
+    );
+    output.comment("is removed in half the time, but so is one that only pauses.");
+    output.setting("double_leases", true);
     let aliases = ["eureka.server.enable-self-preservation", "eureka.enableSelfPreservation"];
     if let Some(enabled) = keys.take(&aliases, parse_bool) {
         output.origin([&enabled.key]);

@@ -60,7 +60,11 @@ impl Simulation {
         let mut sim = Self {
             settings,
             deadlines: Deadlines::new(
-                ExpiryPolicy { self_preservation_limit_ms: HOLD_MS, floor_limit_ms: 3 * HOLD_MS },
+                ExpiryPolicy {
+                    double_leases: false,
+                    self_preservation_limit_ms: HOLD_MS,
+                    floor_limit_ms: 3 * HOLD_MS,
+                },
                 Duration::from_millis(TICK_MS),
                 settings.window,
             ),

@@ -3,7 +3,8 @@
 use super::*;
 use crate::registry::{HeartbeatKind, IssuerId, PathFaultCause};
 
-const POLICY: ExpiryPolicy = ExpiryPolicy { self_preservation_limit_ms: 600_000, floor_limit_ms: 1_800_000 };
+const POLICY: ExpiryPolicy =
+    ExpiryPolicy { double_leases: false, self_preservation_limit_ms: 600_000, floor_limit_ms: 1_800_000 };
 const FROZEN: PathFaultCause = PathFaultCause::NodeUnreachable(2);
 
 fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {
@@ -126,4 +127,16 @@ fn self_preservation_holds_only_instances_that_are_up_and_have_renewed() {
         preserved_secs(LeaseFacts { has_renewed: false, ..lease(1, 0) }, PreservationState::Active),
         90
     );
+}
+
+#[test]
+fn double_leases_applies_after_the_first_renewal() {
+    let policy = ExpiryPolicy { double_leases: true, ..POLICY };
+    for (interval, duration, has_renewed, expected_ms) in
+        [(30, 90, true, 180_000), (30, 90, false, 90_000), (5, 5, true, 10_000)]
+    {
+        let lease =
+            LeaseFacts { terms: LeaseTerms::from_secs(interval, duration), has_renewed, ..lease(1, 0) };
+        assert_eq!(policy.deadline(&lease, HoldConditions::default()).at, LogTime(expected_ms));
+    }
 }
