@@ -435,6 +435,12 @@ pub struct DescribeResponse {
     /// an Ed25519 public key
     #[prost(bytes = "bytes", tag = "14")]
     pub session_key: ::prost::bytes::Bytes,
+    /// by issuer URL, the age of the newest token that a client has shown
+    #[prost(btree_map = "string, uint64", tag = "15")]
+    pub token_ages_ms: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeLogRequest {

@@ -63,7 +63,7 @@ impl Requester {
         matches!(source, Certificate | Jwt | Session).then(|| source.as_str())
     }
 
-    pub(super) fn issuer(&self) -> Option<&str> {
+    fn issuer(&self) -> Option<&str> {
         self.principal.as_ref()?.issuer.as_deref()
     }
 }

@@ -1,7 +1,7 @@
 //! Proposes the writes of clients, and records each one in the audit log.
 
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::{Author, IssuerId};
+use rs_registry_core::registry::Author;
 
 use super::audit::{AuditLog, Requester};
 use crate::raft::CommittedBatch;
@@ -30,9 +30,9 @@ impl AuditedProposer {
         // Periodic renewals are not attributed.
         let is_periodic = mode == WriteMode::Deferrable && matches!(commands, [Command::Renew { .. }]);
         let author = if is_periodic { Author::default() } else { requester.author() };
-        let issuer = requester.issuer().map(IssuerId::of);
+        let token = requester.principal.as_ref().and_then(|principal| principal.token());
         let submission =
-            Submission::Client { commands, author: &author, issuer, connection: &requester.connection, mode };
+            Submission::Client { commands, author: &author, token, connection: &requester.connection, mode };
         let pending_audit = PendingWriteGuard { audit: *audit, requester, commands };
         let result = proposer.propose(submission).await;
         pending_audit.disarm();

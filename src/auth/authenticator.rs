@@ -113,7 +113,7 @@ impl Authenticator {
         jwt::maintain(self.accounts.clone(), cache_dir, metrics)
     }
 
-    pub fn issuer_probe(&self) -> Arc<dyn jwt::IssuerProbe> {
+    pub fn token_witness(&self) -> Arc<dyn jwt::TokenWitness> {
         Arc::new(self.accounts.clone())
     }
 

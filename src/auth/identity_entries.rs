@@ -175,6 +175,7 @@ impl IssuerEntry {
             grants: grants.collect::<anyhow::Result<_>>()?,
             keys,
             sign_in,
+            newest_token: Default::default(),
         })
     }
 

@@ -24,7 +24,7 @@ mod verifier;
 
 use std::fmt::{self, Display};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use audited_proposer::AuditedProposer;
 pub use auth_file::{ANONYMOUS, check_token_name};
@@ -35,10 +35,13 @@ pub use certificate::ClientCertificate;
 pub(crate) use credentials::bearer_token;
 pub use credentials::{GrpcToken, SecretError, hash};
 pub use denied_writes::DeniedWrite;
-pub use jwt::{IssuerProbe, IssuerStatus};
+pub use jwt::TokenWitness;
 pub use rate_limiter::RateLimiter;
 use rs_registry_api::auth::Identity;
+use rs_registry_core::registry::IssuerId;
 pub use sign_in::{PendingSignIn, SignInOption, describe_provider_error};
+
+use crate::raft::propose::ClientToken;
 
 /// Roles in ascending order of privilege. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
@@ -138,8 +141,19 @@ impl Principal {
 
     /// A writer with a token from `issuer`, for the simulation, which does not authenticate requests.
     #[doc(hidden)]
-    pub fn simulated(issuer: &str) -> Self {
-        Self { issuer: Some(issuer.into()), ..Self::new("simulated", Role::Write, IdentitySource::Jwt) }
+    pub fn simulated(issuer: &str, is_running_out: bool) -> Self {
+        Self {
+            issuer: Some(issuer.into()),
+            expires_at: Some(if is_running_out { 0 } else { u64::MAX }),
+            ..Self::new("simulated", Role::Write, IdentitySource::Jwt)
+        }
+    }
+
+    fn token(&self) -> Option<ClientToken> {
+        Some(ClientToken {
+            issuer: IssuerId::of(self.issuer.as_deref()?),
+            remaining: Duration::from_secs(self.expires_at?.saturating_sub(epoch_secs())),
+        })
     }
 
     pub fn is_expired(&self) -> bool {

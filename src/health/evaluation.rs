@@ -9,7 +9,7 @@ use rs_registry_api::applications::Overview;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
     APPLICATION_LABEL, Acknowledgment, AlertRecord, AlertSilence, HealthState, InstanceKey, Notification,
-    OperatorOverride, Registry, Severity, redact_text,
+    OperatorOverride, PathFaultCause, Registry, Severity, redact_text,
 };
 use rs_registry_core::view::{AppView, View};
 
@@ -41,13 +41,21 @@ pub(super) struct RegistryFacts {
 }
 
 impl RegistryFacts {
-    pub(super) fn of(registry: &Registry, clock: HealthClock) -> Self {
+    pub(super) fn of(
+        registry: &Registry,
+        clock: HealthClock,
+        has_alert: impl Fn(&PathFaultCause) -> bool,
+    ) -> Self {
         let holds = HoldEstimator::new(registry, clock);
         let scopes = registry.self_preservation().map(|(scope, active)| (scope.clone(), *active)).collect();
         Self {
             health: registry.health(),
             unregistered_overrides: registry.pending_overrides(),
-            preservation: Preservation { scopes, on_broken_paths: holds.on_broken_paths(registry), holds },
+            preservation: Preservation {
+                scopes,
+                on_broken_paths: holds.on_broken_paths(registry, has_alert),
+                holds,
+            },
             duplicate_ids: Vec::new(),
             events_since_ms: 0,
         }

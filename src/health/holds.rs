@@ -15,7 +15,7 @@ use super::scan::{HealthClock, ScannedInstance};
 
 /// The conditions of all holds at one instant. Cheap to create, because it copies no leases.
 #[derive(Debug, Clone, Default)]
-pub struct HoldEstimator {
+pub(crate) struct HoldEstimator {
     clock: HealthClock,
     faults: Vec<TimedFault<LogTime>>,
     scopes: BTreeMap<PreservationScope, PreservationState<LogTime>>,
@@ -25,7 +25,7 @@ pub struct HoldEstimator {
 }
 
 impl HoldEstimator {
-    pub fn new(registry: &Registry, clock: HealthClock) -> Self {
+    pub(crate) fn new(registry: &Registry, clock: HealthClock) -> Self {
         let faults = registry.path_faults().iter().map(|fault| TimedFault {
             fault: fault.clone(),
             ended: fault.ended_ms.map(|ended_ms| clock.restarted(ended_ms)),
@@ -49,7 +49,7 @@ impl HoldEstimator {
     }
 
     /// All held leases, ordered by application and ID. Scans the registry only if something can hold a lease.
-    pub fn all(mut self, registry: &Registry) -> impl Iterator<Item = (InstanceKey, LeaseHold)> {
+    pub(crate) fn all(mut self, registry: &Registry) -> impl Iterator<Item = (InstanceKey, LeaseHold)> {
         let may_hold = !self.faults.is_empty() || !self.scopes.is_empty();
         let applications = may_hold.then(|| registry.applications()).into_iter().flatten();
         let instances =
@@ -60,12 +60,12 @@ impl HoldEstimator {
         })
     }
 
-    pub fn get(&mut self, registry: &Registry, key: &InstanceKey) -> Option<LeaseHold> {
+    pub(crate) fn get(&mut self, registry: &Registry, key: &InstanceKey) -> Option<LeaseHold> {
         self.hold(registry, &key.app, registry.get(key)?)
     }
 
     /// The leases that self-preservation holds in an active scope.
-    pub fn preserved(&self, registry: &Registry, scope: &PreservationScope) -> Vec<InstanceKey> {
+    pub(crate) fn preserved(&self, registry: &Registry, scope: &PreservationScope) -> Vec<InstanceKey> {
         let mut keys = Vec::new();
         for (app, instances) in registry.applications() {
             if scope.application().is_some_and(|own| own != app) {
@@ -97,16 +97,22 @@ impl HoldEstimator {
         (deadline.reason == DeadlineReason::SelfPreservation).then_some(deadline.at)
     }
 
-    /// The overdue instances whose heartbeats a path fault may be blocking. They belong to that node's or issuer's alert.
-    pub(super) fn on_broken_paths(&self, registry: &Registry) -> BTreeSet<InstanceKey> {
+    /// The overdue instances whose heartbeats a path fault may be blocking. They belong to that node's or issuer's alert,
+    /// if it has one.
+    pub(super) fn on_broken_paths(
+        &self,
+        registry: &Registry,
+        has_alert: impl Fn(&PathFaultCause) -> bool,
+    ) -> BTreeSet<InstanceKey> {
         let mut keys = BTreeSet::new();
-        let faults = &self.faults;
+        let faults: Vec<_> =
+            self.faults.iter().filter(|timed| has_alert(&timed.fault.cause)).cloned().collect();
         if faults.is_empty() {
             return keys;
         }
         for (app, instances) in registry.applications() {
             for (id, registration) in instances.filter(|(_, registration)| registration.lease.is_overdue()) {
-                if self.may_be_blocked(self.facts(registration), faults) {
+                if self.may_be_blocked(self.facts(registration), &faults) {
                     keys.insert(InstanceKey::new(app.clone(), id.clone()));
                 }
             }

@@ -10,7 +10,7 @@ use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{ClusterEvent, Command};
 use rs_registry_core::registry::{
     AlertUpdate, CommandOutcome, ExpiryPolicy, HealthState, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES,
-    Registry,
+    PathFaultCause, Registry,
 };
 use rs_registry_support::metrics::{Warning, WarningKind};
 use rs_registry_support::runtime::{WallClock, blocking, lock, millis};
@@ -147,8 +147,9 @@ impl HealthMonitor {
     fn scan(&self) -> CachedReport {
         let (started, clock) = (Instant::now(), self.clock());
         // The view is published under the registry's lock, so both are from the same log entry.
-        let (view, facts) =
-            self.machine.with_registry(|registry| (self.machine.view(), RegistryFacts::of(registry, clock)));
+        let (view, facts) = self.machine.with_registry(|registry| {
+            (self.machine.view(), RegistryFacts::of(registry, clock, |cause| self.has_alert(cause)))
+        });
         let (duplicate_ids, events_since_ms) = (
             self.machine.duplicate_ids().active(clock.now_ms),
             self.machine.history().extent(clock.now_ms).0,
@@ -162,6 +163,12 @@ impl HealthMonitor {
             view_index: view.index(),
             state: facts.health,
         }
+    }
+
+    /// An issuer whose keys are available has no alert. Its clients may as well have crashed, so they raise their own.
+    fn has_alert(&self, cause: &PathFaultCause) -> bool {
+        let PathFaultCause::IssuerUnreachable(url) = cause else { return true };
+        self.machine.metrics().warnings.contains(WarningKind::IdentityProvider, url)
     }
 
     fn observe_cluster(&self) -> (ClusterSnapshot, Vec<Alert>) {

@@ -15,6 +15,7 @@ use rs_registry_support::runtime::millis;
 
 use super::application_health::HealthByApplication;
 use super::counts::{CountsByScope, LeaseState};
+use super::token_need::TokenNeed;
 use super::tracked_lease::{
     Exemption, LeaseDiscovery, LeaseProfile, Provenance, RenewalSource, TrackedLease,
 };
@@ -48,14 +49,8 @@ pub(crate) struct Deadlines {
     first_contacts: BTreeMap<RenewalSource, LeaseTime>,
     shortest_ms: u64,
     faults: Vec<TimedFault<LeaseTime>>,
-    suspect_paths: SuspectPaths,
-}
-
-/// The paths of the leases that have just become overdue. They are worth checking before those leases expire.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct SuspectPaths {
-    pub nodes: bool,
-    pub issuers: bool,
+    has_newly_overdue: bool,
+    token_needs: Vec<TokenNeed>,
 }
 
 /// A lease that is past its expiry, and that no broken path holds.
@@ -87,7 +82,8 @@ impl Deadlines {
             first_contacts: BTreeMap::new(),
             shortest_ms: u64::MAX,
             faults: Vec::new(),
-            suspect_paths: SuspectPaths::default(),
+            has_newly_overdue: false,
+            token_needs: Vec::new(),
         }
     }
 
@@ -125,8 +121,12 @@ impl Deadlines {
         }
     }
 
-    pub(crate) fn take_suspect_paths(&mut self) -> SuspectPaths {
-        std::mem::take(&mut self.suspect_paths)
+    pub(crate) fn take_newly_overdue(&mut self) -> bool {
+        std::mem::take(&mut self.has_newly_overdue)
+    }
+
+    pub(crate) fn take_token_needs(&mut self) -> Vec<TokenNeed> {
+        std::mem::take(&mut self.token_needs)
     }
 
     /// Whether the deadline already reflects the lease's last renewal.
@@ -352,8 +352,9 @@ impl Deadlines {
         }
         if !lease.is_overdue {
             self.modify(&key, |lease| lease.is_overdue = true);
-            self.suspect_paths.nodes = true;
+            self.has_newly_overdue = true;
         }
+        self.token_needs.extend(TokenNeed::of(&lease.facts(), now));
 
         let expiry = self.deadline(&lease, HoldConditions::default());
         let deadline = self.path_deadline(&lease, &self.faults);
@@ -364,8 +365,7 @@ impl Deadlines {
             return None;
         }
         if !lease.state.is_expiring() {
-            self.suspect_paths.nodes = true;
-            self.suspect_paths.issuers |= lease.heartbeat.is_some_and(|last| last.issuer.is_some());
+            self.has_newly_overdue = true;
             lease.state = LeaseState::Expiring;
         }
         if now < deadline {

@@ -12,6 +12,7 @@ mod replacements;
 mod self_preservation;
 #[cfg(test)]
 mod tests;
+mod token_need;
 mod tracked_lease;
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,7 +20,6 @@ use std::time::Duration;
 
 use clock::{ExpiryPause, LeaseClock};
 use deadlines::Deadlines;
-pub use deadlines::SuspectPaths;
 use foldhash::HashSet;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
@@ -29,6 +29,7 @@ use rs_registry_core::registry::{
 };
 use rs_registry_support::runtime::lock;
 use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
+pub use token_need::TokenNeed;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tracked_lease::{LeaseDiscovery, LeaseProfile};
 
@@ -137,9 +138,14 @@ impl Lessor {
         state.deadlines.set_path_faults(faults, now);
     }
 
-    /// Returns the paths of the leases that have become overdue since the last call.
-    pub fn take_suspect_paths(&self) -> SuspectPaths {
-        self.state().deadlines.take_suspect_paths()
+    /// Whether a lease has become overdue or expiring since the last call.
+    pub fn take_newly_overdue(&self) -> bool {
+        self.state().deadlines.take_newly_overdue()
+    }
+
+    /// The needs of the overdue leases that were checked since the last call.
+    pub fn take_token_needs(&self) -> Vec<TokenNeed> {
+        self.state().deadlines.take_token_needs()
     }
 
     /// Advances the lease clock, or pauses it if `reason` may be keeping clients from renewing.

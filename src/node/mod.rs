@@ -167,7 +167,7 @@ impl Node {
             Some(tls) => Arc::new(TlsPeerConnector { tls: tls.clone(), resolver: Resolver::system() }),
         };
         let wall_clock = WallClock::system();
-        let issuers = guard.access_control.authenticator().map(|authenticator| authenticator.issuer_probe());
+        let issuers = guard.access_control.authenticator().map(|authenticator| authenticator.token_witness());
         let dependencies = NodeDependencies {
             log,
             state_machine,

@@ -2,15 +2,11 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use axum::Router;
-use axum::routing::get;
 use rs_registry_testkit::test_issuer::TestIssuer;
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
-use rs_registry_testkit::{
-    Cluster, Document, MetricSamples, Request, client_runtime, free_addr, run_ok, until,
-};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, run_ok, until};
 use serde_json::json;
 
 use super::drain::{self, PollingReader};
@@ -128,36 +124,39 @@ fn closed_port_and_disabled_holds_hold_nothing() {
 }
 
 #[test]
-fn issuer_outage_holds_only_the_leases_with_its_tokens() {
-    let issuer_addr = free_addr();
-    let issuer = TestIssuer::new(&format!("http://{issuer_addr}"));
-    let discovery = json!({"issuer": issuer.url, "jwks_uri": format!("{}/keys", issuer.url)});
-    let routes = Router::new()
-        .route("/.well-known/openid-configuration", get(discovery.to_string()))
-        .route("/keys", get(issuer.jwks().to_string()));
-    let provider = client_runtime();
-    let listener = provider.block_on(tokio::net::TcpListener::bind(issuer_addr)).unwrap();
-    provider.spawn(axum::serve(listener, routes).into_future());
-
+fn lease_whose_token_ran_out_is_held_until_any_node_sees_a_newer_token() {
+    let issuer = TestIssuer::new("https://sso.example");
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("auth.toml");
     write_auth_file(&file, PASSWORD);
-    fs::write(&file, fs::read_to_string(&file).unwrap() + &issuer.auth_entry_with("")).unwrap();
-    let cluster = Cluster::start_prepared(1, |specs| enable_auth(&mut specs[0], &file));
-    let addr = cluster.addrs()[0];
+    fs::write(&file, fs::read_to_string(&file).unwrap() + &issuer.auth_entry(dir.path())).unwrap();
+    let cluster =
+        Cluster::start_prepared(3, |specs| specs.iter_mut().for_each(|spec| enable_auth(spec, &file)));
+    let addr = cluster.addrs()[cluster.follower()];
     let admin = basic("admin", PASSWORD);
+    let new_token = |lifetime_secs: u64| {
+        let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
+        bearer(&issuer.token(json!({"iat": now, "exp": now + lifetime_secs})))
+    };
 
-    let with_token = Document::new("ORDERS", "with-token").lease_secs(LEASE_SECS);
-    with_token.register().with(&bearer(&issuer.token(json!({})))).expect_eventually(addr, 204);
-    drop(provider);
+    let lasting_token = new_token(3600);
+    let waiting = Document::new("ORDERS", "waiting").lease_secs(LEASE_SECS);
+    waiting.register().with(&new_token(50)).expect_eventually(addr, 204);
     let dead = Document::new("ORDERS", "dead").lease_secs(LEASE_SECS + 1);
-    dead.register().with(&admin).expect_eventually(addr, 204);
-    dead.read().with(&admin).expect_eventually(addr, 404);
+    dead.register().with(&lasting_token).expect_eventually(addr, 204);
+    dead.read().with(&lasting_token).expect_eventually(addr, 404);
 
     let holds = Request::get("/api/holds").with(&admin).expect(addr).value();
     assert_eq!(holds["holds"][0]["hold"]["cause"], "issuer_unreachable", "{holds}");
     let expired_token = bearer(&issuer.token(json!({"iat": 1, "exp": 2})));
-    assert_eq!(with_token.renew().with(&expired_token).expect(addr).status, 401);
+    assert_eq!(waiting.renew().with(&expired_token).expect(addr).status, 401);
+
+    until("the hold is in its grace period", || {
+        let holds = Request::get("/api/holds").with(&new_token(3600)).expect(addr).value();
+        let until_ms = holds["holds"][0]["hold"]["until_ms"].as_i64().expect("a hold");
+        if until_ms < holds["now_ms"].as_i64().unwrap() + 600_000 { Ok(()) } else { Err(holds.to_string()) }
+    });
+    waiting.read().with(&admin).expect_eventually(addr, 404);
 }
 
 #[test]

@@ -10,7 +10,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use jsonwebtoken::errors::ErrorKind;
@@ -20,6 +20,7 @@ use provider::Provider;
 use ring::digest::{SHA256, digest};
 use rs_registry_support::input::{Reloading, Watched, format_time, matches_wildcard, printable};
 use rs_registry_support::metrics::{Metrics, WarningKind};
+use rs_registry_support::runtime::lock;
 use serde_json::{Map, Value};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -55,6 +56,8 @@ pub(super) struct Issuer {
     pub grants: Vec<ClaimRule>,
     pub keys: KeySource,
     pub sign_in: Option<SignInClient>,
+    /// See [`TokenWitness::newest_tokens`].
+    pub newest_token: Mutex<Option<Instant>>,
 }
 
 struct CachedToken {
@@ -128,6 +131,7 @@ impl Issuers {
         })?;
         let (claims, keys) = self.all[index].verify(token, source).await?;
         let principal = Arc::new(self.all[index].principal(&claims, source)?);
+        self.all[index].record_token(&claims);
         let mut cache = self.cache.write().unwrap_or_else(PoisonError::into_inner);
         if cache.len() < MAX_CACHED_TOKENS {
             cache.insert(cache_key(token), CachedToken { principal: principal.clone(), issuer: index, keys });
@@ -152,6 +156,16 @@ impl Issuer {
             KeySource::Discovery(provider) => Some(provider),
             KeySource::File(_) => None,
         }
+    }
+
+    fn record_token(&self, claims: &Claims) {
+        let Some(issued_secs) = ["iat", "nbf"].into_iter().find_map(|name| claims.get(name)?.as_f64()) else {
+            return;
+        };
+        // Round up, so that a token never seems newer than it is.
+        let age = Duration::from_secs((epoch_secs() + 1).saturating_sub(issued_secs as u64));
+        let mut newest = lock(&self.newest_token);
+        *newest = Instant::now().checked_sub(age).max(*newest);
     }
 
     fn key_set(&self) -> Option<Arc<KeySet>> {
@@ -337,28 +351,20 @@ fn explain(error: &ErrorKind, token: &[u8], audiences: &[String]) -> AuthError {
     })
 }
 
-/// Reports whether the issuers of clients' tokens are reachable. An issuer with a key file is never contacted.
-pub trait IssuerProbe: Send + Sync {
-    fn statuses(&self) -> Vec<IssuerStatus>;
-    /// Contacts the issuers again as soon as their rate limits allow.
-    fn request_check(&self);
+/// Only a new token shows that an issuer works. Its keys can be available while it issues none, and vice versa.
+pub trait TokenWitness: Send + Sync {
+    /// The URL of each issuer, and when it issued the newest token that a client has shown to this node.
+    fn newest_tokens(&self) -> Vec<(Arc<str>, Option<Instant>)>;
 }
 
-#[derive(Debug, Clone)]
-pub struct IssuerStatus {
-    pub url: Box<str>,
-    /// When the last check ended, if there was one.
-    pub checked_at: Option<Instant>,
-    pub is_failing: bool,
-}
-
-impl IssuerProbe for Watched<Accounts> {
-    fn statuses(&self) -> Vec<IssuerStatus> {
-        self.current().issuers.providers().map(|provider| provider.status()).collect()
-    }
-
-    fn request_check(&self) {
-        self.current().issuers.providers().for_each(|provider| provider.request_check());
+impl TokenWitness for Watched<Accounts> {
+    fn newest_tokens(&self) -> Vec<(Arc<str>, Option<Instant>)> {
+        self.current()
+            .issuers
+            .all
+            .iter()
+            .map(|issuer| (issuer.url.clone(), *lock(&issuer.newest_token)))
+            .collect()
     }
 }
 

@@ -20,14 +20,11 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::IssuerStatus;
 use super::keys::KeySet;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// After a failure, and between the refreshes that tokens with unknown keys trigger.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-/// Between the refreshes that overdue leases trigger. An outage must be known before a short lease expires.
-const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a token with an unknown key waits for a refresh. It would otherwise be rejected.
 const REFRESH_WAIT: Duration = Duration::from_secs(1);
 pub(in crate::auth) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -73,7 +70,6 @@ pub(in crate::auth) struct Provider {
     pub client: HttpClient,
     state: watch::Sender<ProviderState>,
     refresh_requested: Notify,
-    check_requested: Notify,
 }
 
 /// Splits an absolute URL for the HTTP client. Plain HTTP is allowed only on loopback.
@@ -95,14 +91,7 @@ pub(in crate::auth) fn is_loopback(host: &str) -> bool {
 
 impl Provider {
     pub(in crate::auth) fn new(url: String, client: HttpClient, access: KeyAccess) -> Self {
-        Self {
-            access,
-            url,
-            client,
-            state: watch::Sender::default(),
-            refresh_requested: Notify::new(),
-            check_requested: Notify::new(),
-        }
+        Self { access, url, client, state: watch::Sender::default(), refresh_requested: Notify::new() }
     }
 
     /// Starts from what an earlier version of the auth file has fetched.
@@ -119,19 +108,6 @@ impl Provider {
     pub(in crate::auth) fn discovery(&self) -> Option<Discovery> {
         let state = self.state.borrow();
         state.loaded.as_ref().filter(|_| !state.is_failing).map(|(documents, _)| documents.discovery.clone())
-    }
-
-    pub(super) fn status(&self) -> IssuerStatus {
-        let state = self.state.borrow();
-        IssuerStatus {
-            url: self.url.as_str().into(),
-            checked_at: state.refreshed,
-            is_failing: state.is_failing,
-        }
-    }
-
-    pub(super) fn request_check(&self) {
-        self.check_requested.notify_one();
     }
 
     /// Requests a refresh, and waits briefly if that is neither rate-limited nor expected to fail.
@@ -171,23 +147,11 @@ impl Provider {
                     }
                 }
             }
+            sleep(MIN_REFRESH_INTERVAL).await;
             if result.is_ok() {
-                self.wait_for_next_refresh().await;
-            } else {
-                sleep(MIN_REFRESH_INTERVAL).await;
+                let remaining = REFRESH_INTERVAL.saturating_sub(MIN_REFRESH_INTERVAL);
+                let _ = timeout(remaining, self.refresh_requested.notified()).await;
             }
-        }
-    }
-
-    async fn wait_for_next_refresh(&self) {
-        async fn rate_limited(min_interval: Duration, request: &Notify) {
-            sleep(min_interval).await;
-            request.notified().await;
-        }
-        tokio::select! {
-            () = sleep(REFRESH_INTERVAL) => {}
-            () = rate_limited(MIN_REFRESH_INTERVAL, &self.refresh_requested) => {}
-            () = rate_limited(MIN_CHECK_INTERVAL, &self.check_requested) => {}
         }
     }
 

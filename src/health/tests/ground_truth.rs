@@ -82,7 +82,7 @@ impl Leader {
                 [Command::MarkOverdue { leases: clock.newly_overdue(&machine.view()) }],
             );
         }
-        let facts = machine.with_registry(|registry| RegistryFacts::of(registry, clock));
+        let facts = machine.with_registry(|registry| RegistryFacts::of(registry, clock, |_| true));
         let report = InstanceReport::new(&machine.view(), &facts, clock, |app| self.digests.get(app, clock));
         let evaluation =
             Evaluation::new(Arc::new(report), Vec::new(), BTreeSet::new(), facts.health, clock.now_ms);

@@ -197,7 +197,7 @@ impl World {
 
     fn evaluate(&self) -> Evaluation {
         let clock = self.clock;
-        let facts = RegistryFacts::of(&self.registry, clock);
+        let facts = RegistryFacts::of(&self.registry, clock, |_| true);
         let (view, digests) = (View::from_registry(&self.registry, 1), DigestCache::default());
         let report = InstanceReport::new(&view, &facts, clock, |app| digests.get(app, clock));
         assert_eq!(report, InstanceReport::new(&view, &facts, clock, |_| None), "digests change the result");

@@ -295,7 +295,7 @@ async fn record_member_action(proposer: Proposer, change: MembershipChange, auth
     let commands = &[Command::RecordClusterEvent { event: ClusterEvent::MemberAction { action, node_id } }];
     let (author, connection) = (&author, &ClientConnection::default());
     let submission =
-        Submission::Client { commands, author, issuer: None, connection, mode: WriteMode::Immediate };
+        Submission::Client { commands, author, token: None, connection, mode: WriteMode::Immediate };
     if let Err(error) = proposer.propose(submission).await {
         tracing::debug!(%error, "failed to record the author of a membership change");
     }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use tracker::{Dependency, FaultTracker, Observation};
 
 use super::background::BackgroundTasks;
-use crate::auth::IssuerProbe;
+use crate::auth::TokenWitness;
 use crate::raft::propose::Submission;
 use crate::raft::{NodeId, RaftStatus, Role};
 
@@ -35,7 +35,7 @@ const MIN_VERIFY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct PathMonitor {
     node: BackgroundTasks,
-    issuers: Option<Arc<dyn IssuerProbe>>,
+    issuers: Option<Arc<dyn TokenWitness>>,
     wall_clock: WallClock,
     /// When each node last refused a connection.
     refused_at: Mutex<BTreeMap<NodeId, Instant>>,
@@ -48,7 +48,7 @@ pub(super) struct PathMonitor {
 impl PathMonitor {
     pub(super) fn new(
         node: BackgroundTasks,
-        issuers: Option<Arc<dyn IssuerProbe>>,
+        issuers: Option<Arc<dyn TokenWitness>>,
         wall_clock: WallClock,
     ) -> Self {
         let polled_at = Mutex::new(Instant::now());
@@ -75,7 +75,7 @@ impl PathMonitor {
     }
 
     async fn track_faults(&self) {
-        let BackgroundTasks { config, consensus, state_machine, proposer, lessor, .. } = &self.node;
+        let BackgroundTasks { config, consensus, state_machine, proposer, peers, lessor, .. } = &self.node;
         let mut tracker = FaultTracker::new(config.path_hold_limits());
         // The term in which this node leads, and since when.
         let mut leadership: Option<(u64, Instant)> = None;
@@ -104,13 +104,19 @@ impl PathMonitor {
                 leadership = is_leader.then_some((status.term, now));
             }
             let paused_at = pause.as_ref().map(|pause| pause.start);
-            let observations = self.observe(&status, leadership.map(|(_, since)| since), paused_at);
+            let mut observations = self.observe_nodes(&status, leadership.map(|(_, since)| since), paused_at);
             if is_continuous && accepts_renewals {
                 tracker.record_periods(&observations, now_ms);
             } else {
                 tracker.interrupt();
             }
+            let issuers = self.publish_tokens();
             if is_leader {
+                let needs = lessor.take_token_needs();
+                for url in issuers {
+                    let observation = tracker.observe_issuer(&url, peers.newest_token(&url), &needs, now_ms);
+                    observations.insert(Dependency::Issuer(url.as_ref().into()), observation);
+                }
                 tracker.reconcile(&observations, now_ms);
                 let faults = tracker.faults();
                 lessor.set_path_faults(&faults);
@@ -119,7 +125,7 @@ impl PathMonitor {
         }
     }
 
-    fn observe(
+    fn observe_nodes(
         &self,
         status: &RaftStatus,
         leads_since: Option<Instant>,
@@ -139,18 +145,19 @@ impl PathMonitor {
             };
             observations.insert(Dependency::Node(id), observation);
         }
-        for issuer in self.issuers.iter().flat_map(|issuers| issuers.statuses()) {
-            let observation = match issuer.checked_at {
-                Some(at) if issuer.is_failing => {
-                    let cause = PathFaultCause::IssuerUnreachable(issuer.url.clone());
-                    Observation::Broken { cause, age: at.elapsed() }
-                }
-                Some(at) => Observation::Working { age: at.elapsed() },
-                None => Observation::Unknown,
-            };
-            observations.insert(Dependency::Issuer(issuer.url), observation);
-        }
         observations
+    }
+
+    /// Makes this node's newest tokens available to the leader. Returns the URLs of all issuers.
+    fn publish_tokens(&self) -> Vec<Arc<str>> {
+        let mut urls = Vec::new();
+        for (url, issued_at) in self.issuers.iter().flat_map(|issuers| issuers.newest_tokens()) {
+            if let Some(issued_at) = issued_at {
+                self.node.peers.record_token(&url, issued_at);
+            }
+            urls.push(url);
+        }
+        urls
     }
 
     fn observe_member(&self, id: NodeId, status: &RaftStatus, leads_since: Instant) -> Observation {
@@ -197,13 +204,7 @@ impl PathMonitor {
     async fn verify_suspect_paths(&self) {
         loop {
             sleep(MIN_VERIFY_INTERVAL).await;
-            let suspects = self.node.lessor.take_suspect_paths();
-            if suspects.issuers
-                && let Some(issuers) = &self.issuers
-            {
-                issuers.request_check();
-            }
-            if suspects.nodes {
+            if self.node.lessor.take_newly_overdue() {
                 let started_at = Instant::now();
                 self.node.peers.poll_all().await;
                 *lock(&self.polled_at) = started_at;

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use rs_registry_core::registry::{MAX_PATH_FAULTS, PathFault, PathFaultCause};
+use rs_registry_core::registry::{IssuerId, MAX_PATH_FAULTS, PathFault, PathFaultCause};
 use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
 
 use crate::config::PathHoldLimits;
+use crate::lessor::TokenNeed;
 
 /// How long an ended fault is retained. Exceeds the grace period of a default client, which is 6.5 minutes.
 const RETENTION: Duration = Duration::from_secs(30 * 60);
@@ -54,6 +55,8 @@ struct TrackedFault {
     fault: PathFault,
     /// When the fault was last observed, or inherited.
     observed_at: Instant,
+    /// When the fault began, or was inherited. An issuer's fault ends with a token that is newer.
+    since: Instant,
 }
 
 #[derive(Debug)]
@@ -74,7 +77,11 @@ impl FaultTracker {
 
     /// Replaces the list with that of another leader.
     pub(super) fn inherit(&mut self, faults: &[PathFault]) {
-        let track = |fault: &PathFault| TrackedFault { fault: fault.clone(), observed_at: Instant::now() };
+        let track = |fault: &PathFault| TrackedFault {
+            fault: fault.clone(),
+            observed_at: Instant::now(),
+            since: Instant::now(),
+        };
         self.faults = faults.iter().map(track).collect();
     }
 
@@ -103,9 +110,38 @@ impl FaultTracker {
         }
     }
 
+    /// Opens or widens an issuer's fault so that it covers each lease that needed a token after the newest known one.
+    /// Pass the result to [`Self::reconcile`].
+    pub(super) fn observe_issuer(
+        &mut self,
+        url: &str,
+        newest_token: Option<Instant>,
+        needs: &[TokenNeed],
+        now_ms: i64,
+    ) -> Observation {
+        let dependency = Dependency::Issuer(url.into());
+        let issuer = IssuerId::of(url);
+        let unmet = needs.iter().filter(|need| need.issuer == issuer && newest_token <= Some(ago(need.age)));
+        let earliest = unmet.min_by_key(|need| need.overdue_at);
+        if let Some(need) = earliest {
+            self.open(&dependency, &PathFaultCause::IssuerUnreachable(url.into()), need.age, now_ms);
+        }
+        let open = self.faults.iter_mut().find(|tracked| is_open_fault_of(&tracked.fault, &dependency));
+        let Some(TrackedFault { fault, since, .. }) = open else { return Observation::Unknown };
+        if let Some(need) = earliest
+            && (fault.worked_ms.is_empty() || need.overdue_at.0 <= fault.worked_ms.end)
+        {
+            fault.worked_ms = 0..need.overdue_at.0 - 1;
+        }
+        match newest_token {
+            Some(issued_at) if issued_at > *since => Observation::Working { age: issued_at.elapsed() },
+            _ => Observation::Unknown,
+        }
+    }
+
     /// Opens and ends faults until they match the leader's observations.
     pub(super) fn reconcile(&mut self, observations: &BTreeMap<Dependency, Observation>, now_ms: i64) {
-        for TrackedFault { fault, observed_at } in &mut self.faults {
+        for TrackedFault { fault, observed_at, .. } in &mut self.faults {
             if fault.ended_ms.is_some() {
                 continue;
             }
@@ -128,7 +164,7 @@ impl FaultTracker {
         }
         for (dependency, observation) in observations {
             if let Observation::Broken { cause, age } = observation {
-                self.open(dependency, cause, now_ms.saturating_sub_unsigned(millis(*age)));
+                self.open(dependency, cause, *age, now_ms);
             }
         }
         self.prune();
@@ -141,7 +177,7 @@ impl FaultTracker {
         }
     }
 
-    fn open(&mut self, dependency: &Dependency, cause: &PathFaultCause, since_ms: i64) {
+    fn open(&mut self, dependency: &Dependency, cause: &PathFaultCause, age: Duration, now_ms: i64) {
         if let Some(open) =
             self.faults.iter_mut().find(|tracked| is_open_fault_of(&tracked.fault, dependency))
         {
@@ -150,8 +186,9 @@ impl FaultTracker {
         }
         tracing::info!(%cause, "renewal path is broken");
         let worked_ms = self.periods.get(dependency).map_or(0..0, |period| period.range_ms.clone());
+        let since_ms = now_ms.saturating_sub_unsigned(millis(age));
         let fault = PathFault { cause: cause.clone(), worked_ms, since_ms, ended_ms: None, max_hold_ms: 0 };
-        self.faults.push(TrackedFault { fault, observed_at: Instant::now() });
+        self.faults.push(TrackedFault { fault, observed_at: Instant::now(), since: ago(age) });
     }
 
     fn prune(&mut self) {
@@ -164,12 +201,19 @@ impl FaultTracker {
     }
 }
 
+fn ago(age: Duration) -> Instant {
+    let now = Instant::now();
+    now.checked_sub(age).unwrap_or(now)
+}
+
 fn is_open_fault_of(fault: &PathFault, dependency: &Dependency) -> bool {
     fault.ended_ms.is_none() && Dependency::of(&fault.cause) == *dependency
 }
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::LogTime;
+
     use super::*;
 
     const WORKING: Observation = Observation::Working { age: Duration::ZERO };
@@ -200,6 +244,32 @@ mod tests {
         let expected =
             PathFault { cause, worked_ms: 1..2, since_ms: 4, ended_ms: Some(7), max_hold_ms: 600_000 };
         assert_eq!(tracker.faults(), [expected]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn issuer_fault_lasts_from_an_unmet_need_until_a_newer_token() {
+        let mut tracker = tracker();
+        let need = TokenNeed {
+            issuer: IssuerId::of("sso"),
+            age: Duration::from_secs(27),
+            overdue_at: LogTime(60_000),
+        };
+        let other_issuer = TokenNeed { issuer: IssuerId::of("other"), ..need };
+        let earlier = TokenNeed { overdue_at: LogTime(50_000), ..need };
+        let steps: [(u64, &[TokenNeed], _); 6] = [
+            (26, &[need], None),
+            (28, &[other_issuer], None),
+            (28, &[need], Some((59_999, None))),
+            (28, &[earlier], Some((49_999, None))),
+            (28, &[need], Some((49_999, None))),
+            (26, &[], Some((49_999, Some(60_000)))),
+        ];
+        for (token_age_secs, needs, expected) in steps {
+            let newest_token = Some(ago(Duration::from_secs(token_age_secs)));
+            let observation = tracker.observe_issuer("sso", newest_token, needs, 60_000);
+            tracker.reconcile(&BTreeMap::from([(Dependency::Issuer("sso".into()), observation)]), 60_000);
+            assert_eq!(tracker.faults().pop().map(|fault| (fault.worked_ms.end, fault.ended_ms)), expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -346,7 +346,7 @@ impl<'s> PeerSender<'s> {
         let submission = Submission::Client {
             commands: &commands,
             author,
-            issuer: None,
+            token: None,
             connection,
             mode: WriteMode::Batch,
         };

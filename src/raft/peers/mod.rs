@@ -1,6 +1,7 @@
 //! The other nodes of the cluster: one connection each for non-Raft RPCs, and their latest poll results.
 
 mod callers;
+mod newest_tokens;
 mod polling;
 mod readers;
 
@@ -37,6 +38,7 @@ pub struct Peers {
     describe_request: Mutex<DescribeRequest>,
     poll_results: Mutex<BTreeMap<NodeId, PeerPollResult>>,
     local_settings: Mutex<SharedSettings>,
+    local_tokens: Mutex<BTreeMap<String, Instant>>,
     callers: DescribeCallers,
 }
 
@@ -58,6 +60,7 @@ impl Peers {
             describe_request: Mutex::default(),
             poll_results: Mutex::default(),
             local_settings: Mutex::default(),
+            local_tokens: Mutex::default(),
             callers: DescribeCallers::default(),
         };
         peers.set(addresses);

@@ -217,6 +217,8 @@ pub struct PeerDescription {
     /// The newest format that the peer's binary and its `max_format` allow.
     pub max_format: StorageFormat,
     pub settings: SharedSettings,
+    /// By issuer URL, when the newest token that a client has shown to the peer was issued.
+    pub newest_tokens: BTreeMap<String, Instant>,
 }
 
 /// Empty for older versions.
@@ -287,6 +289,7 @@ pub(crate) async fn describe(
     })?;
     let mut request = Request::new(describe_request);
     request.set_timeout(DESCRIBE_TIMEOUT);
+    let sent_at = Instant::now();
     // The node may have moved and another may hold its old address, so reset to resolve the name again.
     let response = client.describe(request).await.inspect_err(|_| connection.reset())?.into_inner();
     if response.node_id != id {
@@ -295,7 +298,12 @@ pub(crate) async fn describe(
         return Err(status);
     }
     let state_hashes = state_hashes(&response);
+    let newest_tokens = response
+        .token_ages_ms
+        .into_iter()
+        .filter_map(|(issuer, age_ms)| Some((issuer, sent_at.checked_sub(Duration::from_millis(age_ms))?)));
     Ok(PeerDescription {
+        newest_tokens: newest_tokens.collect(),
         http_addr: response.http_addr,
         version: response.version,
         formats: StorageFormatRange::from_stored(response.oldest_format, response.newest_format),

@@ -8,6 +8,7 @@
 //! read-your-writes consistency on this node.
 
 mod batch_queue;
+mod client_token;
 mod renewal_blocker;
 mod route;
 #[cfg(test)]
@@ -19,12 +20,13 @@ use std::time::Duration;
 
 pub use batch_queue::Batcher;
 use batch_queue::{BatchQueue, FlushSchedule};
+pub use client_token::ClientToken;
 pub use renewal_blocker::RenewalBlocker;
 use route::BatchRouter;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{Command, RetryPolicy};
 use rs_registry_core::encoding::EncodedCommands;
-use rs_registry_core::registry::{Author, ClientPath, CommandOutcome, InstanceKey, IssuerId, Origin};
+use rs_registry_core::registry::{Author, ClientPath, CommandOutcome, InstanceKey, Origin};
 use rs_registry_support::metrics::{FailedProposals, GaugeGuard, Metrics};
 use rs_registry_support::runtime::WallClock;
 use rs_registry_support::trace::TraceContext;
@@ -66,7 +68,7 @@ pub enum Submission<'a> {
     Client {
         commands: &'a [Command],
         author: &'a Author,
-        issuer: Option<IssuerId>,
+        token: Option<ClientToken>,
         connection: &'a ClientConnection,
         mode: WriteMode,
     },
@@ -254,7 +256,9 @@ impl Proposer {
             | Submission::InitialImport([]) => {
                 return Ok(CommittedBatch { log_index: 0, term: 0, outcomes: Vec::new() });
             }
-            Submission::Client { commands: commands @ [first, ..], author, issuer, connection, mode } => {
+            Submission::Client { commands: commands @ [first, ..], author, token, connection, mode } => {
+                let token = token.filter(|token| token.is_running_out(commands, &self.machine.view()));
+                let issuer = token.map(|token| token.issuer);
                 let path = ClientPath { node_id: self.consensus.node_id(), issuer };
                 let (commands, retry) = self.encode(commands, author, path, mode);
                 let request = self.request(commands, ProposalSource::of(first), connection);

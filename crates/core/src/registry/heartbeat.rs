@@ -41,7 +41,7 @@ impl IssuerId {
 pub struct ClientPath {
     /// The node that received the request; 0 if unknown.
     pub node_id: u64,
-    /// The issuer of the request's token, if it had one.
+    /// The issuer of the request's token, if that was running out.
     pub issuer: Option<IssuerId>,
 }
 

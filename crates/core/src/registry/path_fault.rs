@@ -23,7 +23,7 @@ pub enum PathFaultCause {
     NodeUnreachable(u64),
     /// The node rejects connections or renewals.
     NodeOverloaded(u64),
-    /// Clients cannot refresh their tokens at this URL.
+    /// A client needed a token from this URL, and no client has shown one that was issued since.
     IssuerUnreachable(Box<str>),
 }
 
@@ -50,7 +50,7 @@ impl fmt::Display for PathFaultCause {
         match self {
             Self::NodeUnreachable(node_id) => write!(f, "outage of node {node_id}"),
             Self::NodeOverloaded(node_id) => write!(f, "overload of node {node_id}"),
-            Self::IssuerUnreachable(url) => write!(f, "outage of issuer {url}"),
+            Self::IssuerUnreachable(url) => write!(f, "possible outage of issuer {url}"),
         }
     }
 }
