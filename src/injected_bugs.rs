@@ -57,6 +57,8 @@ pub enum InjectedBug {
     HoldsEveryPath,
     /// An unreachable node holds only the leases that were last renewed there.
     IgnoresFloor,
+    /// A client that has missed deltas is not made to fetch the full registry.
+    IgnoresDeltaGaps,
 }
 
 thread_local! {

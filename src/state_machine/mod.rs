@@ -4,6 +4,7 @@
 
 mod alert_log;
 pub mod checkpoints;
+mod delta_horizon;
 mod duplicate_ids;
 mod flush;
 mod import_gate;
@@ -20,7 +21,7 @@ use flush::DirtySet;
 pub use import_gate::ImportGate;
 use rs_registry_core::cluster::{ClusterId, ClusterIds, StorageFormat};
 use rs_registry_core::command::CommandCounter;
-use rs_registry_core::encoding::message::{StateHeader, StoredMembership};
+use rs_registry_core::encoding::message::{DeltaMark, StateHeader, StoredMembership};
 use rs_registry_core::registry::{
     Change, CommandOutcome, Registry, RegistrySnapshot, limit_conflict_documents,
 };
@@ -53,6 +54,8 @@ struct StateMachineInner {
     state: Mutex<MachineState>,
     log_clock: LogClock,
     view: ArcSwap<View>,
+    /// Published before the view, so that it never lags.
+    delta_horizon: ArcSwap<DeltaMark>,
     applied_index: watch::Sender<u64>,
     format: watch::Sender<StorageFormat>,
     cluster_ids: watch::Sender<ClusterIds>,
@@ -108,6 +111,7 @@ impl StateMachine {
         let changes = Arc::new(ChangeFeed::after_entry(state.applied_index(), &state.registry));
         Ok(Self(Arc::new(StateMachineInner {
             view: ArcSwap::from_pointee(view),
+            delta_horizon: ArcSwap::from_pointee(state.delta_horizon.passed()),
             log_clock: LogClock::new(state.registry.now_ms()),
             import_gate: ImportGate::new(&state.registry),
             state: Mutex::new(state),
@@ -334,6 +338,9 @@ impl StateMachine {
         let view = self.0.view.load();
         if View::is_visible(&changes) {
             state.visible_index = position.index;
+            let MachineState { delta_horizon, registry, .. } = &mut *state;
+            delta_horizon.record(position.index, &changes, registry);
+            self.publish_delta_horizon(&state);
             let view = view.update(&changes, position.index);
             // Subscribers start from a view and continue with the feed, so the feed must never lag the view.
             self.0.changes.record(position.index, &changes, &state.registry);
@@ -370,6 +377,18 @@ impl StateMachine {
         if let Some(id) = ids.current() {
             tracing::info!(%id, "cluster ID set");
             self.0.cluster_ids.send_replace(ids.clone());
+        }
+    }
+
+    /// The latest change that has left the delta and that the hash code may not reveal. Load the view first.
+    pub fn delta_horizon(&self) -> DeltaMark {
+        **self.0.delta_horizon.load()
+    }
+
+    fn publish_delta_horizon(&self, state: &MachineState) {
+        let passed = state.delta_horizon.passed();
+        if passed != self.delta_horizon() {
+            self.0.delta_horizon.store(Arc::new(passed));
         }
     }
 
@@ -411,6 +430,7 @@ impl StateMachine {
         self.0.log_clock.reset(current.registry.now_ms());
         self.0.observer.replaced(&current.registry);
         self.0.changes.reset(index, &current.registry);
+        self.publish_delta_horizon(&current);
         self.0.view.store(Arc::new(view));
         self.publish_format(&current);
         self.0.import_gate.update(&current.registry);

@@ -10,6 +10,7 @@ use rs_registry_core::registry::Registry;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoints::{Checkpoint, Checkpoints};
+use super::delta_horizon::DeltaHorizon;
 use super::flush::DirtySet;
 use crate::history::AppliedPosition;
 use crate::storage::{SnapshotDir, SnapshotError, SnapshotFile, StoredState};
@@ -20,6 +21,7 @@ pub(crate) struct MachineState {
     /// Stored only on behalf of Raft; nothing else in the state depends on it.
     pub(crate) membership: StoredMembership,
     pub(crate) visible_index: u64,
+    pub(crate) delta_horizon: DeltaHorizon,
     pub(crate) dirty: DirtySet,
     /// The position of the last flush. Meaningless while everything is dirty.
     pub(crate) stored: Option<LogPosition>,
@@ -33,6 +35,7 @@ impl MachineState {
             applied: None,
             membership: StoredMembership { log_id: None, membership: Some(Membership::default()) },
             visible_index: 0,
+            delta_horizon: DeltaHorizon::default(),
             dirty: DirtySet::all_dirty(),
             stored: None,
             checkpoints: Checkpoints::default(),
@@ -43,6 +46,7 @@ impl MachineState {
         let registry = Registry::from_snapshot(snapshot)?;
         let mut state = Self {
             registry,
+            delta_horizon: DeltaHorizon::from_header(&header),
             applied: header.applied.map(LogPosition::from),
             membership: validate_membership(header.membership)?,
             visible_index: header.visible_index,
@@ -66,7 +70,7 @@ impl MachineState {
     /// The hash at the applied index. Hashing the header suffices, because it includes the records' hash.
     pub(crate) fn checkpoint(&self) -> Option<Checkpoint> {
         let LogPosition { term, index } = self.applied.filter(|applied| applied.index > 0)?;
-        Some(Checkpoint { index, term, hash: xxh3_64(&self.header().encode_to_vec()) })
+        Some(Checkpoint { index, term, hash: xxh3_64(&self.replicated_header().encode_to_vec()) })
     }
 
     pub(crate) fn applied_index(&self) -> u64 {
@@ -78,6 +82,10 @@ impl MachineState {
     }
 
     pub(crate) fn header(&self) -> StateHeader {
+        StateHeader { delta_horizon: Some(self.delta_horizon.to_message()), ..self.replicated_header() }
+    }
+
+    fn replicated_header(&self) -> StateHeader {
         StateHeader {
             applied: self.applied.map(Into::into),
             membership: Some(self.membership.clone()),

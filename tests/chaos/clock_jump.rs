@@ -1,5 +1,6 @@
 //! Uses libfaketime to step a running node's wall clock forward or backward by an hour.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, thread};
@@ -112,6 +113,57 @@ fn default_last_dirty_timestamp_is_not_in_the_future_after_a_forward_jump() {
     let instance = register_probe(&cluster);
     let dirty_ms: i64 = instance["lastDirtyTimestamp"].as_str().expect("a string").parse().expect("millis");
     assert!((dirty_ms - real_time_ms()).abs() < TOLERANCE_MS, "{instance}");
+}
+
+#[test]
+#[ignore = "needs libfaketime: tests/chaos/run.sh"]
+fn only_a_caller_that_missed_a_replacement_makes_a_full_fetch() {
+    let (mut cluster, clocks) = single_node(&[]);
+    let addr = cluster.addrs()[0];
+    let [old, new] = ["old", "new"].map(|id| Document::new("ORDERS", id).lease_secs(3600));
+    old.register().expect_eventually(addr, 204);
+    let mut cut_off = CookieClient::new(addr, "/eureka");
+    let mut polling = CookieClient::new(addr, "/eureka");
+    let mut filtered = CookieClient::new(addr, "/eureka/only-BILLING");
+    cut_off.hashcode("apps");
+    new.register().expect_eventually(addr, 204);
+    old.cancel().expect_eventually(addr, 200);
+    polling.hashcode("apps/delta");
+    filtered.hashcode("apps");
+    clocks.set(0, 1);
+    new.renew().expect_eventually(addr, 200);
+    cluster.nodes[0].terminate();
+    cluster.start_nodes();
+
+    assert_eq!(polling.hashcode("apps/delta"), "UP_1_");
+    assert_eq!(filtered.hashcode("apps/delta"), "");
+    let mut reconnected = CookieClient::new(addr, "/eureka");
+    assert_eq!(reconnected.hashcode("apps/delta"), "UP_1_", "it may be a client that ignores cookies");
+    for client in [&mut cut_off, &mut reconnected] {
+        let hashcodes = ["apps/delta", "apps/delta", "apps", "apps/delta"].map(|page| client.hashcode(page));
+        assert_eq!(hashcodes, ["UP_1_UNKNOWN_0_", "UP_1_UNKNOWN_0_", "UP_1_", "UP_1_"]);
+    }
+}
+
+struct CookieClient {
+    addr: SocketAddr,
+    base_path: &'static str,
+    cookie: String,
+}
+
+impl CookieClient {
+    fn new(addr: SocketAddr, base_path: &'static str) -> Self {
+        Self { addr, base_path, cookie: "other=1".to_owned() }
+    }
+
+    fn hashcode(&mut self, page: &str) -> Value {
+        let request = Request::get(&format!("{}/{page}", self.base_path)).accept_json();
+        let response = request.header("Cookie", &self.cookie).expect(self.addr);
+        if let Some(cookie) = response.header("Set-Cookie").and_then(|header| header.split(';').next()) {
+            self.cookie = cookie.to_owned();
+        }
+        response.value()["applications"]["apps__hashcode"].clone()
+    }
 }
 
 /// Starts a one-node cluster without load, whose wall clock the test controls.

@@ -25,6 +25,30 @@ fn readers(addr: SocketAddr, query: &str) -> Vec<Value> {
 }
 
 #[test]
+fn delta_does_not_credit_a_reader_whose_cache_is_from_another_cluster() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let instance = register(addr);
+    let cookie = "rs-registry=7.1.1";
+    let delta = Request::get("/eureka/apps/delta").accept_json().header("Cookie", cookie);
+    until("the cluster has an ID", || match delta.expect(addr).header("Set-Cookie") {
+        Some(cookie) => Err(cookie.to_owned()),
+        None => Ok(()),
+    });
+    Request::put(&format!("{}/status?value=OUT_OF_SERVICE", instance.path())).expect_eventually(addr, 200);
+
+    let response = delta.expect(addr);
+    assert_eq!(response.header("ETag"), None);
+    let behind = format!("?behind={}", response.header("X-Registry-Index").expect("an index"));
+    assert_eq!(readers(addr, &behind).len(), 1);
+    fetch(addr, cookie);
+    until("the full fetch counts", || match readers(addr, &behind) {
+        behind if behind.is_empty() => Ok(()),
+        behind => Err(format!("{behind:?}")),
+    });
+}
+
+#[test]
 fn every_node_lists_lagging_readers() {
     let mut cluster = Cluster::start(3);
     cluster.wait_converged();

@@ -17,6 +17,7 @@ use crate::http::response::{
     HttpResponse, INDEX_HEADER, empty, json as json_response, matches_if_none_match, not_modified, page, text,
 };
 use crate::http::state::AppState;
+use crate::http::watch::client_cache::ClientCache;
 use crate::http::watch::reading::DeltaAfter;
 use crate::raft::Freshness;
 use crate::serving::ClientKind;
@@ -77,8 +78,19 @@ pub(crate) async fn read(
     registered_names: Option<&[AppName]>,
     headers: &HeaderMap,
 ) -> HttpResponse {
+    let cache = match query.resource {
+        Resource::Bulk { kind: FetchKind::Delta, .. } => {
+            Some(ClientCache::after_delta(state, headers, view.index()))
+        }
+        Resource::Bulk { kind: FetchKind::Full, .. } => Some(ClientCache::Complete(view.index())),
+        _ => None,
+    };
+    let needs_full_fetch = cache == Some(ClientCache::Incomplete);
+    let view = if needs_full_fetch { view.forcing_full_fetch() } else { view };
     let mut response = match load_page(state, &view, &query).await {
         None => empty(StatusCode::NOT_FOUND),
+        // An ETag would let the client validate its incomplete cache.
+        Some(found) if needs_full_fetch => page(found),
         Some(found) => {
             let last_change = view.last_modified_index(registered_names);
             let tag = entity_tag(last_change, &found, query.format, query.lanes.as_deref());
@@ -87,6 +99,9 @@ pub(crate) async fn read(
         }
     };
     add_freshness_headers(state, index, response.headers_mut());
+    if let Some(cache) = cache {
+        response.extensions_mut().insert(cache);
+    }
     response
 }
 

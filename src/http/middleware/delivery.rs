@@ -17,9 +17,10 @@ use tokio::time::Instant;
 
 use crate::http::middleware::vectored_body::{Chunks, VectoredBody};
 use crate::http::response::{HttpResponse, INDEX_HEADER, etag_index};
+use crate::http::watch::client_cache::ClientCache;
 use crate::http::watch::reader_cookie::{ReaderCookie, RegistryVersion};
 use crate::http::watch::watchers::WatchProgress;
-use crate::readers::{BulkResponse, InFlightRead};
+use crate::readers::{BulkResponse, InFlightRead, ReaderId};
 
 /// What the client will have received after the next flush.
 pub(crate) enum Delivery {
@@ -51,7 +52,8 @@ impl PendingDelivery {
     }
 
     /// Tracks a read response until it is delivered, and sets the reader cookie if needed. Full and delta
-    /// reads always refresh the cookie, because the next node needs to know which version the reader has.
+    /// reads refresh the cookie, because the next node needs to know which version the reader has. A delta that
+    /// leaves the cache incomplete neither advances the cookie nor counts for a drain.
     pub(crate) fn track(
         &self,
         mut response: HttpResponse,
@@ -59,21 +61,31 @@ impl PendingDelivery {
         reads_all: bool,
         cluster: u32,
     ) -> Response<TrackedBody> {
+        let cache = response.extensions().get::<ClientCache>().copied();
         // A response without an index contains no registry data.
-        let read = reading.zip(index(response.headers())).map(|(reading, index)| {
-            // A response without an ETag has no version, so it does not constrain later reads.
-            let version = etag_index(response.headers(), &header::ETAG).unwrap_or(0);
-            PendingRead {
+        let read = reading.zip(index(response.headers())).and_then(|(reading, index)| {
+            let version = match cache {
+                Some(ClientCache::Complete(version)) => version,
+                Some(ClientCache::Unverified) => 0,
+                Some(ClientCache::Incomplete) => return None,
+                // A response without an ETag has no version, so it does not constrain later reads.
+                None => etag_index(response.headers(), &header::ETAG).unwrap_or(0),
+            };
+            Some(PendingRead {
                 reading,
                 sent: BulkResponse { index, version, has_body: response.status() == StatusCode::OK },
-            }
+            })
         });
         let Some(read) = read else {
             let progress = response.extensions_mut().remove().map(|progress| (progress, self.clone()));
             return response.map(|body| TrackedBody { progress, ..body.into() });
         };
         let existing = read.reading.cookie().filter(|_| reads_all);
-        let reader = read.reading.new_cookie().or(existing);
+        let mut reader = read.reading.new_cookie().or(existing);
+        if cache == Some(ClientCache::Unverified) {
+            // The clients behind a proxy share one quota of offers, but each needs this cookie.
+            reader.get_or_insert_with(ReaderId::random);
+        }
         let version = RegistryVersion { index: read.sent.version, cluster };
         let cookie = reader.map(|reader| ReaderCookie { reader, version });
         if let Some(cookie) = cookie.and_then(ReaderCookie::header) {

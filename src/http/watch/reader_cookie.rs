@@ -1,7 +1,8 @@
 //! The cookie that identifies a reader across nodes: `rs-registry=<id>.<version>; Path=/`. The version is
 //! that of the response that set the cookie.
 //!
-//! Netflix and Spring clients return it. It proves what they were sent, which can shorten their delta.
+//! Netflix and Spring clients return it. It proves what they were sent, which can shorten their delta or reveal a
+//! gap.
 //!
 //! Monotonic reads across nodes. A client that has read a newer version from another node waits briefly for
 //! this node to apply it. If this node is still catching up after that, a 503 makes the client fail over.

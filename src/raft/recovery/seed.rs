@@ -102,6 +102,7 @@ fn rebase_backup(
         applied: Some(log_id_to_message(&start)),
         membership: Some(stored_membership_to_message(&RaftStoredMembership::new(Some(start), membership))),
         visible_index: index,
+        delta_horizon: None,
         ..backup.header.clone()
     };
     Ok((header, snapshot, start))

@@ -1168,6 +1168,29 @@ pub struct StateHeader {
     /// from format 9 on
     #[prost(message, repeated, tag = "19")]
     pub path_faults: ::prost::alloc::vec::Vec<PathFault>,
+    /// in any format; not hashed, and ignored by older versions
+    #[prost(message, optional, tag = "20")]
+    pub delta_horizon: ::core::option::Option<DeltaHorizon>,
+}
+/// The changes that a client could miss without a hash code mismatch.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeltaHorizon {
+    /// the latest that has left the delta
+    #[prost(message, optional, tag = "1")]
+    pub passed: ::core::option::Option<DeltaMark>,
+    /// oldest first
+    #[prost(message, repeated, tag = "2")]
+    pub pending: ::prost::alloc::vec::Vec<DeltaMark>,
+}
+/// Consecutive changes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeltaMark {
+    /// log time of the first
+    #[prost(sint64, tag = "1")]
+    pub at_ms: i64,
+    /// log index of the last
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
 }
 /// One block of the persisted state. If a record appears in several blocks, the last one wins.
 #[derive(Clone, PartialEq, ::prost::Message)]

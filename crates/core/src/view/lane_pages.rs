@@ -117,7 +117,7 @@ impl View {
         };
         let mut statuses = StatusCounts::default();
         apps.iter().for_each(|app| statuses.add_all(&app.statuses()));
-        let hash = &statuses.hashcode();
+        let hash = &self.hashcode(&statuses);
         if bulk == FetchKind::Full {
             let envelope = Envelope { format, version: FULL_FETCH_VERSION, hash };
             if !gzip {

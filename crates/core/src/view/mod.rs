@@ -62,6 +62,9 @@ use crate::registry::{AppName, InstanceKey};
 /// The `versions__delta` of a full fetch, which is a constant in Eureka.
 const FULL_FETCH_VERSION: &str = "1";
 
+/// No client computes a hash code with a count of zero.
+const MISMATCH_SUFFIX: &str = "UNKNOWN_0_";
+
 /// Window N covers the last 2^N - 1 log entries.
 const DELTA_WINDOWS: usize = 20;
 
@@ -100,6 +103,9 @@ pub struct View {
     lane_pages: LanePageCache,
     /// See [`View::with_delta_after`].
     delta_windows: OnceLock<Box<[OnceLock<Arc<View>>; DELTA_WINDOWS]>>,
+    /// See [`View::forcing_full_fetch`].
+    forcing_variant: OnceLock<Arc<View>>,
+    forces_full_fetch: bool,
     /// The pieces of the full gzip page, once it has been built.
     pieces: PerFormat<Arc<[Piece]>>,
     /// The pieces of the most recently built page in each format, reused when building the next one.
@@ -140,10 +146,18 @@ impl View {
         self.pages.slot(bulk, gzip).get(format).cloned()
     }
 
+    fn hashcode(&self, statuses: &StatusCounts) -> String {
+        let mut hashcode = statuses.hashcode();
+        if self.forces_full_fetch {
+            hashcode.push_str(MISMATCH_SUFFIX);
+        }
+        hashcode
+    }
+
     fn build_bulk(&self, bulk: FetchKind, format: WireFormat, gzip: bool) -> Page {
         let mut statuses = self.statuses;
         statuses.remove_all(&self.lane_statuses);
-        let hash = &statuses.hashcode();
+        let hash = &self.hashcode(&statuses);
         let apps = || self.applications().filter(|app| app.lane().is_none());
         match bulk {
             FetchKind::Full => {

@@ -19,7 +19,7 @@ impl View {
     pub(super) fn selected(&self, apps: &[AppName], bulk: FetchKind, format: WireFormat, gzip: bool) -> Page {
         let mut statuses = StatusCounts::default();
         self.selected_apps(apps).for_each(|app| statuses.add_all(app.statuses()));
-        let hash = &statuses.hashcode();
+        let hash = &self.hashcode(&statuses);
         let version = &delta_version(self.last_modified_index(Some(apps)));
         match bulk {
             FetchKind::Full => {

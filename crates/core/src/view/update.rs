@@ -1,6 +1,6 @@
 //! Derives the next view from the current one, at a cost proportional to the changes, not the registry size.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::View;
 use super::application::AppView;
@@ -125,6 +125,13 @@ impl View {
         if shortened.delta_count() == self.delta_count() { self.clone() } else { shortened.clone() }
     }
 
+    /// This view with a hash code that matches no cache. That is how Eureka's protocol requests a full fetch.
+    pub fn forcing_full_fetch(&self) -> Arc<View> {
+        self.forcing_variant
+            .get_or_init(|| Arc::new(View { forces_full_fetch: true, ..self.successor(self.index) }))
+            .clone()
+    }
+
     /// Clones the contents with empty page caches.
     fn successor(&self, index: u64) -> View {
         View {
@@ -143,6 +150,8 @@ impl View {
             pages: Default::default(),
             lane_pages: Default::default(),
             delta_windows: Default::default(),
+            forcing_variant: OnceLock::new(),
+            forces_full_fetch: false,
             pieces: PerFormat::default(),
             previous_pieces: self.pieces.or(&self.previous_pieces),
         }
