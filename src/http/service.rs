@@ -1,5 +1,6 @@
 //! Dispatches each request to the handler for its [`RouteMatch`].
 
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use tokio::sync::SemaphorePermit;
 
 use crate::auth::WriteAuthorizer;
 use crate::auth::audit::Requester;
+use crate::http::middleware::delivery::PendingDelivery;
 use crate::http::overload::{LoadShedder, Work};
 use crate::http::rejection::with_reason;
 use crate::http::response::{HttpResponse, bad_request, empty, not_utf8, redirect, with_header};
@@ -19,7 +21,7 @@ use crate::http::route_table::{EurekaAction, NodeAction};
 use crate::http::routing::{Destination, RouteMatch, is_eureka, is_prefix};
 use crate::http::state::AppState;
 use crate::http::watch::long_poll::{LastSentIndex, LongPoll};
-use crate::http::watch::reader_cookie;
+use crate::http::watch::{reader_cookie, reading};
 use crate::http::{admin, eureka, request};
 use crate::readers::{InFlightRead, ReaderTracker};
 use crate::serving::ClientKind;
@@ -84,6 +86,24 @@ impl HttpService {
         let target = RouteMatch::new(request.method(), request.uri().path());
         let requester = Requester::from_extensions(request.extensions());
         self.handle_routed(&target, request, requester).await
+    }
+
+    /// Like [`Self::handle`], with reader tracking and cookies. For the simulation, which has no connections.
+    #[doc(hidden)]
+    pub async fn handle_tracked(&self, mut request: Request<Body>, from: IpAddr) -> HttpResponse {
+        let target = RouteMatch::new(request.method(), request.uri().path());
+        let mut reading = reading::begin(self.readers(), &target, &request, from);
+        if let Some(reading) = &mut reading {
+            reading::select_delta(reading, &target, &mut request);
+        }
+        let (head, body) = self.handle(request).await.into_parts();
+        let pending = PendingDelivery::default();
+        let head = HttpResponse::from_parts(head, Body::empty());
+        let response = pending.track(head, reading, target.reads_all(), self.cluster_mark());
+        if let Some(delivery) = pending.take() {
+            delivery.complete();
+        }
+        response.map(|_| body)
     }
 
     /// Returns a future to await before handling the request, if it must wait: either for this node to

@@ -30,7 +30,7 @@ pub enum FaultKind {
     StallDisk(TargetNodes),
     /// The node turns away the clients of the [path model](super::path_model), and reports that.
     Overload(TargetNodes),
-    /// Neither the nodes nor those clients reach the token issuer.
+    /// Those clients get no new tokens.
     IssuerOutage,
     SlowDisks,
     /// Every sync on every node takes this many milliseconds, which is longer than an election timeout.

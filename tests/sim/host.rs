@@ -1,20 +1,20 @@
 //! A simulated machine: its disks, its clocks, and a node process that can be killed, paused or throttled.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::http::{Request, Response};
+use axum::http::{HeaderMap, Request, Response};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use openraft::storage::RaftLogStorage;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rs_registry::auth::audit::Requester;
-use rs_registry::auth::{IssuerProbe, IssuerStatus, Principal};
+use rs_registry::auth::{Principal, TokenWitness};
 use rs_registry::config::{Config, ConfigFlags};
 use rs_registry::http::HttpService;
 use rs_registry::lessor::Lessor;
@@ -47,28 +47,30 @@ const BARRIER_TEMP_FILE: &str = "required-log.tmp";
 const ISSUER_URL: &str = "https://issuer.example";
 
 /// Marks a request as authenticated by a token of the simulated issuer.
-#[derive(Clone, Copy)]
-pub struct HasToken;
-
-#[derive(Default)]
-struct SimIssuer {
-    is_down: AtomicBool,
-    /// Like a real node, this one knows only the result of its last check.
-    last_check: Mutex<Option<(tokio::time::Instant, bool)>>,
+#[derive(Clone)]
+pub struct SimToken {
+    pub issued_ms: u64,
+    pub is_running_out: bool,
+    /// The simulation's clock, because a request can wait at a paused node.
+    pub now_ms: Arc<AtomicU64>,
 }
 
-impl IssuerProbe for SimIssuer {
-    fn statuses(&self) -> Vec<IssuerStatus> {
-        // A failing issuer is retried continuously.
-        if lock(&self.last_check).is_none_or(|(_, is_failing)| is_failing) {
-            self.request_check();
-        }
-        let (checked_at, is_failing) = lock(&self.last_check).expect("a check");
-        vec![IssuerStatus { url: ISSUER_URL.into(), checked_at: Some(checked_at), is_failing }]
-    }
+/// When the newest token that this process has seen was issued.
+#[derive(Default)]
+struct NewestToken(Mutex<Option<tokio::time::Instant>>);
 
-    fn request_check(&self) {
-        *lock(&self.last_check) = Some((tokio::time::Instant::now(), self.is_down.load(Ordering::Relaxed)));
+impl NewestToken {
+    fn authenticate(&self, token: &SimToken) -> Arc<Principal> {
+        let age = Duration::from_millis(token.now_ms.load(Ordering::Relaxed) - token.issued_ms);
+        let mut newest = lock(&self.0);
+        *newest = tokio::time::Instant::now().checked_sub(age).max(*newest);
+        Arc::new(Principal::simulated(ISSUER_URL, token.is_running_out))
+    }
+}
+
+impl TokenWitness for NewestToken {
+    fn newest_tokens(&self) -> Vec<(Arc<str>, Option<tokio::time::Instant>)> {
+        vec![(ISSUER_URL.into(), *lock(&self.0))]
     }
 }
 
@@ -80,7 +82,7 @@ pub struct SimHost {
     config: Config,
     dir: TempDir,
     wall_ms: Arc<AtomicI64>,
-    issuer: Arc<SimIssuer>,
+    newest_token: Arc<NewestToken>,
     process: Option<NodeProcess>,
     /// A process that has no usable state and must fetch a snapshot before it can start.
     restoring: Option<(Runtime, JoinHandle<Result<NodeCore, ConsensusError>>)>,
@@ -121,6 +123,7 @@ struct NodeProcess {
 #[derive(Debug)]
 pub struct SimResponse {
     pub status: u16,
+    pub headers: HeaderMap,
     pub body: Bytes,
 }
 
@@ -168,7 +171,7 @@ impl SimHost {
             config: config(id, nodes, dir.path(), settings),
             dir,
             wall_ms: Arc::new(AtomicI64::new(START_EPOCH_MS)),
-            issuer: Arc::default(),
+            newest_token: Arc::default(),
             process: None,
             restoring: None,
             restores: 0,
@@ -194,7 +197,7 @@ impl SimHost {
         self.bug.activate_for(self.id, self.wall_ms.load(Ordering::Relaxed));
         let runtime = paused_runtime(self.rng.random());
         let wall_ms = self.wall_ms.clone();
-        *lock(&self.issuer.last_check) = None;
+        self.newest_token = Arc::default();
         let tick = Duration::from_millis(self.config.lease_tick_ms);
         let (dependencies, needs_peers) = runtime.block_on(async {
             let lessor = Arc::new(Lessor::new(
@@ -219,7 +222,7 @@ impl SimHost {
                 state_machine: machine,
                 lessor,
                 outgoing: Outgoing::default(),
-                issuers: Some(self.issuer.clone()),
+                issuers: Some(self.newest_token.clone()),
                 connector: Arc::new(SimConnector { network: self.network.clone(), from: self.id }),
                 wall_clock: WallClock::new(move || wall_ms.load(Ordering::Relaxed)),
             };
@@ -454,10 +457,6 @@ impl SimHost {
         }
     }
 
-    pub fn set_issuer_down(&self, is_down: bool) {
-        self.issuer.is_down.store(is_down, Ordering::Relaxed);
-    }
-
     pub fn set_cpu(&mut self, cpu: CpuAllocation) {
         self.cpu = cpu;
     }
@@ -539,19 +538,20 @@ impl SimHost {
             return;
         };
         let connection = ClientConnection::new(&socket);
-        let has_token = request.extensions().get::<HasToken>().is_some();
-        let principal = has_token.then(|| Arc::new(Principal::simulated(ISSUER_URL)));
-        request.extensions_mut().insert(Requester { from, connection, principal, ..Requester::default() });
+        let newest_token = self.newest_token.clone();
         let http_service = process.http_service.clone();
         process.runtime.spawn(async move {
             let _open = socket;
+            let principal = request.extensions().get().map(|token| newest_token.authenticate(token));
+            request.extensions_mut().insert(Requester { from, connection, principal, ..Requester::default() });
+            let address = from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip());
             let dropped = async {
                 reply.closed().await;
                 tokio::time::sleep(DISCONNECT_DETECTION_DELAY).await;
             };
             let response = tokio::select! {
                 biased;
-                response = async { buffer_response(http_service.handle(request).await).await } => response,
+                response = async { buffer_response(http_service.handle_tracked(request, address).await).await } => response,
                 () = dropped => return,
             };
             drop(reply.send(response));
@@ -607,7 +607,7 @@ fn open_state(dir: &Path) -> StateStore {
 }
 
 async fn buffer_response(response: Response<Body>) -> SimResponse {
-    let status = response.status().as_u16();
-    let body = response.into_body().collect().await.expect("read the response body").to_bytes();
-    SimResponse { status, body }
+    let (head, body) = response.into_parts();
+    let body = body.collect().await.expect("read the response body").to_bytes();
+    SimResponse { status: head.status.as_u16(), headers: head.headers, body }
 }

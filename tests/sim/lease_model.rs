@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rs_registry_core::registry::{InstanceKey, Registry};
+use rs_registry_core::registry::{InstanceKey, Registry, Status};
 
 use super::fleet::{LAPTOP_LANE, SITE_LANE};
-use super::path_model::FAULT_AFTERMATH_MS;
+use super::path_model::FaultAftermath;
 
 const THRESHOLD_PERCENT: usize = 15;
 const MIN_LEASES: usize = 6;
@@ -63,6 +63,8 @@ struct ModelLease {
     /// The cluster or site, and the application. Empty for a laptop, which is neither counted nor held.
     scopes: Vec<Scope>,
     is_registered: bool,
+    is_up: bool,
+    has_renewed: bool,
     renew_seq: u64,
     duration_ms: u64,
     renewed_ms: u64,
@@ -86,6 +88,15 @@ impl ModelLease {
         now_ms + TOLERANCE_MS >= self.renewed_ms + age_ms
     }
 
+    fn is_certainly_counted(&self) -> bool {
+        self.is_up && self.has_renewed && self.long_stop == LongStop::No
+    }
+
+    /// A restored lease counts as renewed.
+    fn may_be_counted(&self) -> bool {
+        self.is_up && (self.has_renewed || self.long_stop != LongStop::No)
+    }
+
     fn is_from_site(&self) -> bool {
         self.scopes.contains(&Scope::Site)
     }
@@ -105,6 +116,7 @@ pub struct LeaseModel {
     committed_ms: u64,
     stopped_ms: Option<u64>,
     was_majority_restarting: bool,
+    faults: FaultAftermath,
 }
 
 impl LeaseModel {
@@ -130,7 +142,9 @@ impl LeaseModel {
             })
             .collect();
         for (key, lease) in &mut self.leases {
-            lease.is_registered = registry.get(key).is_some();
+            let registration = registry.get(key);
+            lease.is_registered = registration.is_some();
+            lease.is_up = registration.is_some_and(|registration| registration.status == Status::Up);
         }
         for (key, registration) in registry.registrations() {
             let (lease, previous) = (&registration.lease, self.leases.get(&key));
@@ -145,13 +159,15 @@ impl LeaseModel {
                 app: key.app.to_string(),
                 scopes: scopes_of(key.app.as_str()),
                 is_registered: true,
+                is_up: registration.status == Status::Up,
+                has_renewed: lease.has_renewed(),
                 renew_seq: lease.renew_seq,
                 duration_ms: lease.duration_ms,
                 renewed_ms: now_ms,
                 up_ms: previous.map_or((up_ms, up_ms), |it| (it.up_ms.0.min(up_ms), it.up_ms.1.max(up_ms))),
                 long_stop: if may_predate_stop { LongStop::Possible } else { LongStop::No },
                 is_protected: true,
-                may_have_broken_path: false,
+                may_have_broken_path: lease.heartbeat.is_some_and(|heartbeat| heartbeat.issuer.is_some()),
                 must_be_held_until_ms: 0,
                 may_be_held_until_ms: 0,
             };
@@ -170,9 +186,9 @@ impl LeaseModel {
         }
         self.track_stops(cluster);
         if self.max_path_hold_ms > 0 {
+            self.faults.record_fault(stable_since_ms.unwrap_or(now_ms));
             for lease in self.leases.values_mut() {
-                lease.may_have_broken_path |=
-                    stable_since_ms.is_none_or(|since_ms| lease.renewed_ms < since_ms + FAULT_AFTERMATH_MS);
+                lease.may_have_broken_path |= self.faults.may_explain_silence_after(lease.renewed_ms);
             }
         }
         if self.max_hold_ms > 0 {
@@ -212,7 +228,7 @@ impl LeaseModel {
 
     fn reason_to_hold(&self, expired: &ModelLease, now_ms: u64) -> Option<String> {
         if self.max_hold_ms == 0
-            || expired.long_stop != LongStop::No
+            || !expired.is_certainly_counted()
             || expired.may_be_older_than(expired.duration_ms + self.max_hold_ms, now_ms)
         {
             return None;
@@ -239,7 +255,7 @@ impl LeaseModel {
         let is_overdue = |other: &ModelLease| is_overdue(other) && !other.may_have_broken_path;
         let scopes = lease.scopes.iter().filter(|scope| {
             let in_scope = || self.leases.values().filter(|other| other.scopes.contains(scope));
-            let is_counted = |other: &&ModelLease| other.is_registered && other.long_stop == LongStop::No;
+            let is_counted = |other: &&ModelLease| other.is_certainly_counted();
             let (mut leases, mut overdue_by_app) = (0, BTreeMap::new());
             for app in in_scope().map(|other| &other.app).collect::<BTreeSet<_>>() {
                 let of_app = || in_scope().filter(|other| other.app == *app);
@@ -284,21 +300,22 @@ impl LeaseModel {
 
     fn track_possible_holds(&mut self, ClusterCondition { now_ms, stable_since_ms, .. }: ClusterCondition) {
         let mut by_scope: BTreeMap<&Scope, Vec<&ModelLease>> = BTreeMap::new();
-        for lease in self.leases.values().filter(|lease| lease.is_registered) {
+        for lease in self.leases.values().filter(|lease| lease.may_be_counted()) {
             lease.scopes.iter().for_each(|scope| by_scope.entry(scope).or_default().push(lease));
         }
         for (scope, leases) in by_scope {
             let is_overdue = |lease: &&&ModelLease| lease.may_be_older_than(lease.overdue_after_ms(), now_ms);
             let overdue = leases.iter().filter(is_overdue).count();
             let apps: BTreeSet<&String> = leases.iter().filter(is_overdue).map(|lease| &lease.app).collect();
+            let min_leases = leases.iter().filter(|lease| lease.has_renewed || is_overdue(lease)).count();
             let may_start = leases.iter().any(|lease| lease.may_be_older_than(lease.duration_ms, now_ms))
                 && meets_minimums(scope, leases.len(), overdue, apps.len())
-                && exceeds_threshold(overdue, leases.len());
+                && exceeds_threshold(overdue, min_leases);
             // A new leader does not end self-preservation before it has seen the leases being renewed.
             let may_continue = stable_since_ms.is_none_or(|since_ms| {
                 let is_unconfirmed =
                     |lease: &&&ModelLease| is_overdue(lease) || lease.renewed_ms < since_ms + TOLERANCE_MS;
-                exceeds_threshold(leases.iter().filter(is_unconfirmed).count(), leases.len())
+                exceeds_threshold(leases.iter().filter(is_unconfirmed).count(), min_leases)
             });
             let until_ms = self.may_be_active_until_ms.entry(scope.clone()).or_default();
             if may_start || (now_ms <= *until_ms && may_continue) {
@@ -307,7 +324,7 @@ impl LeaseModel {
         }
         let may_be_active =
             |scope: &Scope| self.may_be_active_until_ms.get(scope).is_some_and(|ms| now_ms <= *ms);
-        for lease in self.leases.values_mut() {
+        for lease in self.leases.values_mut().filter(|lease| lease.may_be_counted()) {
             if lease.may_be_older_than(lease.duration_ms, now_ms) && lease.scopes.iter().any(may_be_active) {
                 lease.may_be_held_until_ms = now_ms + lease.duration_ms;
             }

@@ -1,4 +1,4 @@
-//! Clients with default timeouts, and a model of the leases that a broken path must and must not hold.
+//! Clients that stay with their node, and a model of the leases that a broken path must and must not hold.
 //!
 //! The model knows which clients are alive and which faults are injected. The clients are in a lane, so that
 //! self-preservation never holds them.
@@ -23,7 +23,7 @@ use super::client::{ClientContext, ClientRequest};
 use super::fault_kinds::{FaultKind, TargetNodes};
 use super::faults::FaultInjector;
 use super::fleet::LAPTOP_LANE;
-use super::host::{HasToken, SimHost};
+use super::host::{SimHost, SimToken};
 use super::invariants::InvariantChecker;
 use super::network::NodeId;
 
@@ -40,7 +40,38 @@ const EXPIRY_LAG_MS: u64 = 1000;
 const VERIFIED_AFTER_MS: u64 = 5500;
 /// How long after its end a fault may still explain a missing heartbeat: the leader polls its peers every 5 s, and
 /// does not trust the heartbeats of the next 3 s.
-pub const FAULT_AFTERMATH_MS: u64 = 9000;
+const MIN_AFTERMATH_MS: u64 = 9000;
+/// How much longer a fault can seem to the leader, and the longest gap between two that can seem like one.
+const DETECTION_LAG_MS: u64 = 3000;
+/// A lease is certainly not overdue for this long after its heartbeat was sent.
+const HEALTHY_FOR_MS: u64 = 3900;
+/// Maximum delay between the end of the floor and the removal of a lease that it held.
+const FLOOR_LAG_MS: u64 = 1000 + EXPIRY_LAG_MS;
+const HEARTBEATS_PER_TOKEN: u32 = 3;
+
+/// Tracks which missing heartbeats a series of faults may explain. After a long fault, a heartbeat can be a late
+/// retransmission for as long again.
+#[derive(Clone, Copy, Default)]
+pub struct FaultAftermath {
+    since_ms: u64,
+    last_ms: u64,
+    until_ms: u64,
+}
+
+impl FaultAftermath {
+    pub fn record_fault(&mut self, at_ms: u64) {
+        if at_ms > self.last_ms + DETECTION_LAG_MS {
+            self.since_ms = at_ms;
+        }
+        self.last_ms = self.last_ms.max(at_ms);
+        let aftermath_ms = MIN_AFTERMATH_MS.max(self.last_ms - self.since_ms + DETECTION_LAG_MS);
+        self.until_ms = self.until_ms.max(self.last_ms + aftermath_ms);
+    }
+
+    pub fn may_explain_silence_after(&self, heartbeat_ms: u64) -> bool {
+        heartbeat_ms < self.until_ms
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Dependency {
@@ -66,10 +97,13 @@ struct PathState {
     leases: BTreeMap<String, PathLease>,
     /// The overloaded nodes and the issuer, while they turn clients away.
     rejecting: Vec<Dependency>,
-    /// When each dependency was last broken.
-    broken_ms: BTreeMap<Dependency, u64>,
-    /// When the leader's lease clock may last have paused or restarted.
-    disturbed_ms: u64,
+    broken: BTreeMap<Dependency, FaultAftermath>,
+    /// The faults in which a node neither responded nor refused connections.
+    unreachable: FaultAftermath,
+    /// The faults in which the leader's lease clock may have paused or restarted.
+    disturbed: FaultAftermath,
+    /// When fewer than half of the instances may last have been healthy.
+    below_floor_ms: u64,
 }
 
 #[derive(Clone)]
@@ -87,6 +121,8 @@ impl PathModel {
             let client = StickyClient {
                 number,
                 has_token: number % 2 == 0,
+                token_issued_ms: 0,
+                token_uses: 0,
                 crash_probability: if number % 3 == 0 { 0.0 } else { 0.2 },
                 node_index: rng.random_range(0..context.nodes.len()),
                 context: context.clone(),
@@ -105,15 +141,20 @@ impl PathModel {
         else {
             return;
         };
-        let PathState { leases, broken_ms, disturbed_ms, .. } = &mut *state;
+        let PathState { leases, broken, unreachable, disturbed, below_floor_ms, .. } = &mut *state;
+        let healthy = leases.values().filter(|lease| now_ms < lease.sent_ms + HEALTHY_FOR_MS).count();
+        if healthy * 2 < newest.with_registry(|registry| registry.instances_of(&app_name()).count()) {
+            *below_floor_ms = now_ms;
+        }
         leases.retain(|id, lease| {
             // After a restart, no running node may have the heartbeat yet.
             if newest.last_applied() < *lease.index.get_or_insert(checker.newest_index()) {
                 return true;
             }
-            let may_explain = |fault_ms: &u64| fault_ms + FAULT_AFTERMATH_MS > lease.sent_ms;
-            let is_path_broken = lease.path.iter().filter_map(|part| broken_ms.get(part)).any(may_explain);
-            lease.may_be_held |= may_explain(disturbed_ms)
+            let may_explain = |faults: &FaultAftermath| faults.may_explain_silence_after(lease.sent_ms);
+            let may_be_below_floor = may_explain(unreachable) && now_ms < *below_floor_ms + FLOOR_LAG_MS;
+            let is_path_broken = lease.path.iter().filter_map(|part| broken.get(part)).any(may_explain);
+            lease.may_be_held |= may_explain(disturbed)
                 || (is_path_broken && now_ms < lease.acknowledged_ms + VERIFIED_AFTER_MS);
 
             let is_listed = newest.with_registry(|registry| registry.get(&key(id)).is_some());
@@ -122,6 +163,7 @@ impl PathModel {
                 && now_ms < lease.sent_ms + LEASE_MS + self.max_hold_ms;
             let must_be_removed = !lease.is_alive
                 && !lease.may_be_held
+                && !may_be_below_floor
                 && now_ms > lease.acknowledged_ms + LEASE_MS + EXPIRY_LAG_MS;
             if must_be_listed && !is_listed {
                 checker.record_violation(format!("{id} expired on the broken path {:?}", lease.path));
@@ -135,6 +177,11 @@ impl PathModel {
 }
 
 impl PathState {
+    fn record_unreachable(&mut self, node: Dependency, now_ms: u64) {
+        self.broken.entry(node).or_default().record_fault(now_ms);
+        self.unreachable.record_fault(now_ms);
+    }
+
     fn observe_faults(
         &mut self,
         now_ms: u64,
@@ -151,36 +198,43 @@ impl PathState {
                 FaultKind::Overload(_) => self.rejecting.extend(nodes),
                 FaultKind::Pause(TargetNodes::Follower) => {
                     impaired_nodes += 1;
-                    self.broken_ms.extend(nodes.map(|node| (node, now_ms)));
+                    nodes.for_each(|node| self.record_unreachable(node, now_ms));
                 }
                 // A closed port is no broken path.
                 FaultKind::Kill(TargetNodes::Follower) => impaired_nodes += 1,
-                _ => self.disturbed_ms = now_ms,
+                _ => self.disturbed.record_fault(now_ms),
             }
         }
-        self.broken_ms.extend(self.rejecting.iter().map(|part| (*part, now_ms)));
+        for part in &self.rejecting {
+            self.broken.entry(*part).or_default().record_fault(now_ms);
+        }
         let has_quorum = checker.voters().iter().all(|voters| 2 * impaired_nodes < voters.len());
         let elected_ms = checker.elected_ms().unwrap_or(now_ms);
-        self.disturbed_ms = if has_quorum { self.disturbed_ms.max(elected_ms) } else { now_ms };
+        self.disturbed.record_fault(if has_quorum { elected_ms } else { now_ms });
         for host in hosts {
             host.set_overloaded(self.rejecting.contains(&Dependency::Node(host.id)));
-            host.set_issuer_down(self.rejecting.contains(&Dependency::Issuer));
             if host.is_running() && host.consensus().is_none_or(|consensus| !consensus.was_caught_up()) {
-                self.broken_ms.insert(Dependency::Node(host.id), now_ms);
+                self.record_unreachable(Dependency::Node(host.id), now_ms);
             }
         }
     }
 }
 
+fn app_name() -> AppName {
+    AppName::parse(&format!("{APP}-LANE-{LAPTOP_LANE}")).expect("a valid application name")
+}
+
 fn key(id: &str) -> InstanceKey {
-    let app = AppName::parse(&format!("{APP}-LANE-{LAPTOP_LANE}")).expect("a valid application name");
-    InstanceKey::new(app, InstanceId::parse(id).expect("a valid instance ID"))
+    InstanceKey::new(app_name(), InstanceId::parse(id).expect("a valid instance ID"))
 }
 
 /// A client that waits for a frozen node, keeps trying an overloaded one, and sends nothing without a fresh token.
 struct StickyClient {
     number: usize,
     has_token: bool,
+    token_issued_ms: u64,
+    /// The heartbeats that remain until the token must be replaced.
+    token_uses: u32,
     /// Per heartbeat. The next process has a new ID.
     crash_probability: f64,
     node_index: usize,
@@ -212,9 +266,7 @@ impl StickyClient {
         let mut is_registered = true;
         loop {
             let node = self.context.nodes[self.node_index];
-            let mut path = vec![Dependency::Node(node)];
-            path.extend(self.has_token.then_some(Dependency::Issuer));
-            if lock(&self.model.state).rejecting.iter().any(|part| path.contains(part)) {
+            if !self.ensure_token() || self.is_rejected_by(Dependency::Node(node)) {
                 sleep(RENEWAL_INTERVAL).await;
                 continue;
             }
@@ -226,7 +278,7 @@ impl StickyClient {
                 None
             };
             match status {
-                Some(200 | 204) => return self.record_heartbeat(id, path, sent_ms),
+                Some(200 | 204) => return self.record_heartbeat(id, node, sent_ms),
                 Some(404) => is_registered = false,
                 _ => {
                     self.node_index = (self.node_index + 1) % self.context.nodes.len();
@@ -240,7 +292,27 @@ impl StickyClient {
         }
     }
 
-    fn record_heartbeat(&self, id: &str, path: Vec<Dependency>, sent_ms: u64) {
+    fn is_rejected_by(&self, dependency: Dependency) -> bool {
+        lock(&self.model.state).rejecting.contains(&dependency)
+    }
+
+    /// Returns false if the client needs a token and cannot get one.
+    fn ensure_token(&mut self) -> bool {
+        if self.has_token && self.token_uses == 0 {
+            if self.is_rejected_by(Dependency::Issuer) {
+                return false;
+            }
+            self.token_issued_ms = self.now_ms();
+            self.token_uses = HEARTBEATS_PER_TOKEN;
+        }
+        true
+    }
+
+    fn record_heartbeat(&mut self, id: &str, node: NodeId, sent_ms: u64) {
+        let needs_token = self.token_uses == 1;
+        self.token_uses = self.token_uses.saturating_sub(1);
+        let mut path = vec![Dependency::Node(node)];
+        path.extend(needs_token.then_some(Dependency::Issuer));
         self.context.checker.trace(format!("{id} renews through {path:?}"));
         let lease = PathLease {
             path,
@@ -249,7 +321,8 @@ impl StickyClient {
             index: None,
             is_alive: true,
             has_failed_over: false,
-            may_be_held: false,
+            // Until it sees a newer token, the leader cannot distinguish a crash from an outage of the issuer.
+            may_be_held: needs_token,
         };
         lock(&self.model.state).leases.insert(id.to_owned(), lease);
     }
@@ -258,7 +331,11 @@ impl StickyClient {
         let app_path = format!("/eureka/lane-{LAPTOP_LANE}/apps/{APP}");
         let mut builder = Request::builder().header(header::CONTENT_TYPE, "application/json");
         if self.has_token {
-            builder = builder.extension(HasToken);
+            builder = builder.extension(SimToken {
+                issued_ms: self.token_issued_ms,
+                is_running_out: self.token_uses == 1,
+                now_ms: self.context.now_ms.clone(),
+            });
         }
         let request = if is_registered {
             builder.method(Method::PUT).uri(format!("{app_path}/{id}")).body(Body::empty())

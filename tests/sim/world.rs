@@ -233,6 +233,7 @@ fn settings(limits: HoldLimits, short_log: bool) -> Vec<(&'static str, String)> 
     vec![
         ("self_preservation", (limits.self_preservation_ms > 0).to_string()),
         ("lease_holds", (limits.path_ms > 0).to_string()),
+        ("floor_max_hold_ms", MAX_HOLD_MS.to_string()),
         ("issuer_max_hold_ms", MAX_HOLD_MS.to_string()),
         ("self_preservation_longest_hold_ms", MAX_HOLD_MS.to_string()),
         ("snapshot_entries", entries.to_string()),
