@@ -4,7 +4,7 @@
 //! Each run lasts two simulated minutes and checks the invariants in [`invariants`]: no live lease is lost, dead
 //! leases expire on time, acknowledged writes are durable, linearizable reads are current, each term has at
 //! most one leader, and all nodes have the same state. [`lease_model`] checks self-preservation,
-//! [`path_model`] the other holds, and [`fault_kinds`] lists the faults.
+//! [`path_model`] the other holds, [`caller_model`] what Spring clients experience, and [`fault_kinds`] lists the faults.
 //!
 //! Run it with `tests/sim/run.sh`, which makes an optimized, deterministic build:
 //! - `SIM_SEEDS=1000` sets the number of seeds, or `SIM_HOURS=100` the total simulated time.
@@ -14,6 +14,7 @@
 
 mod availability;
 mod bug_injection;
+mod caller_model;
 mod client;
 mod committed;
 mod corruption;
@@ -29,6 +30,7 @@ mod lease_model;
 mod mutations;
 mod network;
 mod path_model;
+mod spring_client;
 mod world;
 
 use std::num::NonZero;

@@ -89,6 +89,26 @@ fn path_model_detects_bugs_in_both_directions_for_each_cause() {
 }
 
 #[test]
+fn caller_model_detects_stale_caches_and_empty_applications() {
+    for (bug, fault, expected) in [
+        (
+            InjectedBug::IgnoresDeltaGaps,
+            FaultKind::ShiftWallClock(TargetNodes::Leader, 200_000),
+            "stale cache",
+        ),
+        (InjectedBug::IgnoresFloor, FaultKind::Pause(TargetNodes::Follower), "has no listed instance"),
+    ] {
+        let is_detected = |seed: &u64| {
+            let run = world::run_with(*seed, BugInjection::AllNodes(bug), &[fault]);
+            run.violations.iter().any(|violation| violation.contains(expected))
+        };
+        let seed = (2..=SEEDS).step_by(2).find(is_detected);
+        let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not detected"));
+        assert_eq!(world::run_with(seed, BugInjection::None, &[fault]).violations, Vec::<String>::new());
+    }
+}
+
+#[test]
 fn invariants_detect_unsafe_admission_and_blocked_elections() {
     for (bug, fault, expected) in [
         (InjectedBug::BootstrapsOnSilence, FaultKind::StaggeredReturn, "applied a conflicting entry"),

@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::availability::AvailabilityCheck;
 use super::bug_injection::BugInjection;
+use super::caller_model::CallerModel;
 use super::client::{ClientContext, ClientRequest, SimClient};
 use super::committed::CommittedLog;
 use super::fault_kinds::{self, FaultKind};
@@ -73,6 +74,7 @@ struct World {
     client_network: ClientNetwork,
     faults: FaultInjector,
     paths: Option<PathModel>,
+    callers: CallerModel,
 }
 
 /// A cluster's nodes and their invariant checks.
@@ -204,9 +206,11 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     }
     fleet::spawn(&clients, &context, rng.random(), RUN_MS, kinds);
     let paths = lease_holds.then(|| PathModel::spawn(&clients, &context, rng.random(), MAX_HOLD_MS));
+    let callers = CallerModel::spawn(&clients, &context, rng.random(), limits.path_ms);
     let client_network =
         ClientNetwork { outbox: received, in_transit: BTreeMap::new(), next_seq: 0, in_flight: Vec::new() };
-    let mut world = World { now_ms, network, cluster, neighbor, clients, client_network, faults, paths };
+    let mut world =
+        World { now_ms, network, cluster, neighbor, clients, client_network, faults, paths, callers };
     world.run();
     let (mut violations, trace) = checker.report();
     if let Some(neighbor) = &world.neighbor {
@@ -289,6 +293,7 @@ impl World {
                 for cluster in self.clusters() {
                     cluster.checker.check(now_ms, &cluster.hosts);
                 }
+                self.callers.check(now_ms, &self.cluster.hosts, &self.cluster.checker);
                 if let Some(paths) = &self.paths {
                     paths.check(now_ms, &self.cluster.hosts, &self.faults, &self.cluster.checker);
                 }
