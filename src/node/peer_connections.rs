@@ -9,7 +9,7 @@ use futures_util::{Stream, stream};
 use hyper_util::rt::TokioIo;
 use rs_registry_support::logging::LogThrottle;
 use rs_registry_support::tls::{
-    PeerTls, RemoteSide, describe_validity_error, is_plaintext_peer, is_tls, log_if_certificate_rejected,
+    PeerTls, RemoteSide, describe_certificate_error, is_plaintext_peer, is_tls, log_if_certificate_rejected,
     sniff,
 };
 use rustls::pki_types::ServerName;
@@ -94,7 +94,7 @@ async fn dial_tls(
     let connected = connector.connect(name, stream.into_inner()).await;
     connected.map(TokioIo::new).map_err(|error| {
         log_if_certificate_rejected(RemoteSide::Node, &error);
-        let reason = match describe_validity_error(&error) {
+        let reason = match describe_certificate_error(&error) {
             Some(problem) => format!("its certificate {problem}: {error}"),
             None if is_plaintext_peer(&error) => {
                 format!("this node uses TLS but the peer does not; {ENABLE_TLS_HINT}")
@@ -174,7 +174,7 @@ fn log_rejection(rejections: &mut LogThrottle, from: SocketAddr, reason: &io::Er
     };
     let hint = if is_plaintext_peer(reason) {
         format!("{ENABLE_TLS_HINT}, which connected without TLS")
-    } else if let Some(problem) = describe_validity_error(reason) {
+    } else if let Some(problem) = describe_certificate_error(reason) {
         format!("its certificate {problem}")
     } else {
         "check its certificate, and peer_tls_ca_file on both nodes".to_owned()

@@ -5,20 +5,36 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
-    SanType,
+    KeyUsagePurpose, SanType, SigningKey,
 };
 use rustls::client::WantsClientCert;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 
 /// Validity period for certificates whose expiry is irrelevant to the test.
 const DEFAULT_VALIDITY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 pub struct TestCa(CertifiedIssuer<'static, KeyPair>);
+
+/// The `basicConstraints` of a self-signed certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CaMarking {
+    True,
+    TrueWithoutKeyCertSign,
+    False,
+    Absent,
+}
+
+impl CaMarking {
+    pub const ALL: [Self; 4] = [Self::True, Self::TrueWithoutKeyCertSign, Self::False, Self::Absent];
+}
 
 pub struct IssuedCert {
     pub cert: String,
@@ -31,8 +47,10 @@ impl IssuedCert {
         let chain =
             CertificateDer::pem_slice_iter(self.cert.as_bytes()).map(|it| it.expect("parse certificate"));
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).expect("parse key");
-        let config = client_config_builder(&server_ca.pem()).with_client_auth_cert(chain.collect(), key);
-        Arc::new(config.expect("key matches certificate"))
+        let key = ring::sign::any_supported_type(&key).expect("supported key");
+        // Unlike `with_client_auth_cert`, this also presents a certificate that rustls cannot parse.
+        let resolver = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain.collect(), key)));
+        Arc::new(client_config_builder(&server_ca.pem()).with_client_cert_resolver(resolver))
     }
 }
 
@@ -56,6 +74,50 @@ impl TestCa {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("generate key");
         Self(CertifiedIssuer::self_signed(params, key).expect("self-sign CA"))
+    }
+
+    /// Creates a self-signed certificate for `name`. It signs others, whether or not `marking` allows that.
+    pub fn self_signed(name: &str, marking: CaMarking) -> Self {
+        let mut params = CertificateParams::new([name.to_owned()]).expect("valid subject name");
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = match marking {
+            CaMarking::True | CaMarking::TrueWithoutKeyCertSign => IsCa::Ca(BasicConstraints::Unconstrained),
+            CaMarking::False => IsCa::ExplicitNoCa,
+            CaMarking::Absent => IsCa::NoCa,
+        };
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        if marking != CaMarking::TrueWithoutKeyCertSign {
+            params.key_usages.push(KeyUsagePurpose::KeyCertSign);
+        }
+        let key = KeyPair::generate().expect("generate key");
+        Self(CertifiedIssuer::self_signed(params, key).expect("self-sign certificate"))
+    }
+
+    pub fn own_cert(&self) -> IssuedCert {
+        IssuedCert { cert: self.pem(), key: self.0.key().serialize_pem() }
+    }
+
+    /// Removes the version and the extensions from a certificate of this CA.
+    pub fn reissue_as_version_1(&self, pem: &str) -> String {
+        let fields = signed_fields(pem);
+        self.sign_fields(&fields[1..7], &fields[2])
+    }
+
+    /// Only relabels the signature, because ring can neither create nor verify such a one.
+    pub fn reissue_as_sha1(&self, pem: &str) -> String {
+        const ECDSA_WITH_SHA1: [u8; 11] = [0x30, 9, 6, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 1];
+        let mut fields = signed_fields(pem);
+        fields[2] = ECDSA_WITH_SHA1.to_vec();
+        self.sign_fields(&fields, &ECDSA_WITH_SHA1)
+    }
+
+    fn sign_fields(&self, fields: &[Vec<u8>], algorithm: &[u8]) -> String {
+        let body = der_sequence(fields);
+        let signature = self.0.key().sign(&body).expect("sign certificate");
+        let signature =
+            yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));
+        let encoded = BASE64_STANDARD.encode(der_sequence(&[body, algorithm.to_vec(), signature]));
+        format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n")
     }
 
     /// Creates a CA that this one has issued.
@@ -110,6 +172,28 @@ impl TestCa {
         let cert = params.signed_by(&key, &self.0).expect("sign certificate");
         IssuedCert { cert: cert.pem(), key: key.serialize_pem() }
     }
+}
+
+/// The fields of `TBSCertificate` in RFC 5280, section 4.1.
+fn signed_fields(pem: &str) -> Vec<Vec<u8>> {
+    let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).expect("parse certificate");
+    der_elements(&der_elements(&certificate)[0])
+}
+
+fn der_elements(sequence: &[u8]) -> Vec<Vec<u8>> {
+    let elements =
+        yasna::parse_der(sequence, |reader| reader.collect_sequence_of(|element| element.read_der()));
+    elements.expect("a DER sequence")
+}
+
+fn der_sequence(elements: &[Vec<u8>]) -> Vec<u8> {
+    yasna::construct_der(|writer| {
+        writer.write_sequence(|sequence| {
+            for element in elements {
+                sequence.next().write_der(element);
+            }
+        });
+    })
 }
 
 /// The host that all nodes listen on.

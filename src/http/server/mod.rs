@@ -17,7 +17,9 @@ use std::time::Duration;
 use rs_registry_support::logging::LogThrottle;
 use rs_registry_support::metrics::{GaugeGuard, Metrics};
 use rs_registry_support::stream::HookedStream;
-use rs_registry_support::tls::{ClientTls, RemoteSide, log_if_certificate_rejected};
+use rs_registry_support::tls::{
+    ClientTls, RemoteSide, log_if_certificate_rejected, log_if_client_certificate_unusable,
+};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -175,14 +177,20 @@ impl ClientPort {
         if client.connection.is_disconnected() {
             return None;
         }
-        match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls.current().server.clone()).accept(stream)).await
-        {
+        let configs = tls.current();
+        match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(configs.server.clone()).accept(stream)).await {
             Ok(Ok(stream)) => {
                 let chain = stream.get_ref().1.peer_certificates();
+                if let Some(client_ca) = &configs.client_ca
+                    && let Some([leaf, ..]) = chain
+                {
+                    client_ca.warn_if_ca(leaf, from);
+                }
                 let certificate = chain.map(|chain| Arc::new(ClientCertificate::new(chain.to_vec())));
                 return Some((with_write_timeout(stream), ConnectedClient { certificate, ..client }));
             }
             Ok(Err(error)) if log_if_certificate_rejected(RemoteSide::Client, &error) => {}
+            Ok(Err(error)) if log_if_client_certificate_unusable(&error, from) => {}
             Ok(Err(error)) => {
                 tracing::debug!(
                     target: "rs_registry::http::connection::listen",

@@ -35,11 +35,11 @@ fn outcome(response: &Response) -> String {
     ["source", "name", "role"].map(|name| identity[name].as_str().unwrap().to_owned()).join(" ")
 }
 
-fn whoami(addr: SocketAddr, credentials: &Credentials) -> String {
+pub(super) fn whoami(addr: SocketAddr, credentials: &Credentials) -> String {
     outcome(&Request::get("/api/whoami").with(credentials).expect(addr))
 }
 
-fn until_starts_with(expected: &str, mut probe: impl FnMut() -> String) {
+pub(super) fn until_starts_with(expected: &str, mut probe: impl FnMut() -> String) {
     until(expected, || {
         let found = probe();
         found.starts_with(expected).then_some(()).ok_or(found)

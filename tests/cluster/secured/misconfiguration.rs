@@ -16,25 +16,25 @@ use rs_registry_testkit::{
 use serde_json::{Value, json};
 
 /// The directory with a node's certificates and auth file. Each file is named after its flag.
-fn files_dir(spec: &NodeSpec) -> PathBuf {
+pub(super) fn files_dir(spec: &NodeSpec) -> PathBuf {
     spec.data_dir.with_extension("files")
 }
 
-fn add_file(spec: &mut NodeSpec, flag: &str, contents: &str) {
+pub(super) fn add_file(spec: &mut NodeSpec, flag: &str, contents: &str) {
     let file = files_dir(spec).join(flag);
     fs::create_dir_all(files_dir(spec)).unwrap();
     fs::write(&file, contents).unwrap();
     spec.extra_flags.push(format!("--{flag}={}", file.display()));
 }
 
-fn add_peer_tls(spec: &mut NodeSpec, ca: &TestCa, issued: &IssuedCert) {
+pub(super) fn add_peer_tls(spec: &mut NodeSpec, ca: &TestCa, issued: &IssuedCert) {
     add_file(spec, "peer-tls-cert-file", &issued.cert);
     add_file(spec, "peer-tls-key-file", &issued.key);
     add_file(spec, "peer-tls-ca-file", &ca.pem());
 }
 
 /// Waits until the alerts of this kind, as JSON text, satisfy `is_expected`.
-fn until_alerts(spec: &NodeSpec, kind: &str, condition: &str, is_expected: impl Fn(&str) -> bool) {
+pub(super) fn until_alerts(spec: &NodeSpec, kind: &str, condition: &str, is_expected: impl Fn(&str) -> bool) {
     until(condition, || {
         let list = Request::get("/api/alerts").with(&spec.credentials).expect(spec.http).value();
         let alerts = list["alerts"].as_array().unwrap().iter().filter(|alert| alert["kind"] == kind);

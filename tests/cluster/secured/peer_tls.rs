@@ -118,7 +118,7 @@ fn rejection_count(cluster: &Cluster) -> usize {
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// In TLS 1.3, a client only learns on its first read that its certificate was rejected.
-fn assert_rejected(spec: &NodeSpec, tls: &Arc<ClientConfig>, description: &str) {
+pub(super) fn assert_rejected(spec: &NodeSpec, tls: &Arc<ClientConfig>, description: &str) {
     if let Ok(mut connection) = Connection::open_tls(spec.peer, IO_TIMEOUT, tls) {
         assert_closed(&mut connection, description);
     }

@@ -15,7 +15,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Response, StatusCode};
-use hyper_rustls::{ConfigBuilderExt, HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::TokioExecutor;
 use rustls::client::WantsClientCert;
@@ -256,7 +256,7 @@ fn classify_error(authority: String, source: legacy::Error) -> HttpClientError {
     if tls::is_plaintext_peer(&source) {
         return HttpClientError::NotHttps { authority };
     }
-    if let Some(problem) = tls::describe_validity_error(&source) {
+    if let Some(problem) = tls::describe_certificate_error(&source) {
         return HttpClientError::CertificateValidity { authority, problem, source };
     }
     if matches!(tls::tls_error(&source), Some(rustls::Error::InvalidCertificate(_))) {
@@ -362,7 +362,7 @@ fn from_files(
     let client = Reloading::new(name, files, MAX_FILE_BYTES, move |contents| {
         let builder = match trusted.as_ref().zip(contents.last()) {
             Some((file, roots)) => trusting(file, roots)?,
-            None => builder()?.with_native_roots().map_err(HttpClientError::NoRoots)?,
+            None => trusting_system()?,
         };
         let config = match (&certificate, contents) {
             (Some(files), [certs, key, ..]) => {
@@ -398,9 +398,14 @@ fn trusting(
     Ok(builder()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
 }
 
+fn trusting_system() -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, HttpClientError> {
+    let verifier = tls::CaVerifier::from_system().map_err(HttpClientError::NoRoots)?;
+    Ok(builder()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
+}
+
 /// Trusts the system's root certificates.
 pub(crate) fn from_system_roots() -> Result<ClientConfig, HttpClientError> {
-    Ok(without_client_cert(builder()?.with_native_roots().map_err(HttpClientError::NoRoots)?))
+    Ok(without_client_cert(trusting_system()?))
 }
 
 /// An empty trust store, for the client that only makes plaintext connections.

@@ -4,7 +4,10 @@
 //! on it, so that a changed CA applies to open connections, a bad certificate does not lock out a password user, and
 //! the client can be told why it was rejected.
 
+use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Mutex;
+use std::time::Duration;
 
 use anyhow::bail;
 use rustls::client::danger::HandshakeSignatureValid;
@@ -12,10 +15,20 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
+use super::defect::CertificateDefect;
 use super::fields::CertificateFields;
 use super::own_certificate::{chain_expiry, describe_expired};
 use super::pem::certificates;
 use super::trust::{CaVerifier, parse_roots};
+use crate::input::printable;
+use crate::logging::DistinctLogThrottle;
+use crate::runtime::lock;
+
+const CA_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
+const MAX_LOGGED_NAME_CHARS: usize = 256;
+
+static CA_WARNING_THROTTLE: Mutex<DistinctLogThrottle> =
+    Mutex::new(DistinctLogThrottle::new(CA_WARNING_INTERVAL));
 
 /// The CAs of `tls_client_ca_file`.
 #[derive(Debug)]
@@ -34,6 +47,22 @@ impl ClientCa {
         CaVerifier::parse(file, contents).map(Self)
     }
 
+    /// Logs a warning if the client holds the key of a trusted CA. Call it after the handshake has proven that.
+    pub fn warn_if_ca(&self, leaf: &CertificateDer<'_>, from: SocketAddr) {
+        if !self.0.has_ca_key(leaf) {
+            return;
+        }
+        let names = CertificateFields::parse(leaf).and_then(|fields| fields.names()).unwrap_or_default();
+        let names: String = printable(&names.join(", ")).chars().take(MAX_LOGGED_NAME_CHARS).collect();
+        if let Some(suppressed) = lock(&CA_WARNING_THROTTLE).try_acquire(&names) {
+            tracing::warn!(
+                %from, names, suppressed,
+                "client certificate is a trusted CA, so its owner can issue any identity; reissue it with \
+                 basicConstraints=CA:false, and replace it in tls_client_ca_file"
+            );
+        }
+    }
+
     /// The error completes the sentence "the client certificate …".
     pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<VerifiedCertificate, String> {
         let (leaf, intermediates) = chain.split_first().ok_or("is missing")?;
@@ -49,9 +78,12 @@ impl ClientCa {
 
 fn describe(error: Error) -> String {
     use CertificateError as Problem;
+    if let Some(defect) = CertificateDefect::of(&error) {
+        return defect.to_string();
+    }
     match error {
         Error::InvalidCertificate(Problem::ExpiredContext { not_after, .. }) => {
-            describe_expired(std::time::Duration::from_secs(not_after.as_secs())) + "; renew it"
+            describe_expired(Duration::from_secs(not_after.as_secs())) + "; renew it"
         }
         Error::InvalidCertificate(Problem::NotValidYetContext { .. }) => {
             "is not valid yet; check the clocks".to_owned()

@@ -1,11 +1,12 @@
 //! Explains failed handshakes: only one side speaks TLS, the remote side rejects this node's certificate, or
-//! a certificate is outside its validity period.
+//! a certificate fails verification.
 //!
 //! If only one side speaks TLS, neither can parse the other's error response, so each has
 //! to diagnose the mismatch itself.
 
 use std::error::Error as StdError;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Mutex;
 use std::task::{Context, Poll, ready};
@@ -14,8 +15,9 @@ use std::time::Duration;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::defect::CertificateDefect;
 use super::own_certificate::describe_expired;
-use crate::logging::LogThrottle;
+use crate::logging::{DistinctLogThrottle, LogThrottle};
 use crate::runtime::lock;
 use crate::stream::{HookedStream, PollIo, StreamHook};
 
@@ -114,7 +116,11 @@ fn certificate_alert(error: &io::Error) -> Option<(AlertDescription, &'static st
             "the remote side does not trust its CA; add the CA certificate there, or use a certificate from a CA \
              that it trusts"
         }
-        AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
+        AlertDescription::CertificateUnknown => {
+            "the remote side's log has the cause; check that it trusts the CA or the self-signed certificate, that \
+             the host is a subject alternative name, and that no signature uses SHA-1"
+        }
+        AlertDescription::BadCertificate => {
             "it probably does not cover the name or address used to reach this node; issue one that has it as a \
              subject alternative name"
         }
@@ -127,10 +133,33 @@ fn certificate_alert(error: &io::Error) -> Option<(AlertDescription, &'static st
     Some((*alert, fix))
 }
 
-/// If `error` is about an expired or not-yet-valid certificate, describes the problem and the fix. The text
-/// is phrased to follow "the certificate of …".
-pub fn describe_validity_error(error: &(dyn StdError + 'static)) -> Option<String> {
+static CLIENT_CERTIFICATE_LOG_THROTTLE: Mutex<DistinctLogThrottle> =
+    Mutex::new(DistinctLogThrottle::new(LOG_INTERVAL));
+
+/// Returns whether a handshake on the client port failed because of the client's certificate, and if so logs the cause.
+/// Such a client gets only a TLS alert.
+pub fn log_if_client_certificate_unusable(error: &io::Error, from: SocketAddr) -> bool {
     let Some(Error::InvalidCertificate(cause)) = tls_error(error) else {
+        return false;
+    };
+    let problem = describe_certificate_error(error).unwrap_or_else(|| {
+        format!(
+            "is unusable ({cause}); it needs a supported key, such as P-256 or RSA with at least 2048 bits, \
+             and no unknown critical extension"
+        )
+    });
+    let reason = format!("the client certificate {problem}");
+    if let Some(suppressed) = lock(&CLIENT_CERTIFICATE_LOG_THROTTLE).try_acquire(&reason) {
+        tracing::warn!(%from, reason, suppressed, "client certificate failed the TLS handshake");
+    }
+    true
+}
+
+/// If `error` is about a certificate that is outside its validity period or has a known defect, describes the problem and
+/// the fix. The text is phrased to follow "the certificate of …".
+pub fn describe_certificate_error(error: &(dyn StdError + 'static)) -> Option<String> {
+    let error = tls_error(error)?;
+    let Error::InvalidCertificate(cause) = error else {
         return None;
     };
     Some(match cause {
@@ -142,8 +171,16 @@ pub fn describe_validity_error(error: &(dyn StdError + 'static)) -> Option<Strin
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "is not valid yet; check the clocks on both machines".to_owned()
         }
-        _ => return None,
+        _ => CertificateDefect::of(error)?.to_string(),
     })
+}
+
+/// Explains why a handshake with a server failed.
+pub fn describe_handshake_error(error: &io::Error) -> String {
+    match describe_certificate_error(error) {
+        Some(problem) => format!("its certificate {problem}"),
+        None => error.to_string(),
+    }
 }
 
 #[cfg(test)]
@@ -213,7 +250,7 @@ mod tests {
 
     #[test]
     fn distinguishes_expiry_from_other_tls_errors() {
-        let text = |cause| describe_validity_error(&Error::InvalidCertificate(cause));
+        let text = |cause| describe_certificate_error(&Error::InvalidCertificate(cause));
         let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
         let expired =
             CertificateError::ExpiredContext { time: at(1_800_086_400), not_after: at(1_800_000_000) };
@@ -222,6 +259,6 @@ mod tests {
             Some("expired on Fri, 15 Jan 2027 08:00:00 GMT and is no longer accepted: replace it")
         );
         assert_eq!(text(CertificateError::UnknownIssuer), None);
-        assert_eq!(describe_validity_error(&Error::DecryptError), None);
+        assert_eq!(describe_certificate_error(&Error::DecryptError), None);
     }
 }

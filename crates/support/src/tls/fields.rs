@@ -1,9 +1,11 @@
-//! Reads the names and purposes of a certificate.
+//! Reads the names, purposes and constraints of a certificate.
 
 use yasna::models::TaggedDerValue;
 use yasna::{ASN1Result, Tag};
 
 const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
+const KEY_USAGE: [u64; 4] = [2, 5, 29, 15];
+const BASIC_CONSTRAINTS: [u64; 4] = [2, 5, 29, 19];
 const SUBJECT_ALT_NAME: [u64; 4] = [2, 5, 29, 17];
 const EXTENDED_KEY_USAGE: [u64; 4] = [2, 5, 29, 37];
 pub(super) const SERVER_AUTH: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 3, 1];
@@ -11,11 +13,15 @@ pub(super) const CLIENT_AUTH: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 3, 2];
 const DNS_NAME_TAG: u64 = 2;
 const URI_TAG: u64 = 6;
 const EXTENSIONS_TAG: u64 = 3;
+const DER_TRUE: [u8; 3] = [1, 1, 0xff];
+/// In the first byte of the key usage.
+const KEY_CERT_SIGN: u8 = 0b100;
 
 /// The DER encoding of the parts of a certificate that rustls does not expose; see RFC 5280, section 4.1.
 pub(super) struct CertificateFields {
     pub(super) issuer: Vec<u8>,
     pub(super) subject: Vec<u8>,
+    is_version_1: bool,
     extensions: Option<Vec<u8>>,
 }
 
@@ -42,29 +48,54 @@ pub(super) fn is_version_1(certificate: &[u8]) -> bool {
 impl CertificateFields {
     pub(super) fn parse(certificate: &[u8]) -> ASN1Result<Self> {
         let fields = elements(elements(certificate)?.first().map_or(&[], Vec::as_slice))?;
-        let [_version, _serial, _algorithm, issuer, _validity, subject, _key, optional @ ..] = &fields[..]
+        let is_version_1 = is_version_1(certificate);
+        let after_version = fields.get(usize::from(!is_version_1)..);
+        let Some([_serial, _algorithm, issuer, _validity, subject, _key, optional @ ..]) = after_version
         else {
             return Err(yasna::ASN1Error::new(yasna::ASN1ErrorKind::Invalid));
         };
         let extensions = optional.last().map(|der| tagged(der)).transpose()?;
-        let extensions = extensions.filter(|it| it.tag() == Tag::context(EXTENSIONS_TAG));
+        let extensions = extensions.filter(|field| field.tag() == Tag::context(EXTENSIONS_TAG));
         Ok(Self {
             issuer: issuer.clone(),
             subject: subject.clone(),
-            extensions: extensions.map(|it| it.value().to_vec()),
+            is_version_1,
+            extensions: extensions.map(|field| field.value().to_vec()),
         })
     }
 
     /// The elements of an extension that is a sequence.
     fn extension(&self, oid: &[u64]) -> ASN1Result<Option<Vec<Vec<u8>>>> {
+        self.extension_value(oid)?.as_deref().map(elements).transpose()
+    }
+
+    fn extension_value(&self, oid: &[u64]) -> ASN1Result<Option<Vec<u8>>> {
         for extension in self.extensions.as_deref().map(elements).transpose()?.unwrap_or_default() {
             if let [id, .., value] = &elements(&extension)?[..]
                 && is_oid(id, oid)
             {
-                return elements(tagged(value)?.value()).map(Some);
+                return Ok(Some(tagged(value)?.value().to_vec()));
             }
         }
         Ok(None)
+    }
+
+    pub(super) fn is_self_issued(&self) -> bool {
+        self.issuer == self.subject
+    }
+
+    /// Whether the certificate may issue others. Version 1 has no extensions, so every root of that version may.
+    pub(super) fn is_ca(&self) -> ASN1Result<bool> {
+        if self.is_version_1 {
+            return Ok(self.is_self_issued());
+        }
+        let constraints = self.extension(&BASIC_CONSTRAINTS)?.unwrap_or_default();
+        if constraints.first().is_none_or(|flag| *flag != DER_TRUE) {
+            return Ok(false);
+        }
+        let Some(usage) = self.extension_value(&KEY_USAGE)? else { return Ok(true) };
+        // A bit string starts with the number of its unused bits.
+        Ok(tagged(&usage)?.value().get(1).is_some_and(|bits| bits & KEY_CERT_SIGN != 0))
     }
 
     pub(super) fn allows(&self, purpose: &[u64]) -> ASN1Result<bool> {
@@ -74,9 +105,6 @@ impl CertificateFields {
 
     /// The URI and DNS SANs, the latter in lowercase; or else the CNs.
     pub(super) fn names(&self) -> ASN1Result<Vec<String>> {
-        let text = |value: &TaggedDerValue| String::from_utf8(value.value().to_vec()).ok();
-        // Only a URI may look like one, so that no other name matches a URI pattern.
-        let plain_text = |value: &TaggedDerValue| text(value).filter(|name| !name.contains("://"));
         let mut alternatives = Vec::new();
         for name in self.extension(&SUBJECT_ALT_NAME)?.unwrap_or_default() {
             let name = tagged(&name)?;
@@ -89,16 +117,31 @@ impl CertificateFields {
         if !alternatives.is_empty() {
             return Ok(alternatives.into_iter().flatten().collect());
         }
-        let mut names = Vec::new();
-        for part in elements(&self.subject)? {
-            for attribute in yasna::parse_ber(&part, |reader| reader.collect_set_of(|it| it.read_der()))? {
-                if let [id, value] = &elements(&attribute)?[..]
-                    && is_oid(id, &COMMON_NAME)
-                {
-                    names.extend(plain_text(&tagged(value)?));
-                }
+        common_names(&self.subject)
+    }
+}
+
+pub(super) fn common_names(distinguished_name: &[u8]) -> ASN1Result<Vec<String>> {
+    let mut names = Vec::new();
+    for part in elements(distinguished_name)? {
+        for attribute in
+            yasna::parse_ber(&part, |reader| reader.collect_set_of(|element| element.read_der()))?
+        {
+            if let [id, value] = &elements(&attribute)?[..]
+                && is_oid(id, &COMMON_NAME)
+            {
+                names.extend(plain_text(&tagged(value)?));
             }
         }
-        Ok(names)
     }
+    Ok(names)
+}
+
+fn text(value: &TaggedDerValue) -> Option<String> {
+    String::from_utf8(value.value().to_vec()).ok()
+}
+
+/// Only a URI may look like one, so that no other name matches a URI pattern.
+fn plain_text(value: &TaggedDerValue) -> Option<String> {
+    text(value).filter(|name| !name.contains("://"))
 }

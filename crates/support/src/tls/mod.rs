@@ -4,6 +4,7 @@
 //! invalid, the previous certificates stay in use.
 
 mod clients;
+mod defect;
 mod diagnosis;
 mod fields;
 mod own_certificate;
@@ -16,8 +17,8 @@ use std::sync::Arc;
 
 pub use clients::{ClientCa, VerifiedCertificate};
 pub use diagnosis::{
-    RemoteSide, describe_validity_error, is_plaintext_peer, is_tls, log_if_certificate_rejected, sniff,
-    tls_error,
+    RemoteSide, describe_certificate_error, describe_handshake_error, is_plaintext_peer, is_tls,
+    log_if_certificate_rejected, log_if_client_certificate_unusable, sniff, tls_error,
 };
 use own_certificate::{ReloadGate, chain_expiry, verify_as_server};
 pub use own_certificate::{expired_certificates, warn_before_expiry};
@@ -28,7 +29,6 @@ use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::server::NoServerSessionStorage;
 pub(crate) use trust::CaVerifier;
-pub use trust::parse_roots;
 
 use crate::input::{FileWatcher, Watched};
 use crate::metrics::Metrics;
@@ -100,7 +100,7 @@ pub fn load_client_tls(
         let server = Arc::new(server_config(&pair, certs, key, client_ca.clone())?);
         let certs = certificates(&pair.cert_file, certs)?;
         let problem = verify_as_server(&certs).err().map(|error| {
-            let problem = describe_validity_error(&error)
+            let problem = describe_certificate_error(&error)
                 .unwrap_or_else(|| "is not valid for serverAuth: replace it".to_owned());
             format!(
                 "clients will reject this node's certificate in {}: it {problem}",

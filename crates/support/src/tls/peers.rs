@@ -7,7 +7,7 @@ use rustls::crypto::ring;
 use rustls::{ClientConfig, ServerConfig};
 
 use super::clients::check_separate_from_peers;
-use super::diagnosis::describe_validity_error;
+use super::diagnosis::describe_certificate_error;
 use super::own_certificate::{ReloadGate, ca_expiry, chain_expiry, verify_as_peer};
 use super::pem::{CertKeyFiles, certificates};
 use super::trust::{CaVerifier, parse_roots};
@@ -110,7 +110,7 @@ fn check_own_certificate(
     let Err(reason) = verify_as_peer(&certificates(file, certs)?, verifier, peer_addr) else {
         return gate.admit(None);
     };
-    let advice = match describe_validity_error(&reason) {
+    let advice = match describe_certificate_error(&reason) {
         Some(problem) => format!("it {problem}"),
         None => format!(
             "{reason}; peers connect to this node's peer_addr, {peer_addr}: issue a certificate with that host as a \

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use rs_registry_support::http_client::ServerUrl;
+use rs_registry_support::tls::describe_handshake_error;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use thiserror::Error;
@@ -63,7 +64,7 @@ pub enum RequestFailure {
     Closed,
     #[error("no answer within {} s", .0.as_secs_f64())]
     Timeout(Duration),
-    #[error("TLS handshake failed: {0}")]
+    #[error("TLS handshake failed: {}", describe_handshake_error(.0))]
     Tls(io::Error),
     #[error(transparent)]
     Framing(#[from] FramingError),
