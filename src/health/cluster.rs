@@ -213,7 +213,7 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             AlertKind::InvalidFile,
             Severity::Warning,
             "cannot use a file",
-            "Correct the file before that node restarts. rs-registry config check verifies it.",
+            "Correct the file before that node restarts. rs-registry config check finds most errors.",
         ),
         WarningKind::Disk => (
             AlertKind::DiskFailure,

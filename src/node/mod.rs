@@ -15,6 +15,7 @@ mod node_core;
 mod outage;
 mod path_monitor;
 mod peer_connections;
+mod peer_tls_reload;
 mod preflight;
 mod recover;
 mod rejoin_check;
@@ -144,8 +145,8 @@ impl Node {
     async fn start(config: &Config, http: TcpListener, peer: TcpListener) -> anyhow::Result<Self> {
         let mut file_tasks = JoinSet::new();
         let metrics = Arc::new(Metrics::with_traces(traces(config)?));
-        let guard = security::http_guard(config, &metrics, &mut file_tasks)?;
-        let peer_tls = security::peer_tls(config, &metrics, &mut file_tasks)?;
+        let (peer_tls, peer_tls_watcher) = security::peer_tls(config, &metrics)?.unzip();
+        let guard = security::http_guard(config, peer_tls.clone(), &metrics, &mut file_tasks)?;
 
         let tick = Duration::from_millis(config.lease_tick_ms);
         let lessor = Arc::new(Lessor::new(tick, config.expiry_policy(), config.self_preservation_settings()));
@@ -196,6 +197,11 @@ impl Node {
             core.consensus().clone(),
             metrics.clone(),
         ));
+        if let Some(watcher) = peer_tls_watcher {
+            let peer_addr = config.peer_addr.to_string();
+            let check = peer_tls_reload::PeerTlsCheck::new(peer_addr, core.peers().clone(), metrics.clone());
+            file_tasks.spawn(watcher.run_with(check));
+        }
         core.serve_subscribers();
         spawn_monitors(config, &mut core);
 

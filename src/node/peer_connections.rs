@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Uri;
@@ -12,8 +13,10 @@ use rs_registry_support::tls::{
     PeerTls, RemoteSide, describe_certificate_error, is_plaintext_peer, is_tls, log_if_certificate_rejected,
     sniff,
 };
+use rustls::ClientConfig;
+use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -86,9 +89,7 @@ async fn dial_tls(
     resolver: Resolver,
     peer: Uri,
 ) -> io::Result<TokioIo<client::TlsStream<TcpStream>>> {
-    let host = peer.host().ok_or_else(|| io::Error::other(format!("peer address {peer} has no host")))?;
-    let name = host.trim_matches(['[', ']']).to_owned();
-    let name = ServerName::try_from(name).map_err(io::Error::other)?;
+    let name = server_name(&peer)?;
     let stream = resolver.connector().call(peer).await.map_err(io::Error::other)?;
     let connector = TlsConnector::from(tls.current().client.clone());
     let connected = connector.connect(name, stream.into_inner()).await;
@@ -103,6 +104,31 @@ async fn dial_tls(
         };
         io::Error::other(HandshakeError(reason))
     })
+}
+
+fn server_name(peer: &Uri) -> io::Result<ServerName<'static>> {
+    let host = peer.host().ok_or_else(|| io::Error::other(format!("peer address {peer} has no host")))?;
+    ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)
+}
+
+/// Succeeds if this node, with `config`, and the peer accept each other's certificates. Sends no request.
+pub(crate) async fn probe_handshake(
+    config: &ClientConfig,
+    resolver: &Resolver,
+    addr: &str,
+) -> io::Result<()> {
+    let peer: Uri = format!("http://{addr}").parse().map_err(io::Error::other)?;
+    let name = server_name(&peer)?;
+    let mut config = config.clone();
+    // A resumed session verifies no certificate.
+    config.resumption = Resumption::disabled();
+    let probe = async {
+        let stream = resolver.connector().call(peer).await.map_err(io::Error::other)?;
+        let mut stream = TlsConnector::from(Arc::new(config)).connect(name, stream.into_inner()).await?;
+        // In TLS 1.3, the server decides last. It then sends either an alert or its HTTP/2 settings.
+        stream.read_u8().await.map(drop)
+    };
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, probe).await?
 }
 
 type PeerTlsStream = server::TlsStream<TcpStream>;
@@ -187,13 +213,11 @@ fn log_rejection(rejections: &mut LogThrottle, from: SocketAddr, reason: &io::Er
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use rs_registry_support::metrics::Metrics;
     use rs_registry_support::tls::{CertKeyFiles, PeerTlsFiles, load_peer_tls};
     use rs_registry_support::trace::Traces;
     use rs_registry_testkit::test_ca::TestCa;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::io::AsyncWriteExt;
     use tokio::net::TcpListener;
 
     use super::*;

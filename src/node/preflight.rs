@@ -10,7 +10,6 @@ use rs_registry_support::runtime::{WallClock, blocking};
 use rs_registry_support::tls;
 use rs_registry_support::trace::Traces;
 use rs_registry_tools::import::InitialRegistry;
-use tokio::task::JoinSet;
 
 use super::security::peer_tls;
 use super::{listen, listen_for_dns, peer_listen_addr, security};
@@ -32,15 +31,13 @@ pub struct PreflightReport {
 pub async fn preflight(config: &Config) -> PreflightReport {
     let mut problems = Vec::new();
     let metrics = Arc::new(Metrics::with_traces(Traces::default()));
-    // Dropped on return, before any watcher polls its files.
-    let mut watchers = JoinSet::new();
     if let Some(files) = config.client_tls() {
         problems.extend(tls::load_client_tls(files, metrics.clone()).context("client TLS").err());
     }
     if let Some(file) = &config.auth_file {
         problems.extend(Authenticator::from_file(file.clone(), None).err());
     }
-    problems.extend(peer_tls(config, &metrics, &mut watchers).err());
+    problems.extend(peer_tls(config, &metrics).err());
     // Expired certificates do not abort startup, but clients and peers reject them.
     let expired = tls::expired_certificates(&metrics, &WallClock::system());
     if expired.is_empty() {

@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context;
+use rs_registry_support::input::FileWatcher;
 use rs_registry_support::metrics::Metrics;
-use rs_registry_support::tls::{self, PeerTls};
+use rs_registry_support::tls::{self, PeerTls, PeerTlsConfigs, ReplacementMonitor};
 use tokio::task::JoinSet;
 
 use crate::auth::Authenticator;
@@ -15,6 +16,7 @@ use crate::http::{AccessControl, PortSecurity};
 /// Sets up TLS and authentication for the HTTP port, if configured.
 pub(crate) fn http_guard(
     config: &Config,
+    peer_tls: Option<PeerTls>,
     metrics: &Arc<Metrics>,
     watchers: &mut JoinSet<()>,
 ) -> anyhow::Result<PortSecurity> {
@@ -22,6 +24,7 @@ pub(crate) fn http_guard(
         None => None,
         Some(files) => {
             let (tls, watcher) = tls::load_client_tls(files, metrics.clone()).context("client TLS")?;
+            watchers.spawn(ReplacementMonitor::new(tls.clone(), peer_tls, metrics.clone()).run());
             watchers.spawn(watcher.run());
             Some(tls)
         }
@@ -40,19 +43,16 @@ pub(crate) fn http_guard(
     Ok(PortSecurity { tls, access_control: AccessControl::new(config, authenticator) })
 }
 
-/// Sets up TLS for peer connections, if configured.
+/// Sets up TLS for peer connections, if configured. Run the watcher once the peers are known.
 pub(crate) fn peer_tls(
     config: &Config,
     metrics: &Arc<Metrics>,
-    watchers: &mut JoinSet<()>,
-) -> anyhow::Result<Option<PeerTls>> {
+) -> anyhow::Result<Option<(PeerTls, FileWatcher<PeerTlsConfigs>)>> {
     let Some(files) = config.peer_tls() else {
         return Ok(None);
     };
     let loaded = tls::load_peer_tls(files, config.peer_addr.to_string(), metrics.clone());
-    let (tls, watcher) = loaded.context("peer TLS")?;
-    watchers.spawn(watcher.run());
-    Ok(Some(tls))
+    loaded.context("peer TLS").map(Some)
 }
 
 /// Fails, naming the missing settings, if a port would be exposed without protection. `dns_addr` only

@@ -124,6 +124,7 @@ impl TestCa {
     pub fn intermediate(&self) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "intermediate test CA");
+        params.use_authority_key_identifier_extension = true;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("generate key");
         Self(CertifiedIssuer::signed_by(params, key, &self.0).expect("sign CA"))
@@ -169,6 +170,7 @@ impl TestCa {
     fn issue_with(&self, mut params: CertificateParams, not_after: SystemTime) -> IssuedCert {
         let key = KeyPair::generate().expect("generate key");
         params.not_after = not_after.into();
+        params.use_authority_key_identifier_extension = true;
         let cert = params.signed_by(&key, &self.0).expect("sign certificate");
         IssuedCert { cert: cert.pem(), key: key.serialize_pem() }
     }

@@ -85,6 +85,10 @@ impl Peers {
         lock(&self.forward_streams).retain(|id, _| connections.contains_key(id));
     }
 
+    pub fn peer_addrs(&self) -> Vec<String> {
+        lock(&self.connections).values().map(|connection| connection.addr().to_owned()).collect()
+    }
+
     pub(in crate::raft) fn connections(&self) -> BTreeMap<NodeId, PeerConnection> {
         lock(&self.connections).clone()
     }

@@ -138,6 +138,11 @@ fn documented_rotation_fails_no_heartbeat() {
     let run_log = fs::read_to_string(&run.log_file).expect("read log");
     assert!(!run_log.contains("cannot update the registry"), "{run_log}");
 
+    for node in &cluster.nodes {
+        let log = node.log();
+        assert!(!log.contains("would cut this node off") && !log.contains("clients may reject"), "{log}");
+    }
+
     // A rolling restart closes every connection from before the rotation.
     let new_trust = trusting(&client_ca);
     for node in &mut cluster.nodes {

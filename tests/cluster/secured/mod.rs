@@ -2,6 +2,7 @@
 
 mod access;
 mod ca_rotation;
+mod certificate_reloads;
 mod certificate_trust;
 mod certificate_warnings;
 mod cli_identity;

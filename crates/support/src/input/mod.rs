@@ -26,7 +26,7 @@ pub use quantity::{DURATION_UNITS, DurationError, parse_duration, parse_quantity
 pub use text::{TextEncodingError, decode, escape_unprintable, printable, unquoted};
 pub use time::{PointInTime, TimeError, format_time};
 pub use toml_file::{TomlError, TomlFile, TomlLayout, without_input, word};
-pub use watched_file::{FileReadError, FileWatcher, Reloading, Watched, reload_failures};
+pub use watched_file::{FileReadError, FileWatcher, ReloadCheck, Reloading, Watched, reload_failures};
 
 /// Decompresses single- or multi-member gzip data. Returns `None` if the output would exceed `max_bytes`.
 /// Fails if the input is not gzip, is truncated, or has a bad checksum.

@@ -83,6 +83,21 @@ impl SourceFile {
     }
 }
 
+/// Decides whether a value that loaded may replace the working one. A rejection is reported and retried like any other
+/// failed reload.
+pub trait ReloadCheck<T> {
+    /// If this succeeds, `candidate` becomes the working value.
+    fn admit(&mut self, working: &T, candidate: &Arc<T>) -> impl Future<Output = anyhow::Result<()>> + Send;
+}
+
+struct AdmitAll;
+
+impl<T> ReloadCheck<T> for AdmitAll {
+    fn admit(&mut self, _: &T, _: &Arc<T>) -> impl Future<Output = anyhow::Result<()>> + Send {
+        std::future::ready(Ok(()))
+    }
+}
+
 /// Polls the files and updates the [`Watched`] value.
 pub struct FileWatcher<T> {
     name: &'static str,
@@ -136,18 +151,23 @@ impl<T: Send + Sync + 'static> FileWatcher<T> {
     }
 
     /// Reloads the value whenever a file changes. Runs until dropped.
-    pub async fn run(mut self) {
+    pub async fn run(self) {
+        self.run_with(AdmitAll).await;
+    }
+
+    /// Like [`Self::run`], but each new value must pass `check`.
+    pub async fn run_with(mut self, mut check: impl ReloadCheck<T>) {
         loop {
             sleep(POLL_INTERVAL).await;
-            self.poll().await;
+            self.poll(&mut check).await;
         }
     }
 
-    async fn poll(&mut self) {
+    async fn poll(&mut self, check: &mut impl ReloadCheck<T>) {
         match self.read().await {
             // Also load unchanged files after a failure, which may have depended on the time or on another file.
             Ok(contents) if self.failure.is_some() || contents != self.last_read => {
-                self.reload(contents).await
+                self.reload(contents, check).await
             }
             Ok(_) => {}
             Err(error) => self.report_unreadable(&error),
@@ -176,14 +196,24 @@ impl<T: Send + Sync + 'static> FileWatcher<T> {
         }
     }
 
-    async fn reload(&mut self, contents: FileContents) {
+    async fn load_checked(
+        &self,
+        contents: FileContents,
+        check: &mut impl ReloadCheck<T>,
+    ) -> anyhow::Result<Arc<T>> {
+        let load = self.load.clone();
+        let candidate = Arc::new(blocking(move || load(&contents)).await??);
+        check.admit(&self.current.current(), &candidate).await?;
+        Ok(candidate)
+    }
+
+    async fn reload(&mut self, contents: FileContents, check: &mut impl ReloadCheck<T>) {
         let is_retry = !self.is_unreadable && contents == self.last_read;
         self.is_unreadable = false;
         self.last_read = contents.clone();
-        let load = self.load.clone();
-        match blocking(move || load(&contents)).await.map_err(anyhow::Error::from).flatten() {
+        match self.load_checked(contents, check).await {
             Ok(value) => {
-                self.current.0.store(Arc::new(value));
+                self.current.0.store(value);
                 self.failure = None;
                 let files = self.file_names();
                 tracing::info!(target: "rs_registry::input::watched_file", %files, "reloaded {}", self.name);
@@ -320,7 +350,7 @@ mod tests {
         let (_dir, file, watched, mut watcher) = watch_number();
         for (contents, expected) in [("two", 1), ("3", 3)] {
             fs::write(&file, contents).unwrap();
-            watcher.poll().await;
+            watcher.poll(&mut AdmitAll).await;
             assert_eq!(*watched.current(), expected);
         }
     }
@@ -329,10 +359,10 @@ mod tests {
     async fn reloads_after_file_reappears() {
         let (_dir, file, watched, mut watcher) = watch_number();
         fs::remove_file(&file).unwrap();
-        watcher.poll().await;
+        watcher.poll(&mut AdmitAll).await;
         assert_eq!(*watched.current(), 1);
         fs::write(&file, "2").unwrap();
-        watcher.poll().await;
+        watcher.poll(&mut AdmitAll).await;
         assert_eq!(*watched.current(), 2);
     }
 
@@ -341,7 +371,7 @@ mod tests {
         let (_dir, file, watched, mut watcher) = watch_number();
         fs::remove_file(&file).unwrap();
         assert!(Command::new("mkfifo").arg(&file).status().unwrap().success());
-        assert!(timeout(100 * MAX_STALL_BACKOFF, watcher.poll()).await.is_err());
+        assert!(timeout(100 * MAX_STALL_BACKOFF, watcher.poll(&mut AdmitAll)).await.is_err());
         assert!(watcher.is_unreadable);
         // Each reader thread holds a reference to the files.
         assert_eq!(Arc::strong_count(&watcher.files), 1 + MAX_READER_THREADS);

@@ -1,17 +1,23 @@
 //! Reads the names, purposes and constraints of a certificate.
 
+use std::net::IpAddr;
+
 use yasna::models::TaggedDerValue;
 use yasna::{ASN1Result, Tag};
 
 const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
+const SUBJECT_KEY_ID: [u64; 4] = [2, 5, 29, 14];
 const KEY_USAGE: [u64; 4] = [2, 5, 29, 15];
 const BASIC_CONSTRAINTS: [u64; 4] = [2, 5, 29, 19];
 const SUBJECT_ALT_NAME: [u64; 4] = [2, 5, 29, 17];
+const AUTHORITY_KEY_ID: [u64; 4] = [2, 5, 29, 35];
 const EXTENDED_KEY_USAGE: [u64; 4] = [2, 5, 29, 37];
 pub(super) const SERVER_AUTH: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 3, 1];
 pub(super) const CLIENT_AUTH: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 3, 2];
 const DNS_NAME_TAG: u64 = 2;
 const URI_TAG: u64 = 6;
+const IP_ADDRESS_TAG: u64 = 7;
+const KEY_ID_TAG: u64 = 0;
 const EXTENSIONS_TAG: u64 = 3;
 const DER_TRUE: [u8; 3] = [1, 1, 0xff];
 /// In the first byte of the key usage.
@@ -19,6 +25,8 @@ const KEY_CERT_SIGN: u8 = 0b100;
 
 /// The DER encoding of the parts of a certificate that rustls does not expose; see RFC 5280, section 4.1.
 pub(super) struct CertificateFields {
+    /// Without the enclosing sequence.
+    pub(super) signature_algorithm: Vec<u8>,
     pub(super) issuer: Vec<u8>,
     pub(super) subject: Vec<u8>,
     is_version_1: bool,
@@ -50,13 +58,14 @@ impl CertificateFields {
         let fields = elements(elements(certificate)?.first().map_or(&[], Vec::as_slice))?;
         let is_version_1 = is_version_1(certificate);
         let after_version = fields.get(usize::from(!is_version_1)..);
-        let Some([_serial, _algorithm, issuer, _validity, subject, _key, optional @ ..]) = after_version
+        let Some([_serial, algorithm, issuer, _validity, subject, _key, optional @ ..]) = after_version
         else {
             return Err(yasna::ASN1Error::new(yasna::ASN1ErrorKind::Invalid));
         };
         let extensions = optional.last().map(|der| tagged(der)).transpose()?;
         let extensions = extensions.filter(|field| field.tag() == Tag::context(EXTENSIONS_TAG));
         Ok(Self {
+            signature_algorithm: tagged(algorithm)?.value().to_vec(),
             issuer: issuer.clone(),
             subject: subject.clone(),
             is_version_1,
@@ -103,6 +112,36 @@ impl CertificateFields {
         Ok(purposes.is_none_or(|purposes| purposes.iter().any(|der| is_oid(der, purpose))))
     }
 
+    pub(super) fn key_id(&self) -> ASN1Result<Option<Vec<u8>>> {
+        let Some(id) = self.extension_value(&SUBJECT_KEY_ID)? else { return Ok(None) };
+        Ok(Some(tagged(&id)?.value().to_vec()))
+    }
+
+    /// Distinguishes issuers that have the same name.
+    pub(super) fn issuer_key_id(&self) -> ASN1Result<Option<Vec<u8>>> {
+        for element in self.extension(&AUTHORITY_KEY_ID)?.unwrap_or_default() {
+            let element = tagged(&element)?;
+            if element.tag() == Tag::context(KEY_ID_TAG) {
+                return Ok(Some(element.value().to_vec()));
+            }
+        }
+        if self.is_self_issued() { self.key_id() } else { Ok(None) }
+    }
+
+    /// The DNS and IP address SANs, in lowercase.
+    pub(super) fn hosts(&self) -> ASN1Result<Vec<String>> {
+        let mut hosts = Vec::new();
+        for name in self.extension(&SUBJECT_ALT_NAME)?.unwrap_or_default() {
+            let name = tagged(&name)?;
+            match name.tag().tag_number {
+                DNS_NAME_TAG => hosts.extend(text(&name).map(|host| host.to_ascii_lowercase())),
+                IP_ADDRESS_TAG => hosts.extend(ip_address(name.value()).map(|ip| ip.to_string())),
+                _ => {}
+            }
+        }
+        Ok(hosts)
+    }
+
     /// The URI and DNS SANs, the latter in lowercase; or else the CNs.
     pub(super) fn names(&self) -> ASN1Result<Vec<String>> {
         let mut alternatives = Vec::new();
@@ -144,4 +183,11 @@ fn text(value: &TaggedDerValue) -> Option<String> {
 /// Only a URI may look like one, so that no other name matches a URI pattern.
 fn plain_text(value: &TaggedDerValue) -> Option<String> {
     text(value).filter(|name| !name.contains("://"))
+}
+
+fn ip_address(octets: &[u8]) -> Option<IpAddr> {
+    if let Ok(v4) = <[u8; 4]>::try_from(octets) {
+        return Some(v4.into());
+    }
+    <[u8; 16]>::try_from(octets).ok().map(IpAddr::from)
 }

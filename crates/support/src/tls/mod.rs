@@ -10,6 +10,7 @@ mod fields;
 mod own_certificate;
 mod peers;
 mod pem;
+mod replacement;
 mod trust;
 
 use std::path::{Path, PathBuf};
@@ -25,8 +26,10 @@ pub use own_certificate::{expired_certificates, warn_before_expiry};
 pub use peers::{PeerTls, PeerTlsConfigs, PeerTlsFiles, load_peer_tls};
 pub use pem::CertKeyFiles;
 use pem::certificates;
+pub use replacement::ReplacementMonitor;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
+use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 pub(crate) use trust::CaVerifier;
 
@@ -73,6 +76,8 @@ pub struct ClientTlsConfigs {
     pub server: Arc<ServerConfig>,
     /// `None` if the node requests no client certificates.
     pub client_ca: Option<Arc<ClientCa>>,
+    chain: Vec<CertificateDer<'static>>,
+    cert_file: PathBuf,
 }
 
 /// The hot-reloadable TLS configuration for client connections.
@@ -110,7 +115,7 @@ pub fn load_client_tls(
         gate.admit(problem)?;
         let expires_at = chain_expiry(&certs);
         metrics.certificates.set("clients", pair.expiry(expires_at));
-        Ok(ClientTlsConfigs { server, client_ca })
+        Ok(ClientTlsConfigs { server, client_ca, chain: certs, cert_file: pair.cert_file.clone() })
     })
 }
 

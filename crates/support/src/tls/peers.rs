@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::crypto::ring;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{ClientConfig, ServerConfig};
 
 use super::clients::check_separate_from_peers;
@@ -19,6 +20,37 @@ use crate::metrics::{CertificateExpiry, Metrics};
 pub struct PeerTlsConfigs {
     pub server: Arc<ServerConfig>,
     pub client: Arc<ClientConfig>,
+    chain: Vec<CertificateDer<'static>>,
+    verifier: Arc<CaVerifier>,
+    expiry: Option<CertificateExpiry>,
+    ca_expiry: Option<CertificateExpiry>,
+}
+
+impl PeerTlsConfigs {
+    /// Whether a peer with the same CA file would accept the certificate now.
+    pub fn is_usable(&self, peer_addr: &str) -> bool {
+        verify_as_peer(&self.chain, &self.verifier, peer_addr).is_ok()
+    }
+
+    /// Whether each version's CA file accepts the other's certificate, as in a renewal or one step of a CA rotation.
+    pub fn is_compatible_with(&self, other: &Self) -> bool {
+        self.trusts(&other.chain) && other.trusts(&self.chain)
+    }
+
+    pub fn has_same_certificates(&self, other: &Self) -> bool {
+        self.chain == other.chain && self.verifier.has_same_certificates(&other.verifier)
+    }
+
+    pub(super) fn trusts(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let Some((leaf, intermediates)) = chain.split_first() else { return false };
+        self.verifier.verify_server_chain(leaf, intermediates, UnixTime::now()).is_ok()
+    }
+
+    /// Call this when the version becomes active, so that rejected files do not end an expiry alert.
+    pub fn record_expiries(&self, metrics: &Metrics) {
+        metrics.certificates.set("peers", self.expiry.clone());
+        metrics.certificates.set("peers_authority", self.ca_expiry.clone());
+    }
 }
 
 pub type PeerTls = Watched<PeerTlsConfigs>;
@@ -33,7 +65,8 @@ pub struct PeerTlsFiles {
 }
 
 /// Loads the certificate chain, key and CA. A reload fails if peers connecting to `peer_addr` would reject the
-/// certificate. Run the returned watcher to reload the files when they change.
+/// certificate. Run the returned watcher to reload the files when they change, with a check that calls
+/// [`PeerTlsConfigs::record_expiries`].
 pub fn load_peer_tls(
     files: PeerTlsFiles,
     peer_addr: String,
@@ -42,7 +75,7 @@ pub fn load_peer_tls(
     let mut watched = vec![files.pair.cert_file.clone(), files.pair.key_file.clone(), files.ca_file.clone()];
     watched.extend(files.client_ca_file.clone());
     let gate = ReloadGate::new("peer_tls_cert_file", metrics.clone());
-    FileWatcher::new("peer certificates", watched, move |contents| match contents {
+    let (tls, watcher) = FileWatcher::new("peer certificates", watched, move |contents| match contents {
         [certs, key, ca_certs, client_cas @ ..] => {
             let mut verifier = CaVerifier::parse(&files.ca_file, ca_certs)?;
             if let Some((file, pem)) = files.client_ca_file.as_deref().zip(client_cas.first()) {
@@ -52,11 +85,12 @@ pub fn load_peer_tls(
             let verifier = Arc::new(verifier);
             let configs = tls_configs(&files, certs, key, &verifier)?;
             check_own_certificate(&files.pair.cert_file, certs, &verifier, &peer_addr, &gate)?;
-            record_expiries(&files, certs, ca_certs, &metrics)?;
             Ok(configs)
         }
         _ => anyhow::bail!("expected a certificate file, a key file and a CA file"),
-    })
+    })?;
+    tls.current().record_expiries(&metrics);
+    Ok((tls, watcher))
 }
 
 fn tls_configs(
@@ -76,28 +110,20 @@ fn tls_configs(
         .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(verifier.clone())
-        .with_client_auth_cert(pair.certs, pair.key)
+        .with_client_auth_cert(pair.certs.clone(), pair.key)
         .map_err(|error| files.pair.mismatch(&error))?;
     server.alpn_protocols = vec![b"h2".to_vec()];
     client.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(PeerTlsConfigs { server: Arc::new(server), client: Arc::new(client) })
-}
-
-fn record_expiries(
-    files: &PeerTlsFiles,
-    certs: &[u8],
-    ca_certs: &[u8],
-    metrics: &Metrics,
-) -> anyhow::Result<()> {
-    let certs = certificates(&files.pair.cert_file, certs)?;
-    let ca_certs = certificates(&files.ca_file, ca_certs)?;
-    metrics.certificates.set("peers", files.pair.expiry(chain_expiry(&certs)));
-    let authority = ca_expiry(&ca_certs, &certs);
+    let ca_expires_at = ca_expiry(verifier.listed(), &pair.certs);
     let ca_file = files.ca_file.display().to_string();
-    metrics
-        .certificates
-        .set("peers_authority", authority.map(|expires_at| CertificateExpiry { expires_at, file: ca_file }));
-    Ok(())
+    Ok(PeerTlsConfigs {
+        server: Arc::new(server),
+        client: Arc::new(client),
+        verifier: verifier.clone(),
+        expiry: files.pair.expiry(chain_expiry(&pair.certs)),
+        ca_expiry: ca_expires_at.map(|expires_at| CertificateExpiry { expires_at, file: ca_file }),
+        chain: pair.certs,
+    })
 }
 
 fn check_own_certificate(

@@ -102,8 +102,16 @@ impl CaVerifier {
         intermediates.iter().filter(is_allowed).cloned().collect()
     }
 
+    pub(super) fn listed(&self) -> &[CertificateDer<'static>] {
+        &self.listed
+    }
+
     fn is_listed(&self, leaf: &CertificateDer<'_>) -> bool {
         self.listed.iter().any(|listed| listed == leaf)
+    }
+
+    pub(super) fn has_same_certificates(&self, other: &Self) -> bool {
+        self.listed == other.listed && self.excluded.roots == other.excluded.roots
     }
 
     /// Whether the owner of `leaf` can issue certificates that this verifier accepts.
