@@ -1,7 +1,7 @@
 //! Client certificates and JWTs on real nodes. `tests/identity/` has single sign-on, with a real provider.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
@@ -233,10 +233,11 @@ fn streams_end_when_their_token_expires() {
     assert!(whoami(addr, &token).starts_with("401 rejected; the token expired"));
 }
 
-/// Serves a discovery document and keys, or a 503 while `jwks` is null.
+/// Serves a discovery document, keys and `id_token`, or a 503 while `jwks` is null.
 struct MockProvider {
     url: String,
     jwks: Arc<Mutex<Value>>,
+    id_token: Arc<Mutex<String>>,
     requests: Arc<AtomicUsize>,
 }
 
@@ -244,19 +245,29 @@ impl MockProvider {
     fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let provider = Self { url: url.clone(), jwks: Arc::default(), requests: Arc::default() };
+        let provider = Self {
+            url: url.clone(),
+            jwks: Arc::default(),
+            id_token: Arc::default(),
+            requests: Arc::default(),
+        };
+        let id_token = provider.id_token.clone();
         let (jwks, requests) = (provider.jwks.clone(), provider.requests.clone());
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
-                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-                let head: String = lines.take_while(|line| !line.is_empty()).collect();
+                let head = read_request(&stream);
                 let (jwks, is_for_keys) = (jwks.lock().unwrap().clone(), head.contains(" /keys "));
                 requests.fetch_add(usize::from(!is_for_keys), Ordering::Relaxed);
                 let status = if jwks.is_null() { 503 } else { 200 };
                 let body = if is_for_keys {
                     jwks
+                } else if head.starts_with("POST /token ") {
+                    json!({"id_token": *id_token.lock().unwrap()})
                 } else {
-                    json!({"issuer": url, "jwks_uri": format!("{url}/keys")})
+                    json!({
+                        "issuer": url, "jwks_uri": format!("{url}/keys"),
+                        "authorization_endpoint": format!("{url}/authorize"), "token_endpoint": format!("{url}/token"),
+                    })
                 };
                 let length = body.to_string().len();
                 drop(write!(
@@ -267,6 +278,16 @@ impl MockProvider {
         });
         provider
     }
+}
+
+/// Returns the head. Also consumes the body, or closing the connection would reset it.
+fn read_request(stream: &TcpStream) -> String {
+    let mut reader = BufReader::new(stream);
+    let lines = reader.by_ref().lines().map_while(Result::ok);
+    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    drop(reader.read_exact(&mut vec![0; length.unwrap_or(0)]));
+    head.concat()
 }
 
 #[test]
@@ -307,4 +328,69 @@ fn keys_rotate_and_outlast_a_provider_outage() {
     until_starts_with("true", has_alert);
     *provider.jwks.lock().unwrap() = new.jwks();
     until_starts_with("false", has_alert);
+}
+
+/// The `Cookie` header that a browser sends after this response.
+fn cookies(response: &Response) -> String {
+    let headers = response.headers().iter().filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
+    let pairs = headers.filter_map(|(_, value)| value.split(';').next());
+    pairs.filter(|pair| !pair.ends_with('=')).collect::<Vec<_>>().join("; ")
+}
+
+fn query_parameter<'u>(url: &'u str, prefix: &str) -> &'u str {
+    url.split('&').find_map(|pair| pair.strip_prefix(prefix)).expect(prefix)
+}
+
+/// Returns the session's `Cookie` header.
+fn sign_in(addr: SocketAddr, provider: &MockProvider, issuer: &TestIssuer) -> String {
+    let start = Request::get(&format!("/api/dashboard/sign-in?issuer={}", provider.url));
+    let redirect = start.retry_until(addr, &[302, 303]);
+    let location = redirect.header("location").unwrap();
+    let claims = json!({"aud": "dashboard", "nonce": query_parameter(location, "nonce=")});
+    *provider.id_token.lock().unwrap() = issuer.token(claims);
+    let callback = format!("/api/dashboard/callback?code=1&state={}", query_parameter(location, "state="));
+    cookies(&Request::get(&callback).header("Cookie", &cookies(&redirect)).expect(addr))
+}
+
+fn until_session(cluster: &Cluster, cookie: &str, expected: &str) {
+    let request = Request::get("/api/whoami").header("Cookie", cookie);
+    for addr in cluster.addrs() {
+        until_starts_with(expected, || outcome(&request.expect(addr)));
+    }
+}
+
+#[test]
+#[ignore = "restarts a node four times"]
+fn documented_procedures_revoke_sessions_on_every_node() {
+    let provider = MockProvider::start();
+    let issuer = TestIssuer::new(&provider.url);
+    *provider.jwks.lock().unwrap() = issuer.jwks();
+    let mut cluster = Cluster::configure_in(TestDir::temporary(), 3, |_| {});
+    let auth_file = cluster.scratch("auth.toml");
+    write_auth_file(&auth_file, PASSWORD);
+    let entries =
+        fs::read_to_string(&auth_file).unwrap() + &issuer.auth_entry_with("client_id = 'dashboard'");
+    fs::write(&auth_file, &entries).unwrap();
+    cluster.nodes.iter_mut().for_each(|node| enable_auth(&mut node.spec, &auth_file));
+    cluster.start_nodes();
+    let sessions: Vec<String> =
+        cluster.addrs().into_iter().map(|addr| sign_in(addr, &provider, &issuer)).collect();
+    sessions.iter().for_each(|session| until_session(&cluster, session, "session ann"));
+
+    fs::write(&auth_file, entries.replace("'dashboard'", "'replaced'")).unwrap();
+    until_session(&cluster, &sessions[0], "401 rejected");
+    fs::write(&auth_file, &entries).unwrap();
+    // A restart alone revokes nothing.
+    cluster.nodes[0].restart();
+
+    for (index, session) in sessions.iter().enumerate() {
+        until_session(&cluster, session, "session ann");
+        let node = &mut cluster.nodes[index];
+        node.terminate();
+        fs::remove_file(node.spec.data_dir.join("issuers/sessions.key")).unwrap();
+        node.start();
+        node.wait_ready();
+        until_session(&cluster, session, "401 rejected; the session is not from a member");
+    }
+    until_session(&cluster, &sign_in(cluster.addrs()[0], &provider, &issuer), "session ann");
 }
