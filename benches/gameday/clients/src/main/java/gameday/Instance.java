@@ -1,0 +1,40 @@
+package gameday;
+
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.util.Map;
+
+import com.sun.net.httpserver.HttpServer;
+
+import org.springframework.boot.SpringApplication;
+import org.springframework.context.ConfigurableApplicationContext;
+
+/** A Spring context with its own Eureka client. It serves with the JDK's HTTP server, which is lighter than Tomcat. */
+record Instance(ConfigurableApplicationContext context, HttpServer server) {
+
+    static Instance start(String id, String application, String address, int port, String defaultZone)
+            throws IOException {
+        HttpServer server = HttpServer.create(new InetSocketAddress(address, port), 0);
+        server.createContext("/", exchange -> {
+            exchange.getRequestBody().close();
+            exchange.sendResponseHeaders(204, -1);
+            exchange.close();
+        });
+        server.start();
+
+        SpringApplication spring = new SpringApplication(ClientConfiguration.class);
+        spring.setDefaultProperties(Map.of(
+                "spring.application.name", application,
+                "server.port", port,
+                "eureka.instance.instance-id", id,
+                "eureka.instance.hostname", address,
+                "eureka.client.service-url.defaultZone", defaultZone));
+        return new Instance(spring.run(), server);
+    }
+
+    /** As on SIGTERM, the port closes without waiting for the deregistration. */
+    void stop() {
+        server.stop(0);
+        context.close();
+    }
+}

@@ -1,0 +1,188 @@
+"""The faults. To add one, subclass `Scenario` and list it in `SCENARIOS`.
+
+A scenario runs on a fixed schedule and never waits for the registry, so every target gets the same number of calls.
+"""
+
+from abc import ABC, abstractmethod
+from asyncio import sleep
+from signal import SIGCONT, SIGSTOP
+
+from fleet import Fleet
+from network import Network
+from nginx import start_nginx
+from registries import Registry, default_zone
+
+MINUTE = 60
+# Covers the clients' maximum backoff (300 s), Eureka's cache (30 s), a fetch (30 s) and the load balancer (35 s).
+RECOVERY_SECS = 7 * MINUTE
+SINGLE_INSTANCE_APPLICATIONS = [f"service{number}" for number in range(18)]
+
+
+class Scenario(ABC):
+    name: str
+    # The share of calls that goes to the instances that the fault hits, or to one instance if it hits none.
+    affected_share = 1.0
+
+    def __init__(self, network: Network, registry: Registry, fleet: Fleet) -> None:
+        self.network = network
+        self.registry = registry
+        self.fleet = fleet
+        self.leader = registry.nodes[0]
+        self.follower = registry.nodes[2]
+        self.caller_host = network.add_host()
+        self.spare_host = network.add_host()
+
+    @abstractmethod
+    async def deploy(self) -> None:
+        """Starts the services. The trial then starts the callers on `caller_host`."""
+
+    @abstractmethod
+    async def run(self) -> None:
+        """Injects the fault and waits for the recovery. All of this is measured."""
+
+
+class PowerLoss(Scenario):
+    name = "power-loss"
+    affected_share = 1 / len(SINGLE_INSTANCE_APPLICATIONS)
+
+    async def deploy(self) -> None:
+        await self.fleet.start_services(self.caller_host, SINGLE_INSTANCE_APPLICATIONS)
+
+    async def run(self) -> None:
+        self.network.isolate(self.leader)
+        await self.leader.kill_processes()
+        await sleep(31 * MINUTE)
+        self.network.connect(self.leader)
+        await self.registry.start_node(self.leader)
+        await sleep(RECOVERY_SECS)
+
+
+class HostLoss(Scenario):
+    name = "host-loss"
+    affected_share = 1 / 3
+
+    async def deploy(self) -> None:
+        applications = ["orders", "payments", "stock"]
+        await self.fleet.start_services(self.leader, applications)
+        await self.fleet.start_services(self.caller_host, applications * 2)
+
+    async def run(self) -> None:
+        self.network.isolate(self.leader)
+        await self.fleet.kill(self.leader)
+        await sleep(15 * MINUTE)
+
+
+class CutOffCallers(Scenario):
+    name = "cut-off-callers"
+
+    async def deploy(self) -> None:
+        await self.fleet.start_services(self.spare_host, ["orders"])
+
+    async def run(self) -> None:
+        self.network.cut(self.caller_host, self.registry.nodes)
+        # Early enough for the replacement to leave the 180 s delta before the repair.
+        await sleep(0.5 * MINUTE)
+        self.fleet.redeploy()
+        await sleep(4.5 * MINUTE)
+        self.network.connect(self.caller_host)
+        await sleep(RECOVERY_SECS)
+
+
+class FrozenNode(Scenario):
+    name = "frozen-node"
+    affected_share = 1 / len(SINGLE_INSTANCE_APPLICATIONS)
+
+    async def deploy(self) -> None:
+        await start_nginx(self.spare_host, self.registry.nodes, self.registry.directory)
+        self.fleet.default_zone = default_zone([self.spare_host])
+        await self.fleet.start_services(self.caller_host, SINGLE_INSTANCE_APPLICATIONS)
+
+    async def run(self) -> None:
+        self.leader.signal(SIGSTOP)
+        await sleep(5 * MINUTE)
+        self.leader.signal(SIGCONT)
+        await sleep(RECOVERY_SECS)
+
+
+class Pause(Scenario):
+    name = "pause"
+
+    async def deploy(self) -> None:
+        await self.fleet.start_services(self.spare_host, ["orders"])
+
+    async def run(self) -> None:
+        self.spare_host.signal(SIGSTOP)
+        await sleep(2 * MINUTE)
+        self.spare_host.signal(SIGCONT)
+        await sleep(3 * MINUTE)
+
+
+class Crash(Scenario):
+    name = "crash"
+    affected_share = 1 / 3
+
+    async def deploy(self) -> None:
+        await self.fleet.start_services(self.spare_host, ["orders"])
+        await self.fleet.start_services(self.caller_host, ["orders"] * 2)
+
+    async def run(self) -> None:
+        await self.fleet.kill(self.spare_host)
+        await sleep(RECOVERY_SECS)
+
+
+class QuorumLoss(Scenario):
+    name = "quorum-loss"
+
+    async def deploy(self) -> None:
+        await self.fleet.start_services(self.caller_host, ["orders"] * 3)
+
+    async def run(self) -> None:
+        majority = self.registry.nodes[:2]
+        for node in majority:
+            await node.kill_processes()
+        await sleep(MINUTE)
+        self.fleet.redeploy()
+        await sleep(4 * MINUTE)
+        for node in majority:
+            await self.registry.start_node(node)
+        await sleep(RECOVERY_SECS)
+
+
+class PartitionWithAllUrls(Scenario):
+    """One host stands for a zone: it runs a follower and all the clients."""
+
+    name = "partition-all-urls"
+
+    async def deploy(self) -> None:
+        self.caller_host = self.follower
+        await self.fleet.start_services(self.follower, ["orders"] * 3)
+
+    async def run(self) -> None:
+        self.network.isolate(self.follower)
+        await sleep(MINUTE)
+        self.fleet.redeploy()
+        await sleep(4 * MINUTE)
+        self.network.connect(self.follower)
+        await sleep(RECOVERY_SECS)
+
+
+class PartitionWithLocalUrl(PartitionWithAllUrls):
+    name = "partition-local-url"
+
+    async def deploy(self) -> None:
+        self.fleet.default_zone = default_zone([self.follower])
+        await super().deploy()
+
+
+# Trials start in this order, so the longest come first.
+SCENARIOS: list[type[Scenario]] = [
+    PowerLoss,
+    HostLoss,
+    CutOffCallers,
+    FrozenNode,
+    Pause,
+    Crash,
+    QuorumLoss,
+    PartitionWithLocalUrl,
+    PartitionWithAllUrls,
+]
