@@ -82,8 +82,7 @@ class Fleet:
         return instance
 
     async def _start_jvm(self, host: Host) -> None:
-        # Clients yield the CPU to the servers, whose timeouts are much shorter.
-        command = ["nice", "-n", "5", *java_command(CLIENTS_JAR, self._directory)]
+        command = java_command(CLIENTS_JAR, self._directory)
         command += [host.address, self.default_zone, str(CALL_INTERVAL_SECS * 1000)]
         process = await host.spawn(command, self._directory / f"clients-{host.address}.log", piped=True)
         assert process.stdin and process.stdout
