@@ -145,7 +145,8 @@ impl HealthMonitor {
     }
 
     fn scan(&self) -> CachedReport {
-        let (started, clock) = (Instant::now(), self.clock());
+        let started = Instant::now();
+        let clock = self.clock();
         // The view is published under the registry's lock, so both are from the same log entry.
         let (view, facts) = self.machine.with_registry(|registry| {
             (self.machine.view(), RegistryFacts::of(registry, clock, |cause| self.has_alert(cause)))

@@ -27,7 +27,7 @@ impl LeaseState {
 /// The attributes that determine how a lease is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CountedLease {
-    /// `None` if the lease only takes part in replacement matching.
+    /// `None` if the lease is used only for replacement matching.
     pub state: Option<LeaseState>,
     pub role: ReplacementRole,
     pub is_from_site: bool,
@@ -222,7 +222,8 @@ mod tests {
             let mut counts = CountsByScope::default();
             let mut tracked: HashMap<(usize, usize), CountedLease> = HashMap::default();
             let compare = |counts: &CountsByScope, tracked: &HashMap<(usize, usize), CountedLease>| {
-                let (mut all, mut expiring_applications) = (LeaseCounts::default(), 0);
+                let mut all = LeaseCounts::default();
+                let mut expiring_applications = 0;
                 for (index, app) in apps.iter().enumerate() {
                     let of_app = tracked.iter().filter(|((app, _), _)| *app == index).map(|(_, tracked)| *tracked);
                     let expected = expected_counts(&of_app.collect::<Vec<_>>());

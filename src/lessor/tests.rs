@@ -103,10 +103,8 @@ struct Simulation {
 impl Simulation {
     fn new() -> Self {
         let (start, tick) = (Instant::now(), Duration::from_millis(TICK_MS));
-        let (clock, deadlines) = (
-            LeaseClock::new(tick, start),
-            Deadlines::new(ExpiryPolicy::default(), tick, Duration::from_secs(30)),
-        );
+        let clock = LeaseClock::new(tick, start);
+        let deadlines = Deadlines::new(ExpiryPolicy::default(), tick, Duration::from_secs(30));
         Self { start, now_ms: 0, next_seq: 1, clock, deadlines, leases: Default::default() }
     }
 

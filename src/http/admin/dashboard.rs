@@ -251,7 +251,8 @@ fn node_state(state: &AppState) -> NodeState {
         &state.consensus.status().voters,
         state.consensus.knows_leader(),
     );
-    let (view, clock) = (state.state_machine.view(), state.health.clock());
+    let view = state.state_machine.view();
+    let clock = state.health.clock();
     let statuses = Status::ALL.map(|status| (status.as_str().to_owned(), view.statuses().count(status)));
     NodeState {
         now_ms: clock.now_ms,

@@ -66,7 +66,8 @@ pub(crate) async fn get_instances(state: &Arc<AppState>, query: Option<&str>) ->
         Err(error) => return json_error(StatusCode::BAD_REQUEST, error),
     };
     listing(state, move |state| {
-        let (view, clock) = (state.state_machine.view(), state.health.clock());
+        let view = state.state_machine.view();
+        let clock = state.health.clock();
         let mut list = list_instances(&view, &query, &state.health.digests, clock);
         state.state_machine.with_registry(|registry| {
             let mut holds = HoldEstimator::new(registry, clock);
@@ -151,7 +152,8 @@ pub(crate) async fn list_applications(
 pub(crate) async fn get_application(state: &Arc<AppState>, app: &str) -> Result<HttpResponse, HttpError> {
     let app = AppName::parse(app)?;
     let response = listing(state, move |state| {
-        let (view, clock) = (state.state_machine.view(), state.health.clock());
+        let view = state.state_machine.view();
+        let clock = state.health.clock();
         match application_detail(&app, &state.state_machine.with_registry(Registry::health), &view, clock) {
             Some(mut application) => {
                 application.renewed_elsewhere = state.state_machine.with_registry(|registry| {
