@@ -130,7 +130,7 @@ fn lease_whose_token_ran_out_is_held_until_any_node_sees_a_newer_token() {
     let file = dir.path().join("auth.toml");
     write_auth_file(&file, PASSWORD);
     fs::write(&file, fs::read_to_string(&file).unwrap() + &issuer.auth_entry(dir.path())).unwrap();
-    let cluster =
+    let mut cluster =
         Cluster::start_prepared(3, |specs| specs.iter_mut().for_each(|spec| enable_auth(spec, &file)));
     let addr = cluster.addrs()[cluster.follower()];
     let admin = basic("admin", PASSWORD);
