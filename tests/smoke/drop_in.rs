@@ -58,9 +58,12 @@ fn a_crashed_instance_expires_while_another_site_is_preserved() {
         let document = Document::new(&format!("APP-{number}"), "remote").lease_secs(3);
         let request = Request::post(&format!("/eureka/lane-us/apps/{}", document.app)).json(document.json());
         assert_eq!(request.header("x-netflix-discovery-replication", "true").expect(addr).status, 204);
+        let renewal = Request::put(&format!("/eureka/lane-us/apps/{}/remote", document.app));
+        assert_eq!(renewal.header("x-netflix-discovery-replication", "true").expect(addr).status, 200);
     }
     let crashed = Document::new("APP-0", "crashed").lease_secs(4);
     assert_eq!(crashed.register().expect(addr).status, 204);
+    assert_eq!(crashed.renew().expect(addr).status, 200);
     crashed.read().expect_eventually(addr, 404);
     let scopes = Request::get("/api/cluster").expect(addr).value()["self_preservation"]["in_force"].clone();
     assert_eq!(
