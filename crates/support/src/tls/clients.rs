@@ -56,6 +56,7 @@ impl ClientCa {
         let names: String = printable(&names.join(", ")).chars().take(MAX_LOGGED_NAME_CHARS).collect();
         if let Some(suppressed) = lock(&CA_WARNING_THROTTLE).try_acquire(&names) {
             tracing::warn!(
+                target: "rs_registry::tls::clients",
                 %from, names, suppressed,
                 "client certificate is a trusted CA, so its owner can issue any identity; reissue it with \
                  basicConstraints=CA:false, and replace it in tls_client_ca_file"

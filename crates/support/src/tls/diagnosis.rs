@@ -150,7 +150,7 @@ pub fn log_if_client_certificate_unusable(error: &io::Error, from: SocketAddr) -
     });
     let reason = format!("the client certificate {problem}");
     if let Some(suppressed) = lock(&CLIENT_CERTIFICATE_LOG_THROTTLE).try_acquire(&reason) {
-        tracing::warn!(%from, reason, suppressed, "client certificate failed the TLS handshake");
+        tracing::warn!(target: "rs_registry::tls::diagnosis", %from, reason, suppressed, "client certificate failed the TLS handshake");
     }
     true
 }

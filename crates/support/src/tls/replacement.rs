@@ -61,7 +61,7 @@ impl ReplacementMonitor {
                 continue;
             }
             if let Some(reason) = &warning {
-                tracing::warn!(reason, "clients may reject the reloaded certificate");
+                tracing::warn!(target: "rs_registry::tls::replacement", reason, "clients may reject the reloaded certificate");
             }
             self.metrics.warnings.set(WarningKind::UnusableCertificate, WARNING_SUBJECT, warning.clone());
             self.warning = warning;
