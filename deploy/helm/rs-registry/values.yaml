@@ -167,7 +167,8 @@ service:
   type: ClusterIP
   port: 8761
   annotations: {}
-  # Also route to pods that are not ready. Without a quorum, they serve stale reads and reject writes.
+  # Keep serving reads without a quorum, at the cost of also routing to pods that are down. Rolling updates are
+  # unaffected. See "Client URLs" in docs/kubernetes.md.
   publishNotReadyAddresses: false
 
 # Serve DNS on a separate Service, for the cluster's DNS server to forward to. See docs/dns.md.
