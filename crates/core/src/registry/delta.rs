@@ -54,7 +54,7 @@ impl Delta {
     }
 
     /// The final registration of an instance whose removal is still in the delta.
-    pub(super) fn deleted(&self, key: &InstanceKey) -> Option<&Registration> {
+    pub fn deleted(&self, key: &InstanceKey) -> Option<&Registration> {
         self.entries.get(self.sequences.get(key)?)?.entry.deleted.as_deref()
     }
 

@@ -142,6 +142,11 @@ impl Registration {
         self.client_dirty_ms.unwrap_or(self.last_dirty_ms)
     }
 
+    /// The delta entry that removes this instance from a client's cache.
+    pub fn as_deleted(&self) -> Self {
+        Self { action: Action::Deleted, ..self.clone() }
+    }
+
     /// The override as serialized in documents: `UNKNOWN` for none.
     pub fn overridden_status(&self) -> Status {
         self.overridden.unwrap_or(Status::Unknown)

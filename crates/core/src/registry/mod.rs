@@ -30,6 +30,7 @@ mod name;
 mod outage;
 mod overrides;
 mod path_fault;
+mod preview;
 mod register;
 mod secrets;
 mod self_preservation;
@@ -78,6 +79,7 @@ pub use overrides::{
     OperatorOverride, OverrideLifetime, OverrideOrigin,
 };
 pub use path_fault::{MAX_BACKOFF_INTERVALS, MAX_PATH_FAULTS, PathFault, PathFaultCause};
+pub use preview::InstanceOverrides;
 pub use secrets::{REDACTED, redact_text, redact_value};
 pub use self_preservation::{OverdueStats, PreservationScope, SelfPreservation};
 pub use state_hash::StateHash;

@@ -89,6 +89,10 @@ impl AppView {
         self.instances.iter().map(|(id, instance)| (id, &**instance))
     }
 
+    pub(super) fn instance_map(&self) -> &OrdMap<InstanceId, Arc<InstanceView>> {
+        &self.instances
+    }
+
     /// The instances whose IDs sort after `id`.
     pub(super) fn after<'a>(&'a self, id: &InstanceId) -> impl Iterator<Item = NamedInstance<'a>> + use<'a> {
         let after = (Bound::Excluded(id.clone()), Bound::Unbounded);

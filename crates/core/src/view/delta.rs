@@ -58,6 +58,30 @@ impl DeltaView {
         }
     }
 
+    pub(super) fn drop_instances(&mut self, app: &AppName, is_dropped: impl Fn(&InstanceId) -> bool) {
+        let Some(group) = self.groups.get(app).cloned() else { return };
+        for (seq, (id, ..)) in &group.entries {
+            if is_dropped(id) {
+                self.drop_entry(*seq, app);
+            }
+        }
+    }
+
+    /// Replaces an application's entries with those in `source`.
+    pub(super) fn copy_group(&mut self, app: &AppName, source: &Self) {
+        if let Some(previous) = self.groups.remove(app) {
+            self.entries -= previous.entries.len();
+        }
+        if let Some(group) = source.groups.get(app) {
+            self.entries += group.entries.len();
+            self.groups.insert(app.clone(), group.clone());
+        }
+    }
+
+    pub(super) fn groups_by_app(&self) -> &OrdMap<AppName, Arc<DeltaGroup>> {
+        &self.groups
+    }
+
     /// The entries that were added after log index `index`. Complete groups share their encodings with `self`.
     pub(super) fn after(&self, index: u64) -> Self {
         let mut recent = Self { latest_index: self.latest_index, ..Self::default() };

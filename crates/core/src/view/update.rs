@@ -94,7 +94,7 @@ impl View {
         next
     }
 
-    fn record_change(&mut self, app: &AppName, index: u64) {
+    pub(super) fn record_change(&mut self, app: &AppName, index: u64) {
         if self.apps.contains_key(app) || self.delta.has_entries_for(app) {
             self.last_changes.record(app, index);
         } else {
@@ -133,7 +133,7 @@ impl View {
     }
 
     /// Clones the contents with empty page caches.
-    fn successor(&self, index: u64) -> View {
+    pub(super) fn successor(&self, index: u64) -> View {
         View {
             index,
             apps: self.apps.clone(),
@@ -157,7 +157,7 @@ impl View {
         }
     }
 
-    fn put(&mut self, key: &InstanceKey, registration: &Arc<Registration>) {
+    pub(super) fn put(&mut self, key: &InstanceKey, registration: &Arc<Registration>) {
         let instance = Arc::new(InstanceView::new(registration.clone()));
         let app = self.apps.entry(key.app.clone()).or_insert_with(|| {
             self.app_names.insert(&key.app);
@@ -203,7 +203,7 @@ impl View {
         self.statuses.add(registration.status);
     }
 
-    fn remove(&mut self, key: &InstanceKey) {
+    pub(super) fn remove(&mut self, key: &InstanceKey) {
         let Some(app) = self.apps.get_mut(&key.app) else { return };
         let app = Arc::make_mut(app);
         self.lane_statuses.remove_all(&app.lane_statuses());

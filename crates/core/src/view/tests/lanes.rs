@@ -57,7 +57,7 @@ fn expected(registry: &Registry, names: &[&str]) -> BTreeMap<String, CachedAppli
     apps
 }
 
-fn layered(before: Option<&str>, after: &[&str]) -> ReadScope {
+pub(super) fn layered(before: Option<&str>, after: &[&str]) -> ReadScope {
     ReadScope::Lanes(LaneSelection::Layered(LaneLayers::new(
         before.map(lane),
         after.iter().map(|name| lane(name)),
@@ -65,7 +65,7 @@ fn layered(before: Option<&str>, after: &[&str]) -> ReadScope {
 }
 
 /// The same instance ID can occur in several lanes of one application.
-fn command() -> impl Strategy<Value = Command> {
+pub(super) fn command() -> impl Strategy<Value = Command> {
     let names = || (select(BASE_APPS.to_vec()), select(LANES.to_vec()), select(vec!["1", "2", "own"]));
     let of = |(app, of, id): (&str, &str, &str), status| {
         let id = if id == "own" { format!("{app}-{of}") } else { id.to_owned() };

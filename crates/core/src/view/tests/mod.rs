@@ -6,6 +6,7 @@ mod incremental;
 mod instance;
 mod java_client;
 mod lanes;
+mod overlay;
 mod selection;
 mod sharing;
 mod stitching;
