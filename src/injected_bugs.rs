@@ -59,6 +59,8 @@ pub enum InjectedBug {
     IgnoresFloor,
     /// A client that has missed deltas is not made to fetch the full registry.
     IgnoresDeltaGaps,
+    /// Provisional changes have no limit after the quorum returns.
+    IgnoresProvisionalLimit,
 }
 
 thread_local! {
@@ -175,4 +177,8 @@ pub fn rejects_renewal_locally(command: &Command, machine: &StateMachine) -> boo
     };
     is_injected(InjectedBug::RejectsFromLocalState)
         && machine.with_registry(|registry| registry.get(key).is_none())
+}
+
+pub(crate) fn mutate_provisional_limit(limit: Duration) -> Duration {
+    if is_injected(InjectedBug::IgnoresProvisionalLimit) { limit * 1000 } else { limit }
 }

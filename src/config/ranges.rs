@@ -31,6 +31,7 @@ impl Config {
             ("self_preservation_threshold_percent", self.self_preservation_threshold_percent.into(), 1..=99),
             ("self_preservation_window_ms", self.self_preservation_window_ms, 100..=3_600_000),
             ("self_preservation_longest_hold_ms", self.self_preservation_longest_hold_ms, 1000..=86_400_000),
+            ("provisional_limit_ms", self.provisional_limit_ms, 1000..=86_400_000),
             ("floor_max_hold_ms", self.floor_max_hold_ms, 0..=86_400_000),
             ("issuer_max_hold_ms", self.issuer_max_hold_ms, 1000..=7 * 86_400_000),
             ("write_timeout_ms", self.write_timeout_ms, 50..=60_000),

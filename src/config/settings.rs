@@ -273,6 +273,14 @@ pub struct Config {
     #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]
     pub double_leases: bool,
 
+    /// Without a quorum, show this node's callers the registrations and deregistrations that it could not commit
+    #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]
+    pub provisional_changes: bool,
+
+    /// Maximum time in milliseconds that a provisional change lasts after the quorum has returned
+    #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 3_600_000)]
+    pub provisional_limit_ms: u64,
+
     /// Suspend lease expiry when many instances miss heartbeats together, which suggests a network failure
     #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = true)]
     pub self_preservation: bool,

@@ -270,6 +270,12 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             "has a stale member list",
             "Update that node's configuration, and restart it.",
         ),
+        WarningKind::Provisional => (
+            AlertKind::NodeWarning,
+            Severity::Info,
+            "serves provisional changes",
+            "They end automatically once that node has a quorum. rs-registry get provisional lists them.",
+        ),
         WarningKind::Other => {
             (AlertKind::NodeWarning, Severity::Warning, "reports a warning", "Check that node's log.")
         }

@@ -140,6 +140,8 @@ impl http_body::Body for PageBody {
 
 /// The node's applied log index when it built the response.
 pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("x-registry-index");
+/// The number of uncommitted changes that a response may reflect. Absent if there are none.
+pub(crate) const PROVISIONAL_HEADER: HeaderName = HeaderName::from_static("x-registry-provisional");
 
 pub(crate) fn matches_if_none_match(headers: &HeaderMap, tag: &HeaderValue) -> bool {
     let Some(candidate) = joined_header(headers, &header::IF_NONE_MATCH) else {

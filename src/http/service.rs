@@ -148,7 +148,7 @@ impl HttpService {
     /// Whether the response is built from many instances, so that the request must wait for a turn.
     pub(crate) fn is_expensive(&self, target: &RouteMatch, path: &str) -> bool {
         use EurekaAction::{Application, Applications, Delta, SecureVip, Vip};
-        let view = || self.state.state_machine.view();
+        let view = || self.state.provisional.local_view();
         let name = || target.names(path).map(|[name, _]| name).unwrap_or_default();
         let count = |view: &View, app: &str| view.application(app).map_or(0, AppView::instance_count);
         let instances = match target.destination {

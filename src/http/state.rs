@@ -19,6 +19,7 @@ use crate::http::overload::LoadShedder;
 use crate::http::watch::long_poll::LongPolls;
 use crate::http::watch::watchers::snapshot::WatchSnapshots;
 use crate::outgoing::eureka_peers::EurekaPeers;
+use crate::provisional::ProvisionalChanges;
 use crate::raft::propose::Proposer;
 use crate::raft::{Consensus, Linearizer, Peers, StateComparison};
 use crate::readers::ReaderTracker;
@@ -46,6 +47,8 @@ pub struct AppState {
     pub write_permissions: WriteAuthorizer,
     /// Decides which kinds of clients this node serves.
     pub serving: Arc<ServingMonitor>,
+    /// Stays empty unless `provisional_changes` is set.
+    pub provisional: Arc<ProvisionalChanges>,
     pub readers: Arc<ReaderTracker>,
     pub health: Arc<HealthMonitor>,
     pub load_shedder: LoadShedder,
@@ -139,6 +142,7 @@ impl AppState {
         let is_electing = move || !voter.knows_leader() && voter.last_contact() < MAX_ELECTION_DURATION;
         Self {
             health: Arc::new(health),
+            provisional: Arc::new(ProvisionalChanges::new(consensus.clone(), state_machine.clone())),
             config: shared_config,
             linearizer: Linearizer::new(consensus.clone(), cluster.peers.clone(), read_timeout),
             metrics: metrics.clone(),

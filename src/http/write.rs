@@ -9,6 +9,7 @@ use std::slice;
 use outcome_log::OutcomeLog;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{AppName, CommandOutcome, vip_names};
+use tokio::time::Instant;
 
 use crate::auth::audit::Requester;
 use crate::auth::{Forbidden, WriteIntent};
@@ -26,8 +27,26 @@ impl AppState {
         mode: WriteMode,
     ) -> Result<CommandOutcome, HttpError> {
         let command = self.authorize(requester, command)?;
-        let committed = self.commit(requester, slice::from_ref(&command), mode).await?;
-        Ok(committed.outcomes.into_iter().next().ok_or(ProposeError::Unknown)?)
+        let received_at = self.config.provisional_changes.then(Instant::now);
+        if let Some(received_at) = received_at {
+            // The client may give up before the proposal times out.
+            self.record_if_isolated(requester, &command, received_at);
+        }
+        let result = self.commit(requester, slice::from_ref(&command), mode).await;
+        if let Some(received_at) = received_at {
+            match result {
+                Ok(_) => self.provisional.record_commit(&command, received_at),
+                Err(_) => self.record_if_isolated(requester, &command, received_at),
+            }
+        }
+        Ok(result?.outcomes.into_iter().next().ok_or(ProposeError::Unknown)?)
+    }
+
+    fn record_if_isolated(&self, requester: &Requester, command: &Command, received_at: Instant) {
+        // A client that has disconnected may since have sent a newer write to another node.
+        if self.provisional.is_isolated() && !requester.connection.is_disconnected() {
+            self.provisional.record(command, received_at);
+        }
     }
 
     /// Proposes and audits commands that the caller has [authorized](Self::authorize). After an error, they

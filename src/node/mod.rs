@@ -222,10 +222,11 @@ impl Node {
 
     /// Serves DNS until the node shuts down.
     fn serve_dns(&mut self, config: &Config, sockets: dns::DnsSockets) {
-        let (serving_monitor, state_machine) =
-            (self.core.serving_monitor().clone(), self.core.state_machine().clone());
-        let view =
-            move || serving_monitor.current().serves(ClientKind::NoFailover).then(|| state_machine.view());
+        let serving_monitor = self.core.serving_monitor().clone();
+        let provisional = self.core.provisional().clone();
+        let view = move || {
+            serving_monitor.current().serves(ClientKind::NoFailover).then(|| provisional.local_view())
+        };
         let service = dns::DnsService::new(dns::Responder::new(config), self.metrics.clone(), view);
         let (service, sockets) = (Arc::new(service), Arc::new(sockets));
         self.core.supervisor().spawn("dns", move || service.clone().serve(sockets.clone()));

@@ -24,6 +24,7 @@ use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
 use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
+use crate::provisional::ProvisionalChanges;
 use crate::raft::peer::peer_server::PeerServer;
 use crate::raft::peer_service::{PeerService, RecipientCheck};
 use crate::raft::propose::{Batcher, ProposalTimeouts, Proposer};
@@ -139,6 +140,10 @@ impl NodeCore {
         let path_monitor = PathMonitor::new(background.clone(), issuers, wall_clock);
         let mut background = background.start(comparer, initial_source, report_join_failure);
         background.spawn(path_monitor.run());
+        if config.provisional_changes {
+            let limit = Duration::from_millis(config.provisional_limit_ms);
+            background.spawn(app_state.provisional.clone().run(limit));
+        }
         Ok(Self {
             supervisor,
             background,
@@ -174,6 +179,10 @@ impl NodeCore {
     /// Tracks which kinds of clients this node may currently serve.
     pub fn serving_monitor(&self) -> &Arc<ServingMonitor> {
         &self.app_state.serving
+    }
+
+    pub fn provisional(&self) -> &Arc<ProvisionalChanges> {
+        &self.app_state.provisional
     }
 
     pub fn supervisor(&mut self) -> &mut TaskSupervisor {

@@ -11,7 +11,7 @@ use crate::raft::Consensus;
 /// How often the serving state is recomputed.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// Without leader contact for this long, the node sheds streaming clients. Longer than an election.
-const STALE_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const STALE_AFTER: Duration = Duration::from_secs(5);
 /// After this long without a leader, clients have failed over to a healthier node if there is one.
 const ISOLATED_AFTER: Duration = Duration::from_secs(20);
 

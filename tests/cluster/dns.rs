@@ -13,13 +13,13 @@ use serde_json::json;
 
 const READ_TIMEOUT: Option<Duration> = Some(Duration::from_secs(2));
 
-fn query(name: &str) -> Vec<u8> {
+pub fn query(name: &str) -> Vec<u8> {
     let mut builder = MessageBuilder::new_vec().question();
     builder.push((Name::<Vec<u8>>::from_str(name).expect("valid name"), Rtype::A)).expect("add question");
     builder.finish()
 }
 
-fn send_udp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
+pub fn send_udp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     let socket = UdpSocket::bind("127.0.0.1:0")?;
     socket.set_read_timeout(READ_TIMEOUT)?;
     socket.connect(server)?;
@@ -43,7 +43,7 @@ fn send_tcp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// Returns the sorted addresses in the answer section of a response.
-fn addresses(response: &[u8]) -> Vec<Ipv4Addr> {
+pub fn addresses(response: &[u8]) -> Vec<Ipv4Addr> {
     let message = Message::from_slice(response).expect("valid DNS message");
     let records = message.answer().expect("answers").limit_to::<A>();
     let mut addresses: Vec<Ipv4Addr> = records.map(|it| it.expect("A record").data().addr()).collect();

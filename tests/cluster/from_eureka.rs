@@ -182,6 +182,7 @@ fn files_from_a_config_server_are_layered() {
     );
     node.assert_lacks("self_preservation");
     node.assert_has("double_leases = true");
+    node.assert_has("provisional_changes = true");
     node.assert_lacks("auth_file");
     Translation::of_fixture(&format!("{files} --profile dev")).assert_has("self_preservation = false");
     Translation::of_fixture(&format!("{files} --profile dev,ci")).assert_lacks("self_preservation");

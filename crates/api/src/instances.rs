@@ -1,4 +1,4 @@
-//! `/api/instances`, `/api/holds`, `/api/overrides` and `/api/prometheus`.
+//! `/api/instances`, `/api/holds`, `/api/provisional`, `/api/overrides` and `/api/prometheus`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -215,6 +215,29 @@ pub struct HeldInstance {
     pub app: String,
     pub id: String,
     pub hold: LeaseHold,
+}
+
+/// The uncommitted changes that one node shows its callers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct ProvisionalList {
+    pub node_id: u64,
+    pub total: usize,
+    /// The first 1,000, ordered by application and ID.
+    pub changes: Vec<ProvisionalChange>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct ProvisionalChange {
+    pub app: String,
+    pub id: String,
+    /// The status that callers see, or null for a deregistration.
+    pub status: Option<String>,
+    /// Time since the client last sent this change.
+    pub received_ms_ago: u64,
 }
 
 /// An instance that is not registered, with the events that may explain why.

@@ -37,6 +37,7 @@ use utoipa::OpenApi;
     instances::InstanceNotFound,
     instances::InstancePage,
     instances::HoldList,
+    instances::ProvisionalList,
     instances::OverrideList,
     instances::TargetGroup,
     readers::DrainRequest,

@@ -103,6 +103,14 @@ pub(crate) async fn list_holds(
     Ok(response.await)
 }
 
+pub(crate) async fn list_provisional(
+    state: &Arc<AppState>,
+    query: Option<&str>,
+) -> Result<HttpResponse, HttpError> {
+    let app = QueryParameters::new(query).first("app").map(|app| AppName::parse(&app)).transpose()?;
+    Ok(listing(state, move |state| as_json(&state.provisional.list(app.as_ref()))).await)
+}
+
 pub(crate) async fn get_instance(
     state: &Arc<AppState>,
     app: &str,

@@ -88,6 +88,8 @@ fn registry(to: &mut Scrape, state: &AppState) {
     let by_status = Status::ALL.map(|status| (status.as_str(), view.statuses().count(status)));
     to.gauges("instances", "Registered instances, by status", "status", by_status);
     to.gauge("delta_entries", "Changes in the delta", view.delta_count() as u64);
+    let help = "Uncommitted registrations and deregistrations that this node shows its callers";
+    to.gauge("provisional_changes", help, state.provisional.active_entries() as u64);
     let (_, history_bytes) = state.state_machine.history().extent(state.health.now_ms());
     to.gauge("history_bytes", "Size of the event history on disk", history_bytes);
 }

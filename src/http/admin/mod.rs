@@ -68,6 +68,9 @@ pub(crate) async fn handle(
         NodeAction::Holds => {
             listings::list_holds(state, head.uri.query()).await.unwrap_or_else(HttpResponse::from)
         }
+        NodeAction::Provisional => {
+            listings::list_provisional(state, head.uri.query()).await.unwrap_or_else(HttpResponse::from)
+        }
         NodeAction::Overrides => {
             listings::list_overrides(state, head.uri.query()).await.unwrap_or_else(HttpResponse::from)
         }

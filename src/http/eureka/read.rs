@@ -14,11 +14,13 @@ use crate::http::error::HttpError;
 use crate::http::overload::ViewSnapshot;
 use crate::http::request::QueryParameters;
 use crate::http::response::{
-    HttpResponse, INDEX_HEADER, empty, json as json_response, matches_if_none_match, not_modified, page, text,
+    HttpResponse, INDEX_HEADER, PROVISIONAL_HEADER, empty, json as json_response, matches_if_none_match,
+    not_modified, page, text,
 };
 use crate::http::state::AppState;
 use crate::http::watch::client_cache::ClientCache;
-use crate::http::watch::reading::DeltaAfter;
+use crate::http::watch::reading::{DeltaAfter, needs_committed_data};
+use crate::provisional::ProvisionalView;
 use crate::raft::Freshness;
 use crate::serving::ClientKind;
 
@@ -57,32 +59,50 @@ pub(crate) fn current_snapshot(state: &AppState) -> ViewSnapshot {
     ViewSnapshot { index, view: state.state_machine.view() }
 }
 
-/// The snapshot that was selected while the request queued, unless the request must be linearizable.
-pub(crate) fn snapshot_for(state: &AppState, head: &Parts, parameters: &QueryParameters<'_>) -> ViewSnapshot {
+/// What a read is served from.
+pub(crate) struct ReadSource {
+    snapshot: ViewSnapshot,
+    /// Set if the snapshot's view is this one.
+    provisional: Option<Arc<ProvisionalView>>,
+}
+
+/// Prefers the snapshot that was selected while the request queued, unless the request must be linearizable.
+pub(crate) fn source_for(state: &AppState, head: &Parts, parameters: &QueryParameters<'_>) -> ReadSource {
     let shared = head.extensions.get::<ViewSnapshot>().filter(|_| parameters.first(CONSISTENCY).is_none());
     let mut snapshot = shared.cloned().unwrap_or_else(|| current_snapshot(state));
+    if let Some(provisional) = state.provisional.view()
+        && !is_linearizable(head.uri.query())
+        && !needs_committed_data(&head.headers)
+    {
+        snapshot.view = provisional.view.clone();
+        return ReadSource { snapshot, provisional: Some(provisional) };
+    }
     if state.config.short_deltas
         && let Some(DeltaAfter(index)) = head.extensions.get()
     {
         snapshot.view = snapshot.view.with_delta_after(*index);
     }
-    snapshot
+    ReadSource { snapshot, provisional: None }
 }
 
 /// Serves a page. `registered_names` are the names that the applications of a filtered bulk read may be
 /// registered under; only their changes invalidate the ETag.
 pub(crate) async fn read(
     state: &AppState,
-    ViewSnapshot { index, view }: ViewSnapshot,
+    ReadSource { snapshot: ViewSnapshot { index, view }, provisional }: ReadSource,
     query: PageQuery<'_>,
     registered_names: Option<&[AppName]>,
     headers: &HeaderMap,
 ) -> HttpResponse {
+    let provisional = provisional.as_deref();
+    let committed_index = provisional.map_or(view.index(), |provisional| provisional.committed.index());
     let cache = match query.resource {
         Resource::Bulk { kind: FetchKind::Delta, .. } => {
-            Some(ClientCache::after_delta(state, headers, view.index()))
+            Some(ClientCache::after_delta(state, headers, committed_index, provisional))
         }
-        Resource::Bulk { kind: FetchKind::Full, .. } => Some(ClientCache::Complete(view.index())),
+        Resource::Bulk { kind: FetchKind::Full, .. } => {
+            Some(ClientCache::after_full_fetch(committed_index, provisional))
+        }
         _ => None,
     };
     let needs_full_fetch = cache == Some(ClientCache::Incomplete);
@@ -91,6 +111,11 @@ pub(crate) async fn read(
         None => empty(StatusCode::NOT_FOUND),
         // An ETag would let the client validate its incomplete cache.
         Some(found) if needs_full_fetch => page(found),
+        // This ETag is never validated. It replaces the client's previous one, and positions its next long poll.
+        Some(found) if provisional.is_some() => {
+            let tag = format!("W/\"{committed_index}-provisional-{}\"", view.index());
+            with_etag(page(found), HeaderValue::try_from(tag).ok())
+        }
         Some(found) => {
             let last_change = view.last_modified_index(registered_names);
             let tag = entity_tag(last_change, &found, query.format, query.lanes.as_deref());
@@ -99,6 +124,11 @@ pub(crate) async fn read(
         }
     };
     add_freshness_headers(state, index, response.headers_mut());
+    if let Some(provisional) = provisional
+        && provisional.active_entries > 0
+    {
+        response.headers_mut().insert(PROVISIONAL_HEADER, provisional.active_entries.into());
+    }
     if let Some(cache) = cache {
         response.extensions_mut().insert(cache);
     }

@@ -7,7 +7,7 @@ use crate::http::response::{HttpResponse, empty, with_header};
 
 const READ_METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD");
 const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
-    "ETag, Retry-After, X-Registry-Index, X-Registry-Known-Leader, X-Registry-Last-Contact",
+    "ETag, Retry-After, X-Registry-Index, X-Registry-Known-Leader, X-Registry-Last-Contact, X-Registry-Provisional",
 );
 /// How long a browser may cache a preflight response, in seconds.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("3600");

@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 use crate::http::middleware::vectored_body::{Chunks, VectoredBody};
-use crate::http::response::{HttpResponse, INDEX_HEADER, etag_index};
+use crate::http::response::{HttpResponse, INDEX_HEADER, PROVISIONAL_HEADER, etag_index};
 use crate::http::watch::client_cache::ClientCache;
 use crate::http::watch::reader_cookie::{ReaderCookie, RegistryVersion};
 use crate::http::watch::watchers::WatchProgress;
@@ -53,7 +53,7 @@ impl PendingDelivery {
 
     /// Tracks a read response until it is delivered, and sets the reader cookie if needed. Full and delta
     /// reads refresh the cookie, because the next node needs to know which version the reader has. A delta that
-    /// leaves the cache incomplete neither advances the cookie nor counts for a drain.
+    /// leaves the cache incomplete neither advances the cookie nor counts for a drain. A provisional response never counts.
     pub(crate) fn track(
         &self,
         mut response: HttpResponse,
@@ -65,8 +65,8 @@ impl PendingDelivery {
         // A response without an index contains no registry data.
         let read = reading.zip(index(response.headers())).and_then(|(reading, index)| {
             let version = match cache {
-                Some(ClientCache::Complete(version)) => version,
-                Some(ClientCache::Unverified) => 0,
+                Some(ClientCache::Complete(index) | ClientCache::Provisional { index, .. }) => index,
+                Some(ClientCache::Unverified | ClientCache::PossiblyProvisional) => 0,
                 Some(ClientCache::Incomplete) => return None,
                 // A response without an ETag has no version, so it does not constrain later reads.
                 None => etag_index(response.headers(), &header::ETAG).unwrap_or(0),
@@ -82,14 +82,18 @@ impl PendingDelivery {
         };
         let existing = read.reading.cookie().filter(|_| reads_all);
         let mut reader = read.reading.new_cookie().or(existing);
-        if cache == Some(ClientCache::Unverified) {
+        let provisional = cache.and_then(ClientCache::provisional_version);
+        if cache == Some(ClientCache::Unverified) || provisional.is_some() {
             // The clients behind a proxy share one quota of offers, but each needs this cookie.
             reader.get_or_insert_with(ReaderId::random);
         }
         let version = RegistryVersion { index: read.sent.version, cluster };
-        let cookie = reader.map(|reader| ReaderCookie { reader, version });
+        let cookie = reader.map(|reader| ReaderCookie { reader, version, provisional });
         if let Some(cookie) = cookie.and_then(ReaderCookie::header) {
             response.headers_mut().append(header::SET_COOKIE, cookie);
+        }
+        if response.headers().contains_key(PROVISIONAL_HEADER) {
+            return response.map(TrackedBody::from);
         }
         if response.status() == StatusCode::NOT_MODIFIED || response.body().is_end_stream() {
             // hyper writes the head right after this, before the next flush.

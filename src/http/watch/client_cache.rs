@@ -9,32 +9,73 @@ use rs_registry_core::encoding::message::DeltaMark;
 
 use crate::http::state::AppState;
 use crate::http::watch::reader_cookie::{ReaderCookie, RegistryVersion};
+use crate::provisional::ProvisionalView;
 
 /// The longest gap that is assumed for a client without a cookie.
 const MAX_UNVERIFIED_GAP_MS: i64 = 86_400_000;
+
+/// No delta covers this provisional version.
+const UNKNOWN_PROVISIONAL_VERSION: u64 = 0;
 
 /// Response extension: the state of the client's cache once it has applied a full or delta page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClientCache {
     /// It reflects every change up to this log index.
     Complete(u64),
+    /// It also reflects the uncommitted changes of this version.
+    Provisional { index: u64, version: u64 },
     /// The client sent no cookie, and may have missed a change.
     Unverified,
+    /// The client sent no cookie, and may have cached uncommitted changes from any node.
+    PossiblyProvisional,
     /// It lacks a change that has left the delta.
     Incomplete,
 }
 
 impl ClientCache {
-    /// `index` is that of the view from which the delta is served.
-    pub(crate) fn after_delta(state: &AppState, headers: &HeaderMap, index: u64) -> Self {
+    /// `index` is that of the committed view.
+    pub(crate) fn after_full_fetch(index: u64, provisional: Option<&ProvisionalView>) -> Self {
+        match provisional.and_then(ProvisionalView::cached_version) {
+            Some(version) => Self::Provisional { index, version },
+            None => Self::Complete(index),
+        }
+    }
+
+    pub(crate) fn after_delta(
+        state: &AppState,
+        headers: &HeaderMap,
+        index: u64,
+        provisional: Option<&ProvisionalView>,
+    ) -> Self {
         #[cfg(feature = "injected-bugs")]
         if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresDeltaGaps) {
             return Self::Complete(index);
         }
+        let cookie = ReaderCookie::from_headers(headers);
+        if cookie.is_none() && state.config.provisional_changes {
+            return Self::PossiblyProvisional;
+        }
+        if let Some(version) = cookie.and_then(|cookie| cookie.provisional)
+            && !provisional.is_some_and(|provisional| provisional.delta_covers(version))
+        {
+            return Self::Incomplete;
+        }
         let machine = &state.state_machine;
-        let cached = ReaderCookie::from_headers(headers).map(|cookie| cookie.version);
+        let cached = cookie.map(|cookie| cookie.version);
         let served = RegistryVersion { index, cluster: machine.cluster_tag() };
-        Self::classify(cached, served, machine.delta_horizon(), state.health.now_ms())
+        match Self::classify(cached, served, machine.delta_horizon(), state.health.now_ms()) {
+            Self::Complete(_) => Self::after_full_fetch(index, provisional),
+            other => other,
+        }
+    }
+
+    /// The provisional version for the client's next cookie.
+    pub(crate) fn provisional_version(self) -> Option<u64> {
+        match self {
+            Self::Provisional { version, .. } => Some(version),
+            Self::PossiblyProvisional => Some(UNKNOWN_PROVISIONAL_VERSION),
+            Self::Complete(_) | Self::Unverified | Self::Incomplete => None,
+        }
     }
 
     fn classify(

@@ -46,6 +46,7 @@ pub(crate) struct LongPoll {
     names: Option<Vec<AppName>>,
     reads_lanes: bool,
     client: ClientPosition,
+    cookie: Option<ReaderCookie>,
     encoding: DeltaEncoding,
 }
 
@@ -66,7 +67,8 @@ impl LongPoll {
         let names = target.options.registered_names(path);
         let reads_lanes = target.options.lanes(path).is_some();
         let client = ClientPosition::new(headers, connection, is_recent_reader, cluster);
-        Some(Self { max_wait, names, reads_lanes, client, encoding })
+        let cookie = ReaderCookie::from_headers(headers);
+        Some(Self { max_wait, names, reads_lanes, client, cookie, encoding })
     }
 
     /// The maximum time from request to response.
@@ -77,13 +79,16 @@ impl LongPoll {
     /// Waits for a change that the client has not seen, or for the timeout, of which `waited` has already
     /// elapsed.
     pub(crate) async fn wait(self, state: &AppState, waited: Duration) {
-        let Self { max_wait, names, reads_lanes, client, encoding } = self;
+        let Self { max_wait, names, reads_lanes, client, cookie, encoding } = self;
         let (long_polls, holds, machine) =
             (&state.subscriptions.long_polls, &state.metrics.long_polls, &state.state_machine);
         let changes = machine.changes();
         // Subscribe before the first check, so that no change is missed.
         let topics: Vec<ChangeTopic> = names.iter().flatten().cloned().map(ChangeTopic::App).collect();
         let listener = changes.subscribe(&topics);
+        let provisional_change = state.provisional.changed();
+        let provisional = state.provisional.view().and_then(|view| view.cached_version());
+        let lacks_provisional_change = cookie.is_some_and(|cookie| cookie.provisional != provisional);
         let reads_baseline = names.is_none() && !reads_lanes;
         let newest = || {
             let view = machine.view();
@@ -95,6 +100,7 @@ impl LongPoll {
         };
         let outcome = match client.wait_condition(newest(), changes.time_since_last_change(), max_wait) {
             WaitCondition::Nothing => LongPollOutcome::Immediate,
+            WaitCondition::ChangeAfter(_) if lacks_provisional_change => LongPollOutcome::Immediate,
             WaitCondition::ChangeAfter(index) => {
                 // Filtered pages are built per client, so only the baseline delta is pre-encoded.
                 if reads_baseline {
@@ -103,7 +109,10 @@ impl LongPoll {
                 let waiter = LongPollWaiter { long_polls, listener, count: &holds.held };
                 let closed = (state.serving.current().serves(ClientKind::Streaming))
                     .then(|| state.serving.until_not_serving(ClientKind::Streaming));
-                waiter.until(|| newest() > index, max_wait.saturating_sub(waited), closed).await
+                tokio::select! {
+                    outcome = waiter.until(|| newest() > index, max_wait.saturating_sub(waited), closed) => outcome,
+                    () = provisional_change => LongPollOutcome::Change,
+                }
             }
         };
         let count = match outcome {

@@ -1,5 +1,5 @@
 //! The cookie that identifies a reader across nodes: `rs-registry=<id>.<version>; Path=/`. The version is
-//! that of the response that set the cookie.
+//! that of the response that set the cookie. After a provisional response, `~<provisional version>` follows it.
 //!
 //! Netflix and Spring clients return it. It proves what they were sent, which can shorten their delta or reveal a
 //! gap.
@@ -27,6 +27,8 @@ pub(crate) struct ReaderCookie {
     pub reader: ReaderId,
     /// The version that the client has, assuming that it processed the response.
     pub version: RegistryVersion,
+    /// Set if the client may also have cached uncommitted changes.
+    pub provisional: Option<u64>,
 }
 
 impl ReaderCookie {
@@ -40,13 +42,18 @@ impl ReaderCookie {
     fn parse(value: &str) -> Option<Self> {
         let (reader, version) = value.trim().trim_matches('"').split_once('.')?;
         let reader = ReaderId::from_u64(u64::from_str_radix(reader, 16).ok()?);
-        Some(Self { reader, version: RegistryVersion::parse(version)? })
+        let (version, provisional) = match version.split_once('~') {
+            Some((version, provisional)) => (version, Some(provisional.parse().ok()?)),
+            None => (version, None),
+        };
+        Some(Self { reader, version: RegistryVersion::parse(version)?, provisional })
     }
 
     /// The value of a `Set-Cookie` header.
     pub(crate) fn header(self) -> Option<HeaderValue> {
-        let Self { reader, version } = self;
-        HeaderValue::try_from(format!("{NAME}={:x}.{version}; Path=/", reader.to_u64())).ok()
+        let Self { reader, version, provisional } = self;
+        let suffix = provisional.map(|provisional| format!("~{provisional}")).unwrap_or_default();
+        HeaderValue::try_from(format!("{NAME}={:x}.{version}{suffix}; Path=/", reader.to_u64())).ok()
     }
 }
 
@@ -134,10 +141,13 @@ mod tests {
     #[test]
     fn cookie_round_trips() {
         let version = RegistryVersion { index: 17, cluster: 0x9f };
-        let cookie = ReaderCookie { reader: ReaderId::from_u64(0xabc), version };
+        let cookie = ReaderCookie { reader: ReaderId::from_u64(0xabc), version, provisional: None };
         assert_eq!(cookie.header().unwrap(), "rs-registry=abc.17.9f; Path=/");
         assert_eq!(from_headers(&["rs-registry=abc.17.9f"]), Some(cookie));
         assert_eq!(from_headers(&["JSESSIONID=1", "a=b; rs-registry=\"abc.17.9f\"; c"]), Some(cookie));
+        let provisional = ReaderCookie { provisional: Some(5), ..cookie };
+        assert_eq!(provisional.header().unwrap(), "rs-registry=abc.17.9f~5; Path=/");
+        assert_eq!(from_headers(&["rs-registry=abc.17.9f~5"]), Some(provisional));
     }
 
     #[test]

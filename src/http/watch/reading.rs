@@ -20,6 +20,7 @@ const IDENTITY: HeaderName = HeaderName::from_static("discoveryidentity-id");
 /// `User-Agent` prefix of the rs-registry CLI. The CLI never calls instances, so it is not a reader;
 /// otherwise a script that drains instances in sequence would wait for itself.
 const CLI_AGENT_PREFIX: &str = "rs-registry/";
+const IMPORT_AGENT_PREFIX: &str = "rs-registry-import/";
 
 /// The sender of a long-lived request.
 #[derive(Debug, Clone)]
@@ -41,8 +42,16 @@ impl ReaderIdentity {
 }
 
 fn is_cli(headers: &HeaderMap) -> bool {
-    let agent = headers.get(header::USER_AGENT);
-    agent.is_some_and(|agent| agent.as_bytes().starts_with(CLI_AGENT_PREFIX.as_bytes()))
+    has_agent_prefix(headers, CLI_AGENT_PREFIX)
+}
+
+/// Whether the request comes from one of this binary's commands, which may write what they read to a log.
+pub(crate) fn needs_committed_data(headers: &HeaderMap) -> bool {
+    is_cli(headers) || has_agent_prefix(headers, IMPORT_AGENT_PREFIX)
+}
+
+fn has_agent_prefix(headers: &HeaderMap, prefix: &str) -> bool {
+    headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(prefix.as_bytes()))
 }
 
 fn agent(headers: &HeaderMap) -> &str {

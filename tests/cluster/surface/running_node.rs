@@ -22,6 +22,7 @@ const JSON_ROUTES: [&str; 18] = [
     "/api/lanes",
     "/api/overrides",
     "/api/holds",
+    "/api/provisional",
     "/api/prometheus",
     "/api/readers",
     "/api/troubles",

@@ -24,6 +24,8 @@ pub enum WarningKind {
     UnusableCertificate,
     /// The configuration would not lead this node back to its cluster after a disk loss.
     MemberList,
+    /// Callers of this node see changes that are not committed.
+    Provisional,
     /// A setting differs from that of other nodes, which may be a rolling change.
     RecentDrift,
     LastingDrift,
@@ -51,6 +53,7 @@ impl WarningKind {
             Self::Reload => "reload",
             Self::UnusableCertificate => "unusable_certificate",
             Self::MemberList => "member_list",
+            Self::Provisional => "provisional",
             Self::RecentDrift => "recent_drift",
             Self::LastingDrift => "lasting_drift",
             Self::Unprotected => "unprotected",
@@ -71,6 +74,7 @@ impl WarningKind {
             Self::Reload,
             Self::UnusableCertificate,
             Self::MemberList,
+            Self::Provisional,
         ];
         known.into_iter().chain(Self::DRIFT).find(|kind| kind.as_str() == name).unwrap_or(Self::Other)
     }

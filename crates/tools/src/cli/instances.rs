@@ -2,6 +2,7 @@
 
 mod changes;
 pub(super) mod listing;
+mod provisional;
 mod tables;
 
 use anyhow::bail;
@@ -27,8 +28,8 @@ pub struct GetArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// An application name, or one of: apps, instances, nodes, alerts, readers, changes, overrides, holds, lanes, troubles
-    /// (alerts in the older format). Write a name in uppercase if it matches one of these
+    /// An application name, or one of: apps, instances, nodes, alerts, readers, changes, overrides, holds, provisional,
+    /// lanes, troubles (alerts in the older format). Write a name in uppercase if it matches one of these
     app: Option<String>,
 
     /// Instance ID to show; for readers, the application whose drain would wait for them; for the other
@@ -141,6 +142,7 @@ pub fn get(args: GetArgs) -> anyhow::Result<u8> {
         // With an instance ID, this is an application name.
         Some("nodes") if args.instance.is_none() => get_nodes(&args),
         _ if args.exit_code => bail!("--exit-code applies only to `get alerts` and `get nodes`"),
+        Some("provisional") => provisional::get(&args).map(|()| 0),
         Some("readers") => get_readers(&args).map(|()| 0),
         _ => get_other(&args).map(|()| 0),
     }
@@ -206,7 +208,14 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
         (Some(app), Some(instance)) => RequestSubject::Instance(app, instance),
     };
     let body = send_request(&args.nodes.client()?, Method::GET, &path, subject)?;
-    print(&if args.output.is_json() { format!("{body:#}\n") } else { text(&body)? })
+    if args.output.is_json() {
+        return print(&format!("{body:#}\n"));
+    }
+    print(&text(&body)?)?;
+    if path.starts_with("/eureka/") {
+        provisional::print_note(&args.nodes.client()?, app)?;
+    }
+    Ok(())
 }
 
 /// Sets or removes a status override.

@@ -145,6 +145,8 @@ pub(crate) fn write(keys: &mut KeyReader<'_>, output: &mut Output) {
     );
     output.comment("is removed in half the time, but so is one that only pauses.");
     output.setting("double_leases", true);
+    output.comment("As in Eureka, a node without a quorum shows its callers the changes that it receives.");
+    output.setting("provisional_changes", true);
     let aliases = ["eureka.server.enable-self-preservation", "eureka.enableSelfPreservation"];
     if let Some(enabled) = keys.take(&aliases, parse_bool) {
         output.origin([&enabled.key]);
