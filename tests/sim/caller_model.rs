@@ -1,7 +1,8 @@
 //! Judges faults by what [Spring clients](super::spring_client) experience, with two invariants:
 //!
 //! - Two consecutive polls of a node that is up to date make a caller's cache equal to the registry. After the faults
-//!   end, that bounds its staleness by its backoff and two intervals.
+//!   end, that bounds its staleness by its backoff and two intervals. If the node serves provisional changes, the cache
+//!   equals its full page instead.
 //! - Within the hold limit, a registry fault never leaves a live application without a listed instance.
 //!
 //! The instances are in a lane, so that self-preservation never holds them.
@@ -11,7 +12,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::http::Method;
+use axum::http::{HeaderValue, Method, header};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rs_registry_core::registry::{AppName, Registry};
@@ -40,8 +41,16 @@ const POLLS_TO_CONVERGE: usize = 2;
 #[derive(Clone, Default)]
 struct CallerCache {
     instances: BTreeSet<String>,
-    /// The node's log index in each poll since the last failure or loss of the cookie.
-    poll_indexes: Vec<u64>,
+    /// What each poll read since the last failure or loss of the cookie.
+    polls: Vec<PageVersion>,
+}
+
+#[derive(Clone, PartialEq)]
+enum PageVersion {
+    /// The node's log index.
+    Committed(u64),
+    /// The ETag, which a delta lacks if it forces a full fetch.
+    Provisional(Option<HeaderValue>),
 }
 
 #[derive(Default)]
@@ -73,7 +82,12 @@ impl CallerModel {
         }
         for number in 0..CALLERS {
             let transport = SpringTransport::new(context, rng.random());
-            runtime.spawn(model.clone().run_caller(number, transport, StdRng::seed_from_u64(rng.random())));
+            runtime.spawn(model.clone().run_caller(
+                number,
+                transport,
+                StdRng::seed_from_u64(rng.random()),
+                context.checker.clone(),
+            ));
         }
         runtime.spawn(replace_callee(SpringTransport::new(context, rng.random()), rng));
         model
@@ -103,16 +117,23 @@ impl CallerModel {
         }
     }
 
-    async fn run_caller(self, number: usize, mut transport: SpringTransport, mut rng: StdRng) {
+    async fn run_caller(
+        self,
+        number: usize,
+        mut transport: SpringTransport,
+        mut rng: StdRng,
+        checker: InvariantChecker,
+    ) {
         let mut cache = CallerCache::default();
         loop {
             let generation = transport.generation;
             let result = poll(&mut transport, &mut cache.instances).await;
             if result.is_err() || transport.generation != generation {
-                cache.poll_indexes.clear();
+                cache.polls.clear();
             }
-            cache.poll_indexes.extend(result);
+            cache.polls.extend(result.clone());
             lock(&self.state).caches.insert(number, cache.clone());
+            check_provisional_cache(&transport, &cache, &checker).await;
             transport.wait_after(result.map(drop)).await;
             if rng.random_bool(0.2) {
                 sleep(Duration::from_millis(rng.random_range(CALLER_GAP_MS))).await;
@@ -133,8 +154,12 @@ impl ModelState {
             self.callee_changed_at = self.index;
         }
         let unchanged = self.callee_changed_at..=self.index;
-        for (number, CallerCache { instances, poll_indexes }) in &self.caches {
-            let polls = poll_indexes.iter().rev().take_while(|index| unchanged.contains(*index)).count();
+        for (number, CallerCache { instances, polls }) in &self.caches {
+            let polls = polls
+                .iter()
+                .rev()
+                .take_while(|poll| matches!(poll, PageVersion::Committed(index) if unchanged.contains(index)))
+                .count();
             if polls >= POLLS_TO_CONVERGE && *instances != registered {
                 checker.record_violation(format!(
                     "caller {number} has a stale cache: {instances:?}, not {registered:?}"
@@ -194,38 +219,66 @@ async fn register(
 /// The leases outlast the run.
 async fn replace_callee(mut transport: SpringTransport, mut rng: StdRng) {
     for version in 1_u32.. {
-        while register(&mut transport, CALLEE, &format!("callee-{version}"), 3600).await.is_err() {
-            sleep(INTERVAL).await;
-        }
+        let id = format!("callee-{version}");
+        let mut result = register(&mut transport, CALLEE, &id, 3600).await;
         // A deregistration is never repeated.
         let previous = format!("{}/callee-{}", app_path(CALLEE), version - 1);
         drop(transport.call(Method::DELETE, &previous, None).await);
+        while result.is_err() {
+            sleep(INTERVAL).await;
+            result = register(&mut transport, CALLEE, &id, 3600).await;
+        }
         sleep(Duration::from_millis(rng.random_range(REPLACEMENT_INTERVAL_MS))).await;
     }
 }
 
-/// `DiscoveryClient.fetchRegistry`. Returns the node's log index.
-async fn poll(transport: &mut SpringTransport, cache: &mut BTreeSet<String>) -> Result<u64, CallError> {
+async fn check_provisional_cache(
+    transport: &SpringTransport,
+    cache: &CallerCache,
+    checker: &InvariantChecker,
+) {
+    let Some(cached @ PageVersion::Provisional(_)) = cache.polls.last() else { return };
+    let Ok((full, version)) = fetch(&mut transport.for_current_node(), "apps").await else { return };
+    let mut listed = BTreeSet::new();
+    apply(&full, &mut listed);
+    if cache.polls.len() >= POLLS_TO_CONVERGE && version == *cached && listed != cache.instances {
+        checker.record_violation(format!(
+            "a caller has the provisional cache {:?}, not {listed:?}",
+            cache.instances
+        ));
+    }
+}
+
+/// `DiscoveryClient.fetchRegistry`.
+async fn poll(
+    transport: &mut SpringTransport,
+    cache: &mut BTreeSet<String>,
+) -> Result<PageVersion, CallError> {
     if !cache.is_empty() {
-        let (delta, index) = fetch(transport, "apps/delta").await?;
+        let (delta, version) = fetch(transport, "apps/delta").await?;
         apply(&delta, cache);
         if delta["apps__hashcode"] == format!("UP_{}_", cache.len()) {
-            return Ok(index);
+            return Ok(version);
         }
     }
-    let (full, index) = fetch(transport, "apps").await?;
+    let (full, version) = fetch(transport, "apps").await?;
     cache.clear();
     apply(&full, cache);
-    Ok(index)
+    Ok(version)
 }
 
 /// The callers read one application, so that the churn of the others does not repair their caches.
-async fn fetch(transport: &mut SpringTransport, page: &str) -> Result<(Value, u64), CallError> {
+async fn fetch(transport: &mut SpringTransport, page: &str) -> Result<(Value, PageVersion), CallError> {
     let path = format!("/eureka/lane-{LAPTOP_LANE}/only-{CALLEE}/{page}");
     let response = transport.call(Method::GET, &path, None).await?;
     let index = response.headers["x-registry-index"].to_str().expect("text").parse().expect("a log index");
     let mut body: Value = serde_json::from_slice(&response.body).expect("a JSON page");
-    Ok((body["applications"].take(), index))
+    let version = if response.headers.contains_key("x-registry-provisional") {
+        PageVersion::Provisional(response.headers.get(header::ETAG).cloned())
+    } else {
+        PageVersion::Committed(index)
+    };
+    Ok((body["applications"].take(), version))
 }
 
 fn apply(page: &Value, cache: &mut BTreeSet<String>) {

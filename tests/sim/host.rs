@@ -566,6 +566,11 @@ impl SimHost {
         self.process.as_ref().map(|process| &process.machine)
     }
 
+    pub fn provisional_changes(&self) -> usize {
+        let replica = self.process.as_ref().and_then(|process| process.replica.as_ref());
+        replica.map_or(0, |replica| replica.provisional().active_entries())
+    }
+
     /// The last applied log index, or 0 if the process is not running.
     pub fn last_applied(&self) -> u64 {
         self.machine().map_or(0, StateMachine::last_applied)

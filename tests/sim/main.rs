@@ -30,6 +30,7 @@ mod lease_model;
 mod mutations;
 mod network;
 mod path_model;
+mod provisional_limit;
 mod spring_client;
 mod world;
 

@@ -109,6 +109,17 @@ fn caller_model_detects_stale_caches_and_empty_applications() {
 }
 
 #[test]
+fn invariants_detect_a_provisional_change_past_its_limit() {
+    let bug = BugInjection::AllNodes(InjectedBug::IgnoresProvisionalLimit);
+    let kinds = [FaultKind::Kill(TargetNodes::BothFollowers)];
+    let mut seeds = (1..=SEEDS).filter(|seed| world::has_provisional_changes(*seed));
+    let found = seeds.find_map(|seed| Some((seed, world::run_with(seed, bug, &kinds).violations.pop()?)));
+    let (seed, violation) = found.expect("a violation");
+    assert!(violation.contains("outlived its limit"), "seed {seed}: {violation}");
+    assert_eq!(world::run_with(seed, BugInjection::None, &kinds).violations, Vec::<String>::new());
+}
+
+#[test]
 fn invariants_detect_unsafe_admission_and_blocked_elections() {
     for (bug, fault, expected) in [
         (InjectedBug::BootstrapsOnSilence, FaultKind::StaggeredReturn, "applied a conflicting entry"),

@@ -77,6 +77,12 @@ impl SpringTransport {
         }
     }
 
+    /// Another client, whose only URL is the node that this one uses.
+    pub fn for_current_node(&self) -> Self {
+        let urls = self.current.iter().map(|client| client.node).collect();
+        Self { urls, ..Self::new(&self.context, 0) }
+    }
+
     pub fn now_ms(&self) -> u64 {
         self.context.now_ms.load(Ordering::Relaxed)
     }

@@ -23,6 +23,7 @@ use super::invariants::{InvariantChecker, LATE_DISCONNECT_PREFIX, STEADY_PREFIX}
 use super::lease_model::HoldLimits;
 use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 use super::path_model::PathModel;
+use super::provisional_limit::{self, ProvisionalLimitCheck};
 use super::{fleet, paused_runtime};
 
 const THREE_NODES: &[NodeId] = &[1, 2, 3];
@@ -162,7 +163,7 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     };
     let short_log =
         faults.includes(|kind| matches!(kind, FaultKind::PauseAcrossPurge(_) | FaultKind::Corrupt(..)));
-    let settings = settings(limits, short_log);
+    let settings = settings(limits, short_log, has_provisional_changes(seed));
     let mut cluster = new_cluster(nodes, &settings, checker.clone());
     let neighbor = (nodes != SINGLE_NODE && faults.includes(|kind| kind == FaultKind::SwapClusters))
         .then(|| new_cluster(NEIGHBOR_NODES, &settings, InvariantChecker::new(limits, None)));
@@ -230,9 +231,14 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     RunResult { violations, trace, compared, stopped, quarantines, restores, interventions, last_term }
 }
 
+/// Independent of the lease holds, which even seeds enable.
+pub fn has_provisional_changes(seed: u64) -> bool {
+    seed % 4 >= 2
+}
+
 /// Settings for all nodes, tuned to create and install snapshots often. With `short_log`, nodes snapshot
 /// every 100 entries and purge the whole log.
-fn settings(limits: HoldLimits, short_log: bool) -> Vec<(&'static str, String)> {
+fn settings(limits: HoldLimits, short_log: bool, provisional_changes: bool) -> Vec<(&'static str, String)> {
     let (entries, retained_entries) = if short_log { (100, 0) } else { (200, 50) };
     vec![
         ("self_preservation", (limits.self_preservation_ms > 0).to_string()),
@@ -240,6 +246,8 @@ fn settings(limits: HoldLimits, short_log: bool) -> Vec<(&'static str, String)> 
         ("floor_max_hold_ms", MAX_HOLD_MS.to_string()),
         ("issuer_max_hold_ms", MAX_HOLD_MS.to_string()),
         ("self_preservation_longest_hold_ms", MAX_HOLD_MS.to_string()),
+        ("provisional_changes", provisional_changes.to_string()),
+        ("provisional_limit_ms", provisional_limit::LIMIT_MS.to_string()),
         ("snapshot_entries", entries.to_string()),
         ("snapshot_keep_entries", retained_entries.to_string()),
     ]
@@ -280,6 +288,7 @@ impl World {
             cluster.hosts.iter_mut().for_each(SimHost::start);
         }
         let mut availability = AvailabilityCheck::default();
+        let mut provisional_limit = ProvisionalLimitCheck::default();
         for now_ms in 1..=RUN_MS {
             self.step(now_ms);
             if now_ms % CHECK_INTERVAL_MS == 0 {
@@ -293,6 +302,7 @@ impl World {
                 for cluster in self.clusters() {
                     cluster.checker.check(now_ms, &cluster.hosts);
                 }
+                provisional_limit.check(now_ms, &self.cluster.hosts, &self.cluster.checker);
                 self.callers.check(now_ms, &self.cluster.hosts, &self.cluster.checker);
                 if let Some(paths) = &self.paths {
                     paths.check(now_ms, &self.cluster.hosts, &self.faults, &self.cluster.checker);
