@@ -136,7 +136,7 @@ impl UncommittedWrite {
 
     fn max_retry_gap(&self) -> Duration {
         let terms = self.registration.lease_terms();
-        Duration::from_millis(terms.effective_ms() + MAX_BACKOFF_INTERVALS * terms.interval_ms)
+        Duration::from_millis(terms.effective_ms() + u64::from(MAX_BACKOFF_INTERVALS) * terms.interval_ms)
     }
 }
 
