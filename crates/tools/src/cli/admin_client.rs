@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use futures_util::future::join_all;
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode, header};
@@ -16,8 +16,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::nodes;
 use super::nodes::{Credentials, TlsArgs};
+use super::{nodes, one_line};
 use crate::auth_failure::AuthFailure;
 
 /// Longer than a node's commit timeout.
@@ -81,6 +81,27 @@ pub fn parse<T: DeserializeOwned>(body: &Value) -> anyhow::Result<T> {
     T::deserialize(body).context(UNEXPECTED_RESPONSE)
 }
 
+/// The error of each URL that was tried.
+#[derive(Default)]
+pub(crate) struct UrlFailures(Vec<(String, anyhow::Error)>);
+
+impl UrlFailures {
+    pub(crate) fn push(&mut self, authority: &str, error: anyhow::Error) {
+        self.0.push((authority.to_owned(), error));
+    }
+
+    pub(crate) fn into_error(mut self) -> anyhow::Error {
+        if self.0.len() <= 1 {
+            return self.0.pop().map_or_else(|| anyhow!("no URL specified"), |(_, error)| error);
+        }
+        let mut message = format!("all {} URLs failed:", self.0.len());
+        for (authority, error) in &self.0 {
+            message += &format!(" [{authority}] {}.", one_line(error).trim_end_matches('.'));
+        }
+        anyhow!(message)
+    }
+}
+
 pub struct AdminClient {
     pub(super) client: HttpClient,
     /// The node URLs, with credentials.
@@ -133,19 +154,20 @@ impl AdminClient {
         path: &str,
         body: Option<&Value>,
     ) -> anyhow::Result<AdminResponse> {
-        let (mut unavailable, mut last_error) = (None, None);
+        let mut unavailable = None;
+        let mut failures = UrlFailures::default();
         for url in &self.nodes() {
             match self.request_node(url, &method, path, body, REQUEST_TIMEOUT).await {
                 Ok(response) if response.status == StatusCode::SERVICE_UNAVAILABLE => {
                     unavailable = Some(response)
                 }
                 Ok(response) => return Ok(response),
-                Err(error) => last_error = Some(error),
+                Err(error) => failures.push(url.authority(), error),
             }
         }
         // A 503 from a reachable node is more informative than a connection error.
         let Some(mut response) = unavailable else {
-            return Err(last_error.context("no URL specified")?);
+            return Err(failures.into_error());
         };
         if response.is_empty_503() && response.auth_failure.is_none() {
             response.body = json!(ErrorResponse { error: diagnose_unavailability(self).await });
@@ -191,18 +213,19 @@ impl AdminClient {
         mut empty_writer: impl FnMut() -> io::Result<W>,
         mut progress: impl FnMut(u64),
     ) -> anyhow::Result<(W, String)> {
-        let (mut unavailable, mut last_error) = (None, None);
+        let mut unavailable = None;
+        let mut failures = UrlFailures::default();
         for url in &self.nodes() {
             let mut writer = empty_writer().context("cannot write the file")?;
             match self.download_from(url, path, &mut writer, &mut progress).await {
                 Ok(()) => return Ok((writer, url.authority().to_owned())),
                 Err(error) if error.is::<NodeUnavailable>() => unavailable = Some(error),
-                Err(error) => last_error = Some(error),
+                Err(error) => failures.push(url.authority(), error),
             }
         }
         match unavailable {
             Some(unavailable) => bail!("{unavailable}. {}", diagnose_unavailability(self).await),
-            None => Err(last_error.context("no URL specified")?),
+            None => Err(failures.into_error()),
         }
     }
 

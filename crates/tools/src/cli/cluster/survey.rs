@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use hyper::StatusCode;
 use rs_registry_api::NodeId;
 use rs_registry_api::cluster::{ClusterStatus, NodeReport};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::cli::admin_client::{
-    AdminClient, AdminResponse, CLUSTER_WITH_MEMBERS_PATH, UNEXPECTED_RESPONSE, parse,
+    AdminClient, AdminResponse, CLUSTER_WITH_MEMBERS_PATH, UNEXPECTED_RESPONSE, UrlFailures, parse,
 };
 
 pub(crate) struct ClusterSurvey {
@@ -31,7 +32,7 @@ impl ClusterSurvey {
     pub(crate) async fn collect(client: &AdminClient) -> anyhow::Result<Self> {
         let mut urls = Vec::new();
         let mut responses: Vec<StatusResponse> = Vec::new();
-        let mut last_error = None;
+        let mut failures = UrlFailures::default();
         for (authority, response) in client.get_from_all(CLUSTER_WITH_MEMBERS_PATH).await {
             match response.and_then(parse_status) {
                 Ok((status, raw)) => {
@@ -39,13 +40,13 @@ impl ClusterSurvey {
                     responses.push((status, raw));
                 }
                 Err(error) => {
-                    urls.push((authority, Err(format!("{error:#}"))));
-                    last_error = Some(error);
+                    urls.push((authority.clone(), Err(format!("{error:#}"))));
+                    failures.push(&authority, error);
                 }
             }
         }
         if responses.is_empty() {
-            return Err(last_error.context("no URL specified")?);
+            return Err(failures.into_error());
         }
         responses.extend(query_unlisted_leader(client, &responses).await);
         let mut members = members(responses.iter().map(|(status, _)| status));
@@ -120,6 +121,11 @@ async fn query_node(client: &AdminClient, http_addr: &str) -> Option<StatusRespo
 }
 
 fn parse_status(response: AdminResponse) -> anyhow::Result<StatusResponse> {
+    anyhow::ensure!(
+        response.status != StatusCode::NOT_FOUND,
+        "/api/cluster returned 404; check that the URL points to an rs-registry node. For a Eureka server, list its \
+         instances with `rs-registry get`, or check them with `rs-registry import --dry-run --from URL`"
+    );
     let raw = response.into_body()?;
     let status: ClusterStatus = parse(&raw)?;
     anyhow::ensure!(status.is_from_node(), UNEXPECTED_RESPONSE);

@@ -17,6 +17,7 @@ pub(crate) struct ListedInstance {
     instance_id: Option<String>,
     pub app: String,
     host_name: Option<String>,
+    data_center_info: Value,
     pub ip_addr: Option<String>,
     pub status: String,
     overridden_status: Option<String>,
@@ -54,9 +55,13 @@ struct ListedApplication {
 }
 
 impl ListedInstance {
-    /// The instance ID, or the host name for clients that register without one.
+    /// The ID under which the instance is registered. As in Eureka, an empty value counts as missing.
     pub(crate) fn id(&self) -> &str {
-        self.instance_id.as_deref().or(self.host_name.as_deref()).unwrap_or_default()
+        let is_amazon = self.data_center_info["name"] == "Amazon";
+        let amazon_id =
+            if is_amazon { self.data_center_info["metadata"]["instance-id"].as_str() } else { None };
+        let candidates = [self.instance_id.as_deref(), amazon_id, self.host_name.as_deref()];
+        candidates.into_iter().flatten().find(|id| !id.is_empty()).unwrap_or_default()
     }
 
     pub(crate) fn is_overridden(&self) -> bool {
@@ -121,6 +126,18 @@ mod tests {
             "instanceId": id, "app": "ORDERS", "hostName": "h", "status": "UP", "overriddenStatus": overridden,
             "port": {"$": 80, "@enabled": "true"}, "metadata": {"zone": "a"},
         })
+    }
+
+    #[test]
+    fn empty_id_falls_back_as_in_the_registry() {
+        for (id, data_center, expected) in
+            [("own", "Amazon", "own"), ("", "Amazon", "i-1"), ("", "MyOwn", "host")]
+        {
+            let data_center = json!({"name": data_center, "metadata": {"instance-id": "i-1"}});
+            let body =
+                json!({"instance": {"instanceId": id, "hostName": "host", "dataCenterInfo": data_center}});
+            assert_eq!(instances(&body).unwrap()[0].id(), expected);
+        }
     }
 
     #[test]

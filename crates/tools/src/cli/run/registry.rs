@@ -20,7 +20,7 @@ use super::check::CommandStatus;
 use super::instance::{CommandInstance, LeaseHolder, StoredRegistration};
 use super::lifecycle::{DrainConfig, DrainOutcome};
 use super::registration::{LeaseWrite, WriteOutcome};
-use crate::cli::admin_client::{AdminClient, AdminResponse, MAX_RESPONSE_BYTES, parse};
+use crate::cli::admin_client::{AdminClient, AdminResponse, MAX_RESPONSE_BYTES, UrlFailures, parse};
 use crate::cli::drain::progress::describe_pending_callers;
 use crate::cli::instances::{encode_segment, instance_path, listing};
 use crate::cli::{one_line, plain};
@@ -51,7 +51,7 @@ impl RegistryClient {
 
     pub(crate) async fn write(&self, write: LeaseWrite) -> WriteOutcome {
         let first = *self.current.borrow();
-        let mut last_error = String::new();
+        let mut failures = UrlFailures::default();
         for attempt in 0..self.client.node_count() {
             let index = (first + attempt) % self.client.node_count();
             match self.write_to_node(index, write).await {
@@ -59,10 +59,10 @@ impl RegistryClient {
                     self.switch_to(index);
                     return outcome;
                 }
-                Err(error) => last_error = one_line(&error),
+                Err(error) => failures.push(self.client.nodes()[index].authority(), error),
             }
         }
-        WriteOutcome::Failed(last_error)
+        WriteOutcome::Failed(one_line(&failures.into_error()))
     }
 
     async fn write_to_node(&self, index: usize, write: LeaseWrite) -> anyhow::Result<WriteOutcome> {
