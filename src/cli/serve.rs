@@ -51,7 +51,7 @@ pub(crate) fn run(args: ServeArgs, formats: StorageFormatRange) -> anyhow::Resul
     let remarks = env_var_warnings(&variables, &cli_env_vars());
     let config = Config { formats, ..Config::load(&args.settings, args.config.as_deref(), variables)? };
     logging::init(config.log_format, &config.log_filter)?;
-    remarks.iter().for_each(|remark| tracing::warn!("{remark}"));
+    remarks.iter().chain(&config.source_warnings).for_each(|remark| tracing::warn!("{remark}"));
 
     let mut runtime = match config.threads {
         1 => tokio::runtime::Builder::new_current_thread(),

@@ -27,7 +27,9 @@ pub use rs_registry_support::input::{AddressError, HostPort, InitialCluster};
 pub use security::{AuditLevel, UnprotectedListener};
 pub use server_list::CommaList;
 pub use settings::Config;
-pub use sources::{ConfigError, ConfigFlags, EffectiveSetting, env_var_warnings, process_env_vars};
+pub use sources::{
+    CONFIG_DIR_PREFIX, ConfigError, ConfigFlags, EffectiveSetting, env_var_warnings, process_env_vars,
+};
 pub use webhooks::{Webhook, WebhookEvents, WebhookFormat, Webhooks};
 
 /// A setting that failed validation.

@@ -404,6 +404,11 @@ pub struct Config {
     #[serde(skip)]
     pub uses_single_node_defaults: bool,
 
+    /// Values that are valid, but probably not what was meant.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub source_warnings: Vec<String>,
+
     /// The storage formats that this binary supports. Not user-configurable; tests override it.
     #[arg(skip)]
     #[serde(skip)]

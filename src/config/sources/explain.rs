@@ -36,7 +36,7 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Vec<EffectiveSetting>, ConfigError> {
         let settings = settings();
-        let (sources, _) = merge_sources(flags, file, environment, &settings)?;
+        let sources = merge_sources(flags, file, environment, &settings)?.sources;
         let explained = settings.get_arguments().map(|setting| {
             let key = setting.get_id().as_str();
             let origin = sources.find_metadata(key);

@@ -8,7 +8,9 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use figment::value::{Dict, Map, Value};
 use figment::{Metadata, Profile, Provider};
-use rs_registry_support::input::{MAX_FILE_BYTES, TomlFile, TomlLayout, closest_match, read_file, unquoted};
+use rs_registry_support::input::{
+    MAX_FILE_BYTES, TomlFile, TomlLayout, closest_match, month_warning, read_file, unquoted,
+};
 
 use super::ConfigError;
 use super::single_node::REPLACEABLE_DEFAULTS;
@@ -16,10 +18,14 @@ use super::value_syntax::ValueSyntax;
 use crate::config::Config;
 use crate::config::traces::{ignored_endpoint_warning, otel_settings};
 
+/// In a config file, a path with this prefix is relative to that file instead of the working directory.
+pub const CONFIG_DIR_PREFIX: &str = "{config_dir}/";
+
 /// The values from one source, with the metadata that identifies the source in errors.
 pub(crate) struct ConfigLayer {
     metadata: Metadata,
     values: Dict,
+    pub(super) warnings: Vec<String>,
 }
 
 impl ConfigLayer {
@@ -28,6 +34,13 @@ impl ConfigLayer {
         settings: &Command,
         describe_origin: impl Fn(&str) -> String + Clone + Send + Sync + 'static,
     ) -> Self {
+        let values: Vec<(String, Value)> = values.into_iter().collect();
+        let mut warnings = Vec::new();
+        for (key, value) in values.iter().filter(|(key, _)| key.ends_with("_ms")) {
+            if let Some(warning) = value.as_str().map(unquoted).and_then(month_warning) {
+                warnings.push(format!("{}: {warning}", describe_origin(key)));
+            }
+        }
         let metadata = Metadata::named("settings").interpolater(move |_: &Profile, path: &[&str]| {
             describe_origin(path.first().copied().unwrap_or_default())
         });
@@ -37,7 +50,7 @@ impl ConfigLayer {
                 setting.map(ValueSyntax::of).map_or(value.clone(), |syntax| syntax.normalize_value(value));
             (key, value)
         };
-        Self { metadata, values: values.into_iter().map(normalized).collect() }
+        Self { metadata, values: values.into_iter().map(normalized).collect(), warnings }
     }
 
     pub(crate) fn defaults(settings: &Command) -> Self {
@@ -73,9 +86,14 @@ impl ConfigLayer {
         let layout = TomlLayout { keys: &known_keys, table_arrays: &tables };
         let invalid = |cause| ConfigError::InvalidFile { path: path.clone(), cause };
         let file = TomlFile::read(&contents, layout).map_err(invalid)?;
-        let values: Dict = file.parse().map_err(invalid)?;
+        let mut values: Dict = file.parse().map_err(invalid)?;
         if let Some(key) = values.keys().find(|key| !known_keys.contains(&key.as_str())) {
             return Err(ConfigError::unknown_key(path, key, file.line_of_key(key).unwrap_or(1), &known_keys));
+        }
+        for value in values.values_mut() {
+            if let Some(relative) = value.as_str().and_then(|text| text.strip_prefix(CONFIG_DIR_PREFIX)) {
+                *value = Value::from(&*path.with_file_name(relative).to_string_lossy());
+            }
         }
         Ok(Self::new(values, settings, move |key| format!("{key} in the config file {}", path.display())))
     }

@@ -20,7 +20,7 @@ use figment::error::Kind;
 use figment::value::Value;
 use figment::{Figment, Profile};
 pub(super) use layer::settings;
-pub use layer::{ConfigFlags, env_var_warnings, process_env_vars};
+pub use layer::{CONFIG_DIR_PREFIX, ConfigFlags, env_var_warnings, process_env_vars};
 use layer::{env_var_name, flag_name, help};
 use rs_registry_support::input::{TomlError, closest_match, without_input};
 use thiserror::Error;
@@ -43,7 +43,8 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
         let settings = settings();
-        let (sources, cluster_key) = merge_sources(flags, file, environment, &settings)?;
+        let MergedSources { sources, cluster_key, warnings } =
+            merge_sources(flags, file, environment, &settings)?;
         check_syntax(&sources, &settings)?;
         if let Some(key) = cluster_key {
             single_node::check_member_is_complete(&sources, key)?;
@@ -52,31 +53,39 @@ impl Config {
         let config: Config =
             sources.extract_lossy().map_err(|error| ConfigError::from_figment(error, &sources, &settings))?;
         config.validate().map_err(|violation| ConfigError::from_violation(violation, &sources, &settings))?;
-        Ok(Self { uses_single_node_defaults: cluster_key.is_none(), ..config })
+        Ok(Self { uses_single_node_defaults: cluster_key.is_none(), source_warnings: warnings, ..config })
     }
 }
 
-/// Merges all sources in order of increasing precedence. Also returns the setting that makes the node a cluster
-/// member; without one, the sources include the [single-node defaults](single_node).
+struct MergedSources {
+    sources: Figment,
+    /// The setting that makes the node a cluster member. Without one, the sources include the
+    /// [single-node defaults](single_node).
+    cluster_key: Option<&'static str>,
+    warnings: Vec<String>,
+}
+
+/// Merges all sources in order of increasing precedence.
 fn merge_sources(
     flags: &ConfigFlags,
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
     settings: &Command,
-) -> Result<(Figment, Option<&'static str>), ConfigError> {
+) -> Result<MergedSources, ConfigError> {
     let variables: BTreeMap<String, String> = environment.into_iter().collect();
     let mut given = Figment::from(ConfigLayer::open_telemetry(&variables, settings));
-    if let Some(path) = file {
-        given = given.merge(ConfigLayer::file(path, settings)?);
+    let file = file.map(|path| ConfigLayer::file(path, settings)).transpose()?;
+    let overrides = [ConfigLayer::environment(&variables, settings), ConfigLayer::flags(flags, settings)];
+    let mut warnings = Vec::new();
+    for mut layer in file.into_iter().chain(overrides) {
+        warnings.append(&mut layer.warnings);
+        given = given.merge(layer);
     }
-    given = given
-        .merge(ConfigLayer::environment(&variables, settings))
-        .merge(ConfigLayer::flags(flags, settings));
     let cluster_key = single_node::cluster_key(&given);
     if cluster_key.is_none() {
         given = single_node::with_defaults(given, &variables, settings);
     }
-    Ok((given.join(ConfigLayer::defaults(settings)), cluster_key))
+    Ok(MergedSources { sources: given.join(ConfigLayer::defaults(settings)), cluster_key, warnings })
 }
 
 /// Describes where the setting's value came from, such as "flag --node-id".

@@ -104,7 +104,7 @@ fn is_port(port: &str) -> bool {
 }
 
 impl InitialCluster {
-    fn new(members: impl IntoIterator<Item = (u64, HostPort)>) -> Result<Self, AddressError> {
+    pub fn new(members: impl IntoIterator<Item = (u64, HostPort)>) -> Result<Self, AddressError> {
         let mut by_id = BTreeMap::new();
         let mut addresses = BTreeSet::new();
         for (id, address) in members {

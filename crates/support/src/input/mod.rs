@@ -22,7 +22,7 @@ use bytes::Bytes;
 pub use file::{MAX_FILE_BYTES, MAX_SECRET_FILE_BYTES, read_file};
 use flate2::read::MultiGzDecoder;
 pub use names::{NamePattern, closest_match, matches_wildcard};
-pub use quantity::{DURATION_UNITS, DurationError, parse_duration, parse_quantity};
+pub use quantity::{DURATION_UNITS, DurationError, month_warning, parse_duration, parse_quantity};
 pub use text::{TextEncodingError, decode, escape_unprintable, printable, unquoted};
 pub use time::{PointInTime, TimeError, format_time};
 pub use toml_file::{TomlError, TomlFile, TomlLayout, without_input, word};

@@ -52,10 +52,27 @@ fn compound_ms(text: &str) -> Option<u64> {
     (duration.subsec_nanos() % 1_000_000 == 0).then_some(ms)
 }
 
+/// Parses days followed by smaller units, such as `1d12h`.
+fn with_days_ms(text: &str) -> Option<u64> {
+    let (days, rest) = text.split_at(text.find(['d', 'D'])? + 1);
+    parse_quantity(days, &DURATION_UNITS, None)?.checked_add(compound_ms(rest)?)
+}
+
+/// Units are case-insensitive here, but Grafana and systemd read `6M` as six months.
+pub fn month_warning(text: &str) -> Option<String> {
+    let number = text.trim().strip_suffix('M')?.trim_end();
+    let months: u16 = number.parse().ok()?;
+    Some(format!(
+        "{number}M is in minutes, not months; write {number}m, or {}d for months",
+        u32::from(months) * 30
+    ))
+}
+
 /// Parses a duration. The unit is required, and the result must be a whole number of milliseconds.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     parse_quantity(text.trim(), &DURATION_UNITS, None)
         .or_else(|| compound_ms(text.trim()))
+        .or_else(|| with_days_ms(text.trim()))
         .filter(|ms| *ms <= MAX_PARSED_DURATION_MS)
         .map(Duration::from_millis)
         .ok_or(DurationError)
@@ -67,10 +84,12 @@ mod tests {
 
     #[test]
     fn parses_durations_as_go_writes_them() {
-        for (text, ms) in [("1h30m", 5_400_000), ("1m0s", 60_000), ("2h0m0.5s", 7_200_500)] {
+        for (text, ms) in
+            [("1h30m", 5_400_000), ("1m0s", 60_000), ("2h0m0.5s", 7_200_500), ("1d12h", 129_600_000)]
+        {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }
-        for text in ["1h30", "-1m0s", "01:30:00", "1m0.0001s"] {
+        for text in ["1h30", "1d12", "12h1d", "1d-1h", "-1m0s", "01:30:00", "1m0.0001s"] {
             assert_eq!(parse_duration(text), Err(DurationError), "{text}");
         }
     }
