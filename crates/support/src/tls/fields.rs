@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use yasna::models::TaggedDerValue;
+use yasna::models::{ObjectIdentifier, TaggedDerValue};
 use yasna::{ASN1Result, Tag};
 
 const COMMON_NAME: [u64; 4] = [2, 5, 4, 3];
@@ -160,17 +160,26 @@ impl CertificateFields {
     }
 }
 
-pub(super) fn common_names(distinguished_name: &[u8]) -> ASN1Result<Vec<String>> {
-    let mut names = Vec::new();
+/// The type and value of each attribute, in order.
+pub(super) fn attributes(distinguished_name: &[u8]) -> ASN1Result<Vec<(ObjectIdentifier, TaggedDerValue)>> {
+    let mut attributes = Vec::new();
     for part in elements(distinguished_name)? {
         for attribute in
             yasna::parse_ber(&part, |reader| reader.collect_set_of(|element| element.read_der()))?
         {
-            if let [id, value] = &elements(&attribute)?[..]
-                && is_oid(id, &COMMON_NAME)
-            {
-                names.extend(plain_text(&tagged(value)?));
+            if let [id, value] = &elements(&attribute)?[..] {
+                attributes.push((yasna::parse_der(id, |reader| reader.read_oid())?, tagged(value)?));
             }
+        }
+    }
+    Ok(attributes)
+}
+
+pub(super) fn common_names(distinguished_name: &[u8]) -> ASN1Result<Vec<String>> {
+    let mut names = Vec::new();
+    for (id, value) in attributes(distinguished_name)? {
+        if id.components() == &COMMON_NAME {
+            names.extend(plain_text(&value));
         }
     }
     Ok(names)

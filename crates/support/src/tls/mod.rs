@@ -7,6 +7,7 @@ mod clients;
 mod defect;
 mod diagnosis;
 mod fields;
+pub mod issuing;
 mod own_certificate;
 mod peers;
 mod pem;

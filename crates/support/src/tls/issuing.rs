@@ -1,0 +1,138 @@
+//! Creates keys, CAs and node certificates, all in PEM.
+
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, SerialNumber,
+};
+use rustls::crypto::ring;
+use rustls::sign::CertifiedKey;
+use yasna::tags::{TAG_IA5STRING, TAG_PRINTABLESTRING};
+
+use super::fields::{CertificateFields, attributes};
+use super::pem::certificates;
+use super::{CertKeyFiles, TlsError};
+
+const DAY_SECS: u64 = 86_400;
+const CA_VALIDITY: Duration = Duration::from_secs(3650 * DAY_SECS);
+const NODE_VALIDITY: Duration = Duration::from_secs(365 * DAY_SECS);
+/// A new certificate must be valid on a machine whose clock is behind.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(3600);
+const NODE_COMMON_NAME: &str = "rs-registry";
+
+#[derive(Debug, thiserror::Error)]
+pub enum IssuingError {
+    #[error(transparent)]
+    File(#[from] TlsError),
+    #[error("the certificate is malformed")]
+    Malformed(#[from] yasna::ASN1Error),
+    #[error("the key is not an unencrypted PKCS #8 key; convert it with `openssl pkey`")]
+    UnsupportedKey(#[source] rcgen::Error),
+    #[error(
+        "the CA's name has a repeated attribute or a legacy encoding; issue the certificates with that CA's tools"
+    )]
+    UnsupportedName,
+    #[error("cannot create a certificate")]
+    Signing(#[from] rcgen::Error),
+}
+
+/// An ECDSA P-256 key.
+pub fn generate_key() -> Result<String, IssuingError> {
+    Ok(KeyPair::generate()?.serialize_pem())
+}
+
+pub fn create_ca(key: &str) -> Result<String, IssuingError> {
+    // Some clients find an issuer by its name alone, so the CAs of a rotation need different names.
+    let name = format!("rs-registry CA {:08x}", rand::random::<u32>());
+    let mut params = certificate_params(&name, Vec::new(), CA_VALIDITY)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    // Strict clients, such as Python 3.13, reject a CA without a key usage.
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    Ok(params.self_signed(&parse_key(key)?)?.pem())
+}
+
+/// The DNS names and IP addresses of the first certificate in a file.
+pub fn certificate_hosts(file: &Path, contents: &[u8]) -> Result<Vec<String>, IssuingError> {
+    Ok(CertificateFields::parse(&certificates(file, contents)?[0])?.hosts()?)
+}
+
+/// Whether two versions of a CA file have a certificate in common.
+pub fn share_a_certificate(file: &Path, first: &[u8], second: &[u8]) -> Result<bool, TlsError> {
+    let first = certificates(file, first)?;
+    Ok(certificates(file, second)?.iter().any(|certificate| first.contains(certificate)))
+}
+
+pub struct CertificateAuthority {
+    issuer: Issuer<'static, KeyPair>,
+    subject: Vec<u8>,
+}
+
+impl CertificateAuthority {
+    /// The key must belong to the first certificate.
+    pub fn parse(files: &CertKeyFiles, certs: &[u8], key: &[u8]) -> Result<Self, IssuingError> {
+        let pair = files.parse(certs, key)?;
+        let fields = CertificateFields::parse(&pair.certs[0])?;
+        let signing_key = KeyPair::try_from(&pair.key).map_err(IssuingError::UnsupportedKey)?;
+        CertifiedKey::from_der(pair.certs, pair.key, &ring::default_provider())
+            .map_err(|error| files.mismatch(&error))?;
+
+        let mut params = CertificateParams::default();
+        params.distinguished_name = distinguished_name(&fields.subject)?;
+        if let Some(key_id) = fields.key_id()? {
+            params.key_identifier_method = KeyIdMethod::PreSpecified(key_id);
+        }
+        Ok(Self { issuer: Issuer::new(params, signing_key), subject: fields.subject })
+    }
+
+    /// Issues a certificate for both ends of a connection.
+    pub fn issue(&self, key: &str, hosts: Vec<String>) -> Result<String, IssuingError> {
+        let mut params = certificate_params(NODE_COMMON_NAME, hosts, NODE_VALIDITY)?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        let certificate = params.signed_by(&parse_key(key)?, &self.issuer)?;
+        // Verifiers compare the names byte by byte.
+        if CertificateFields::parse(certificate.der())?.issuer != self.subject {
+            return Err(IssuingError::UnsupportedName);
+        }
+        Ok(certificate.pem())
+    }
+}
+
+fn parse_key(pem: &str) -> Result<KeyPair, IssuingError> {
+    KeyPair::from_pem(pem).map_err(IssuingError::UnsupportedKey)
+}
+
+fn certificate_params(
+    name: &str,
+    hosts: Vec<String>,
+    validity: Duration,
+) -> Result<CertificateParams, IssuingError> {
+    let now = rcgen::date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed().unwrap_or_default();
+    let mut params = CertificateParams::new(hosts)?;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    // The default is derived from the key, which a renewal keeps.
+    params.serial_number = Some(SerialNumber::from_slice(&rand::random::<[u8; 16]>()));
+    params.not_before = now - MAX_CLOCK_SKEW;
+    params.not_after = now + validity;
+    Ok(params)
+}
+
+fn distinguished_name(der: &[u8]) -> Result<DistinguishedName, IssuingError> {
+    let mut name = DistinguishedName::new();
+    for (id, value) in attributes(der)? {
+        let text = String::from_utf8_lossy(value.value()).into_owned();
+        let value = match value.tag() {
+            TAG_PRINTABLESTRING => DnValue::PrintableString(text.try_into()?),
+            TAG_IA5STRING => DnValue::Ia5String(text.try_into()?),
+            _ => DnValue::Utf8String(text),
+        };
+        name.push(DnType::from_oid(id.components()), value);
+    }
+    Ok(name)
+}
