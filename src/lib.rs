@@ -37,6 +37,7 @@ pub mod provisional;
 pub mod raft;
 pub mod readers;
 mod serving;
+mod setup;
 pub mod state_machine;
 pub mod storage;
 pub mod xds;

@@ -33,6 +33,7 @@ use authorizer::AllowedApplications;
 pub use authorizer::{Forbidden, WriteAuthorizer, WriteIntent};
 pub use certificate::ClientCertificate;
 pub(crate) use credentials::bearer_token;
+pub(crate) use credentials::random;
 pub use credentials::{GrpcToken, SecretError, hash};
 pub use denied_writes::DeniedWrite;
 pub use jwt::TokenWitness;

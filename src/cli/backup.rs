@@ -19,7 +19,7 @@ use tempfile::NamedTempFile;
 
 use super::nodes::NodesArgs;
 use super::output::OutputArgs;
-use super::print_to_stderr;
+use super::{load_node_config, print_to_stderr};
 use crate::config::{InitialCluster, check_cluster_name};
 use crate::node::{self, RestoreTarget};
 use crate::storage::{Backup, read_backup};
@@ -266,24 +266,33 @@ pub(crate) struct RestoreArgs {
     #[arg(long = "in", value_name = "FILE")]
     file: PathBuf,
 
+    /// The node's configuration file, which supplies the next four options; every member that it lists becomes a voter
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
     /// Data directory to create; must be empty or not exist
-    #[arg(long, value_name = "DIR", env = "RS_REGISTRY_DATA_DIR")]
-    data_dir: PathBuf,
+    #[arg(long, value_name = "DIR", env = "RS_REGISTRY_DATA_DIR", required_unless_present = "config")]
+    data_dir: Option<PathBuf>,
 
     /// This node's ID in the new cluster
-    #[arg(long, value_name = "ID", env = "RS_REGISTRY_NODE_ID", value_parser = node_id)]
-    node_id: u64,
+    #[arg(long, value_name = "ID", env = "RS_REGISTRY_NODE_ID", value_parser = node_id, required_unless_present = "config")]
+    node_id: Option<u64>,
 
     /// All members of the new cluster, including this node: ID=HOST:PORT,...
-    #[arg(long, value_name = "ID=HOST:PORT,...", env = "RS_REGISTRY_INITIAL_CLUSTER")]
-    initial_cluster: InitialCluster,
+    #[arg(
+        long,
+        value_name = "ID=HOST:PORT,...",
+        env = "RS_REGISTRY_INITIAL_CLUSTER",
+        required_unless_present = "config"
+    )]
+    initial_cluster: Option<InitialCluster>,
 
     /// Name of the new cluster; must differ from the old name so that old nodes cannot join
     #[arg(
         long,
         value_name = "NAME",
         env = "RS_REGISTRY_CLUSTER_NAME",
-        required_unless_present = "same_name"
+        required_unless_present_any = ["same_name", "config"]
     )]
     cluster_name: Option<String>,
 
@@ -297,22 +306,33 @@ pub(crate) struct RestoreArgs {
 
 /// On failure, the data directory is either unchanged, or left in a state that `serve` rejects and the next
 /// `restore` overwrites.
-pub(crate) fn restore(args: RestoreArgs) -> anyhow::Result<()> {
+pub(crate) fn restore(mut args: RestoreArgs) -> anyhow::Result<()> {
+    if let Some(file) = &args.config {
+        let config = load_node_config(file)?;
+        let members = config.known_members().map(|(id, addr)| (*id, addr.clone()));
+        args.initial_cluster.get_or_insert(InitialCluster::new(members)?);
+        args.node_id.get_or_insert(config.node_id);
+        args.data_dir.get_or_insert(config.data_dir);
+        args.cluster_name.get_or_insert(config.cluster_name);
+    }
+    let data_dir = args.data_dir.take().context("pass --config or --data-dir")?;
+    let node_id = args.node_id.context("pass --config or --node-id")?;
+    let initial_cluster = args.initial_cluster.take().context("pass --config or --initial-cluster")?;
     let name_check = args.cluster_name.as_deref().map_or(Ok(()), check_cluster_name);
     if let Err(problem) = name_check {
         bail!("--cluster-name: {problem}");
     }
-    if !args.initial_cluster.contains_key(&args.node_id) {
+    if !initial_cluster.contains_key(&node_id) {
         bail!(
             "--initial-cluster {} does not include node {}; add it with its address",
-            args.initial_cluster,
-            args.node_id
+            initial_cluster,
+            node_id
         );
     }
     let backup = read(&args.file)?;
     let cluster_name = resolve_cluster_name(&args, &backup)?;
-    let members = args.initial_cluster.iter().map(|(id, addr)| (*id, addr.to_string())).collect();
-    let target = RestoreTarget { data_dir: args.data_dir, node_id: args.node_id, cluster_name, members };
+    let members = initial_cluster.iter().map(|(id, addr)| (*id, addr.to_string())).collect();
+    let target = RestoreTarget { data_dir, node_id, cluster_name, members };
     let start_log_id = rs_registry_tools::cli::runtime()?.block_on(node::restore(&target, &backup))?;
     let json = json!({
         "data_dir": target.data_dir.to_string_lossy(),
@@ -334,7 +354,7 @@ pub(crate) fn restore(args: RestoreArgs) -> anyhow::Result<()> {
         start_log_id.index,
         args.file.display(),
         backup.sha256,
-        args.initial_cluster,
+        initial_cluster,
         target.cluster_name,
     );
     args.output.print(&text, &json)
@@ -351,7 +371,7 @@ fn resolve_cluster_name(args: &RestoreArgs, backup: &Backup) -> anyhow::Result<S
         }
         Some(new) if !args.same_name && new == old => bail!(
             "the backup is of a cluster that is also named {old:?}, so an old node could join the new cluster; use a different \
-             --cluster-name, or pass --same-name if no old node will ever run again"
+             --cluster-name or cluster_name, or pass --same-name if no old node will ever run again"
         ),
         Some(new) => Ok(new.to_owned()),
         None => Ok(old.to_owned()),

@@ -87,7 +87,7 @@ fn examples(examples: &[Example]) -> Roff {
 /// A description and a command line.
 pub(crate) type Example = (&'static str, &'static str);
 
-const EXAMPLES: [(&str, &[Example]); 41] = [
+const EXAMPLES: [(&str, &[Example]); 43] = [
     (
         "",
         &[
@@ -112,6 +112,22 @@ const EXAMPLES: [(&str, &[Example]); 41] = [
         &[
             ("start three nodes with data in ./rs-registry-dev", "rs-registry dev"),
             ("start one node and discard its data on exit", "rs-registry dev --nodes 1 --ephemeral"),
+        ],
+    ),
+    (
+        "init",
+        &[
+            ("create a cluster for three machines", "rs-registry init node1 node2 node3"),
+            ("create one that runs on this machine", "rs-registry init 127.0.0.1 127.0.0.2 127.0.0.3"),
+            ("renew all certificates", "rs-registry init"),
+            ("replace a lost node", "rs-registry init --replace node3 node4"),
+        ],
+    ),
+    (
+        "install",
+        &[
+            ("install and start a node, as root", "rs-registry install node1/"),
+            ("show what that would do", "rs-registry install --dry-run node1/"),
         ],
     ),
     (
@@ -173,18 +189,30 @@ const EXAMPLES: [(&str, &[Example]); 41] = [
     ("backup verify", &[("verify a backup", "rs-registry backup verify registry.backup")]),
     (
         "restore",
-        &[(
-            "create the data directory for node 1 of a new cluster",
-            "rs-registry restore --in registry.backup --data-dir data --node-id 1 \\\n    \
+        &[
+            (
+                "restore the node of a configuration",
+                "rs-registry restore --in registry.backup --config node.toml",
+            ),
+            (
+                "create the data directory for node 1 of a new cluster",
+                "rs-registry restore --in registry.backup --data-dir data --node-id 1 \\\n    \
              --initial-cluster 1=node1:9761,2=node2:9761,3=node3:9761 \\\n    --cluster-name new",
-        )],
+            ),
+        ],
     ),
     (
         "recover",
-        &[(
-            "preview recovery with node 1 as the only member",
-            "rs-registry recover --data-dir data --members 1=node1:9761",
-        )],
+        &[
+            (
+                "preview recovery from this survivor",
+                "rs-registry recover --config /etc/rs-registry/node.toml",
+            ),
+            (
+                "preview recovery with node 1 as the only member",
+                "rs-registry recover --data-dir data --members 1=node1:9761",
+            ),
+        ],
     ),
     (
         "import",

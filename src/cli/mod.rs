@@ -5,6 +5,9 @@ mod config;
 #[cfg(test)]
 mod conventions;
 mod hash;
+mod help;
+mod init;
+mod install;
 mod manual;
 mod recover;
 #[cfg(test)]
@@ -14,7 +17,7 @@ mod suggestions;
 
 use std::any::TypeId;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
@@ -28,6 +31,7 @@ use rs_registry_tools::cli::{
 };
 
 use self::cluster::{ClusterCommandOutcome, EXIT_NO_LEADER};
+use crate::config::{Config, ConfigFlags, process_env_vars};
 
 /// The binary's version and the [storage formats](StorageFormats) it reads, which determine upgrade paths.
 static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
@@ -47,6 +51,8 @@ struct Cli {
 enum CliCommand {
     Serve(serve::ServeArgs),
     Dev(dev::DevArgs),
+    Init(init::InitArgs),
+    Install(install::InstallArgs),
     Cluster(cluster::ClusterArgs),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
@@ -84,12 +90,18 @@ pub fn run() -> ExitCode {
 /// emulate other versions.
 pub fn run_with(argv: impl IntoIterator<Item = OsString>, formats: StorageFormatRange) -> ExitCode {
     let argv: Vec<OsString> = argv.into_iter().collect();
-    let mut root_command = manual::attach(command());
+    let mut root_command = help::condense(manual::attach(command()));
     let matches = root_command.try_get_matches_from_mut(&argv).unwrap_or_else(|error| {
         let argv: Vec<String> = argv.iter().map(|word| word.to_string_lossy().into_owned()).collect();
         suggestions::with_suggestion(error, &argv, &root_command).exit()
     });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    // Settings report their own warnings, because they have other sources too.
+    if !matches!(cli.subcommand, CliCommand::Serve(_) | CliCommand::Config(_)) {
+        suggestions::duration_warnings(&root_command, &matches)
+            .iter()
+            .for_each(|warning| print_to_stderr(warning));
+    }
     let _flush = FlushGuard;
     if cli.subcommand.maintains_leases()
         && let Err(error) = logging::start_queue()
@@ -100,6 +112,8 @@ pub fn run_with(argv: impl IntoIterator<Item = OsString>, formats: StorageFormat
     let outcome = match cli.subcommand {
         CliCommand::Serve(args) => serve::run(args, formats),
         CliCommand::Dev(args) => dev::run(args),
+        CliCommand::Init(args) => init::run(&args),
+        CliCommand::Install(args) => install::run(&args),
         CliCommand::Cluster(args) => match cluster::run(args) {
             Ok(ClusterCommandOutcome::NoLeader) => return ExitCode::from(EXIT_NO_LEADER),
             Ok(ClusterCommandOutcome::Done) => Ok(()),
@@ -153,6 +167,11 @@ fn with_path_parser(command: clap::Command) -> clap::Command {
         if is_path { arg.value_parser(PathParser) } else { arg }
     };
     command.mut_args(with_parser).mut_subcommands(with_path_parser)
+}
+
+/// The configuration that `serve --config` would use, with the same variables.
+fn load_node_config(file: &Path) -> anyhow::Result<Config> {
+    Ok(Config::load(&ConfigFlags::default(), Some(file), process_env_vars()?)?)
 }
 
 /// The CLI's environment variables that are not `serve` settings.

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use rs_registry_core::cluster::StorageFormatRange;
 use serde_json::{Value, json};
 
+use super::load_node_config;
 use super::output::OutputArgs;
-use crate::config::InitialCluster;
+use crate::config::{Config, InitialCluster};
 use crate::node::{RecoveryPlan, StoppedNode};
 use crate::raft::{AddressChange, NodeId};
 
@@ -22,13 +23,21 @@ use crate::raft::{AddressChange, NodeId};
 /// addresses changed, stop all nodes and run this on each, with all voters in --members.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
+    /// The stopped node's configuration file, in place of --data-dir and --members; that node becomes the only member
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// With --config, keep all voters, and give them the addresses in that file
+    #[arg(long, requires = "config", conflicts_with = "members")]
+    new_addresses: bool,
+
     /// Data directory of the stopped node
-    #[arg(long, value_name = "DIR", env = "RS_REGISTRY_DATA_DIR")]
-    data_dir: PathBuf,
+    #[arg(long, value_name = "DIR", env = "RS_REGISTRY_DATA_DIR", required_unless_present = "config")]
+    data_dir: Option<PathBuf>,
 
     /// New members and their peer addresses: ID=HOST:PORT,...
-    #[arg(long, value_name = "ID=HOST:PORT,...")]
-    members: InitialCluster,
+    #[arg(long, value_name = "ID=HOST:PORT,...", required_unless_present = "config")]
+    members: Option<InitialCluster>,
 
     /// Apply the change instead of previewing it
     #[arg(long)]
@@ -44,8 +53,17 @@ pub(crate) fn run(args: RecoverArgs) -> anyhow::Result<()> {
 }
 
 async fn recover(args: RecoverArgs) -> anyhow::Result<()> {
-    let node = StoppedNode::open(&args.data_dir, StorageFormatRange::SUPPORTED).await?;
-    let members = args.members.iter().map(|(id, addr)| (*id, addr.to_string())).collect();
+    let config = args.config.as_deref().map(load_node_config).transpose()?;
+    let data_dir = args.data_dir.as_ref().or(config.as_ref().map(|config| &config.data_dir));
+    let node =
+        StoppedNode::open(data_dir.context("pass --config or --data-dir")?, StorageFormatRange::SUPPORTED)
+            .await?;
+    let new_members = match (args.members, &config) {
+        (Some(members), _) => members,
+        (None, Some(config)) => members_from_config(config, &node, args.new_addresses)?,
+        (None, None) => bail!("pass --config or --members"),
+    };
+    let members = new_members.iter().map(|(id, addr)| (*id, addr.to_string())).collect();
     let node_id = node.marker.node_id;
     let recovery = RecoveryPlan::plan(node_id, &node.on_disk, &members)
         .map_err(|reason| anyhow!("--members: {reason}"))?;
@@ -56,7 +74,7 @@ async fn recover(args: RecoverArgs) -> anyhow::Result<()> {
         bail!("nothing was changed; run it again with --yes to make this change");
     }
     let copy = node.recover(&recovery).await?;
-    let next_steps = next_steps(node_id, &recovery, &args.members);
+    let next_steps = next_steps(node_id, &recovery, &new_members);
     let old_data_dir = copy.as_ref().map(|copy| copy.to_string_lossy());
     let json = json!({"applied": true, "plan": plan, "old_data_dir": old_data_dir, "next_steps": next_steps});
     let backup_notice = copy.map_or_else(String::new, |copy| {
@@ -67,6 +85,32 @@ async fn recover(args: RecoverArgs) -> anyhow::Result<()> {
         )
     });
     args.output.print(&format!("\nDone. {backup_notice}{next_steps}\n"), &json)
+}
+
+fn members_from_config(
+    config: &Config,
+    node: &StoppedNode,
+    keeps_voters: bool,
+) -> anyhow::Result<InitialCluster> {
+    if config.node_id != node.marker.node_id {
+        bail!(
+            "the configuration is for node {}, but the data is node {}'s; pass that node's file to --config",
+            config.node_id,
+            node.marker.node_id
+        );
+    }
+    if !keeps_voters {
+        return Ok(InitialCluster::new([(config.node_id, config.peer_addr.clone())])?);
+    }
+    let listed = config.known_members().filter(|(id, _)| node.on_disk.members.contains_key(id));
+    let members = InitialCluster::new(listed.map(|(id, addr)| (*id, addr.clone())))?;
+    // With only this node left, the plan would be to remove the others.
+    if let Some(id) = node.on_disk.voters.iter().find(|id| !members.contains_key(id)) {
+        bail!(
+            "the configuration has no address for node {id}, which is a voter; add it to additional_members"
+        );
+    }
+    Ok(members)
 }
 
 fn plan_json(node: &StoppedNode, recovery: &RecoveryPlan) -> Value {

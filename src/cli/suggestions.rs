@@ -1,8 +1,9 @@
 //! Suggests our equivalent when a user types another tool's command or option, such as `--endpoints`.
 
-use clap::Command;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
+use clap::{ArgMatches, Command};
+use rs_registry_support::input::month_warning;
 
 /// Names used by other tools, and the replacement or hint to suggest.
 type Suggestion = (&'static [&'static str], &'static str);
@@ -49,6 +50,7 @@ const COMMAND_SUGGESTIONS: [(&str, &[Suggestion]); 5] = [
                 "get",
             ),
             (&["start", "up", "server", "agent", "node", "daemon", "enable"], "serve"),
+            (&["setup", "bootstrap", "certs", "certificates"], "init HOST..."),
             (&["try", "demo", "local", "standalone"], "dev"),
             (&["register", "put", "apply", "create", "exec", "wrap"], "run --app APP -- COMMAND"),
             (&["deregister", "unregister", "cancel", "del", "rm", "remove", "evict"], "delete APP INSTANCE"),
@@ -56,7 +58,7 @@ const COMMAND_SUGGESTIONS: [(&str, &[Suggestion]); 5] = [
                 &["cordon", "maint", "maintenance", "override", "set-status", "out-of-service"],
                 "put-status APP INSTANCE out-of-service",
             ),
-            (&["uncordon", "resume"], "put-status APP INSTANCE remove"),
+            (&["undrain", "uncordon", "resume"], "put-status APP INSTANCE remove"),
             (&["watch", "events", "monitor", "logs", "history", "audit"], "get changes"),
             (&["readers", "clients", "callers", "subscribers"], "get readers"),
             (&["overrides"], "get overrides"),
@@ -121,7 +123,8 @@ const UNSUPPORTED_COMMAND_HINTS: [Suggestion; 2] = [
 ];
 
 /// Option names used by other tools, and our equivalents.
-const OPTION_SUGGESTIONS: [Suggestion; 4] = [
+const OPTION_SUGGESTIONS: [Suggestion; 5] = [
+    (&["port", "server.port", "http-port", "listen", "bind"], "http-addr"),
     (
         &[
             "endpoints",
@@ -157,7 +160,7 @@ pub(crate) fn with_suggestion(mut error: Error, args: &[String], cli: &Command) 
     let (parent_name, command) = command_before(&unknown, args, cli);
     let hint = match unknown.strip_prefix("--") {
         Some(option) => suggest_option(option, command),
-        None => suggest_command(&parent_name, &unknown),
+        None => suggest_config_file(&unknown, command).or_else(|| suggest_command(&parent_name, &unknown)),
     };
     if let Some(hint) = hint {
         error.remove(suggested);
@@ -201,6 +204,40 @@ fn suggest_command(parent_name: &str, unknown: &str) -> Option<String> {
     replacement.or_else(|| unsupported.map(|(_, hint)| (*hint).to_owned()))
 }
 
+fn suggest_config_file(unknown: &str, command: &Command) -> Option<String> {
+    let has_option = command.get_arguments().any(|option| option.get_id() == "config");
+    if !has_option || unknown.starts_with('-') {
+        return None;
+    }
+    let is_spring_file = [".yml", ".yaml", ".properties"].iter().any(|suffix| unknown.ends_with(suffix));
+    if is_spring_file {
+        return Some(
+            "translate a Eureka configuration with 'rs-registry config from-eureka FILE'".to_owned(),
+        );
+    }
+    let file = if unknown.ends_with(".toml") { unknown } else { "FILE" };
+    Some(format!("to read a configuration file, use '--config {file}'"))
+}
+
+/// Warnings about durations on the command line that probably mean something else.
+pub(super) fn duration_warnings(command: &Command, matches: &ArgMatches) -> Vec<String> {
+    if let Some((name, matches)) = matches.subcommand()
+        && let Some(subcommand) = command.find_subcommand(name)
+    {
+        return duration_warnings(subcommand, matches);
+    }
+    let mut warnings = Vec::new();
+    for option in command.get_arguments() {
+        let placeholder = option.get_value_names().and_then(<[_]>::first);
+        if placeholder.is_some_and(|name| ["DURATION", "TIME", "SECS"].contains(&name.as_str())) {
+            let values = matches.get_raw(option.get_id().as_str()).into_iter().flatten();
+            let suspicious = values.filter_map(|value| month_warning(value.to_str()?));
+            warnings.extend(suspicious.map(|warning| format!("warning: {warning}")));
+        }
+    }
+    warnings
+}
+
 fn suggest_option(unknown: &str, command: &Command) -> Option<String> {
     let (_, replacement) = OPTION_SUGGESTIONS.iter().find(|(args, _)| args.contains(&unknown))?;
     let option = command.get_arguments().find(|option| {
@@ -232,6 +269,11 @@ mod tests {
             ("rs-registry cluster --urls http://a:1 rm 4", "'rs-registry cluster remove ID'"),
             ("rs-registry backup restore", "'rs-registry restore --in FILE'"),
             ("rs-registry config validate", "'rs-registry config check'"),
+            ("rs-registry serve node.toml", "'--config node.toml'"),
+            ("rs-registry serve application.yml", "config from-eureka"),
+            ("rs-registry serve --port 8761", "'--http-addr <IP:PORT>'"),
+            ("rs-registry undrain A a-1", "'rs-registry put-status APP INSTANCE remove'"),
+            ("rs-registry deregister A a-1", "'rs-registry delete APP INSTANCE'"),
             ("rs-registry stop", "SIGTERM"),
             ("rs-registry get --endpoints a:1", "'--urls <URL,…>'"),
             ("rs-registry import --endpoints a:1", "'--to <URL,…>'"),
@@ -245,6 +287,20 @@ mod tests {
         let misspelled = message("rs-registry drian");
         assert!(misspelled.contains("drain"), "{misspelled}");
         assert!(!message("rs-registry serve --endpoints a").contains("--urls"), "serve has no --urls option");
+    }
+
+    #[test]
+    fn uppercase_m_gets_a_warning_only_in_a_duration() {
+        for (line, count) in [
+            ("put-status A 6M down --for 6M --reason 6M", 1),
+            ("put-status A a-1 down --for 6m", 0),
+            ("alert silence A --for 6M", 1),
+            ("get changes --since 6M", 1),
+        ] {
+            let mut cli = command().no_binary_name(true);
+            let matches = cli.try_get_matches_from_mut(line.split(' ')).unwrap();
+            assert_eq!(duration_warnings(&cli, &matches).len(), count, "{line}");
+        }
     }
 
     #[test]

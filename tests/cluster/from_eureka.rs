@@ -565,7 +565,7 @@ fn the_migration_steps_have_the_addresses_of_the_servers() {
 #[test]
 fn the_suggested_tls_settings_are_those_of_the_installation_guide() {
     let node = Translation::of_yaml(&peer_yaml("a", &["b", "c"], ""));
-    assert!(node.text.contains("`deploy/certificates.sh deploy/secrets a b c`"), "{}", node.text);
+    assert!(node.text.contains("`rs-registry init a b c`"), "{}", node.text);
     let template = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/systemd/node.toml"))
         .expect("a template");
     let expected: Vec<&str> = template.lines().filter(|line| line.contains("_file = ")).collect();

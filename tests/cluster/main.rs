@@ -47,6 +47,7 @@ mod replication;
 mod run;
 mod secured;
 mod self_preservation;
+mod setup;
 mod single_node;
 mod sites;
 mod slow_link;

@@ -18,7 +18,7 @@ const SPRING_DEFAULT_USER: &str = "user";
 const UNKNOWN_USER: &str = "USER";
 const NODE_CERT_FILE: &str = "/etc/rs-registry/node.pem";
 const NODE_KEY_FILE: &str = "/etc/rs-registry/node.key";
-/// The paths at which docs/install.md installs the output of deploy/certificates.sh.
+/// The paths at which `install` puts the output of `init`.
 const PEER_TLS_SETTINGS: [(&str, &str); 3] = [
     ("peer_tls_cert_file", NODE_CERT_FILE),
     ("peer_tls_key_file", NODE_KEY_FILE),
@@ -183,10 +183,10 @@ fn certificate_steps(topology: &Topology) -> String {
     let mut seen = BTreeSet::new();
     let hosts = topology.nodes.iter().map(|node| node.host.as_str()).filter(|host| seen.insert(*host));
     let hosts = hosts.collect::<Vec<_>>().join(" ");
-    // The script accepts only names and IPv4 addresses.
-    let hosts = if hosts.contains('[') { "HOST_NAME..." } else { &hosts };
+    // A shell would expand the brackets of an IPv6 address.
+    let hosts = hosts.replace(['[', ']'], "");
     format!(
-        "run `deploy/certificates.sh deploy/secrets {hosts}` and follow docs/install.md, with this file in place of \
+        "run `rs-registry init {hosts}` and follow docs/install.md, with this file in place of \
          the generated node.toml"
     )
 }

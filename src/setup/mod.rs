@@ -1,0 +1,31 @@
+//! Sets up a secure cluster: [`init`] writes each node's files on the operator's machine, and [`install`] puts one
+//! node's files in place on its own machine.
+//!
+//! Both compare the desired files with those that exist, and compute every change before they make the first. An
+//! invalid request therefore changes nothing, and a run can be repeated.
+
+mod authority;
+mod files;
+mod host;
+pub(crate) mod init;
+pub(crate) mod install;
+mod members;
+mod operator;
+mod system;
+
+pub(crate) use authority::RotationStep;
+pub(crate) use host::{HostName, NodeNames, parse_certificate_name};
+pub(crate) use operator::shell_word;
+
+// The files of a node, both in its generated directory and once installed.
+pub(crate) const CONFIG_FILE: &str = "node.toml";
+pub(crate) const CA_FILE: &str = "ca.pem";
+const CERT_FILE: &str = "node.pem";
+const KEY_FILE: &str = "node.key";
+const AUTH_FILE: &str = "auth.toml";
+
+const INSTALLED_CONFIG_DIR: &str = "/etc/rs-registry";
+const INSTALLED_DATA_DIR: &str = "/var/lib/rs-registry/node";
+
+const CLIENT_PORT: u16 = 8761;
+const PEER_PORT: u16 = 9761;

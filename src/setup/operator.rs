@@ -1,0 +1,57 @@
+//! The operator's files, apart from the CA: the users, their passwords, and the variables for the CLI.
+
+use std::path::{self, Path};
+
+use super::files::{FileChanges, read_optional};
+use super::{AUTH_FILE, CA_FILE};
+use crate::auth;
+
+pub(super) const OPERATOR_DIR: &str = "operator";
+/// Names and roles.
+const USERS: [(&str, &str); 2] = [("admin", "admin"), ("apps", "write")];
+
+/// Returns the auth file, which is created only if it does not exist.
+pub(super) fn prepare_users(dir: &Path, changes: &mut FileChanges) -> anyhow::Result<String> {
+    if let Some(existing) = read_optional(&dir.join(AUTH_FILE))? {
+        return Ok(existing);
+    }
+    let mut entries = Vec::new();
+    for (name, role) in USERS {
+        let password = changes.read_or_create(dir.join(format!("{name}.password")), generate_password)?;
+        let hash = auth::hash(password.trim_end_matches(['\r', '\n']).as_bytes())?;
+        entries.push(format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n"));
+    }
+    let contents = entries.join("\n");
+    changes.write(dir.join(AUTH_FILE), &contents);
+    Ok(contents)
+}
+
+/// Hexadecimal, so that it needs no escaping in a URL.
+fn generate_password() -> anyhow::Result<String> {
+    let digits = auth::random::<24>()?.map(|byte| format!("{byte:02x}"));
+    Ok(digits.concat() + "\n")
+}
+
+/// A script for any POSIX shell to source.
+pub(super) fn cli_variables(dir: &Path, client_addrs: &[String]) -> anyhow::Result<String> {
+    let dir = path::absolute(dir)?;
+    let urls: Vec<String> = client_addrs.iter().map(|addr| format!("https://admin@{addr}")).collect();
+    Ok(format!(
+        "# Written by each run of rs-registry init.\n\
+         export RS_REGISTRY_URLS='{}'\n\
+         export RS_REGISTRY_CA_FILE={}\n\
+         export RS_REGISTRY_PASSWORD_FILE={}\n",
+        urls.join(","),
+        shell_word(&dir.join(CA_FILE)),
+        shell_word(&dir.join("admin.password")),
+    ))
+}
+
+/// Quotes a path for a POSIX shell, if necessary.
+pub(crate) fn shell_word(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    if text.chars().all(|character| character.is_ascii_alphanumeric() || "/._-:".contains(character)) {
+        return text.into_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}

@@ -1,0 +1,246 @@
+//! `init` and `install`. `tests/install/manual.sh` runs them on machines with systemd.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use rs_registry_support::tls::issuing::certificate_hosts;
+use rs_registry_testkit::{ChildProcess, SERVER};
+use tempfile::TempDir;
+
+/// The operator's working directory. Its name needs quoting.
+struct Workspace(TempDir);
+
+impl Workspace {
+    fn new() -> Self {
+        Self(TempDir::with_prefix("operator's files").unwrap())
+    }
+
+    fn with_cluster() -> Self {
+        let workspace = Self::new();
+        workspace.ok("$RS_REGISTRY init a b c --san lb.example");
+        workspace
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn run(&self, script: &str) -> Output {
+        let mut shell = Command::new("bash");
+        shell
+            .args(["-ec", &format!("IFS=; {script}")])
+            .current_dir(self.0.path())
+            .env("RS_REGISTRY", &*SERVER);
+        shell.env("SCRIPT", concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/certificates.sh")).output().unwrap()
+    }
+
+    /// Returns stdout and stderr.
+    fn ok(&self, script: &str) -> String {
+        let output = self.run(script);
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success(), "{script}: {text}");
+        text
+    }
+
+    fn assert_rejected(&self, script: &str, reason: &str) {
+        let before = self.files();
+        let output = self.run(script);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && stderr.contains(reason), "{script}: {stderr}");
+        assert!(self.files() == before, "{script} changed a file");
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+    }
+
+    fn mode(&self, name: impl AsRef<Path>) -> u32 {
+        self.0.path().join(name).metadata().unwrap().permissions().mode() & 0o777
+    }
+
+    /// All files but the binary.
+    fn files(&self) -> BTreeMap<String, String> {
+        self.ok("find . -type f ! -name rs-registry")
+            .lines()
+            .map(|name| (name.to_owned(), self.read(name)))
+            .collect()
+    }
+
+    fn names(&self, host: &str) -> String {
+        certificate_hosts(Path::new(host), self.read(&format!("{host}/node.pem")).as_bytes())
+            .unwrap()
+            .join(" ")
+    }
+
+    /// A node's membership settings on one line.
+    fn membership(&self, host: &str) -> String {
+        let config: toml::Table = self.read(&format!("{host}/node.toml")).parse().unwrap();
+        let keys = ["node_id", "join", "auto_join", "replaces", "initial_cluster", "additional_members"];
+        let settings = keys.iter().filter_map(|key| Some(format!("{key}={}", config.get(*key)?)));
+        settings.map(|text| text.replace(":9761", "").replace([' ', '"'], "")).collect::<Vec<_>>().join(" ")
+    }
+
+    fn serve(&self, host: &str) -> ChildProcess {
+        let mut command = Command::new(&*SERVER);
+        command.arg("serve").arg("--config").arg(self.path(host).join("node.toml"));
+        ChildProcess::spawn(&mut command, self.path(&format!("{host}.log"))).unwrap()
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs several loopback addresses")]
+fn cluster_runs_in_place_through_a_replacement_a_restore_and_a_recovery() {
+    let workspace = Workspace::new();
+    let subnet = std::process::id() % 250;
+    let [a, b, c, d] = [1, 2, 3, 4].map(|number| format!("127.93.{subnet}.{number}"));
+    let cli = |arguments: &str| workspace.ok(&format!(". operator/env; $RS_REGISTRY {arguments}"));
+    workspace.ok(&format!("$RS_REGISTRY init {a} {b} {c}"));
+    let mut nodes = Vec::from([&a, &b, &c].map(|host| workspace.serve(host)));
+    cli("cluster wait-healthy");
+
+    nodes.pop();
+    cli(&format!("init --replace {c} {d}"));
+    nodes.push(workspace.serve(&d));
+    cli("cluster wait-healthy --member 4");
+    cli("backup --out backup");
+
+    nodes.clear();
+    let failure = workspace.run(". operator/env; $RS_REGISTRY get");
+    let stderr = String::from_utf8_lossy(&failure.stderr);
+    assert!([&a, &b, &d].iter().all(|host| stderr.contains(*host)), "{stderr}");
+    cli("init --cluster-name second");
+    for host in [&a, &b, &d] {
+        fs::remove_dir_all(workspace.path(host).join("data")).unwrap();
+        cli(&format!("restore --in backup --config {host}/node.toml"));
+        nodes.push(workspace.serve(host));
+    }
+    assert!(cli("cluster wait-healthy && $RS_REGISTRY cluster status").contains("3 voters"));
+
+    nodes.clear();
+    cli(&format!("init --rename {b} {c}"));
+    let preview = workspace.run(&format!("$RS_REGISTRY recover --config {a}/node.toml --new-addresses"));
+    assert!(String::from_utf8_lossy(&preview.stdout).contains(&format!("node 2 at {c}:9761")), "{preview:?}");
+    cli(&format!("recover --config {d}/node.toml --yes"));
+    nodes.push(workspace.serve(&d));
+    cli(&format!("init --remove {a} {c} && $RS_REGISTRY init --add {a}"));
+    nodes.push(workspace.serve(&a));
+    cli("cluster wait-healthy --member 5");
+}
+
+#[test]
+fn invalid_requests_change_nothing() {
+    let empty = Workspace::new();
+    for (arguments, reason) in [
+        ("a,b,c", "not commas"),
+        ("a b c:9761", "without a scheme or port"),
+        ("secrets a b c", "choose a directory with --out"),
+        ("a b A", "already node 1"),
+        ("a b localhost", "cannot reach each other"),
+        ("--add d", "there is no cluster"),
+        ("", "there is no cluster"),
+    ] {
+        empty.assert_rejected(&format!("$RS_REGISTRY init {arguments}"), reason);
+    }
+    let workspace = Workspace::with_cluster();
+    for (arguments, reason) in [
+        ("a b d", "--rename c d"),
+        ("--add c", "already node 3"),
+        ("--replace x d", "x has no directory"),
+        ("--remove a b c", "the last node"),
+        ("--switch-ca", "out of order"),
+    ] {
+        workspace.assert_rejected(&format!("$RS_REGISTRY init {arguments}"), reason);
+    }
+    workspace.ok("rm -r c");
+    workspace.assert_rejected("$RS_REGISTRY init --add d", "node 3 at c:9761 has no directory");
+    workspace.ok("rm operator/ca.pem");
+    workspace.assert_rejected("$RS_REGISTRY init", "restore it from a copy");
+}
+
+#[test]
+fn second_run_changes_only_the_certificates() {
+    let workspace = Workspace::with_cluster();
+    fs::write(
+        workspace.path("a/node.toml"),
+        format!("# Ours\nthreads = 3\n{}", workspace.read("a/node.toml")),
+    )
+    .unwrap();
+    let before = workspace.files();
+    workspace.ok("$RS_REGISTRY init c b a");
+    let mut changed = workspace.files();
+    assert!(changed.keys().all(|name| workspace.mode(name) == 0o600));
+    changed.retain(|name, contents| before[name] != *contents);
+    assert_eq!(Vec::from_iter(changed.into_keys()), ["./a/node.pem", "./b/node.pem", "./c/node.pem"]);
+    assert_eq!(workspace.names("a"), "a lb.example localhost 127.0.0.1");
+}
+
+#[test]
+fn membership_changes_update_every_list_and_never_add_a_founder() {
+    let workspace = Workspace::with_cluster();
+    let key = workspace.read("c/node.key");
+    workspace.ok("$RS_REGISTRY init --rename c d; $RS_REGISTRY init --add e");
+    assert_eq!(workspace.membership("a"), "node_id=1 initial_cluster={1=a,2=b,3=d} additional_members={4=e}");
+    assert_eq!(workspace.membership("e"), "node_id=4 auto_join=true initial_cluster={1=a,2=b,3=d,4=e}");
+    for host in ["d", "e"] {
+        assert_eq!(workspace.names(host), format!("{host} lb.example localhost 127.0.0.1"));
+    }
+    workspace.ok("$RS_REGISTRY init --remove e; $RS_REGISTRY init --replace d d");
+    assert_eq!(workspace.membership("a"), "node_id=1 join=true initial_cluster={1=a,2=b,5=d}");
+    assert_eq!(workspace.membership("d"), "node_id=5 replaces=3 initial_cluster={1=a,2=b,5=d}");
+    assert_eq!(workspace.read("retired/3-d/node.key"), key);
+    assert_ne!(workspace.read("d/node.key"), key);
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn script_keeps_its_layout_and_an_openssl_ca() {
+    let workspace = Workspace::new();
+    workspace.ok(
+        "mkdir s; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj '/C=US/CN=rs-registry CA' \
+         -addext keyUsage=critical,keyCertSign,cRLSign -keyout s/ca.key -out s/ca.pem; \
+         $SCRIPT s 'a,*.example' b c; $SCRIPT s d; $RS_REGISTRY init --out s; \
+         openssl verify -x509_strict -CAfile s/ca.pem s/?/node.pem; test -f s/admin.password -a ! -e s/operator",
+    );
+    assert_eq!(workspace.names("s/a"), "a *.example localhost 127.0.0.1");
+    assert!(workspace.read("s/d/node.toml").contains("\"/etc/rs-registry/node.key\""));
+    assert!(workspace.membership("s/d").starts_with("node_id=4 auto_join=true"));
+    workspace.assert_rejected("$SCRIPT s a b c e", "--rename d e");
+    workspace.assert_rejected("$SCRIPT t a, b, c", "not commas");
+    assert!(workspace.ok("$SCRIPT a b c").contains("a was taken as the directory"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "creates a Linux user")]
+fn install_is_repeatable_and_keeps_what_is_not_its_own() {
+    let workspace = Workspace::with_cluster();
+    let install = "$RS_REGISTRY install --root root a/";
+    assert!(workspace.ok(&format!("{install} --dry-run")).contains("write /usr/local/bin/rs-registry"));
+    assert!(!workspace.path("root").exists());
+    workspace.ok(&format!(
+        "mkdir -p root/etc; echo rs-registry:x:990:990::/: >root/etc/passwd; umask 077; {install}"
+    ));
+    let modes = ["usr/local/bin", "usr/local/bin/rs-registry", "etc/rs-registry", "etc/rs-registry/node.key"];
+    assert_eq!(modes.map(|name| workspace.mode(format!("root/{name}"))), [0o755, 0o755, 0o750, 0o640]);
+    let config = workspace.read("root/etc/rs-registry/node.toml");
+    assert!(config.contains("\"/var/lib/rs-registry/node\"") && !config.contains("{config_dir}"), "{config}");
+    assert!(!workspace.ok(install).contains("write"));
+
+    workspace.ok("$RS_REGISTRY init --out other a b c");
+    workspace.assert_rejected("$RS_REGISTRY install --root root b", "this machine is node 1");
+    workspace.assert_rejected("$RS_REGISTRY install --root root other/a", "has another CA");
+    workspace.assert_rejected("$RS_REGISTRY install --root root operator", "has no node.toml");
+
+    workspace
+        .ok("echo '# Ours' >>root/etc/rs-registry/auth.toml; $RS_REGISTRY init --add d; $RS_REGISTRY init");
+    assert!(workspace.ok(install).contains("kept /etc/rs-registry/auth.toml"));
+    assert!(workspace.read("root/etc/rs-registry/auth.toml").contains("# Ours"));
+    assert!(workspace.read("root/etc/rs-registry/node.toml").contains("d:9761"));
+    assert_eq!(workspace.read("root/etc/rs-registry/node.pem"), workspace.read("a/node.pem"));
+
+    workspace.ok("mkdir -p deb/usr/{bin,lib/systemd/system}; touch deb/usr/{bin/rs-registry,lib/systemd/system/rs-registry.service}");
+    let steps = workspace.ok("$RS_REGISTRY install --dry-run --root deb a");
+    assert!(steps.contains("node.toml") && !steps.contains("/usr") && !steps.contains(".service"), "{steps}");
+}
