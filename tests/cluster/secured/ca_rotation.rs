@@ -13,14 +13,13 @@ use rs_registry_testkit::{
 };
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const SCRIPT: &str = "deploy/certificates.sh";
+const INIT: &str = "rs-registry init";
 
 /// Runs a line of the manual with `secrets` as its directory, and returns whether it succeeded.
-fn run_script(line: &str, secrets: &Path) -> bool {
-    let words = line.split_whitespace().skip(1);
-    let arguments = words.map(|word| if word == "deploy/secrets" { secrets } else { Path::new(word) });
-    let mut script = Command::new(Path::new(ROOT).join(SCRIPT));
-    script.args(arguments).env("RS_REGISTRY", &*SERVER).status().expect("run the script").success()
+fn run_init(line: &str, secrets: &Path) -> bool {
+    let mut command = Command::new(&*SERVER);
+    command.args(line.split_whitespace().skip(1)).arg("--out").arg(secrets);
+    command.status().expect("run init").success()
 }
 
 /// Replaces a file atomically.
@@ -42,11 +41,11 @@ fn wait_for_lines(log_file: &Path, text: &str, count: usize) {
 }
 
 #[test]
-#[ignore = "needs openssl"]
+#[ignore = "waits for nine reloads"]
 fn documented_rotation_fails_no_heartbeat() {
     let manual = fs::read_to_string(Path::new(ROOT).join("docs/security.md")).expect("read the manual");
     let steps: Vec<&str> =
-        manual.lines().filter(|line| line.trim().starts_with(&format!("{SCRIPT} --"))).collect();
+        manual.lines().filter(|line| line.trim().starts_with(&format!("{INIT} --"))).collect();
     assert_eq!(steps.len(), 3, "{steps:?}");
     let dir = tempfile::tempdir().expect("create temp dir");
     let (secrets, client_ca) = (dir.path().join("secrets"), dir.path().join("client-ca.pem"));
@@ -56,9 +55,9 @@ fn documented_rotation_fails_no_heartbeat() {
             install(&secrets.join(format!("node{id}/{name}")), &installed(id, name));
         }
     };
-    assert!(run_script(&format!("{SCRIPT} deploy/secrets node1 node2 node3"), &secrets));
+    assert!(run_init(&format!("{INIT} node1 node2 node3"), &secrets));
     (1..=3).for_each(deploy);
-    install(&secrets.join("ca.pem"), &client_ca);
+    install(&secrets.join("operator/ca.pem"), &client_ca);
     let old_trust = trusting(&client_ca);
     let mut cluster = Cluster::start_prepared(3, |specs| {
         for spec in specs {
@@ -116,9 +115,9 @@ fn documented_rotation_fails_no_heartbeat() {
                 thread::sleep(Duration::from_millis(50));
             }
         });
-        assert!(!run_script(steps[1], &secrets), "switched to a CA that was not added");
+        assert!(!run_init(steps[1], &secrets), "switched to a CA that was not added");
         for (step, count) in steps.iter().zip(1..) {
-            assert!(run_script(step, &secrets), "{step}");
+            assert!(run_init(step, &secrets), "{step}");
             for node in &cluster.nodes {
                 let reloads = ["reloaded peer certificates", "reloaded client port certificates"];
                 let before = reloads.map(|text| node.log().matches(text).count());
@@ -127,7 +126,7 @@ fn documented_rotation_fails_no_heartbeat() {
                     wait_for_lines(&node.spec.log_file, text, before + 1);
                 }
             }
-            install(&secrets.join("ca.pem"), &client_ca);
+            install(&secrets.join("operator/ca.pem"), &client_ca);
             for log_file in [&run.log_file, &import.log_file, &site.nodes[0].spec.log_file] {
                 wait_for_lines(log_file, "reloaded CA file", count);
             }

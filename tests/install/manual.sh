@@ -1,0 +1,208 @@
+#!/usr/bin/env bash
+# Runs the manual's commands as printed, on containers that boot systemd: the installation, a Spring client over TLS,
+# a replacement and a renewal without a failed heartbeat, and then a restore and a recovery.
+# Only ssh, scp and sudo are stand-ins. Needs root, systemd-nspawn, a JDK and Maven.
+#
+# Usage: tests/install/manual.sh RS_REGISTRY
+# shellcheck disable=SC2317,SC2329 # The manual's commands call some of these functions.
+set -euo pipefail
+root=$(realpath "$(dirname "$0")/../..")
+binary=$(realpath "$1")
+PATH=$PATH:/usr/sbin
+
+if [ $$ -ne 1 ]; then
+    "$root/benches/gameday/clients/build.sh"
+    # Each systemd needs its own subtree, below this process's cgroup.
+    hierarchy=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET)
+    TEST_CGROUP=$hierarchy$(sed -n 's/^0:://p' /proc/self/cgroup)/rs-registry-manual-$$
+    export TEST_CGROUP
+    mkdir "$TEST_CGROUP"
+    trap 'find "$TEST_CGROUP" -depth -type d -delete' EXIT
+    # However the test ends, the kernel removes its processes, links and mounts with these namespaces.
+    unshare --net --mount --pid --mount-proc --kill-child "$0" "$binary"
+    exit
+fi
+mount -t tmpfs tmpfs /run
+work=/run/manual
+mkdir -p $work/{bin,operator}
+mount --bind "$TEST_CGROUP" /sys/fs/cgroup
+trap '[ $? -eq 0 ] || tail -n 30 $work/*.log' EXIT
+
+fail() {
+    echo "manual: $*" >&2
+    exit 1
+}
+
+eventually() {
+    local deadline=$((SECONDS + 180))
+    until "$@" >$work/last-attempt.log 2>&1; do
+        [ $SECONDS -lt $deadline ] || fail "timed out waiting for: $*"
+        sleep 1
+    done
+}
+
+# boot NUMBER: starts a machine with this one's /usr and an empty configuration.
+boot() {
+    local name=node$1 dir
+    local machine=$work/$name
+    mkdir -p "$machine"/{etc,root,usr} "$machine".{upper,work}
+    mount -t overlay overlay -o "lowerdir=/usr,upperdir=$machine.upper,workdir=$machine.work" "$machine/usr"
+    rm -f "$machine"/usr/{local/bin/rs-registry,bin/rs-registry,lib/systemd/system/rs-registry.service}
+    for dir in bin sbin lib lib64; do
+        ln -s usr/$dir "$machine/$dir"
+    done
+    cp /etc/hosts "$machine/etc/"
+    systemd-sysusers --root "$machine" basic.conf 2>/dev/null
+    systemd-id128 new >"$machine/etc/machine-id"
+    install /dev/stdin "$machine/usr/local/bin/sudo" <<'END'
+#!/bin/bash
+[ "$1" != -u ] || exec setpriv --reuid "$2" --regid "$2" --clear-groups "${@:3}"
+exec "$@"
+END
+    ip netns add "$name"
+    ip link add "$name" up master lan type veth peer name eth0 netns "$name"
+    ip -n "$name" addr add "10.93.0.$1/24" dev eth0
+    ip -n "$name" link set eth0 up
+    start_container "$name" >"$machine.log" 2>&1 </dev/null &
+    echo $! >"$machine.pid"
+    eventually ssh "$name" systemctl is-active basic.target
+}
+
+start_container() {
+    mkdir "/sys/fs/cgroup/$1"
+    echo 0 >"/sys/fs/cgroup/$1/cgroup.procs"
+    exec unshare --cgroup --mount bash -ec "
+        mount --bind /sys/fs/cgroup/$1 /sys/fs/cgroup
+        exec systemd-nspawn --quiet --boot --directory $work/$1 --network-namespace-path /run/netns/$1 \\
+            --register no --keep-unit --link-journal no --console pipe -- --unit basic.target"
+}
+
+ssh() {
+    [ "$1" != -t ] || shift
+    nsenter --all --target "$(pgrep --parent "$(cat "$work/$1.pid")")" \
+        /usr/bin/env -i PATH=/usr/local/bin:/usr/bin:/usr/sbin bash -c "cd /root && ${*:2}"
+}
+
+scp() {
+    local destination=${*: -1}
+    cp "${@:1:$#-1}" "$work/${destination%:}/root/"
+}
+
+# The application is a Spring client that starts when its input says so.
+java() {
+    local zone
+    zone=$(block install.md "Connect a Spring application" 1 properties | cut -d= -f2)
+    command java -Deureka.instance.lease-renewal-interval-in-seconds=5 \
+        -Dlogging.level.com.netflix.discovery.DiscoveryClient=debug "$@" 10.93.0.254 "$zone" 1000 \
+        <<<"start orders-1 orders 8080" >$work/spring.log 2>&1 &
+}
+
+# block PAGE HEADING NUMBER [LANGUAGE]: prints one of a section's code blocks.
+block() {
+    awk -v heading="$2" -v wanted="$3" -v fence="\`\`\`${4:-sh}" '
+        /^##+ / { in_section = substr($0, index($0, " ") + 1) == heading }
+        in_section && $1 == fence { in_block = ++count == wanted; next }
+        $1 == "```" { in_block = 0 }
+        in_block { print; found = 1 }
+        END { if (!found) print "echo missing block >&2; false" }' "$root/docs/$1"
+}
+
+hosts="node1 node2 node3"
+follow() {
+    echo "--- $*"
+    eval "$(block "$@" | sed "s/in node1 node2 node3;/in $hosts;/")"
+}
+
+follow_on() {
+    echo "--- $*"
+    ssh "$1" "$(block "${@:2}")"
+}
+
+heartbeats() {
+    grep -c 'Heartbeat status: 200' $work/spring.log || true
+}
+
+has_heartbeats() {
+    [ "$(heartbeats)" -ge "$1" ]
+}
+
+await_heartbeats() {
+    eventually has_heartbeats $(($(heartbeats) + 2))
+}
+
+serves_current_certificate() {
+    openssl s_client -connect "$1:8761" </dev/null | openssl x509 | cmp - "$1/node.pem"
+}
+
+ip link set lo up
+ip link add lan up address 02:00:00:00:00:fe type bridge
+ip addr add 10.93.0.254/24 dev lan
+echo "127.0.0.1 localhost $(hostname)" >$work/hosts
+for number in 1 2 3 4; do
+    echo "10.93.0.$number node$number" >>$work/hosts
+done
+mount --bind $work/hosts /etc/hosts
+for number in 1 2 3 4; do
+    boot $number
+done
+cp "$binary" $work/bin/rs-registry
+PATH=$work/bin:$PATH
+cd $work/operator
+
+follow install.md "Certificates and users" 1
+follow install.md systemd 1
+follow install.md "Verify the cluster" 1
+ssh node1 systemctl is-enabled rs-registry
+first_pid=$(ssh node1 systemctl show --property MainPID rs-registry)
+
+JAVA_HOME=$(dirname "$(dirname "$(realpath "$(type -P java)")")")
+REGISTRY_PASSWORD=$(cat operator/apps.password)
+export JAVA_HOME REGISTRY_PASSWORD
+ln -s "$root/target/gameday/clients/application/clients.jar" app.jar
+follow install.md "Connect a Spring application" 1
+eventually rs-registry get ORDERS orders-1
+await_heartbeats
+
+ssh node3 systemctl disable --now rs-registry
+hosts="node1 node2 node4"
+follow operations.md "Replace a node" 1
+follow install.md systemd 1
+follow operations.md "Replace a node" 2
+await_heartbeats
+
+follow security.md "Renew certificates" 1
+follow install.md systemd 1
+for host in $hosts; do
+    eventually serves_current_certificate "$host"
+done
+await_heartbeats
+[ "$(ssh node1 systemctl show --property MainPID rs-registry)" = "$first_pid" ] || fail "install restarted node1"
+! grep -E 'unable to send heartbeat|Heartbeat status: [^2]|task supervisor timed out' $work/spring.log ||
+    fail "a heartbeat failed"
+echo "manual: $(heartbeats) heartbeats, and none failed"
+
+follow backup.md "Back up" 1
+for host in $hosts; do
+    ssh "$host" systemctl stop rs-registry
+    scp registry.backup "$host:"
+done
+for host in $hosts; do
+    follow_on "$host" backup.md Restore 1
+done
+rs-registry cluster wait-healthy
+rs-registry init --cluster-name registry-2
+follow install.md systemd 1
+
+for host in $hosts; do
+    ssh "$host" systemctl stop rs-registry
+done
+follow_on node1 backup.md "Permanent quorum loss" 1
+follow_on node2 backup.md "Permanent quorum loss" 2
+follow_on node4 backup.md "Permanent quorum loss" 2
+# The replacement has changed a host, and used the ID 4.
+eval "$(block backup.md "Permanent quorum loss" 3 | sed s/node3/node4/)"
+follow install.md systemd 1
+eval "$(block backup.md "Permanent quorum loss" 4 | tr 45 56)"
+[[ $(rs-registry cluster status) == *"3 voters"* ]] || fail "the recovered cluster lacks a voter"
+await_heartbeats
+echo "manual: passed"
