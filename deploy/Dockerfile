@@ -4,9 +4,6 @@
 FROM rust:1.95.0-slim-bookworm AS build
 ENV RUSTUP_TOOLCHAIN=1.95.0
 WORKDIR /src
-# In its own layer, so that it is not compiled again when the sources change.
-COPY .ci/tool .ci/tool
-RUN rustup toolchain install --no-self-update && .ci/tool cargo-about
 COPY . .
 RUN INSTALL_TOOLS=1 deploy/build.sh \
     && INSTALL_TOOLS=1 deploy/release/layer.sh target/*-unknown-linux-musl/dist/rs-registry layer.tar \

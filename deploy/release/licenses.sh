@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Writes the project's license and the third-party notices into a directory. Fails if a license text is missing.
-# Installs cargo-about with .ci/tool, and needs Python 3.11. Set INSTALL_TOOLS=1 to install missing packages.
+# Compiles nothing, and needs Python 3.11. Set INSTALL_TOOLS=1 to install missing packages.
 #
 # Usage: deploy/release/licenses.sh DIRECTORY
 #   LICENSES_DIR  Copy the files from this earlier output, instead of generating them again.
@@ -16,14 +16,14 @@ cd "$(dirname "$0")/../.."
 install_toolchain
 need_command python3 python3
 require_tools
-cargo_about=$(.ci/tool cargo-about)
 toolchain_docs=$(rustc --print sysroot)/share/doc/rust
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-cargo fetch --quiet --locked
-# With --frozen, the texts come from the crates in Cargo.lock, and never from their repositories.
-"$cargo_about" generate --frozen --fail --config deploy/release/licenses/about.toml --format json --output-file "$work/report.json"
-python3 deploy/release/licenses/render.py "$work/report.json" "$toolchain_docs" >"$work/THIRD-PARTY-LICENSES"
+cargo metadata --quiet --locked --format-version 1 >"$work/metadata.json"
+# Every artifact has the same notices, which cover all release targets.
+cargo tree --quiet --locked --color never --package rs-registry --edges normal --prefix none \
+    --target={aarch64,x86_64}-{apple-darwin,unknown-linux-musl} >"$work/tree.txt"
+python3 deploy/release/licenses/render.py "$work/metadata.json" "$work/tree.txt" "$toolchain_docs" >"$work/THIRD-PARTY-LICENSES"
 install -D -m 644 "$toolchain_docs/COPYRIGHT-library.html" "$directory/COPYRIGHT-rust-std.html"
 install -m 644 LICENSE "$work/THIRD-PARTY-LICENSES" "$directory/"

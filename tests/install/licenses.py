@@ -73,7 +73,7 @@ def check_directory(directory, target):
         for phrase in phrases:
             require(phrase in text, f'the notices of {name} lack "{phrase}"')
 
-    # Cargo's own view of the binary, which is independent of cargo-about's.
+    # Resolved for this artifact's target alone, in case licenses.sh omits it.
     options = ["--locked", "--package=rs-registry", f"--target={target}", "--edges=normal", "--prefix=none"]
     tree = output_of("cargo", "tree", *options)
     crates = {f"{name} {version}" for name, version in re.findall(r"^(\S+) v(\S+)(?! \(/)(?: |$)", tree, re.MULTILINE)}
@@ -83,32 +83,46 @@ def check_directory(directory, target):
 
 def check_generation():
     toolchain_docs = Path(output_of("rustc", "--print", "sysroot").strip()) / "share/doc/rust"
-    template = "Copyright (c) <year> <copyright holders>\n\nPermission is hereby granted"
-    complete = "Copyright (c) 2020 Example\n\nPermission is hereby granted"
+    template = (toolchain_docs / "licenses/MIT.txt").read_text("utf-8")
+    complete = template.replace("<year> <copyright holders>", "2020 Example")
 
-    def render(reported, files):
+    def render(expression, files, tree="example v1.0.0 (*)"):
         with tempfile.TemporaryDirectory() as directory:
             for name, text in files.items():
+                Path(directory, name).parent.mkdir(exist_ok=True)
                 Path(directory, name).write_text(text)
-            package = {"id": "example", "name": "example", "version": "1.0.0", "license": "MIT", "authors": []}
+            package = {"name": "example", "version": "1.0.0", "license": expression, "authors": []}
             package |= {"source": "registry", "manifest_path": f"{directory}/Cargo.toml"}
-            licenses = [{"id": "MIT", "text": reported, "used_by": [{"crate": package}]}] if reported else []
-            report = Path(directory, "report.json")
-            report.write_text(json.dumps({"crates": [{"package": package}], "licenses": licenses}))
-            command = [sys.executable, ROOT / "deploy/release/licenses/render.py", report, toolchain_docs]
-            return subprocess.run(command, capture_output=True, text=True, check=False)
+            Path(directory, "metadata").write_text(json.dumps({"packages": [package]}))
+            Path(directory, "tree").write_text(tree)
+            command = [sys.executable, ROOT / "deploy/release/licenses/render.py", "metadata", "tree", toolchain_docs]
+            return subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
 
-    result = render(complete, {"LICENSE": complete, "NOTICE": "Includes software from Acme"})
-    require(result.returncode == 0, f"a complete crate was rejected: {result.stderr}")
-    require("from Acme" in parse(result.stdout)["example 1.0.0"], "a NOTICE file was omitted")
-    for reported, files, error in [
-        (template, {}, "example 1.0.0: no text of MIT"),
-        (template, {"LICENSE": template}, "example 1.0.0: LICENSE has a placeholder"),
-        (template, {"LICENSE": "See the repository."}, "example 1.0.0: no text of MIT"),
-        (template, {"LICENSE": ""}, "LICENSE is empty"),
+    for expression, phrase in [
+        ("MIT", "from Acme"),
+        ("MIT/Apache-2.0", "END OF TERMS AND CONDITIONS"),
+        ("MIT OR Zlib AND ISC", "2020 Example"),
+    ]:
+        result = render(expression, {"LICENSE": complete, "NOTICE": "Includes software from Acme"})
+        require(result.returncode == 0, f"a complete crate was rejected: {result.stderr}")
+        require(phrase in parse(result.stdout)["example 1.0.0"], f'the notices for {expression} lack "{phrase}"')
+    for tree in ["", "example v1.0.0\nother v1.0.0"]:
+        require("does not match" in render("MIT", {"LICENSE": complete}, tree).stderr, f"accepted the tree {tree!r}")
+    for expression, files, error in [
+        ("MIT", {}, "example 1.0.0: no text of MIT"),
+        ("MIT", {"LICENSE": template}, "example 1.0.0: LICENSE has a placeholder"),
+        ("MIT", {"LICENSE": "See the repository."}, "example 1.0.0: no text of MIT"),
+        ("MIT", {"LICENSE": complete[:600]}, "no text of MIT"),
+        ("MIT", {"vendor/LICENSE": complete}, "no text of MIT"),
+        ("MIT", {"LICENSE": ""}, "LICENSE is empty"),
+        ("Apache-2.0", {}, "no text of Apache-2.0"),
+        ("(MIT OR Zlib) AND BSD-3-Clause", {"LICENSE": complete}, "no text of BSD-3-Clause"),
+        ("MIT AND GPL-3.0-only", {"LICENSE": complete}, "unknown license"),
+        ("Apache-2.0 WITH LLVM-exception", {"LICENSE": complete}, "unknown license"),
+        ("MIT and ISC", {"LICENSE": complete}, "invalid license expression"),
         (None, {"LICENSE": complete}, "example 1.0.0: no license"),
     ]:
-        result = render(reported, files)
+        result = render(expression, files)
         require(result.returncode != 0 and error in result.stderr, f'expected "{error}" for {files}: {result.stderr}')
 
 
