@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
 # build.sh [amd64|arm64 ...]: builds rs-registry for these processors, or else for this machine's, each as one static
 # binary that needs nothing of the Linux it runs on, and says where it is.
-# The one for this machine is built twice: the first binary records a profile under load (train.sh), and the second is
-# optimized with it.
-# Needs rustup and the ports of train.sh. If another tool is missing, prints the commands that install it; with
-# INSTALL_TOOLS=1, runs them.
+# PGO=1 builds the one for this machine twice, as for a release: the first binary records a profile under load
+# (train.sh, whose ports must be free), and the second is optimized with it. It also enforces the release's size limit.
+# Needs rustup. If another tool is missing, prints the commands that install it; with INSTALL_TOOLS=1, runs them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . deploy/release/tools.sh
@@ -64,18 +63,18 @@ build_twice() {
         deploy/train.sh "$counting" "$profile"
     fi
     build "$own" "$target_dir" -C "profile-use=$profile"
-    check_allocator "$target_dir/$(machine "$own")-unknown-linux-musl/dist/rs-registry"
 }
 
 for architecture in "$@"; do
-    if [ "$architecture" = "$own" ]; then
+    if [ "${PGO:-}" = 1 ] && [ "$architecture" = "$own" ]; then
         build_twice
     else
         build "$architecture" "$target_dir"
     fi
     binary=$target_dir/$(machine "$architecture")-unknown-linux-musl/dist/rs-registry
+    [ "$architecture" != "$own" ] || check_allocator "$binary"
     bytes=$(stat -c %s "$binary")
-    if [ "$bytes" -gt "$limit_bytes" ]; then
+    if [ "${PGO:-}" = 1 ] && [ "$bytes" -gt "$limit_bytes" ]; then
         echo "$binary is $bytes bytes, which exceeds the limit of $limit_bytes" >&2
         exit 1
     fi

@@ -34,7 +34,7 @@ install_toolchain() {
     RUSTUP_AUTO_INSTALL=0 rustup show active-toolchain >/dev/null 2>&1 || rustup toolchain install --no-self-update >&2
 }
 
-# need_build_tools ARCHITECTURE...
+# need_build_tools ARCHITECTURE...: with PGO=1, includes the tools of train.sh.
 need_build_tools() {
     local architecture cpu targets components
     install_toolchain
@@ -47,7 +47,7 @@ need_build_tools() {
         cpu=$(machine "$architecture")
         grep -qx "$cpu-unknown-linux-musl" <<<"$targets" || missing_targets+=("$cpu-unknown-linux-musl")
         if [ "$architecture" = "$own" ]; then
-            grep -q '^llvm-tools' <<<"$components" || missing_components+=(llvm-tools)
+            [ "${PGO:-}" != 1 ] || grep -q '^llvm-tools' <<<"$components" || missing_components+=(llvm-tools)
         elif ! command -v "$cpu-linux-musl-gcc" >/dev/null; then
             missing_architectures+=("$architecture")
             missing_packages+=("musl-dev:$architecture")

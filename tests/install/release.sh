@@ -71,6 +71,7 @@ for architecture in "${architectures[@]}"; do
 done
 
 tests/install/docker_context.sh "$licenses"
+tests/install/build.sh
 
 # tests/install/smoke.sh runs these binaries on macOS. Here, check the magic number and CPU type of the Mach-O header.
 for entry in amd64=cffaedfe07000001 arm64=cffaedfe0c000001; do
