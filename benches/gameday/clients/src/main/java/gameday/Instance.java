@@ -3,6 +3,7 @@ package gameday;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.util.Map;
+import java.util.concurrent.Semaphore;
 
 import com.sun.net.httpserver.HttpServer;
 
@@ -11,6 +12,9 @@ import org.springframework.context.ConfigurableApplicationContext;
 
 /** A Spring context with its own Eureka client. It serves with the JDK's HTTP server, which is lighter than Tomcat. */
 record Instance(ConfigurableApplicationContext context, HttpServer server) {
+
+    /** All contexts share one logging system, whose initialization is not thread-safe. */
+    private static final Semaphore LOGGING_SETUP = new Semaphore(1);
 
     static Instance start(String id, String application, String address, int port, String defaultZone)
             throws IOException {
@@ -29,6 +33,8 @@ record Instance(ConfigurableApplicationContext context, HttpServer server) {
                 "eureka.instance.instance-id", id,
                 "eureka.instance.hostname", address,
                 "eureka.client.service-url.defaultZone", defaultZone));
+        LOGGING_SETUP.acquireUninterruptibly();
+        spring.addInitializers(context -> LOGGING_SETUP.release());
         return new Instance(spring.run(), server);
     }
 
