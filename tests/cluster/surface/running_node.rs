@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Names, Snapshot, files_below};
 
-const JSON_ROUTES: [&str; 18] = [
+const JSON_ROUTES: [&str; 19] = [
     "/actuator",
     "/actuator/health",
     "/actuator/info",
