@@ -294,7 +294,7 @@ mod tests {
         for (line, count) in [
             ("put-status A 6M down --for 6M --reason 6M", 1),
             ("put-status A a-1 down --for 6m", 0),
-            ("alert silence A --for 6M", 1),
+            ("alert silence A --for 6M --reason test", 1),
             ("get changes --since 6M", 1),
         ] {
             let mut cli = command().no_binary_name(true);

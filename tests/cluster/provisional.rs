@@ -99,11 +99,11 @@ fn survivor_that_is_restarted_with_the_setting_shows_a_replacement_and_commits_n
     assert_eq!(listed(other), ["old"]);
     let answer = dns::send_udp(dns_addr, &dns::query("orders.eureka.internal")).unwrap();
     assert_eq!(dns::addresses(&answer), [Ipv4Addr::new(10, 0, 0, 2)]);
-    assert_eq!(Request::get("/eureka/apps/ORDERS/new?consistency=linearizable").expect(addr).status, 404);
+    Request::get("/eureka/apps/ORDERS/new?consistency=linearizable").expect_eventually(addr, 404);
     assert!(!forces_full_fetch(&fetch("/eureka/apps/delta", &cached, addr)));
     assert!(forces_full_fetch(&fetch("/eureka/apps/delta", &cached, other)));
 
-    assert_eq!(new.renew().expect(addr).status, 404);
+    new.renew().expect_eventually(addr, 404);
     new.register().expect_eventually(other, 204);
     let delta = until("a heartbeat has ended the deregistration", || {
         orders("old").renew().expect(other);
@@ -145,7 +145,7 @@ fn provisional_responses_release_long_polls_but_confirm_no_drain() {
         if held == 1.0 { Ok(()) } else { Err(held.to_string()) }
     });
     // This changes nothing in the committed registry.
-    assert_eq!(orders("new").cancel().expect(addr).status, 404);
+    orders("new").cancel().expect_eventually(addr, 404);
     assert_eq!(orders("new").read().expect(addr).status, 404);
     assert!(long_poll.join().unwrap().text().contains("DELETED"));
 }

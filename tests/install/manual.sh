@@ -9,15 +9,15 @@ set -euo pipefail
 root=$(realpath "$(dirname "$0")/../..")
 binary=$(realpath "$1")
 PATH=$PATH:/usr/sbin
+hierarchy=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET)
 
 if [ $$ -ne 1 ]; then
     "$root/benches/gameday/clients/build.sh"
     # Each systemd needs its own subtree, below this process's cgroup.
-    hierarchy=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET)
-    TEST_CGROUP=$hierarchy$(sed -n 's/^0:://p' /proc/self/cgroup)/rs-registry-manual-$$
+    TEST_CGROUP=$(sed -n 's/^0:://p' /proc/self/cgroup)/rs-registry-manual-$$
     export TEST_CGROUP
-    mkdir "$TEST_CGROUP"
-    trap 'find "$TEST_CGROUP" -depth -type d -delete' EXIT
+    mkdir "$hierarchy$TEST_CGROUP"
+    trap 'find "$hierarchy$TEST_CGROUP" -depth -type d -delete' EXIT
     # However the test ends, the kernel removes its processes, links and mounts with these namespaces.
     unshare --net --mount --pid --mount-proc --kill-child "$0" "$binary"
     exit
@@ -25,7 +25,8 @@ fi
 mount -t tmpfs tmpfs /run
 work=/run/manual
 mkdir -p $work/{bin,operator}
-mount --bind "$TEST_CGROUP" /sys/fs/cgroup
+# Hides any version 1 hierarchies.
+mount --bind "$hierarchy" /sys/fs/cgroup
 trap '[ $? -eq 0 ] || tail -n 30 $work/*.log' EXIT
 
 fail() {
@@ -69,12 +70,11 @@ END
 }
 
 start_container() {
-    mkdir "/sys/fs/cgroup/$1"
-    echo 0 >"/sys/fs/cgroup/$1/cgroup.procs"
-    exec unshare --cgroup --mount bash -ec "
-        mount --bind /sys/fs/cgroup/$1 /sys/fs/cgroup
-        exec systemd-nspawn --quiet --boot --directory $work/$1 --network-namespace-path /run/netns/$1 \\
-            --register no --keep-unit --link-journal no --console pipe -- --unit basic.target"
+    mkdir "/sys/fs/cgroup$TEST_CGROUP/$1"
+    echo 0 >"/sys/fs/cgroup$TEST_CGROUP/$1/cgroup.procs"
+    SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 exec systemd-nspawn --quiet --boot --directory "$work/$1" \
+        --network-namespace-path "/run/netns/$1" --register no --keep-unit --link-journal no --console pipe \
+        -- --unit basic.target
 }
 
 ssh() {
