@@ -165,8 +165,13 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         faults.includes(|kind| matches!(kind, FaultKind::PauseAcrossPurge(_) | FaultKind::Corrupt(..)));
     let settings = settings(limits, short_log, has_provisional_changes(seed));
     let mut cluster = new_cluster(nodes, &settings, checker.clone());
+    let mut neighbor_settings = settings.clone();
+    // A new node has no cluster ID yet, so only the name can tell it which cluster is its own.
+    if faults.replaced_member().is_some() {
+        neighbor_settings.push(("cluster_name", "neighbor".to_owned()));
+    }
     let neighbor = (nodes != SINGLE_NODE && faults.includes(|kind| kind == FaultKind::SwapClusters))
-        .then(|| new_cluster(NEIGHBOR_NODES, &settings, InvariantChecker::new(limits, None)));
+        .then(|| new_cluster(NEIGHBOR_NODES, &neighbor_settings, InvariantChecker::new(limits, None)));
     let clients = clients(&context, &mut rng);
     if let Some(neighbor) = &neighbor {
         let context = ClientContext {

@@ -175,7 +175,8 @@ fn next_step(status: &RaftStatus, node_id: NodeId, peer_addr: &str, replaces: No
         return ReplacementStep::AddLearner;
     }
     let matched = status.matched.get(&node_id).copied().unwrap_or(0);
-    if matched + MAX_CAUGHT_UP_LAG >= status.last_log_index {
+    // In a short log, a node without any entry is within the allowed lag.
+    if status.is_responsive(node_id) && matched + MAX_CAUGHT_UP_LAG >= status.last_log_index {
         ReplacementStep::ChangeVoters
     } else {
         ReplacementStep::Wait("catching up with the leader".to_owned())
@@ -212,6 +213,7 @@ mod tests {
         status.nodes.insert(4, Node { peer_addr: ADDR.to_owned() });
         status.learners.insert(4);
         status.matched.insert(4, matched);
+        status.last_ack.insert(4, Some(Duration::ZERO));
         status
     }
 
@@ -230,6 +232,13 @@ mod tests {
         let mut joined = with_learner(5000);
         joined.voters = BTreeSet::from([1, 2, 4]);
         assert_eq!(next_step(&joined, 4, ADDR, 3), ReplacementStep::Joined);
+    }
+
+    #[test]
+    fn node_that_never_responded_does_not_vote_in_a_new_cluster() {
+        let mut status = RaftStatus { last_log_index: 20, ..with_learner(0) };
+        status.last_ack.insert(4, None);
+        assert!(matches!(next_step(&status, 4, ADDR, 3), ReplacementStep::Wait(_)));
     }
 
     #[test]
