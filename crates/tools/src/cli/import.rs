@@ -166,6 +166,7 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
     let freshness = if args.follow || args.dry_run { Freshness::Cached } else { Freshness::Current };
     let work = async {
         let mut imported = Import::read(&sources, dumps, freshness).await?;
+        imported.warnings.iter().for_each(|warning| print_to_stderr(&format!("warning: {warning}")));
         if args.dry_run {
             preview(&mut imported, &writer, !args.to.is_empty(), args.output).await?;
         } else {
@@ -200,7 +201,11 @@ async fn compare(args: &ImportArgs, sources: &[ImportSource], writer: &BatchWrit
     let cluster = writer.read(true).await?;
     let mut servers = Vec::new();
     for source in sources {
-        servers.push((source.url().to_string(), source.read(Freshness::Current).await?));
+        let listing = source.read(Freshness::Current).await?;
+        if let Some(warning) = &listing.warning {
+            print_to_stderr(&format!("warning: {warning}"));
+        }
+        servers.push((source.url().to_string(), listing));
     }
     let mut comparison = Comparison::new(&servers, &cluster);
     let nodes = AdminClient::new(args.targets()?, &args.tls, &args.credentials)?;

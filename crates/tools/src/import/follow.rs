@@ -17,7 +17,10 @@ use super::compare::StatusConflict;
 use super::merge::{ImportReconciler, STALE_GRACE_PERIOD, TaskOutcome};
 use super::once::{Import, ImportStats, rejection_reason};
 use super::ownership::SideComparison;
-use super::source::{Freshness, ImportSource, SkippedInstances, SourceError, SourceInstance, SourceListing};
+use super::source::{
+    Freshness, ImportSource, MAX_CONCURRENT_READS, SkippedInstances, SourceError, SourceInstance,
+    SourceListing,
+};
 use super::writer::{BatchWriter, WriteError};
 
 /// Renewals that fall due within one tick are batched.
@@ -34,7 +37,6 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_DELTA_GAP: Duration = Duration::from_secs(2 * 60);
 
 /// Bounds the single-instance reads of one pass.
-const MAX_CONCURRENT_READS: usize = 4;
 const READS_TIMEOUT: Duration = Duration::from_secs(10);
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(60);

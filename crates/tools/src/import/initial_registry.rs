@@ -5,9 +5,12 @@ use std::path::PathBuf;
 use anyhow::{Context, anyhow, bail};
 use rs_registry_core::registry::{EncodedInstance, InstanceKey};
 use rs_registry_support::http_client::{HttpClient, ServerUrl};
-use rs_registry_support::runtime::blocking;
+use rs_registry_support::runtime::{WallClock, blocking};
 
 use super::source::{CONNECT_TIMEOUT, Dump, Freshness, ImportSource, SERVICE_PATH, SourceListing};
+
+/// Leaves time to distribute a file, and tolerates some clock skew.
+const MAX_FILE_AGE_MINUTES: i64 = 5;
 
 /// The validated contents of a saved `/eureka/apps` response or a running Eureka server.
 #[derive(Debug)]
@@ -20,6 +23,8 @@ pub struct InitialRegistry {
     pub first_skipped: Option<String>,
     /// `None` for a URL.
     pub sha256: Option<String>,
+    /// Why the instances may be out of date.
+    pub staleness: Option<String>,
 }
 
 impl InitialRegistry {
@@ -54,11 +59,34 @@ impl InitialRegistry {
         {
             bail!("it lists no valid instance; {reason}");
         }
+        let staleness = if Self::is_url(source) { listing.warning } else { file_staleness(&listing) };
         let instances = listing.listed.into_iter().map(|(key, listed)| {
             (key, listed.registration.instance.clone(), listed.registration.last_dirty_ms)
         });
-        Ok(Self { instances: instances.collect(), skipped: listing.skipped.count(), first_skipped, sha256 })
+        Ok(Self {
+            instances: instances.collect(),
+            skipped: listing.skipped.count(),
+            first_skipped,
+            sha256,
+            staleness,
+        })
     }
+}
+
+/// Dates a file by its last heartbeat, because copying it resets its modification time.
+fn file_staleness(listing: &SourceListing) -> Option<String> {
+    let renewals = listing.listed.iter().map(|(_, listed)| listed.registration.lease.renewed_ms);
+    let renewed_ms = renewals.filter(|ms| *ms > 0).max()?;
+    let age = match WallClock::system().epoch_ms().saturating_sub(renewed_ms) / 60_000 {
+        ..MAX_FILE_AGE_MINUTES => return None,
+        minutes @ MAX_FILE_AGE_MINUTES..120 => format!("{minutes} minutes"),
+        minutes @ 120..2880 => format!("{} hours", minutes / 60),
+        minutes => format!("{} days", minutes / 1440),
+    };
+    Some(format!(
+        "the last heartbeat in the file is {age} old, so callers can get instances that have since stopped; save \
+         Eureka's registry immediately before the switch"
+    ))
 }
 
 /// Accepts the service URL that clients use, or the URL of the `apps` resource itself.

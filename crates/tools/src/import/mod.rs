@@ -23,5 +23,6 @@ pub(crate) use compare::Comparison;
 pub(crate) use follow::ContinuousImport;
 pub use initial_registry::InitialRegistry;
 pub(crate) use once::{Import, ImportError, SourceOutcome};
+pub use source::instance_path;
 pub(crate) use source::{CONNECT_TIMEOUT, Dump, Freshness, ImportSource, SERVICE_PATH};
 pub(crate) use writer::{BatchWriter, NodeError, WriteError};

@@ -26,6 +26,7 @@ pub(crate) struct Import {
     pub applications: usize,
     pub skipped: SkippedInstances,
     pub stats: ImportStats,
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -57,8 +58,10 @@ impl Import {
         let listings = join_all(sources.iter().map(|source| source.read(freshness))).await;
         let (mut reconciler, mut skipped) =
             (ImportReconciler::new(sources.len() + dumps.len()), SkippedInstances::default());
+        let mut warnings = Vec::new();
         let mut add_listing = |index: usize, mut listing: SourceListing| {
             skipped.merge(std::mem::take(&mut listing.skipped));
+            warnings.extend(listing.warning.take());
             let count = listing.listed.len();
             reconciler.apply_full(index, listing, false, now);
             count
@@ -78,7 +81,7 @@ impl Import {
         }
         let (instances, applications) = (reconciler.instance_count(), reconciler.application_count());
         let stats = ImportStats::default();
-        Ok(Self { reconciler, sources: outcomes, dumps, instances, applications, skipped, stats })
+        Ok(Self { reconciler, sources: outcomes, dumps, instances, applications, skipped, stats, warnings })
     }
 
     /// Finds the instances that this cluster already has, so that they are only renewed.

@@ -1,7 +1,7 @@
 //! Reads the full registry and the delta from a Eureka server or a saved response, and validates the
 //! instances.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use hyper::{Method, StatusCode, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::digest::{SHA256, digest};
@@ -36,6 +37,7 @@ pub(crate) const SERVICE_PATH: &str = "/eureka/";
 
 /// For a delta or a single instance.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const MAX_CONCURRENT_READS: usize = 4;
 /// Unlike the other commands, an import caches its source. If that is a cluster, its drains must wait for it.
 const SOURCE_USER_AGENT: &str = concat!("rs-registry-import/", env!("CARGO_PKG_VERSION"));
 
@@ -66,6 +68,8 @@ pub(crate) struct SourceListing {
     pub skipped: SkippedInstances,
     /// The server's instance counts by status, if it reports them.
     pub counts: Option<StatusCounts>,
+    /// Why some or all instances are less fresh than requested.
+    pub warning: Option<String>,
 }
 
 impl SourceListing {
@@ -127,11 +131,45 @@ impl ImportSource {
 
     /// Reads the full registry.
     pub(crate) async fn read(&self, freshness: Freshness) -> Result<SourceListing, SourceError> {
-        let path = match freshness {
-            Freshness::Cached => "/apps/".to_owned(),
-            Freshness::Current => format!("/apps/?regions=uncached-{}", WallClock::system().epoch_ms()),
-        };
-        self.full_listing(self.get(&path, REQUEST_TIMEOUT).await?).await
+        let mut cached = self.full_listing(self.get("/apps/", REQUEST_TIMEOUT).await?).await?;
+        if freshness == Freshness::Cached {
+            return Ok(cached);
+        }
+        let path = format!("/apps/?regions=uncached-{}", WallClock::system().epoch_ms());
+        let response = self.get(&path, REQUEST_TIMEOUT).await?;
+        if response.status == StatusCode::FORBIDDEN {
+            cached.warning = Some(format!(
+                "{} returned 403 for an uncached read, as Eureka does while a remote region is unreachable; using its \
+                 cached registry, which can lack the changes of the last 30 s",
+                self.url
+            ));
+            return Ok(cached);
+        }
+        let mut current = self.full_listing(response).await?;
+        self.add_remote_instances(&mut current, cached).await;
+        Ok(current)
+    }
+
+    /// With `regions`, Eureka omits the remote regions that its clients get by default. Unlike an instance that has
+    /// just deregistered, a remote one can still be read by its ID. One such read is evidence for all, because Eureka
+    /// searches only the first region that has the application.
+    async fn add_remote_instances(&self, current: &mut SourceListing, cached: SourceListing) {
+        let local: BTreeSet<&InstanceKey> = current.listed.iter().map(|(key, _)| key).collect();
+        let mut omitted = cached.listed;
+        omitted.retain(|(key, _)| !local.contains(key));
+        let keys: Vec<InstanceKey> = omitted.iter().map(|(key, _)| key.clone()).collect();
+        let reads = stream::iter(keys).map(|key| async move { self.read_instance(&key).await.is_some() });
+        let reads =
+            reads.buffer_unordered(MAX_CONCURRENT_READS).take_until(tokio::time::sleep(SHORT_TIMEOUT));
+        if reads.any(std::future::ready).await {
+            current.warning = Some(format!(
+                "{} omits remote regions from an uncached read; using its cached registry for {} instances, which can \
+                 lack the changes of the last 30 s",
+                self.url,
+                omitted.len()
+            ));
+            current.listed.extend(omitted);
+        }
     }
 
     /// Reads one instance, which Eureka does not cache. Returns `None` if that fails for any reason.
@@ -139,12 +177,7 @@ impl ImportSource {
         &self,
         key: &InstanceKey,
     ) -> Option<(InstanceKey, Arc<SourceInstance>)> {
-        // Spring Security's firewall rejects an encoded period.
-        const RESERVED: &percent_encoding::AsciiSet =
-            &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
-        let [app, id] =
-            [key.app.as_str(), key.id.as_str()].map(|name| utf8_percent_encode(name, RESERVED).to_string());
-        let response = self.get(&format!("/apps/{app}/{id}"), SHORT_TIMEOUT).await.ok()?;
+        let response = self.get(&instance_path(key), SHORT_TIMEOUT).await.ok()?;
         SourceInstance::validate(decode_listed_instance(&response.body).ok()?).ok()
     }
 
@@ -226,6 +259,14 @@ impl ImportSource {
         let decoded = decoded.map_err(|reason| SourceError::DecodeTask { url: url(), reason })?;
         decoded.map_err(|reason| SourceError::InvalidResponse { url: url(), reason })
     }
+}
+
+/// The path of an instance, relative to a Eureka service URL.
+pub fn instance_path(key: &InstanceKey) -> String {
+    // Spring Security's firewall rejects an encoded period.
+    const RESERVED: &percent_encoding::AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+    let [app, id] = [key.app.as_str(), key.id.as_str()].map(|name| utf8_percent_encode(name, RESERVED));
+    format!("/apps/{app}/{id}")
 }
 
 fn json_request<'u>(url: &'u ServerUrl, path: &str) -> ClientRequest<'u> {

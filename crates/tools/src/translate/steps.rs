@@ -31,6 +31,8 @@ pub(crate) fn in_place(
         "Save this configuration as node.toml, then follow docs/migrate.md#replace-eureka-in-place:"
             .to_owned(),
         format!("  1. Save the registry: curl -f -H 'Accept: application/json' -o apps.json {source}"),
+        "     Continue only if that succeeds. After a 403, or with remote regions, omit ?regions=."
+            .to_owned(),
         format!("  2. {stop}"),
         format!("  3. {start}: rs-registry serve --config node.toml --initial-registry apps.json"),
         "     Run it as an enabled service, or a reboot undoes the switch.".to_owned(),
