@@ -4,7 +4,10 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use rs_registry_core::registry::replaced_after_ms;
+use rs_registry_core::registry::replaceable_from_ms;
+
+/// A fleet can take longer to start than a short renewal interval. Mistaking that for a deployment would expire live leases.
+const MIN_START_GAP_MS: u64 = 30_000;
 
 /// A lease's role in replacement matching. Timestamps are in seconds of log time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,8 +26,9 @@ impl ReplacementRole {
         if up_ms == 0 { Self::None } else { Self::Started(up_ms.div_euclid(1000)) }
     }
 
-    pub(crate) fn expiring(up_ms: i64, renewed_ms: i64) -> Self {
-        Self::Stopped(replaced_after_ms(up_ms, renewed_ms).div_euclid(1000))
+    pub(crate) fn expiring(up_ms: i64, heartbeat_ms: i64, interval_ms: u64) -> Self {
+        let min_gap_ms = interval_ms.max(MIN_START_GAP_MS);
+        Self::Stopped(replaceable_from_ms(up_ms, heartbeat_ms, min_gap_ms).div_euclid(1000))
     }
 }
 
@@ -173,18 +177,16 @@ mod tests {
 
     #[test]
     fn replacement_may_start_before_the_old_instance_stops() {
-        let (up_ms, renewed_ms) = (1_000_000, 2_000_000);
-        assert_eq!(ReplacementRole::expiring(up_ms, renewed_ms), ReplacementRole::Stopped(1910));
-        assert_eq!(
-            ReplacementRole::expiring(renewed_ms - 60_000, renewed_ms),
-            ReplacementRole::Stopped(2000),
-            "recent start"
-        );
-        assert_eq!(
-            ReplacementRole::expiring(renewed_ms - 1_000, renewed_ms),
-            ReplacementRole::Stopped(2029),
-            "concurrent start"
-        );
+        for (case, up_ms, interval_ms, expected) in [
+            ("long-running", 1_000_000, 30_000, 1910),
+            ("recent start", 1_940_000, 30_000, 1970),
+            ("concurrent start", 1_999_000, 30_000, 2029),
+            ("short interval", 1_999_000, 1000, 2029),
+            ("long interval", 1_999_000, 60_000, 2059),
+        ] {
+            let role = ReplacementRole::expiring(up_ms, 2_000_000, interval_ms);
+            assert_eq!(role, ReplacementRole::Stopped(expected), "{case}");
+        }
         assert_eq!(
             (ReplacementRole::renewed(0), ReplacementRole::renewed(1_999_999)),
             (ReplacementRole::None, ReplacementRole::Started(1999))

@@ -171,7 +171,8 @@ impl TrackedLease {
             LeaseState::Inherited => ReplacementRole::None,
             LeaseState::Renewed => ReplacementRole::renewed(self.up_since.0),
             LeaseState::Expiring | LeaseState::Held => {
-                ReplacementRole::expiring(self.up_since.0, self.renewed.0)
+                let heartbeat_ms = self.heartbeat.map_or(self.renewed.0, |heartbeat| heartbeat.at_ms);
+                ReplacementRole::expiring(self.up_since.0, heartbeat_ms, self.profile.interval_ms)
             }
         };
         Some(CountedLease { state, role, is_from_site: self.profile.is_in_lane })

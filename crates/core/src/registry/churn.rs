@@ -47,9 +47,8 @@ pub struct InstanceChurn {
     arrivals: BTreeMap<i64, u32>,
 }
 
-/// The time after which a new instance counts as replacing an instance that became `UP` at `up_ms` and last
-/// renewed at `last_heartbeat_ms`.
-pub fn replaced_after_ms(up_ms: i64, last_heartbeat_ms: i64) -> i64 {
+/// Format 6's predecessor of [`super::replaceable_from_ms`], frozen so that its logs replay identically.
+fn replaced_after_ms(up_ms: i64, last_heartbeat_ms: i64) -> i64 {
     // Instances that started only minutes ago belong to one rollout and do not replace each other.
     let is_settled = last_heartbeat_ms.saturating_sub(up_ms) >= 2 * REPLACEMENT_OVERLAP_MS;
     let overlap_ms = if is_settled { REPLACEMENT_OVERLAP_MS } else { 0 };

@@ -50,7 +50,7 @@ pub use alert_record::{
 };
 pub use app_history::{AppHistory, ExpiredInstance, MIN_INSTANCES_KEY, RECENT_WINDOW_MS, STARTUP_GRACE_MS};
 pub use apply::{CommandOutcome, MAX_CONFLICT_BYTES, limit_conflict_documents};
-pub use churn::{InstanceChurn, LostInstance, replaced_after_ms};
+pub use churn::{InstanceChurn, LostInstance};
 pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
 pub use encoded_instance::{DeclaredStatus, EncodedInstance, InstanceSummary, VipAddresses};
 pub use endpoint::{Endpoint, Host, scoped_ipv6};
@@ -84,7 +84,7 @@ pub use secrets::{REDACTED, redact_text, redact_value};
 pub use self_preservation::{OverdueStats, PreservationScope, SelfPreservation};
 pub use state_hash::StateHash;
 pub use time::{LeaseTime, LogTime, Timestamp};
-pub use vacancy::{Successor, Vacancies, Vacancy};
+pub use vacancy::{Successor, Vacancies, Vacancy, replaceable_from_ms};
 
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 

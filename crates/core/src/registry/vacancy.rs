@@ -14,6 +14,13 @@ const MAX_OVERLAP_MS: i64 = 90_000;
 /// In a crash loop, the next attempt starts at least this fraction of a renewal interval later.
 const MIN_RESTART_DIVISOR: u64 = 6;
 
+/// Defines "replaced" for alerts and self-preservation: an instance that first becomes `UP` at the returned time or
+/// later replaces one that became `UP` at `up_ms`. Instances that started within `min_gap_ms` do not replace each other.
+pub fn replaceable_from_ms(up_ms: i64, last_heartbeat_ms: i64, min_gap_ms: u64) -> i64 {
+    let next_wave_ms = up_ms.saturating_add_unsigned(min_gap_ms);
+    next_wave_ms.max(last_heartbeat_ms.saturating_sub(MAX_OVERLAP_MS))
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Vacancy {
     pub expired_ms: i64,
@@ -90,8 +97,7 @@ impl Vacancies {
         let fillable_from_ms = if is_failed_start {
             lease.service_up_ms.saturating_add_unsigned(interval_ms / MIN_RESTART_DIVISOR)
         } else {
-            let next_wave_ms = lease.service_up_ms.saturating_add_unsigned(interval_ms);
-            next_wave_ms.max(lease.heartbeat_ms().saturating_sub(MAX_OVERLAP_MS))
+            replaceable_from_ms(lease.service_up_ms, lease.heartbeat_ms(), interval_ms)
         };
         self.drop_failed_starts_before(lease.service_up_ms);
         if self.0.len() == MAX_VACANCIES {
