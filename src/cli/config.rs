@@ -32,7 +32,7 @@ enum ConfigCommand {
 /// Print the value and source of every setting, and check that a node can start
 ///
 /// Accepts the same flags, environment variables and config file as serve. Also checks the certificate and
-/// auth files, the data directory, and the ports, which it binds briefly.
+/// auth files, a temporary copy of the data directory, and the ports, which it binds briefly.
 #[derive(Debug, Args)]
 struct CheckArgs {
     /// TOML configuration file
@@ -142,10 +142,12 @@ fn local_peer_listener(config: &Config) -> Option<SocketAddr> {
 fn check_machine(config: &Config, output: OutputArgs, report: &mut CheckReport) -> anyhow::Result<()> {
     logging::init(LogFormat::Human, &config.log_filter)?;
     let mut preflight = rs_registry_tools::cli::runtime()?.block_on(node::preflight(config));
+    preflight.warnings.into_iter().for_each(|warning| report.warn(warning));
     report.are_ports_checked = !preflight.is_running;
     if preflight.is_running {
-        output
-            .print_if_text("\na node is running with this data directory, so the ports were not checked\n")?;
+        output.print_if_text(
+            "\na node is running with this data directory, so its data and the ports were not checked\n",
+        )?;
     }
     match preflight.problems.len() {
         0 => Ok(()),

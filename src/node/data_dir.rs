@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 use crate::config::Config;
 use crate::history::HistorySettings;
 use crate::raft::{
-    AddressChange, Consensus, ConsensusError, LOG_FILE_BYTES, LogError, LogStore, NodeId, OfflineStorage,
-    StateDeviation,
+    AddressChange, Consensus, ConsensusError, LOG_FILE_BYTES, LogError, LogStore, NodeId, NodeLog,
+    OfflineStorage, StateDeviation,
 };
 use crate::state_machine::{StateMachine, StateObserver};
 use crate::storage::marker::{self, Marker, MarkerError};
@@ -38,12 +38,40 @@ pub(crate) struct DataDir {
     pub state_machine: StateMachine,
 }
 
+impl DataDir {
+    pub(super) fn has_data(&self) -> bool {
+        self.log.last_index() > 0 || self.state_machine.last_applied() > 0
+    }
+}
+
+/// Runs [`load`] for a node that is starting, and starts its event history.
+pub(crate) fn open(
+    config: &Config,
+    observer: Arc<dyn StateObserver>,
+    metrics: Arc<Metrics>,
+) -> anyhow::Result<DataDir> {
+    let opened = load(config, observer, metrics)?;
+    if config.uses_single_node_defaults {
+        announce_single_node(config);
+    }
+    let history = HistorySettings {
+        dir: config.data_dir.join("history"),
+        retention: Duration::from_millis(config.history_retention_ms),
+        max_bytes: config.history_max_bytes,
+    };
+    opened
+        .state_machine
+        .start_history(history)
+        .context("cannot spawn the history thread; raise this user's thread limit")?;
+    Ok(opened)
+}
+
 /// Locks the data directory for this node and opens its contents. The log is opened on a second thread
 /// while this one loads the state, which takes longer.
 ///
 /// Call this on the main thread. On any other thread glibc grows the heap page by page, which costs about a
 /// seventh of the startup time. Blocking is harmless this early in startup.
-pub(crate) fn open(
+pub(super) fn load(
     config: &Config,
     observer: Arc<dyn StateObserver>,
     metrics: Arc<Metrics>,
@@ -76,16 +104,7 @@ pub(crate) fn open(
     }
     if config.uses_single_node_defaults {
         check_single_member(config, OfflineStorage::new(log.clone(), machine.clone()))?;
-        announce_single_node(config);
     }
-    let history = HistorySettings {
-        dir: dir.join("history"),
-        retention: Duration::from_millis(config.history_retention_ms),
-        max_bytes: config.history_max_bytes,
-    };
-    machine
-        .start_history(history)
-        .context("cannot spawn the history thread; raise this user's thread limit")?;
     Ok(DataDir { lock, log, state_machine: machine })
 }
 

@@ -15,7 +15,7 @@ use rs_registry_core::registry::{EncodedInstance, InitialImport, InstanceKey, Re
 use rs_registry_tools::import::InitialRegistry;
 use tokio::time::{Instant, sleep};
 
-use super::initial_source::{InitialSource, is_unused, used_directory};
+use super::initial_source::{InitialSource, check_trial, used_directory};
 use crate::config::Config;
 use crate::raft::propose::{Proposer, Submission};
 use crate::raft::{Consensus, Leader};
@@ -67,15 +67,7 @@ impl InitialImporter {
 
     /// Reads the source. Call before bootstrapping, so that a failure leaves no cluster behind.
     pub(super) async fn prepare(&mut self) -> anyhow::Result<()> {
-        ensure!(
-            self.highest_format >= StorageFormat::INITIAL_REGISTRY,
-            "initial_registry requires storage format {}, but max_format is {}; remove one of the two settings",
-            StorageFormat::INITIAL_REGISTRY,
-            self.highest_format
-        );
-        let loaded = self.checked.loaded.take();
-        self.checked.loaded = Some(Ok(self.read(loaded).await.context("cannot read initial_registry")?));
-        Ok(())
+        self.checked.prepare(&self.source, self.highest_format).await.map(drop)
     }
 
     /// Begins the import on a single node that has run before. Only its whole log shows that it is unused.
@@ -86,8 +78,9 @@ impl InitialImporter {
         while self.machine.format() < StorageFormat::INITIAL_REGISTRY {
             sleep(POLL_INTERVAL).await;
         }
+        let members = self.consensus.status().nodes.len();
+        self.machine.with_registry(|registry| check_trial(registry, members, &self.data_dir))?;
         if self.machine.with_registry(Registry::initial_import) != InitialImport::Pending {
-            ensure!(self.machine.with_registry(is_unused), used_directory(&self.data_dir));
             self.commit(&[Command::AdvanceInitialImport { to: InitialImport::Pending }]).await;
         }
         self.checked.remember(&self.data_dir)?;
@@ -157,6 +150,9 @@ impl InitialImporter {
     async fn write(&self, registry: &InitialRegistry) {
         if let Some(first) = &registry.first_skipped {
             tracing::warn!(count = registry.skipped, first, "skipping invalid instances in initial_registry");
+        }
+        if let Some(reason) = &registry.staleness {
+            tracing::warn!(reason, "initial_registry may be stale");
         }
         if registry.instances.is_empty() {
             tracing::warn!("initial_registry lists no instances");

@@ -6,7 +6,8 @@
 use std::path::Path;
 use std::{fs, io};
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
+use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{InitialImport, Registry};
 use rs_registry_support::runtime::WallClock;
 use rs_registry_tools::import::InitialRegistry;
@@ -56,30 +57,23 @@ impl InitialSource {
         machine: &StateMachine,
         has_data: bool,
     ) -> anyhow::Result<Self> {
-        let mut source = Self::default();
         let Some(setting) = config.initial_registry.as_deref() else {
+            let source = Self::default();
             if !has_data {
                 source.remember(&config.data_dir)?;
             }
             return Ok(source);
         };
-        source.record.name = Some(InitialRegistry::name(setting));
-        let is_url = InitialRegistry::is_url(setting);
-        if !is_url {
-            let loaded = source.loaded.insert(InitialRegistry::read(setting).await);
-            source.record.sha256 = loaded.as_ref().ok().and_then(|registry| registry.sha256.clone());
-        }
+        let mut source = Self::identify(setting).await;
         if !has_data || machine.with_registry(Registry::initial_import) == InitialImport::Pending {
             source.remember(&config.data_dir)?;
             return Ok(source);
         }
 
-        let is_alone = config.known_members().count() == 1 && !config.joins_existing_cluster();
-        let is_trial = is_alone && machine.with_registry(is_unused);
+        let is_trial = is_alone(config) && machine.with_registry(is_unused);
         let previous = SourceRecord::read(&config.data_dir)?;
         let is_new = match &previous {
-            Some(previous) if source.record.sha256.is_some() => previous.sha256 != source.record.sha256,
-            Some(previous) => previous.name != source.record.name || Path::new(setting).is_file(),
+            Some(previous) => source.differs_from(previous, setting),
             None if is_trial => source.record.sha256.is_some(),
             None => source.has_registration_after(machine.with_registry(Registry::now_ms)),
         };
@@ -99,6 +93,68 @@ impl InitialSource {
         Ok(source)
     }
 
+    /// The part of [`Self::check`] that needs no stored state, such as for a running node. Returns warnings.
+    pub(super) async fn check_record(config: &Config) -> anyhow::Result<Vec<String>> {
+        let Some(setting) = config.initial_registry.as_deref() else { return Ok(Vec::new()) };
+        let Some(previous) = SourceRecord::read(&config.data_dir)? else { return Ok(Vec::new()) };
+        let mut source = Self::identify(setting).await;
+        if !source.differs_from(&previous, setting) {
+            return Ok(Vec::new());
+        }
+        ensure!(is_alone(config) && previous.name.is_none(), used_directory(&config.data_dir));
+        let mut warnings = source.import_warnings(config).await?;
+        warnings.push(
+            "initial_registry is new, so the next start fails unless this node's registry is empty"
+                .to_owned(),
+        );
+        Ok(warnings)
+    }
+
+    async fn identify(setting: &str) -> Self {
+        let mut source = Self::default();
+        source.record.name = Some(InitialRegistry::name(setting));
+        if !InitialRegistry::is_url(setting) {
+            let loaded = source.loaded.insert(InitialRegistry::read(setting).await);
+            source.record.sha256 = loaded.as_ref().ok().and_then(|registry| registry.sha256.clone());
+        }
+        source
+    }
+
+    fn differs_from(&self, previous: &SourceRecord, setting: &str) -> bool {
+        if self.record.sha256.is_some() {
+            return previous.sha256 != self.record.sha256;
+        }
+        previous.name != self.record.name || Path::new(setting).is_file()
+    }
+
+    /// Loads the source for an import. Returns [`InitialRegistry::staleness`].
+    pub(super) async fn prepare(
+        &mut self,
+        setting: &str,
+        highest_format: StorageFormat,
+    ) -> anyhow::Result<Option<String>> {
+        ensure!(
+            highest_format >= StorageFormat::INITIAL_REGISTRY,
+            "initial_registry requires storage format {}, but max_format is {highest_format}; remove one of the two settings",
+            StorageFormat::INITIAL_REGISTRY
+        );
+        let loaded = match self.loaded.take() {
+            Some(loaded) => loaded,
+            None => InitialRegistry::read(setting).await,
+        };
+        let registry = loaded.context("cannot read initial_registry")?;
+        let staleness = registry.staleness.clone();
+        self.loaded = Some(Ok(registry));
+        Ok(staleness)
+    }
+
+    /// Fails as an import of the configured source would.
+    pub(super) async fn import_warnings(&mut self, config: &Config) -> anyhow::Result<Vec<String>> {
+        let Some(setting) = &config.initial_registry else { return Ok(Vec::new()) };
+        let staleness = self.prepare(setting, config.highest_format()).await?;
+        Ok(staleness.iter().map(|reason| format!("initial_registry may be stale: {reason}")).collect())
+    }
+
     /// Whether the file must have been saved after `log_time_ms`. Timestamps from the future prove nothing.
     fn has_registration_after(&self, log_time_ms: i64) -> bool {
         let Some(Ok(registry)) = &self.loaded else { return false };
@@ -112,8 +168,19 @@ impl InitialSource {
     }
 }
 
+fn is_alone(config: &Config) -> bool {
+    config.known_members().count() == 1 && !config.joins_existing_cluster()
+}
+
+/// Fails unless a node that has run before may import a new source. `registry` must reflect its whole log.
+pub(super) fn check_trial(registry: &Registry, members: usize, data_dir: &Path) -> anyhow::Result<()> {
+    let is_resuming = registry.initial_import() == InitialImport::Pending;
+    ensure!(members == 1 && (is_resuming || is_unused(registry)), used_directory(data_dir));
+    Ok(())
+}
+
 /// Whether an import into this registry gives exactly the imported instances and statuses.
-pub(super) fn is_unused(registry: &Registry) -> bool {
+fn is_unused(registry: &Registry) -> bool {
     registry.initial_import() == InitialImport::None
         && registry.instance_count() == 0
         && registry.operator_overrides().len() == 0

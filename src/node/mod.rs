@@ -7,6 +7,7 @@
 mod background;
 mod data_dir;
 mod disk_recovery;
+mod dry_start;
 mod file_limit;
 mod format_upgrade;
 mod initial_import;
@@ -56,7 +57,6 @@ use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::outgoing::webhooks::Webhooks;
-use crate::raft::NodeLog;
 use crate::raft::{PeerConnector, Resolver};
 use crate::serving::ClientKind;
 use crate::{dns, http};
@@ -154,12 +154,13 @@ impl Node {
             eureka_peers: Arc::new(EurekaPeers::new(&config.eureka_peer)?),
             webhooks: Webhooks::new(&config.webhook, &config.cluster_name, &metrics)?,
         };
-        let DataDir { lock, log, state_machine } = data_dir::open(config, lessor.clone(), metrics.clone())?;
+        let opened = data_dir::open(config, lessor.clone(), metrics.clone())?;
+        let has_data = opened.has_data();
+        let DataDir { lock, log, state_machine } = opened;
         if let Some(authenticator) = guard.access_control.authenticator() {
             file_tasks
                 .spawn(authenticator.maintain_issuers(config.data_dir.join("issuers"), metrics.clone()));
         }
-        let has_data = log.last_index() > 0 || state_machine.last_applied() > 0;
         let initial_source = initial_source::InitialSource::check(config, &state_machine, has_data).await?;
         let address_changes = data_dir::read_address_changes(&config.data_dir)?;
 

@@ -9,10 +9,10 @@ use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::{WallClock, blocking};
 use rs_registry_support::tls;
 use rs_registry_support::trace::Traces;
-use rs_registry_tools::import::InitialRegistry;
 
+use super::initial_source::InitialSource;
 use super::security::peer_tls;
-use super::{listen, listen_for_dns, peer_listen_addr, security};
+use super::{dry_start, listen, listen_for_dns, peer_listen_addr, security, traces};
 use crate::auth::Authenticator;
 use crate::config::{Config, HostPort};
 use crate::outgoing::eureka_peers::EurekaPeers;
@@ -23,11 +23,12 @@ use crate::storage::marker::{self, Marker, MarkerError};
 pub struct PreflightReport {
     /// Errors that would abort startup, plus expired certificates.
     pub problems: Vec<anyhow::Error>,
+    pub warnings: Vec<String>,
     /// Whether a node is already running on this data directory. If so, the ports were not checked.
     pub is_running: bool,
 }
 
-/// Runs all checks. Writes nothing, but briefly binds the ports.
+/// Runs all checks. Leaves the data directory unchanged, but briefly binds the ports.
 pub async fn preflight(config: &Config) -> PreflightReport {
     let mut problems = Vec::new();
     let metrics = Arc::new(Metrics::with_traces(Traces::default()));
@@ -48,21 +49,19 @@ pub async fn preflight(config: &Config) -> PreflightReport {
     problems.extend(EurekaPeers::new(&config.eureka_peer).err().map(anyhow::Error::from));
     let webhooks = Webhooks::new(&config.webhook, &config.cluster_name, &metrics);
     problems.extend(webhooks.err().map(anyhow::Error::from));
-    // A node that has data does not need the source any more.
-    if let Some(source) = &config.initial_registry
-        && !config.joins_existing_cluster()
-        && !config.data_dir.join("log").exists()
-    {
-        problems.extend(InitialRegistry::read(source).await.context("cannot read initial_registry").err());
-    }
+    problems.extend(traces(config).err());
     let expected_marker = Marker::new(&config.cluster_name, config.node_id);
-    let is_running = match marker::check_available(&config.data_dir, &expected_marker, config.formats) {
-        Err(MarkerError::Dir(DirError::InUse { .. })) => true,
-        result => {
-            problems.extend(result.err().map(anyhow::Error::from));
-            false
-        }
+    let availability = marker::check_available(&config.data_dir, &expected_marker, config.formats);
+    let is_running = matches!(availability, Err(MarkerError::Dir(DirError::InUse { .. })));
+    let data_check = match availability {
+        Ok(()) => dry_start::check(config).await,
+        Err(_) if is_running => InitialSource::check_record(config).await,
+        Err(error) => Err(error.into()),
     };
+    let warnings = data_check.unwrap_or_else(|error| {
+        problems.push(error);
+        Vec::new()
+    });
     match peer_listen_addr(config).await {
         Err(error) => problems.push(error),
         Ok(peer_addr) => {
@@ -76,7 +75,7 @@ pub async fn preflight(config: &Config) -> PreflightReport {
             }
         }
     }
-    PreflightReport { problems, is_running }
+    PreflightReport { problems, warnings, is_running }
 }
 
 /// Logs a warning if members on other hosts cannot connect to this node.

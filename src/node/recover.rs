@@ -85,7 +85,7 @@ fn join_ids(ids: &BTreeSet<NodeId>) -> String {
 }
 
 /// Offline recovery has no lessor and does not replicate to Eureka servers.
-struct NoopObserver;
+pub(super) struct NoopObserver;
 
 impl StateObserver for NoopObserver {
     fn applied(&self, _: &[Change]) {}

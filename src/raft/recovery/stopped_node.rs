@@ -56,6 +56,14 @@ impl OfflineStorage {
         })
     }
 
+    /// Commits and applies the whole log, as the start of a single node does. Use it only on a copy of the data.
+    pub async fn replay(&mut self, node_id: NodeId) -> io::Result<()> {
+        let last = self.last_log_id().await?;
+        self.log.save_committed(last).await?;
+        let mut storage = StorageHelper::new(&mut self.log, &mut self.machine).with_id(node_id);
+        storage.get_initial_state().await.map(drop).map_err(io::Error::other)
+    }
+
     /// Appends a membership entry that makes this node the only member. On the next start it elects itself,
     /// which commits its whole log. Safe to retry after an I/O error.
     pub async fn force_single_member(&mut self, node_id: NodeId, peer_addr: &str) -> io::Result<()> {

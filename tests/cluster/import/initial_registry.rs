@@ -7,7 +7,8 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rs_registry_testkit::{
-    Cluster, Connection, Document, Node, Request, TestDir, applications, gzip, until, until_within,
+    Cluster, Connection, Document, Node, Request, TestDir, applications, gzip, run, run_err, run_ok, until,
+    until_within,
 };
 use serde_json::Value;
 
@@ -56,6 +57,77 @@ fn failure(node: &mut Node) -> String {
     assert_eq!(status.code(), Some(1), "{}", node.log());
     node.kill();
     node.log()
+}
+
+/// The arguments of `config check` for this node.
+fn config_check(node: &Node) -> Vec<String> {
+    [&["config", "check", "--output=json"].map(str::to_owned), &node.spec.arguments()[1..]].concat()
+}
+
+#[test]
+fn only_a_stale_file_is_reported() {
+    for age_days in [0, 7] {
+        let mut instances = orders(2, 90);
+        let renewed_secs = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() - age_days * 86_400;
+        instances[0]["leaseInfo"]["lastRenewalTimestamp"] = (renewed_secs * 1000).into();
+        let mut cluster = configure_with_file(1, dump(&instances));
+        let report = run_ok(&config_check(&cluster.nodes[0]));
+        cluster.start_nodes();
+        cluster.nodes[0].wait_for_log("importing the initial registry");
+        for text in [report, cluster.nodes[0].log()] {
+            assert_eq!(
+                [text.contains("may be stale"), text.contains("7 days old")],
+                [age_days > 0; 2],
+                "{text}"
+            );
+        }
+    }
+}
+
+#[test]
+fn config_check_reads_the_whole_log_of_a_killed_trial() {
+    let mut cluster = configure_with_file(1, dump(&orders(1, 90)));
+    let flags = std::mem::take(&mut cluster.nodes[0].spec.extra_flags);
+    cluster.start_nodes();
+    let node = &mut cluster.nodes[0];
+    Document::new("TRIAL", "t-1").register().expect_eventually(node.spec.http, 204);
+    node.kill();
+    let state = node.spec.data_dir.join("state");
+    fs::remove_dir_all(&state).unwrap();
+    run_ok(&config_check(node));
+    node.spec.extra_flags = flags;
+    assert!(run_err(&config_check(node)).contains("is not the source"));
+    assert!(!state.exists(), "the check must not change the data");
+    node.start();
+    assert!(failure(node).contains("is not the source"));
+}
+
+#[test]
+fn remote_regions_fall_back_to_the_cached_registry() {
+    for (uncached_status, instance_status, count, warning) in [
+        (403, 404, 2, Some("returned 403")),
+        (200, 200, 2, Some("omits remote regions")),
+        (200, 404, 1, None),
+    ] {
+        let all = orders(2, 90);
+        let eureka = FakeImportServer::start(move |request| match request.line.as_str() {
+            "GET /eureka/apps/" => raw_response(200, "", registry(&all)),
+            line if line.contains("?regions=") => raw_response(uncached_status, "", registry(&all[..1])),
+            _ if instance_status == 404 => raw_response(404, "", ""),
+            _ => raw_response(200, "", serde_json::json!({"instance": all[1]}).to_string()),
+        });
+        let mut cluster = configure(1, &[0], &eureka.url());
+        cluster.start_nodes();
+        let addr = cluster.addrs()[0];
+        assert_eq!(ids(addr).len(), count);
+        let compared = run(&["import", "--compare", "--from", &eureka.url(), &format!("--to=http://{addr}")]);
+        assert!(compared.status.success(), "{compared:?}");
+        let stderr = String::from_utf8_lossy(&compared.stderr);
+        assert!(warning.map_or(stderr.is_empty(), |warning| stderr.contains(warning)), "{stderr}");
+        if let Some(warning) = warning {
+            cluster.nodes[0].wait_for_log(warning);
+        }
+    }
 }
 
 #[test]
@@ -121,6 +193,9 @@ fn a_file_is_imported_after_a_trial() {
     let node = &mut cluster.nodes[0];
     node.wait_for_log("cluster ID set");
     node.spec.extra_flags = flags;
+    assert!(run_ok(&config_check(node)).contains("initial_registry is new"));
+    node.kill();
+    run_ok(&config_check(node));
     node.restart();
     assert_eq!(ids(node.spec.http), ["o-0"]);
     Document::new("ORDERS", "o-0").cancel().expect_eventually(node.spec.http, 200);
@@ -142,6 +217,7 @@ fn another_file_on_used_data_stops_the_node_with_a_command_that_works() {
             }
         };
         stop(node);
+        run_ok(&config_check(node));
         node.restart();
         stop(node);
 
@@ -149,12 +225,17 @@ fn another_file_on_used_data_stops_the_node_with_a_command_that_works() {
         deployed["lastDirtyTimestamp"] =
             std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().to_string().into();
         fs::write(&file, dump(&[deployed])).unwrap();
+        let error = run_err(&config_check(node));
+        assert!(error.contains(&format!("mv '{0}' '{0}.", node.spec.data_dir.display())), "{error}");
         node.start();
         let log = failure(node);
         let command = &log[log.rfind("mv '").expect("a command")..=log.rfind('\'').unwrap()];
         assert!(std::process::Command::new("sh").args(["-c", command]).status().unwrap().success());
         node.restart();
         assert_eq!(ids(node.spec.http), ["new"]);
+        run_ok(&config_check(node));
+        fs::write(&file, dump(&orders(1, 90))).unwrap();
+        assert!(run_err(&config_check(node)).contains("is not the source"), "while the node runs");
     }
 }
 
@@ -183,6 +264,8 @@ fn unreadable_source_fails_startup_and_can_be_corrected() {
     let node = &mut cluster.nodes[0];
     for (flags, expected) in cases {
         node.spec.extra_flags = flags;
+        let error = run_err(&config_check(node));
+        assert!(error.contains(expected) && !error.contains("hunter2"), "{expected}: {error}");
         node.start();
         let log = failure(node);
         assert!(log.contains(expected) && !log.contains("hunter2"), "{expected}: {log}");
