@@ -1,4 +1,5 @@
-//! Draws moves in both directions, kills, clean stops, overrides on either side, and restarts of `import --follow`.
+//! Draws moves in both directions, kills, clean stops, drains, overrides on either side, and restarts of the cluster and
+//! of `import --follow`.
 //! After each round, both sides must list every live instance as intended, and no dead one.
 //!
 //! `SEED` and `MIGRATION_ROUNDS` select the run.
@@ -66,22 +67,35 @@ impl World {
         self.processes[slot].as_mut().unwrap().is_overridden = is_overridden;
     }
 
+    /// Does not wait for readers. A drain that times out still ends with the next registration.
+    fn drain(&self, slot: usize) {
+        let path = self.document(slot).path();
+        let request =
+            Request::put(&format!("{path}/status?value=OUT_OF_SERVICE&wait=readers&settle=0s&timeout=0s"));
+        let response = request.expect(self.sides[CLUSTER]);
+        assert_eq!(response.value()["ends_with_registration"], true, "{}", response.text());
+    }
+
     fn act(&mut self, slot: usize) {
         let side = self.rng.random_range(EUREKA..=CLUSTER);
-        let action = self.rng.random_range(0..5);
+        let action = self.rng.random_range(0..7);
         let is_killed = self.rng.random_bool(0.5);
         println!("slot {slot}, {:?}: action {action}, side {side}, killed {is_killed}", self.processes[slot]);
         let Some(old) = self.processes[slot] else { return self.start(slot, side, false) };
         if action < 2 {
             return self.set_override(slot, side, !old.is_overridden);
         }
+        let is_drained = action > 4;
+        if is_drained {
+            self.drain(slot);
+        }
         if !is_killed {
             self.document(slot).cancel().expect_eventually(self.sides[old.side], 200);
         }
         self.processes[slot] = None;
-        if action < 4 {
+        if action != 4 {
             // Eureka keeps an override until a deregistration, and so does a cluster for its own clients.
-            let keeps_override = is_killed && (old.side, side) != (EUREKA, CLUSTER);
+            let keeps_override = is_killed && !is_drained && (old.side, side) != (EUREKA, CLUSTER);
             // No process starts faster than its predecessor's deregistration is replicated.
             self.renew_for(HEARTBEAT_INTERVAL);
             self.start(slot, side, old.is_overridden && keeps_override);
@@ -133,7 +147,7 @@ impl World {
 #[ignore = "needs a Eureka server: tests/migration/run.sh"]
 fn both_sides_list_every_live_instance_or_report_it() {
     let eureka_addr = free_addr();
-    let cluster = Cluster::start_in(TestDir::retained_on_failure("migration", "moves"), 1, |specs| {
+    let mut cluster = Cluster::start_in(TestDir::retained_on_failure("migration", "moves"), 1, |specs| {
         specs[0].extra_flags = vec![
             format!("--eureka-peer={}", service_url(eureka_addr)),
             "--self-preservation=false".to_owned(),
@@ -143,10 +157,11 @@ fn both_sides_list_every_live_instance_or_report_it() {
     eureka.start();
     let from = format!("--from={}", service_url(eureka_addr));
     let urls = format!("--urls=http://{}", cluster.addrs()[0]);
+    let import_log = cluster.scratch("import.log");
     let start_import = || {
         let mut command = Command::new(&*SERVER);
         command.args(["import", "--follow", "--interval=1s", &from, &urls]);
-        ChildProcess::spawn(&mut command, cluster.scratch("import.log")).unwrap()
+        ChildProcess::spawn(&mut command, import_log.clone()).unwrap()
     };
     let rng = StdRng::seed_from_u64(env_value("SEED").unwrap_or(1));
     let mut world = World { sides: [eureka_addr, cluster.addrs()[0]], processes: [None; INSTANCES], rng };
@@ -176,6 +191,14 @@ fn both_sides_list_every_live_instance_or_report_it() {
                 world.processes[slot].as_mut().unwrap().is_overridden = false;
             }
             assert_eq!(world.settle(), [0; 0], "the advice must settle it");
+        }
+        if world.rng.random_bool(0.5) {
+            println!("the cluster restarts");
+            cluster.nodes[0].restart();
+            // Check before any heartbeat can repair a repeated deregistration.
+            sleep(HEARTBEAT_INTERVAL);
+            assert_eq!(world.wrong_slots(), [0; 0], "{:?}", world.processes);
+            assert_eq!(world.settle(), [0; 0], "{:?}", world.processes);
         }
         let report: Value =
             serde_json::from_str(&run_ok(&["import", "--compare", "-o", "json", &from, &urls])).unwrap();

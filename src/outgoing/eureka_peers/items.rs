@@ -1,7 +1,7 @@
 //! Builds batch items from an instance's pending actions and its current registration.
 
 use rs_registry_core::eureka::{BatchAction, OutgoingItem};
-use rs_registry_core::registry::{ChangeCause, LeaseOwner, Origin, Registration};
+use rs_registry_core::registry::{ChangeCause, LeaseOwner, Origin, Registration, Status};
 
 use super::outbox::{OutboxEntry, StatusAction};
 use crate::changes::ChangeKind;
@@ -23,9 +23,14 @@ pub(crate) fn items<'r>(entry: &'r OutboxEntry, current: Option<&'r Registration
     };
     let pending = entry.pending;
     // An instance that deregistered here and is now owned by a peer has migrated; do not cancel it there.
-    let is_peer_owned = current.is_some_and(|current| current.lease.owner == LeaseOwner::Peer);
+    let is_peer_owned = current.is_some_and(|current| !current.lease.owner.is_client());
     if pending.cancelled && !is_peer_owned {
         items.push(cancellation);
+    }
+    if pending.status == Some(StatusAction::Reset) {
+        // The override has replaced the client's status on Eureka. UNKNOWN makes the client register again.
+        let status = Some(Status::Unknown);
+        items.push(OutgoingItem { action: BatchAction::DeleteStatusOverride, status, ..cancellation });
     }
     let Some(current) = current else {
         return items;
@@ -40,7 +45,7 @@ pub(crate) fn items<'r>(entry: &'r OutboxEntry, current: Option<&'r Registration
         Some(StatusAction::Removed) => {
             items.push(OutgoingItem { action: BatchAction::DeleteStatusOverride, ..base });
         }
-        None => {}
+        Some(StatusAction::Reset) | None => {}
     }
     // The registration goes last, because its status reflects both the reported status and the override.
     if pending.registered {
@@ -92,7 +97,6 @@ fn clears_override(change: &ChangeKind) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::Status;
     use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
 
     use super::{ClientAction, *};
@@ -155,6 +159,13 @@ mod tests {
             [BatchAction::StatusUpdate]
         );
         assert_eq!(actions(&[ClientAction::Registered], Some(&current)), [BatchAction::Register]);
+    }
+
+    #[test]
+    fn imported_successor_is_not_canceled() {
+        let mut current = plain_registration(&key_of("DEMO", "d-1"));
+        current.lease.owner = LeaseOwner::Import;
+        assert_eq!(actions(&[ClientAction::Cancelled], Some(&current)), []);
     }
 
     #[test]

@@ -5,8 +5,10 @@
 //! reconstructs a peer's backlog from the registry. Replicated and imported changes are not
 //! forwarded. Neither are lanes, which belong to this cluster's developers or to another site.
 
+mod drains;
 mod items;
 mod outbox;
+mod peer_copy;
 mod renewals;
 mod response;
 mod sender;
@@ -16,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use rs_registry_core::eureka::negotiate::has_lane;
 use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
 use rs_registry_support::input::{self, Reloading};
 use rs_registry_support::runtime::lock;
@@ -48,6 +51,8 @@ pub struct EurekaPeer {
     urls: Reloading<Vec<ServerUrl>>,
     /// The first URL, which identifies the peer on every node.
     name: Box<str>,
+    /// Another cluster that stores the instances in a lane, where none of its own clients can succeed them.
+    is_site: bool,
     client: HttpClient,
     /// `None` unless this node is the leader.
     queue: Mutex<Option<QueueStatus>>,
@@ -105,7 +110,8 @@ impl EurekaPeer {
             .map_err(|source| EurekaPeersError::Client { peer: peer(), source: Box::new(source) })?;
         let urls = with_token(urls, configured.token_file.clone())
             .map_err(|source| EurekaPeersError::Token { peer: peer(), source })?;
-        Ok(Self { name, urls, client, queue: Mutex::default(), health: Mutex::default() })
+        let is_site = configured.urls.iter().all(|url| has_lane(url.path()));
+        Ok(Self { name, is_site, urls, client, queue: Mutex::default(), health: Mutex::default() })
     }
 
     fn queue(&self) -> MutexGuard<'_, Option<QueueStatus>> {

@@ -5,6 +5,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use foldhash::fast::RandomState;
 use rs_registry_core::registry::{DELTA_RETENTION_MS, InstanceKey, LaneApp, Registration, Registry};
@@ -18,6 +19,8 @@ use super::items::ClientAction;
 pub(crate) enum StatusAction {
     Set,
     Removed,
+    /// Removes the override of a process that runs on the peer, and whose own status this cluster does not know.
+    Reset,
 }
 
 /// The pending actions for one instance. Fields are in send order.
@@ -68,11 +71,19 @@ pub(crate) struct OutboxEntry {
     since: Instant,
     /// `since` in log time (epoch milliseconds), for [`Outbox::progress_ms`].
     since_ms: i64,
+    /// Log time of the pending cancellation, if there is one.
+    pub cancelled_ms: i64,
     /// The peer may never have seen this instance, so even a renewal counts as a change.
     is_initial_sync: bool,
 }
 
 impl OutboxEntry {
+    /// Whether a successor has had time to register on the peer since the instance deregistered here.
+    pub(crate) fn is_late_cancellation(&self, resumed_ms: i64) -> bool {
+        const MIN_RESTART_TIME: Duration = Duration::from_millis(500);
+        self.pending.cancelled && (self.since_ms <= resumed_ms || self.since.elapsed() >= MIN_RESTART_TIME)
+    }
+
     fn is_change(&self) -> bool {
         self.is_initial_sync || self.pending.is_change()
     }
@@ -87,6 +98,8 @@ pub(crate) struct Outbox {
     renewals: VecDeque<InstanceKey>,
     /// Log time of the most recently recorded change.
     last_ms: i64,
+    /// Every change before this log time has been recorded.
+    recorded_until_ms: i64,
 }
 
 impl Outbox {
@@ -110,19 +123,43 @@ impl Outbox {
         self.record(key, ClientAction::Registered, self.last_ms);
     }
 
+    pub(crate) fn reset_status(&mut self, key: &InstanceKey) {
+        let pending = PendingActions { status: Some(StatusAction::Reset), ..PendingActions::default() };
+        self.add(key, pending, self.last_ms, false);
+    }
+
+    /// Declares that every change before log time `now_ms` has been recorded.
+    pub(crate) fn mark_recorded_until(&mut self, now_ms: i64) {
+        self.recorded_until_ms = now_ms;
+    }
+
+    pub(crate) fn has_change(&self, key: &InstanceKey) -> bool {
+        self.entries.get(key).is_some_and(OutboxEntry::is_change)
+    }
+
     fn add(&mut self, key: &InstanceKey, pending: PendingActions, since_ms: i64, is_initial_sync: bool) {
-        let incoming =
-            OutboxEntry { key: key.clone(), pending, since: Instant::now(), since_ms, is_initial_sync };
+        let incoming = OutboxEntry {
+            key: key.clone(),
+            pending,
+            since: Instant::now(),
+            since_ms,
+            cancelled_ms: since_ms,
+            is_initial_sync,
+        };
         if incoming.is_change() {
             self.last_ms = self.last_ms.max(since_ms);
         }
         let entry = match self.entries.remove(key) {
             None => incoming,
             Some(queued) => {
+                let cancelled_ms = if pending.cancelled { since_ms } else { queued.cancelled_ms };
                 let pending = queued.pending.merge(pending);
                 let is_initial_sync = queued.is_initial_sync || is_initial_sync;
                 if queued.is_change() || !incoming.is_change() {
-                    self.entries.insert(key.clone(), OutboxEntry { pending, is_initial_sync, ..queued });
+                    self.entries.insert(
+                        key.clone(),
+                        OutboxEntry { pending, cancelled_ms, is_initial_sync, ..queued },
+                    );
                     return;
                 }
                 // Use the new timestamps: the queued renewal must not make the change appear older.
@@ -174,6 +211,11 @@ impl Outbox {
     /// Returns the log time (epoch milliseconds) up to which the peer has received every client action, or
     /// `None` until the initial sync is complete.
     pub(crate) fn progress_ms(&self) -> Option<i64> {
+        // Progress must include the last change, or the next leader repeats it. It must not follow log time any
+        // further, because each checkpoint advances that.
+        if self.first_change().is_none() && self.last_ms < self.recorded_until_ms {
+            return Some(self.last_ms);
+        }
         match self.first_change().map_or(self.last_ms, |entry| entry.since_ms) {
             i64::MIN => None,
             // Subtract one because further changes may share this timestamp.

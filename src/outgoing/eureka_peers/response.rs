@@ -21,7 +21,7 @@ pub(crate) enum BatchResult {
 pub(crate) struct SentItem {
     pub key: InstanceKey,
     pub action: BatchAction,
-    /// Whether the batch also contains a registration for this instance.
+    /// Whether a 404 needs no registration, usually because the batch contains one.
     pub is_registered: bool,
 }
 

@@ -1,5 +1,6 @@
 //! Replicates changes to one Eureka peer. Only one batch is in flight at a time, which preserves ordering.
 
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +13,16 @@ use rs_registry_core::eureka::{
     BatchAction, ItemResponse, MAX_BATCH_BYTES, MAX_OUTGOING_ITEMS, OutgoingBatch,
 };
 use rs_registry_core::registry::{
-    Author, DELTA_RETENTION_MS, InstanceKey, LaneApp, Origin, Registration, Status,
+    Author, ChangeCause, DELTA_RETENTION_MS, InstanceKey, LaneApp, Origin, Registration, Status,
 };
 use rs_registry_support::http_client::ClientRequest;
-use rs_registry_support::runtime::millis;
+use rs_registry_support::runtime::{WallClock, millis};
 use tokio::time::{Instant, timeout_at};
 
+use super::drains::{DrainTracker, drained_instances};
 use super::items::{ClientAction, items};
-use super::outbox::{BacklogSnapshot, Outbox, OutboxEntry};
+use super::outbox::{BacklogSnapshot, Outbox, OutboxEntry, StatusAction};
+use super::peer_copy::{PeerCopy, read_copies};
 use super::renewals::RenewalScanner;
 use super::response::{BatchResult, FollowUp, SentItem, follow_up};
 use super::{EurekaPeer, QueueStatus};
@@ -42,8 +45,12 @@ const IDENTITY_VERSION: HeaderName = HeaderName::from_static("discoveryidentity-
 
 /// How often to scan for renewals. They are batched, as Eureka does.
 const RENEWAL_SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// After a longer outage, a renewal may be that of a process that has since been replaced on the peer.
+const MAX_RESENT_RENEWAL_AGE_MS: i64 = 10_000;
 /// Above this size, old entries for removed instances are dropped; their leases have expired on the peer.
 const PRUNE_THRESHOLD: usize = 100_000;
+/// Limits the drained instances that are read from the peer after each scan.
+const MAX_DRAIN_READS: usize = 20;
 
 struct PeerSender<'s> {
     peer: &'s EurekaPeer,
@@ -53,6 +60,9 @@ struct PeerSender<'s> {
     position: FeedPosition,
     outbox: Outbox,
     renewals: RenewalScanner,
+    drains: DrainTracker,
+    /// Changes up to this log time precede this leader, and may be of any age.
+    resumed_ms: i64,
     /// Current limit on instances per batch. Halved when the peer rejects a batch.
     batch_limit: usize,
     backoff: Duration,
@@ -102,8 +112,22 @@ impl ChangeSink for EurekaPeer {
     ) -> BoxFuture<'s, ()> {
         Box::pin(async move {
             let _guard = QueueStatusGuard(self);
-            PeerSender::start(self, machine, proposer).await.run().await;
+            let checkpoint = self.checkpoint(machine);
+            let mut sender = PeerSender::start(self, machine, proposer).await;
+            // The rest of the previous leader's log may show that it has sent more.
+            proposer.wait_for_inherited_log().await;
+            if self.checkpoint(machine) != checkpoint {
+                sender = PeerSender::start(self, machine, proposer).await;
+            }
+            sender.resumed_ms = machine.with_registry(|registry| registry.now_ms());
+            sender.run().await;
         })
+    }
+}
+
+impl EurekaPeer {
+    fn checkpoint(&self, machine: &StateMachine) -> Option<i64> {
+        machine.with_registry(|registry| registry.peer_progress().get(&self.name).copied())
     }
 }
 
@@ -116,8 +140,10 @@ impl<'s> PeerSender<'s> {
             let snapshot = BacklogSnapshot::after(received_ms, registry, view.clone());
             (machine.changes().end(), snapshot, view, registry.sequence())
         });
+        let resumed_ms = snapshot.now_ms();
         // The previous leader may not have scanned the renewals of its last interval.
-        let resend_from_ms = snapshot.now_ms().saturating_sub_unsigned(millis(RENEWAL_SCAN_INTERVAL));
+        let resend_from_ms = resumed_ms.saturating_sub_unsigned(millis(RENEWAL_SCAN_INTERVAL));
+        let resend_from_ms = resend_from_ms.max(WallClock::system().epoch_ms() - MAX_RESENT_RENEWAL_AGE_MS);
         let prepare =
             move || (RenewalScanner::resume(&view, sequence, resend_from_ms), snapshot.into_outbox());
         let (renewals, outbox) = run_blocking(prepare).await;
@@ -129,6 +155,8 @@ impl<'s> PeerSender<'s> {
             position,
             outbox,
             renewals,
+            drains: machine.with_registry(DrainTracker::resume),
+            resumed_ms,
             batch_limit,
             backoff,
             url_index: 0,
@@ -141,6 +169,7 @@ impl<'s> PeerSender<'s> {
         let mut next_scan = Instant::now();
         loop {
             if next_scan <= Instant::now() {
+                self.end_inherited_drains().await;
                 self.enqueue_renewals().await;
                 next_scan = Instant::now() + RENEWAL_SCAN_INTERVAL;
             }
@@ -149,7 +178,7 @@ impl<'s> PeerSender<'s> {
             self.publish_queue();
             if self.outbox.len() == 0 {
                 drop(timeout_at(next_scan, listener.changed()).await);
-            } else if let Some(batch) = self.prepare() {
+            } else if let Some(batch) = self.prepare().await {
                 self.send_batch(batch).await;
             }
         }
@@ -177,6 +206,7 @@ impl<'s> PeerSender<'s> {
     }
 
     async fn enqueue_changes(&mut self) {
+        let now_ms = self.machine.with_registry(|registry| registry.now_ms());
         loop {
             let Ok(page) = self.machine.changes().after(self.position, &[]) else {
                 // The change feed has been truncated past our position.
@@ -190,6 +220,7 @@ impl<'s> PeerSender<'s> {
                 if instance.is_some_and(|instance| LaneApp::from_instance(&key.app, instance).is_some()) {
                     continue;
                 }
+                self.track_drain(&recorded.kind, recorded.at_ms);
                 for action in ClientAction::from_change(&recorded.kind) {
                     self.outbox.record(key, action, recorded.at_ms);
                     if let (ClientAction::Registered | ClientAction::Renewed, Some(after)) = (action, after) {
@@ -198,7 +229,103 @@ impl<'s> PeerSender<'s> {
                 }
             }
             if page.is_last {
+                self.outbox.mark_recorded_until(now_ms);
                 return;
+            }
+        }
+    }
+
+    fn track_drain(&mut self, change: &ChangeKind, at_ms: i64) {
+        let ChangeKind::Instance { key, before, after, cause, .. } = change else { return };
+        if self.peer.is_site {
+            return;
+        }
+        // The drain may have finished since the last scan.
+        if let Some(before) = before {
+            self.drains.track(key, before);
+        }
+        let has_override = after.as_ref().is_some_and(|after| after.overridden.is_some());
+        match cause {
+            ChangeCause::Registered(Origin::Client) if !has_override => {
+                // The peer may still have the override of a drained lease that has expired here.
+                let was_drained = self.drains.remove(key);
+                if was_drained {
+                    self.outbox.record(key, ClientAction::StatusRemoved, at_ms);
+                }
+            }
+            ChangeCause::StatusSet(Origin::Client)
+            | ChangeCause::StatusRemoved(Origin::Client)
+            | ChangeCause::Cancelled(Origin::Replication | Origin::Import) => {
+                self.drains.remove(key);
+            }
+            _ => {}
+        }
+    }
+
+    async fn end_inherited_drains(&mut self) {
+        if self.peer.is_site {
+            return;
+        }
+        let view = self.machine.view();
+        let keys = run_blocking(move || drained_instances(&view)).await;
+        let drained: Vec<_> = self.machine.with_registry(|registry| {
+            keys.iter().filter_map(|key| Some((key, registry.get(key)?.clone()))).collect()
+        });
+        // The feed goes first: it has the drained process's registration if a successor has replaced that.
+        self.enqueue_changes().await;
+        for (key, registration) in drained {
+            if !self.outbox.has_change(key) {
+                self.drains.track(key, &registration);
+            }
+        }
+        let keys = self.drains.select_reads(MAX_DRAIN_READS);
+        let mut copies = self.read_copies(keys).await;
+        self.enqueue_changes().await;
+        copies.retain(|key, _| !self.outbox.has_change(key));
+        let inherited = self.machine.with_registry(|registry| self.drains.reconcile(registry, &copies));
+        for key in &inherited.on_peer {
+            tracing::info!(peer = %self.peer.name, instance = %key, "drained instance restarted on Eureka peer; ending the drain");
+            self.outbox.reset_status(key);
+        }
+        let removals = inherited.local.into_iter().map(|key| Command::RemoveStatus {
+            key,
+            status: None,
+            last_dirty_ms: None,
+            origin: Origin::Replication,
+        });
+        let removals: Vec<Command> = removals.collect();
+        if let Err(error) = self.proposer.propose(Submission::Leader(&removals)).await {
+            tracing::debug!(%error, "failed to end the drains of replicated instances");
+        }
+    }
+
+    async fn read_copies(&self, keys: Vec<InstanceKey>) -> BTreeMap<InstanceKey, PeerCopy> {
+        match self.peer.urls.current().get(self.url_index) {
+            Some(url) if !self.peer.is_site && !keys.is_empty() => {
+                read_copies(&self.peer.client, url, keys).await
+            }
+            _ => BTreeMap::new(),
+        }
+    }
+
+    /// Eureka applies a cancellation to whichever process has the ID, so a late one must not reach a successor.
+    async fn skip_superseded_cancellations(&self, entries: &mut [OutboxEntry]) {
+        let late = entries.iter().filter(|entry| entry.is_late_cancellation(self.resumed_ms));
+        let keys = late.map(|entry| entry.key.clone()).collect();
+        let copies = self.read_copies(keys).await;
+        for entry in entries {
+            let Some(copy) = copies.get(&entry.key) else { continue };
+            let last = self.machine.with_registry(|registry| registry.delta().deleted(&entry.key).cloned());
+            // After the delta has dropped the registration, only the time of its cancellation is known.
+            let dirty_ms = last.as_ref().map_or(entry.cancelled_ms, |last| last.last_dirty_ms);
+            if entry.pending.registered || !copy.is_newer_than(dirty_ms) {
+                continue;
+            }
+            entry.pending.cancelled = false;
+            // The cancellation would also have ended the previous process's override.
+            let ended_override = last.filter(|last| !last.is_pinned()).and_then(|last| last.overridden);
+            if ended_override.is_some() && ended_override == copy.overridden() {
+                entry.pending.status = Some(StatusAction::Reset);
             }
         }
     }
@@ -211,8 +338,9 @@ impl<'s> PeerSender<'s> {
         });
     }
 
-    fn prepare(&mut self) -> Option<PreparedBatch> {
-        let entries = self.outbox.take(self.batch_limit);
+    async fn prepare(&mut self) -> Option<PreparedBatch> {
+        let mut entries = self.outbox.take(self.batch_limit);
+        self.skip_superseded_cancellations(&mut entries).await;
         let current: Vec<Option<Arc<Registration>>> = self.machine.with_registry(|registry| {
             entries.iter().map(|entry| registry.get(&entry.key).cloned()).collect()
         });
@@ -224,7 +352,9 @@ impl<'s> PeerSender<'s> {
                 overflow.push(entry);
                 continue;
             }
-            let is_registered = items.iter().any(|item| item.action == BatchAction::Register);
+            // A reset concerns the peer's own client, so a 404 must not register the previous process.
+            let is_registered = entry.pending.status == Some(StatusAction::Reset)
+                || items.iter().any(|item| item.action == BatchAction::Register);
             sent.extend(items.iter().map(|item| SentItem {
                 key: entry.key.clone(),
                 action: item.action,
@@ -320,6 +450,9 @@ impl<'s> PeerSender<'s> {
     ) -> Vec<(InstanceKey, &'r ItemResponse)> {
         let mut adopted = Vec::new();
         for (sent, response) in sent.iter().zip(responses) {
+            if sent.action == BatchAction::Cancel {
+                self.drains.remove(&sent.key);
+            }
             match follow_up(sent, response) {
                 FollowUp::None => {}
                 FollowUp::Register => self.outbox.register(&sent.key),

@@ -246,6 +246,20 @@ impl Proposer {
         batches.max(self.consensus.oldest_write_age())
     }
 
+    /// Waits until this leader has applied the entries that were already in its log. Never returns on a follower.
+    pub async fn wait_for_inherited_log(&self) {
+        const RETRY_DELAY: Duration = Duration::from_millis(50);
+        loop {
+            if let Some(index) = self.consensus.read_index().await {
+                // A restarted leader can resume its term, and then its read index may precede the end of its log.
+                let index = index.max(self.consensus.status().last_log_index);
+                drop(self.machine.applied_index().wait_for(|applied| *applied >= index).await);
+                return;
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
     /// Proposes commands as part of one log entry, and returns their outcomes in order.
     ///
     /// After [`ProposeError::Unknown`] or [`ProposeError::Stopped`], the commands may still be committed.

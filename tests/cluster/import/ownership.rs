@@ -67,6 +67,60 @@ fn an_instance_returns_to_eureka_only_with_its_own_heartbeats() {
     });
 }
 
+fn wait_for_status(document: &Document, addr: SocketAddr, expected: &str) {
+    until(&format!("{} is {expected} at {addr}", document.path()), || {
+        let response = document.read().expect(addr);
+        let matches = response.status == 200 && response.value()["instance"]["status"] == expected;
+        if matches { Ok(()) } else { Err(response.text()) }
+    });
+}
+
+#[test]
+fn a_drain_ends_when_its_instance_restarts_on_eureka() {
+    let eureka = Cluster::start(1);
+    let source = eureka.addrs()[0];
+    let cluster = Cluster::start_with(1, &[&format!("--eureka-peer=http://{source}/eureka/")]);
+    let target = cluster.addrs()[0];
+    cluster.nodes[0].wait_for_log("storage format upgraded");
+    let [running, overridden] =
+        ["a", "b"].map(|id| Document::new("ORDERS", id).set("lastDirtyTimestamp", json!(1)));
+    let drain = "&wait=readers&settle=0s&peer_wait=0s";
+    for (document, query) in [(&running, drain), (&overridden, ""), (&process(1), drain)] {
+        document.register().expect_eventually(target, 204);
+        wait_for_status(document, source, "UP");
+        Request::put(&format!("{}/status?value=OUT_OF_SERVICE{query}", document.path()))
+            .expect_eventually(target, 200);
+        wait_for_status(document, source, "OUT_OF_SERVICE");
+    }
+    let overridden = overridden.set("lastDirtyTimestamp", json!(2));
+    overridden.register().expect_eventually(source, 204);
+    process(2).register().expect_eventually(source, 204);
+    wait_for_status(&process(2), source, "UP");
+    wait_for_status(&running, source, "OUT_OF_SERVICE");
+    wait_for_status(&overridden, source, "OUT_OF_SERVICE");
+}
+
+#[test]
+fn a_late_deregistration_spares_the_successor_on_eureka() {
+    let eureka = Cluster::start(1);
+    let source = eureka.addrs()[0];
+    let mut cluster = Cluster::start(1);
+    let target = cluster.addrs()[0];
+    let stopped = Document::new("ORDERS", "stopped").set("lastDirtyTimestamp", json!(1));
+    for (document, on_eureka) in [(&process(1), &process(2)), (&stopped, &stopped)] {
+        document.register().expect_eventually(target, 204);
+        document.cancel().expect_eventually(target, 200);
+        on_eureka.register().expect_eventually(source, 204);
+    }
+    cluster.nodes[0].spec.extra_flags = vec![format!("--eureka-peer=http://{source}/eureka/")];
+    cluster.nodes[0].restart();
+    until("the other deregistration arrives", || {
+        let status = stopped.read().expect(source).status;
+        if status == 404 { Ok(()) } else { Err(status.to_string()) }
+    });
+    assert_eq!(process(2).read().expect(source).status, 200);
+}
+
 #[test]
 fn both_directions_authenticate_with_a_certificate_or_a_token() {
     let ca = TestCa::new();

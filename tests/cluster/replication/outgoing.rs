@@ -169,6 +169,28 @@ fn unsent_changes_are_replicated_after_power_loss() {
 }
 
 #[test]
+fn restarted_cluster_does_not_repeat_its_last_deregistration() {
+    let server = EurekaServer::start();
+    let mut cluster = Cluster::start_with(1, &["--eureka-peer", &server.url()]);
+    let addr = cluster.addrs()[0];
+    assert_eq!(send(&document("goes").register(), addr), 204);
+    assert_eq!(send(&document("goes").cancel(), addr), 200);
+    let delta = Request::get("/eureka/apps/delta").accept_json().expect(addr).value();
+    let lease = &delta["applications"]["application"][0]["instance"][0]["leaseInfo"];
+    let cancelled_ms = lease["evictionTimestamp"].as_i64().expect("timestamp");
+    until("the checkpoint includes the deregistration", || {
+        let progress_ms =
+            Request::get("/api/cluster").expect(addr).value()["eureka_peers"][0]["told_up_to_ms"].as_i64();
+        if progress_ms >= Some(cancelled_ms) { Ok(()) } else { Err(format!("{progress_ms:?}")) }
+    });
+    let sent = server.actions_of("goes");
+    cluster.nodes[0].restart();
+    document("comes").register().expect_eventually(addr, 204);
+    until("replication resumes", || server.actions_of("comes").pop().ok_or_else(String::new));
+    assert_eq!(server.actions_of("goes"), sent);
+}
+
+#[test]
 fn heartbeat_404_triggers_registration() {
     let server = EurekaServer::start();
     let cluster = cluster_replicating_to(&server);

@@ -259,6 +259,13 @@ impl ImportReconciler {
                 if local.listed().is_some_and(|local| local.last_dirty_ms() != listed.last_dirty_ms()) {
                     overridden = overridden.or(entry.observed_override);
                 }
+                // Eureka echoes the cluster's overrides. Setting one again would turn a drain into a plain override.
+                if overridden.is_none() && entry.observed_override == listed.overridden() {
+                    return Some(ImportTask {
+                        key: key.clone(),
+                        steps: vec![ImportStep::Register(listed.clone())],
+                    });
+                }
                 ImportTask::register(key.clone(), listed, overridden)
             }
         })

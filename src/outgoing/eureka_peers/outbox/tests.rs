@@ -55,6 +55,19 @@ fn progress_stops_before_the_first_pending_change() {
 }
 
 #[test]
+fn progress_includes_the_last_change_once_log_time_has_passed_it() {
+    let mut outbox = outbox();
+    outbox.record(&key("a"), ClientAction::Cancelled, 110);
+    let sent = outbox.take(1);
+    outbox.mark_recorded_until(110);
+    assert_eq!(outbox.progress_ms(), Some(109));
+    outbox.mark_recorded_until(500);
+    assert_eq!(outbox.progress_ms(), Some(110));
+    outbox.requeue(sent);
+    assert_eq!(outbox.progress_ms(), Some(109));
+}
+
+#[test]
 fn new_peer_has_no_progress_until_initial_sync_completes() {
     let mut outbox = outbox();
     outbox.enqueue_initial_sync(&key("a"));
