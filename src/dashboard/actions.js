@@ -27,7 +27,7 @@ const KINDS = {
     undone: "back in service",
     text(isOne) {
       const restart = format >= FORMAT_WITH_KEPT_OVERRIDES ? "survives a restart" : "ends with a restart";
-      return `Clients stop calling ${isOne ? "it" : "them"} after their next registry fetch. The override ${restart} of the instance.`;
+      return `Clients that honor the status stop calling ${isOne ? "it" : "them"} after their next registry fetch. The override ${restart} of the instance.`;
     },
     others: (number) => `${plural(number, "other is", "others are")} already out of service.`,
     /** The override that the instances then have. */
@@ -38,7 +38,7 @@ const KINDS = {
     title: "Drain before shutdown?",
     action: "Drain",
     text: (isOne) =>
-      `Clients stop calling ${isOne ? "it" : "them"}. This page shows which clients still have a stale registry, and when it is safe to stop. ${isOne ? "It" : "Each"} returns to service when a new process registers.`,
+      `Clients that honor the status stop calling ${isOne ? "it" : "them"}. This page shows which clients still have a stale registry. ${isOne ? "It" : "Each"} returns to service when a new process registers.`,
   },
   back: {
     title: "Return to service?",

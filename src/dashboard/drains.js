@@ -1,4 +1,4 @@
-// Drains instances, and shows who still calls them until it is safe to stop them.
+// Drains instances, and shows which clients have yet to fetch the change.
 
 import { plural, span } from "./format.js";
 import { MAYBE_WRITTEN, each, presentOverride, refusal } from "./override.js";
@@ -131,7 +131,7 @@ function stateOf({ state, behind_count: behind = 0, silent_nodes: silent = [], l
       return what.length > 0 ? `${what.join("; ")}. ${advice}` : "checking clients…";
     }
     case "settling": return `all clients are up to date; waiting ${span(left)} for client-side caches.`;
-    case "drained": return "safe to stop.";
+    case "drained": return "drained; every client has fetched the change.";
     case "timed_out": return `not safe to stop yet: ${plural(behind, "client did", "clients did")} not fetch the registry in time. ${advice}`;
     case "back_in_service": return "returned to service.";
     case "node_stops": return "this node is shutting down. Drain again on another node.";

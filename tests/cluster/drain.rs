@@ -206,7 +206,7 @@ fn drain_survives_node_failure_and_is_rejected_without_quorum() {
     });
     cluster.nodes[victim].kill();
     let drained = draining.join().expect("drain failed");
-    assert!(drained.contains("no longer used by any caller"), "{drained}");
+    assert!(drained.contains("every caller has fetched the change"), "{drained}");
     assert!(reader.saw_out_of_service());
     reader.stop();
 

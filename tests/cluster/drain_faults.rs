@@ -132,7 +132,7 @@ fn interrupted_drain_can_be_retried() {
     assert_eq!(status(&old, addr), "OUT_OF_SERVICE");
 
     let drained = run_ok(&[&args[..], &["--settle", "0s"]].concat());
-    assert!(drained.contains("no longer used by any caller"), "{drained}");
+    assert!(drained.contains("every caller has fetched the change"), "{drained}");
     assert!(reader.saw_out_of_service());
     assert_eq!(old.register().expect(addr).status, 204);
     assert_eq!(status(&old, addr), "UP", "re-registration should clear the drain");

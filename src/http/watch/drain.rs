@@ -1,5 +1,5 @@
 //! Drain endpoints: `PUT apps/{app}/{id}/status?value=OUT_OF_SERVICE&wait=readers` for one instance, and
-//! `POST /api/drains` for many. Both take instances out of service and complete once no caller uses them.
+//! `POST /api/drains` for many. Both take instances out of service and complete once every caller has fetched that.
 //!
 //! Keeps slow responses alive through proxies with idle timeouts. The response starts before its outcome is
 //! known and sends a space periodically, which is valid leading whitespace in JSON.

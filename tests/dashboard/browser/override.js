@@ -78,7 +78,7 @@ await browse(async (page) => {
   await press(page, "u");
   await seen(page, "#progress", "billing-2.shop.internal:8080 is back in service.");
 
-  // A drain says when it is safe to stop. The last one that is up needs its name.
+  // A drain shows its progress. The last one that is up needs its name.
   await go(page, "#app=INVENTORY");
   await seen(page, "#matched", "2 of 18");
   await page.waitForFunction(() => document.querySelectorAll("#rows .status")[1]?.textContent === "Up");

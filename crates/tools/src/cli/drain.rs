@@ -1,4 +1,4 @@
-//! `drain`: takes instances out of service and waits until no caller uses them.
+//! `drain`: takes instances out of service and waits until every caller has fetched the change.
 
 pub(crate) mod progress;
 
@@ -28,11 +28,13 @@ use super::nodes::NodesArgs;
 use super::output::OutputArgs;
 use super::{StopSignals, instances, plain, print_to_stderr, table};
 
-/// Take instances out of service and wait until no caller uses them, so they can be stopped safely
+/// Take instances out of service and wait until every caller has fetched the change
 ///
 /// Callers are clients that cache the registry; curl and browsers do not count. Exits with 0 once all callers
 /// have seen the change. On timeout, exits with 1, lists the remaining callers and suggests what to do.
 /// Either way, the instances stay out of service until they register again.
+///
+/// A caller that ignores the status, such as go-kit, keeps calling an instance until it deregisters.
 #[derive(Debug, Args)]
 pub struct DrainArgs {
     #[command(flatten)]
@@ -158,11 +160,12 @@ async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
     let Some(worst_case) = state.peer_worst_case else {
         return args
             .output
-            .print_if_text(&format!("{names}: out of service, and no longer used by any caller\n"));
+            .print_if_text(&format!("{names}: out of service, and every caller has fetched the change\n"));
     };
     print_to_stderr(&PeerWait::new(worst_case, args.peer_wait, args.timeout).warning());
-    args.output
-        .print_if_text(&format!("{names}: out of service, and no longer used by this cluster's callers\n"))
+    args.output.print_if_text(&format!(
+        "{names}: out of service, and this cluster's callers have fetched the change\n"
+    ))
 }
 
 /// Lists the selection even if the drain would be rejected, because it shows what to change.
