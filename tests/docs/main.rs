@@ -5,6 +5,7 @@ mod links;
 mod log_lines;
 mod modules;
 mod rolling;
+mod shell_blocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 

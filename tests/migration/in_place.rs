@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::sync::Arc;
 
-use rs_registry_testkit::{Cluster, Document, Request, TestDir, applications, free_addr};
+use rs_registry_testkit::{Cluster, Document, Request, TestDir, applications, free_addr, run_ok};
 use serde_json::json;
 
 use super::caller::{self, Caller, SpringBoot};
@@ -26,13 +26,19 @@ fn code_block(heading: &str, language: &str) -> impl Iterator<Item = &'static st
 
 /// Runs a section's commands in the test's directory. The harness stands in for systemd.
 fn follow_guide(heading: &str, eureka: &mut EurekaServer, cluster: &mut Cluster, events: &EventLog) {
-    for line in code_block(heading, "sh") {
+    let script = code_block(heading, "sh").collect::<Vec<_>>().join("\n");
+    for line in script.split(" &&\n") {
         events.record(line);
         match line.trim_start_matches("sudo ") {
             "systemctl disable --now eureka" => eureka.terminate(),
             "systemctl enable --now eureka" => eureka.start(),
             "systemctl disable --now rs-registry" => assert!(cluster.nodes[0].terminate().success()),
             "systemctl enable --now rs-registry" => cluster.start_nodes(),
+            command if command.starts_with("rs-registry config check ") => {
+                let mut spec = cluster.nodes[0].spec.clone();
+                spec.http.set_port(0);
+                run_ok(&[&["config".to_owned(), "check".to_owned()], &spec.arguments()[1..]].concat());
+            }
             command => {
                 let command = command
                     .replace("localhost:8761", &eureka.addr.to_string())
