@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_api::readers::PeerWaitStatus;
-use rs_registry_core::eureka::negotiate::has_lane;
+use rs_registry_core::eureka::negotiate::LANE;
 use rs_registry_core::registry::{
     AppName, InstanceKey, MAX_BACKOFF_INTERVALS, PathFault, PathFaultCause, Registry,
 };
@@ -239,7 +239,8 @@ impl PeerWait {
 }
 
 fn worst_case(peer: &EurekaPeer) -> Duration {
-    let is_site = peer.urls.iter().all(|url| has_lane(url.path()));
+    // Only another rs-registry cluster accepts a lane in its URL.
+    let is_site = peer.urls.iter().all(|url| url.path().split('/').any(|segment| segment.starts_with(LANE)));
     if is_site { FETCH_INTERVAL } else { RESPONSE_CACHE_INTERVAL + FETCH_INTERVAL }
 }
 

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use rs_registry_core::eureka::negotiate::has_lane;
+use rs_registry_core::eureka::negotiate::LANE;
 use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
 use rs_registry_support::input::{self, Reloading};
 use rs_registry_support::runtime::lock;
@@ -110,7 +110,8 @@ impl EurekaPeer {
             .map_err(|source| EurekaPeersError::Client { peer: peer(), source: Box::new(source) })?;
         let urls = with_token(urls, configured.token_file.clone())
             .map_err(|source| EurekaPeersError::Token { peer: peer(), source })?;
-        let is_site = configured.urls.iter().all(|url| has_lane(url.path()));
+        let is_site =
+            configured.urls.iter().all(|url| url.path().split('/').any(|segment| segment.starts_with(LANE)));
         Ok(Self { name, is_site, urls, client, queue: Mutex::default(), health: Mutex::default() })
     }
 

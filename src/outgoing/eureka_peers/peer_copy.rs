@@ -13,8 +13,6 @@ use rs_registry_tools::import::instance_path;
 use tokio::time::sleep;
 
 const MAX_CONCURRENT_READS: usize = 4;
-/// For all reads together, because replication waits for them.
-const READS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum PeerCopy {
@@ -35,21 +33,27 @@ impl PeerCopy {
     }
 }
 
-/// Omits the instances that could not be read in time.
+/// Omits the instances that could not be read within `timeout`, which covers all reads together.
 pub(super) async fn read_copies(
     client: &HttpClient,
     url: &ServerUrl,
     keys: Vec<InstanceKey>,
+    timeout: Duration,
 ) -> BTreeMap<InstanceKey, PeerCopy> {
     let reads = stream::iter(keys)
-        .map(|key| async move { read_copy(client, url, &key).await.map(|copy| (key, copy)) });
-    let reads = reads.buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(READS_TIMEOUT));
+        .map(|key| async move { read_copy(client, url, &key, timeout).await.map(|copy| (key, copy)) });
+    let reads = reads.buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(timeout));
     reads.collect::<Vec<_>>().await.into_iter().flatten().collect()
 }
 
-async fn read_copy(client: &HttpClient, url: &ServerUrl, key: &InstanceKey) -> Option<PeerCopy> {
+async fn read_copy(
+    client: &HttpClient,
+    url: &ServerUrl,
+    key: &InstanceKey,
+    timeout: Duration,
+) -> Option<PeerCopy> {
     let request = ClientRequest::new(Method::GET, url, instance_path(key)).header(ACCEPT, "application/json");
-    let response = client.send(request, READS_TIMEOUT, MAX_BATCH_BYTES).await.ok()?;
+    let response = client.send(request, timeout, MAX_BATCH_BYTES).await.ok()?;
     if response.status == StatusCode::NOT_FOUND {
         return Some(PeerCopy::Missing);
     }

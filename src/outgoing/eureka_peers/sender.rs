@@ -51,6 +51,8 @@ const MAX_RESENT_RENEWAL_AGE_MS: i64 = 10_000;
 const PRUNE_THRESHOLD: usize = 100_000;
 /// Limits the drained instances that are read from the peer after each scan.
 const MAX_DRAIN_READS: usize = 20;
+/// Short, because replication waits for those reads, and a later scan repeats them.
+const DRAIN_READS_TIMEOUT: Duration = Duration::from_secs(1);
 
 struct PeerSender<'s> {
     peer: &'s EurekaPeer,
@@ -279,7 +281,7 @@ impl<'s> PeerSender<'s> {
             }
         }
         let keys = self.drains.select_reads(MAX_DRAIN_READS);
-        let mut copies = self.read_copies(keys).await;
+        let mut copies = self.read_copies(keys, DRAIN_READS_TIMEOUT).await;
         self.enqueue_changes().await;
         copies.retain(|key, _| !self.outbox.has_change(key));
         let inherited = self.machine.with_registry(|registry| self.drains.reconcile(registry, &copies));
@@ -299,10 +301,14 @@ impl<'s> PeerSender<'s> {
         }
     }
 
-    async fn read_copies(&self, keys: Vec<InstanceKey>) -> BTreeMap<InstanceKey, PeerCopy> {
+    async fn read_copies(
+        &self,
+        keys: Vec<InstanceKey>,
+        timeout: Duration,
+    ) -> BTreeMap<InstanceKey, PeerCopy> {
         match self.peer.urls.current().get(self.url_index) {
             Some(url) if !self.peer.is_site && !keys.is_empty() => {
-                read_copies(&self.peer.client, url, keys).await
+                read_copies(&self.peer.client, url, keys, timeout).await
             }
             _ => BTreeMap::new(),
         }
@@ -312,7 +318,7 @@ impl<'s> PeerSender<'s> {
     async fn skip_superseded_cancellations(&self, entries: &mut [OutboxEntry]) {
         let late = entries.iter().filter(|entry| entry.is_late_cancellation(self.resumed_ms));
         let keys = late.map(|entry| entry.key.clone()).collect();
-        let copies = self.read_copies(keys).await;
+        let copies = self.read_copies(keys, RESPONSE_TIMEOUT).await;
         for entry in entries {
             let Some(copy) = copies.get(&entry.key) else { continue };
             let last = self.machine.with_registry(|registry| registry.delta().deleted(&entry.key).cloned());

@@ -97,11 +97,6 @@ pub fn is_option(segment: &str) -> bool {
     [HOLD, ONLY, LANE, ELSE].iter().any(|prefix| segment.starts_with(prefix)) || is_with_lanes(segment)
 }
 
-/// Whether a service URL's path selects a lane, which only an rs-registry cluster accepts.
-pub fn has_lane(path: &str) -> bool {
-    path.split('/').any(|segment| segment.starts_with(LANE))
-}
-
 /// Matches `with-lanes`, with or without `;matrix=parameters`.
 fn is_with_lanes(segment: &str) -> bool {
     segment.split(';').next() == Some(WITH_LANES)
