@@ -25,7 +25,7 @@ IGNORED_FLAGS = {"--install", "--reuse-values", "--reset-then-reuse-values"}
 def commands(page: str) -> Iterator[list[str]]:
     """Yields the arguments of each `helm install` or `helm upgrade` command, in a code block or inline."""
     for arguments in re.findall(r"\bhelm (?:install|upgrade) ([^`\n]+)", page.replace("\\\n", " ")):
-        yield shlex.split(arguments, comments=True)
+        yield shlex.split(arguments.removesuffix("&&"), comments=True)
 
 
 def values_examples(page: str, chart_keys: set[str]) -> Iterator[str]:

@@ -25,7 +25,7 @@ def procedure(heading: str) -> list[str]:
     page = (DEPLOY.parent / "docs" / "kubernetes.md").read_text(encoding="utf-8")
     section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     blocks = "".join(re.findall(r"```sh\n(.*?) *```", section, re.DOTALL))
-    return [line.strip() for line in blocks.replace("\\\n", " ").splitlines()]
+    return [line.strip().removesuffix(" &&") for line in blocks.replace("\\\n", " ").splitlines()]
 
 
 def install(release: LocalRelease) -> None:

@@ -174,7 +174,7 @@ class LocalRelease:
 
     def run_line(self, line: str) -> None:
         """Runs one line of the manual, which calls the release "registry". An unknown command is an error."""
-        if loop := re.fullmatch(r"for n in ([\d ]+); do (.*); done", line):
+        if loop := re.fullmatch(r"\(set -e; for n in ([\d ]+); do (.*); done\)", line):
             for ordinal in loop[1].split():
                 self.run_line(loop[2].replace("$n", ordinal))
             return
