@@ -100,6 +100,7 @@ fn run_checks(args: &CheckArgs, report: &mut CheckReport) -> anyhow::Result<()> 
     report.warnings = env_var_warnings(&variables, &cli_env_vars());
     report.warnings.iter().for_each(|remark| print_to_stderr(remark));
     let config = Config::load(&args.settings, file, variables)?;
+    config.source_warnings.iter().for_each(|warning| report.warn(warning.clone()));
     check_placeholders(&report.settings)?;
     if let Some(warning) = node::peer_reachability_warning(&config) {
         report.warn(warning);

@@ -6,9 +6,9 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 
 use super::files::{FileOwner, read_optional, replace};
 
@@ -105,7 +105,10 @@ impl TargetSystem {
                 if let Some(FileOwner { user, group }) = self.owner(Ownership::Service)? {
                     command.uid(user).gid(group);
                 }
-                run(&mut command)
+                // Its warnings matter even if it succeeds.
+                let status = command.stdout(Stdio::null()).status()?;
+                ensure!(status.success(), "correct the errors above, and run this again");
+                Ok(())
             }
             InstallStep::Systemctl(arguments) => run(Command::new("systemctl").args(*arguments)),
         }

@@ -165,7 +165,7 @@ fn second_run_changes_only_the_certificates() {
     let workspace = Workspace::with_cluster();
     fs::write(
         workspace.path("a/node.toml"),
-        format!("# Ours\nthreads = 3\n{}", workspace.read("a/node.toml")),
+        format!("# Ours\nhistory_retention_ms = '90M'\n{}", workspace.read("a/node.toml")),
     )
     .unwrap();
     let before = workspace.files();
@@ -175,6 +175,8 @@ fn second_run_changes_only_the_certificates() {
     changed.retain(|name, contents| before[name] != *contents);
     assert_eq!(Vec::from_iter(changed.into_keys()), ["./a/node.pem", "./b/node.pem", "./c/node.pem"]);
     assert_eq!(workspace.names("a"), "a lb.example localhost 127.0.0.1");
+    let check = workspace.ok("$RS_REGISTRY config check --settings-only --config a/node.toml");
+    assert!(check.contains("90M is in minutes"), "{check}");
 }
 
 #[test]

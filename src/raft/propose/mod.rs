@@ -251,8 +251,6 @@ impl Proposer {
         const RETRY_DELAY: Duration = Duration::from_millis(50);
         loop {
             if let Some(index) = self.consensus.read_index().await {
-                // A restarted leader can resume its term, and then its read index may precede the end of its log.
-                let index = index.max(self.consensus.status().last_log_index);
                 drop(self.machine.applied_index().wait_for(|applied| *applied >= index).await);
                 return;
             }

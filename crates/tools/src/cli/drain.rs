@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::progress::{ProgressLine, describe_pending_callers, describe_progress};
 use super::admin_client::{
-    AdminClient, AdminResponse, MAX_RESPONSE_BYTES, REQUEST_TIMEOUT, diagnose_unavailability,
+    AdminClient, AdminResponse, MAX_RESPONSE_BYTES, REQUEST_TIMEOUT, UrlFailures, diagnose_unavailability,
 };
 use super::instances::listing::ListedInstance;
 use super::instances::{encode_segment, listing};
@@ -218,7 +218,8 @@ async fn drain_with_failover(
 ) -> anyhow::Result<()> {
     let deadline = Instant::now() + args.timeout;
     loop {
-        let (mut last_error, mut unavailable) = (None, false);
+        let mut failures = UrlFailures::default();
+        let mut unavailable = false;
         for url in &client.nodes() {
             let left = deadline.saturating_duration_since(Instant::now());
             let payload = json!(DrainRequest {
@@ -230,7 +231,7 @@ async fn drain_with_failover(
             match drain_on_node(client, url, &payload, progress, state).await {
                 Ok(()) => return Ok(()),
                 Err(DrainFailure::Fatal(error)) => return Err(error),
-                Err(DrainFailure::Node(error)) => last_error = Some(error),
+                Err(DrainFailure::Node(error)) => failures.push(url.authority(), error),
                 Err(DrainFailure::Unavailable) => unavailable = true,
             }
         }
@@ -238,7 +239,7 @@ async fn drain_with_failover(
             if unavailable {
                 bail!(diagnose_unavailability(client).await);
             }
-            return Err(last_error.context("no URL specified")?);
+            return Err(failures.into_error());
         }
         progress.show("lost the connection to the node; retrying all nodes".to_owned());
         sleep(RETRY_DELAY).await;
