@@ -133,10 +133,6 @@ fn provisional_responses_release_long_polls_but_confirm_no_drain() {
     assert!(!forces_full_fetch(&without_cookie));
     assert!(forces_full_fetch(&fetch("/eureka/apps/delta", &without_cookie, addr)));
 
-    let spring = Request::get("/eureka/apps/delta").header("User-Agent", "Apache-HttpClient/5.4");
-    let while_ignoring_cookies = [(); 5].map(|()| forces_full_fetch(&spring.expect(addr)));
-    assert_eq!(while_ignoring_cookies, [true, true, true, false, false]);
-
     let long_poll = Request::get("/eureka/hold-60s/apps/delta")
         .header("If-None-Match", without_cookie.header("ETag").unwrap());
     let long_poll = thread::spawn(move || long_poll.expect(addr));

@@ -172,7 +172,6 @@ impl SpringTransport {
             .method(method)
             .uri(path)
             .header(header::CONTENT_TYPE, "application/json")
-            .header(header::USER_AGENT, "Apache-HttpClient/5.4")
             .header(header::ACCEPT, "application/json");
         if let Some(cookie) = &client.cookie {
             request = request.header(header::COOKIE, cookie);

@@ -57,7 +57,7 @@ pub(crate) async fn handle(
         let gzip = accepts_gzip(request::joined_header(headers, &header::ACCEPT_ENCODING).as_deref());
         let query = PageQuery { resource, lanes: lanes.as_ref().map(Cow::Borrowed), format, gzip };
         let source = read::source_for(state, head, &parameters);
-        Ok(read::read(state, source, query, registered_names, head).await)
+        Ok(read::read(state, source, query, registered_names, headers).await)
     };
     let (name_ref, id_ref) = (|| Cow::Borrowed(&*name), || Cow::Borrowed(&*id));
     match action {

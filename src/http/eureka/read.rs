@@ -19,7 +19,7 @@ use crate::http::response::{
 };
 use crate::http::state::AppState;
 use crate::http::watch::client_cache::ClientCache;
-use crate::http::watch::reading::{DeltaAfter, LostCookie, needs_committed_data};
+use crate::http::watch::reading::{DeltaAfter, needs_committed_data};
 use crate::provisional::ProvisionalView;
 use crate::raft::Freshness;
 use crate::serving::ClientKind;
@@ -92,9 +92,8 @@ pub(crate) async fn read(
     ReadSource { snapshot: ViewSnapshot { index, view }, provisional }: ReadSource,
     query: PageQuery<'_>,
     registered_names: Option<&[AppName]>,
-    head: &Parts,
+    headers: &HeaderMap,
 ) -> HttpResponse {
-    let headers = &head.headers;
     let provisional = provisional.as_deref();
     let committed_index = provisional.map_or(view.index(), |provisional| provisional.committed.index());
     let cache = match query.resource {
@@ -106,13 +105,7 @@ pub(crate) async fn read(
         }
         _ => None,
     };
-    let needs_full_fetch = match cache {
-        Some(ClientCache::Incomplete) => true,
-        Some(ClientCache::Unverified | ClientCache::PossiblyProvisional) => {
-            head.extensions.get::<LostCookie>().is_some()
-        }
-        _ => false,
-    };
+    let needs_full_fetch = cache == Some(ClientCache::Incomplete);
     let view = if needs_full_fetch { view.forcing_full_fetch() } else { view };
     let mut response = match load_page(state, &view, &query).await {
         None => empty(StatusCode::NOT_FOUND),

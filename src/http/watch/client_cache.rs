@@ -3,8 +3,6 @@
 //! The cookie shows which version the cache has. Spring discards its cookies after every failed request, so the client
 //! that most likely has a gap arrives without one. Forcing a full fetch then would do so on every poll of a client that
 //! ignores cookies. It gets a cookie with version 0 instead, which counts as a gap once it is returned.
-//! A client that is expected to return it is sent to the full registry immediately, because its backoff can delay the
-//! next poll by minutes.
 
 use axum::http::HeaderMap;
 use rs_registry_core::encoding::message::DeltaMark;

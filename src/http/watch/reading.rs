@@ -21,8 +21,6 @@ const IDENTITY: HeaderName = HeaderName::from_static("discoveryidentity-id");
 /// otherwise a script that drains instances in sequence would wait for itself.
 const CLI_AGENT_PREFIX: &str = "rs-registry/";
 const IMPORT_AGENT_PREFIX: &str = "rs-registry-import/";
-/// The HTTP client of Spring Cloud, which returns cookies by default.
-const SPRING_AGENT_PREFIX: &str = "Apache-HttpClient/";
 
 /// The sender of a long-lived request.
 #[derive(Debug, Clone)]
@@ -106,18 +104,10 @@ pub(crate) fn begin<B>(
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DeltaAfter(pub u64);
 
-/// Request extension: the client has no cookie, but is expected to return one. Only a few cookies are offered to a
-/// client that ignores them, which bounds the cost of a wrong expectation.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct LostCookie;
-
-/// Marks a request whose delta can be shortened, or whose client has lost its cookie.
+/// Marks a request whose delta can be shortened.
 pub(crate) fn select_delta<B>(reading: &mut InFlightRead, target: &RouteMatch, request: &mut Request<B>) {
     if !target.reads_all() {
         return;
-    }
-    if reading.new_cookie().is_some() && has_agent_prefix(request.headers(), SPRING_AGENT_PREFIX) {
-        request.extensions_mut().insert(LostCookie);
     }
     let Some(cookie) = ReaderCookie::from_headers(request.headers()) else { return };
     let path = request.uri().path();
