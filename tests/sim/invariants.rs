@@ -211,6 +211,10 @@ impl InvariantChecker {
         observations.rollback_times.insert(node, now_ms);
     }
 
+    pub fn record_clock_jump_during_fault(&self, now_ms: u64) {
+        self.observations().lease_model.faults.record_clock_jump(now_ms);
+    }
+
     pub fn was_rolled_back_since(&self, node: NodeId, since_ms: u64) -> bool {
         self.observations().rollback_times.get(&node).is_some_and(|at_ms| *at_ms >= since_ms)
     }

@@ -116,7 +116,7 @@ pub struct LeaseModel {
     committed_ms: u64,
     stopped_ms: Option<u64>,
     was_majority_restarting: bool,
-    faults: FaultAftermath,
+    pub faults: FaultAftermath,
 }
 
 impl LeaseModel {

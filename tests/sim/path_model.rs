@@ -47,6 +47,8 @@ const DETECTION_LAG_MS: u64 = 3000;
 const HEALTHY_FOR_MS: u64 = 3900;
 /// Maximum delay between the end of the floor and the removal of a lease that it held.
 const FLOOR_LAG_MS: u64 = 1000 + EXPIRY_LAG_MS;
+/// The longest that a heartbeat can be retransmitted. No fault of a run lasts as long.
+const MAX_AFTERMATH_MS: u64 = 120_000;
 const HEARTBEATS_PER_TOKEN: u32 = 3;
 
 /// Tracks which missing heartbeats a series of faults may explain. After a long fault, a heartbeat can be a late
@@ -66,6 +68,11 @@ impl FaultAftermath {
         self.last_ms = self.last_ms.max(at_ms);
         let aftermath_ms = MIN_AFTERMATH_MS.max(self.last_ms - self.since_ms + DETECTION_LAG_MS);
         self.until_ms = self.until_ms.max(self.last_ms + aftermath_ms);
+    }
+
+    /// A jump of log time during a fault cannot be told from a suspended machine, so it counts toward the fault's length.
+    pub fn record_clock_jump(&mut self, at_ms: u64) {
+        self.until_ms = self.until_ms.max(at_ms + MAX_AFTERMATH_MS);
     }
 
     pub fn may_explain_silence_after(&self, heartbeat_ms: u64) -> bool {
@@ -104,6 +111,9 @@ struct PathState {
     disturbed: FaultAftermath,
     /// When fewer than half of the instances may last have been healthy.
     below_floor_ms: u64,
+    /// When a fault other than a clock shift last affected a node.
+    node_fault_ms: Option<u64>,
+    log_time_ms: i64,
 }
 
 #[derive(Clone)]
@@ -141,6 +151,7 @@ impl PathModel {
         else {
             return;
         };
+        state.observe_log_time(now_ms, newest.with_registry(|registry| registry.now_ms()), checker);
         let PathState { leases, broken, unreachable, disturbed, below_floor_ms, .. } = &mut *state;
         let healthy = leases.values().filter(|lease| now_ms < lease.sent_ms + HEALTHY_FOR_MS).count();
         if healthy * 2 < newest.with_registry(|registry| registry.instances_of(&app_name()).count()) {
@@ -182,6 +193,15 @@ impl PathState {
         self.unreachable.record_fault(now_ms);
     }
 
+    fn observe_log_time(&mut self, now_ms: u64, log_time_ms: i64, checker: &InvariantChecker) {
+        let has_jumped = log_time_ms > self.log_time_ms.saturating_add_unsigned(MAX_AFTERMATH_MS);
+        if has_jumped && self.node_fault_ms.is_some_and(|fault_ms| now_ms <= fault_ms + DETECTION_LAG_MS) {
+            self.disturbed.record_clock_jump(now_ms);
+            checker.record_clock_jump_during_fault(now_ms);
+        }
+        self.log_time_ms = self.log_time_ms.max(log_time_ms);
+    }
+
     fn observe_faults(
         &mut self,
         now_ms: u64,
@@ -192,6 +212,9 @@ impl PathState {
         self.rejecting.clear();
         let mut impaired_nodes = 0;
         for (kind, nodes) in faults.active() {
+            if !nodes.is_empty() && !matches!(kind, FaultKind::ShiftWallClock(..)) {
+                self.node_fault_ms = Some(now_ms);
+            }
             let nodes = nodes.iter().copied().map(Dependency::Node);
             match kind {
                 FaultKind::IssuerOutage => self.rejecting.push(Dependency::Issuer),
