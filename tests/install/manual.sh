@@ -115,6 +115,7 @@ follow() {
 
 follow_on() {
     echo "--- $*"
+    # shellcheck disable=SC2029 # The block is read here and runs there.
     ssh "$1" "$(block "${@:2}")"
 }
 
