@@ -13,6 +13,18 @@ use super::drain::{self, PollingReader};
 
 const LEASE_SECS: u32 = 6;
 
+/// Starts a cluster and waits for a storage format that records the path of a lease.
+fn start(flags: &[&str]) -> Cluster {
+    let cluster = Cluster::start_with(3, flags);
+    for addr in cluster.addrs() {
+        until("the storage format is raised", || {
+            let status = Request::get("/api/cluster").expect(addr).value();
+            if status["format"].as_u64() >= Some(9) { Ok(()) } else { Err(status.to_string()) }
+        });
+    }
+    cluster
+}
+
 fn register(id: &str, addr: SocketAddr) -> Document {
     let document = Document::new("ORDERS", id).lease_secs(LEASE_SECS);
     document.register().expect_eventually(addr, 204);
@@ -30,7 +42,7 @@ fn outlive_leases(addr: SocketAddr) {
 
 #[test]
 fn frozen_follower_holds_only_its_own_leases_and_explains_them() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = start(&[]);
     let frozen = cluster.follower();
     let healthy = cluster.addrs()[(frozen + 1) % 3];
     let stuck = register("stuck", cluster.addrs()[frozen]);
@@ -59,7 +71,7 @@ fn frozen_follower_holds_only_its_own_leases_and_explains_them() {
 
 #[test]
 fn floor_holds_the_last_instance_on_any_node_until_it_is_replaced() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = start(&[]);
     let frozen = cluster.follower();
     let healthy = cluster.addrs()[(frozen + 1) % 3];
     cluster.nodes[frozen].pause();
@@ -94,8 +106,7 @@ fn double_leases_doubles_only_renewed_leases() {
 
 #[test]
 fn next_leader_holds_the_leases_of_a_frozen_leader_up_to_the_limit() {
-    let mut cluster =
-        Cluster::start_with(3, &["--self-preservation-longest-hold-ms", "12000", "--floor-max-hold-ms", "0"]);
+    let mut cluster = start(&["--self-preservation-longest-hold-ms", "12000", "--floor-max-hold-ms", "0"]);
     let frozen = cluster.leader();
     let healthy = cluster.addrs()[(frozen + 1) % 3];
     let started_at = Instant::now();
@@ -161,7 +172,7 @@ fn lease_whose_token_ran_out_is_held_until_any_node_sees_a_newer_token() {
 
 #[test]
 fn drain_is_not_confirmed_while_a_caller_may_hang_on_a_frozen_node() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = start(&[]);
     let frozen = cluster.follower();
     let healthy = cluster.addrs()[(frozen + 1) % 3];
     let old = drain::register(healthy);
