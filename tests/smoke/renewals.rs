@@ -21,6 +21,7 @@ fn renewed_lease_survives_failover_and_abandoned_lease_expires() {
     let abandoned = Document::new("ABANDONED", "i-1").lease_secs(LEASE_SECS);
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
+        let stop_clients = StopOnDrop(&stop);
         let clients: Vec<_> = (0..CLIENTS)
             .map(|client| {
                 let document = Document::new("RENEWED", &format!("i-{client}")).lease_secs(LEASE_SECS);
@@ -29,7 +30,6 @@ fn renewed_lease_survives_failover_and_abandoned_lease_expires() {
                 scope.spawn(move || renew_until(stop, &document, client, addrs))
             })
             .collect();
-        let stop_clients = StopOnDrop(&stop);
         for _ in 0..LEADER_KILLS {
             let leader = cluster.leader();
             assert_eq!(abandoned.register().expect(addrs[leader]).status, 204);
