@@ -23,6 +23,11 @@ const BUGS: &[BugInjection] = &[
     BugInjection::AllNodes(InjectedBug::FreezesLogTime),
 ];
 
+/// All seeds, starting with one that is known to detect the bug. The order only saves time.
+fn seeds_from(first: u64) -> impl Iterator<Item = u64> {
+    (first..=SEEDS).chain(1..first)
+}
+
 #[test]
 fn invariants_detect_every_injected_bug() {
     let mut undetected = Vec::new();
@@ -52,14 +57,15 @@ fn invariants_detect_a_lost_tail_after_a_truncation() {
 #[test]
 fn lease_model_detects_bugs_in_both_directions() {
     let cut_off = FaultKind::CutOff(ClientGroup::Percent(80));
-    for (bug, fault, expected) in [
-        (InjectedBug::MistakesRestartForOutage, FaultKind::RollingRestart, "expired but must be held"),
-        (InjectedBug::HoldsBelowThreshold, FaultKind::TransferLeadership, "is held but must expire"),
-        (InjectedBug::IgnoresOutages, FaultKind::Kill(TargetNodes::All), "is held but must expire"),
+    for (bug, fault, first_seed, expected) in [
+        (InjectedBug::MistakesRestartForOutage, FaultKind::RollingRestart, 23, "expired but must be held"),
+        (InjectedBug::HoldsBelowThreshold, FaultKind::TransferLeadership, 31, "is held but must expire"),
+        (InjectedBug::IgnoresOutages, FaultKind::Kill(TargetNodes::All), 17, "is held but must expire"),
     ] {
         let violation =
             |seed| world::run_with(seed, BugInjection::AllNodes(bug), &[cut_off, fault]).violations.pop();
-        let violation = (1..=SEEDS).find_map(violation).unwrap_or_else(|| panic!("{bug:?} was not detected"));
+        let violation =
+            seeds_from(first_seed).find_map(violation).unwrap_or_else(|| panic!("{bug:?} was not detected"));
         assert!(violation.contains(expected), "{bug:?}: {violation}");
     }
 }
@@ -121,12 +127,13 @@ fn invariants_detect_a_provisional_change_past_its_limit() {
 
 #[test]
 fn invariants_detect_unsafe_admission_and_blocked_elections() {
-    for (bug, fault, expected) in [
-        (InjectedBug::BootstrapsOnSilence, FaultKind::StaggeredReturn, "applied a conflicting entry"),
-        (InjectedBug::HeartbeatsWithoutQuorum, FaultKind::StrandLeader, "connected majority"),
+    for (bug, fault, first_seed, expected) in [
+        (InjectedBug::BootstrapsOnSilence, FaultKind::StaggeredReturn, 28, "applied a conflicting entry"),
+        (InjectedBug::HeartbeatsWithoutQuorum, FaultKind::StrandLeader, 1, "connected majority"),
         (
             InjectedBug::AbandonsSlowVotes,
             FaultKind::FailoverOnSlowStorage { sync_ms: 700, is_crash: true },
+            1,
             "connected majority",
         ),
     ] {
@@ -135,7 +142,8 @@ fn invariants_detect_unsafe_admission_and_blocked_elections() {
             println!("{bug:?} with seed {seed}: {:?}", run.violations.first());
             run.violations.iter().any(|violation| violation.contains(expected))
         };
-        let seed = (1..=SEEDS).find(is_detected).unwrap_or_else(|| panic!("{bug:?} was not detected"));
+        let seed =
+            seeds_from(first_seed).find(is_detected).unwrap_or_else(|| panic!("{bug:?} was not detected"));
         assert_eq!(world::run_with(seed, BugInjection::None, &[fault]).violations, Vec::<String>::new());
     }
 }
