@@ -29,8 +29,13 @@ pub(crate) fn items<'r>(entry: &'r OutboxEntry, current: Option<&'r Registration
     }
     if pending.status == Some(StatusAction::Reset) {
         // The override has replaced the client's status on Eureka. UNKNOWN makes the client register again.
-        let status = Some(Status::Unknown);
-        items.push(OutgoingItem { action: BatchAction::DeleteStatusOverride, status, ..cancellation });
+        items.push(OutgoingItem {
+            action: BatchAction::DeleteStatusOverride,
+            status: Some(Status::Unknown),
+            // Eureka fails this action without a timestamp. It keeps the greater one, so 0 changes nothing.
+            last_dirty_ms: Some(0),
+            ..cancellation
+        });
     }
     let Some(current) = current else {
         return items;
