@@ -218,7 +218,7 @@ impl InitRun<'_> {
     ) -> anyhow::Result<()> {
         let InitRequest { out, nodes, rotation, .. } = self.request;
         let listed = nodes.iter().find(|node| node.host == *host);
-        // Every node takes part in a rotation.
+        // A rotation includes every node.
         if listed.is_none() && !nodes.is_empty() && rotation.is_none() {
             return Ok(());
         }
