@@ -162,7 +162,7 @@ tests:
         values: 1x60
       - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="degraded", severity="warning", application="DEPLOYING"}
         values: _x30 1x8 stale
-      - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="zone_outage", severity="critical", application=""}
+      - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="heartbeats_lost", severity="critical", application=""}
         values: 1x60
       - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="webhook_failing", severity="warning", application=""}
         values: 1x60
@@ -195,9 +195,9 @@ tests:
       - alertname: RsRegistryInfrastructureDown
         eval_time: 3m
         exp_alerts:
-          - exp_labels: {severity: critical, namespace: production, job: registry-peers, kind: zone_outage}
+          - exp_labels: {severity: critical, namespace: production, job: registry-peers, kind: heartbeats_lost}
             exp_annotations:
-              summary: Instances of several applications failed together in production/registry-peers (zone_outage)
+              summary: Instances are missing heartbeats in production/registry-peers (heartbeats_lost)
               description: Run "rs-registry get alerts" for the cause and the next step.
       - alertname: RsRegistryNodeWarning
         eval_time: 9m
@@ -214,7 +214,7 @@ tests:
         values: 1x120
       - series: rs_registry_alerts{job="r", instance="a", kind="outage", severity="critical", application="ORDERS"}
         values: 1x120
-      - series: rs_registry_alerts{job="r", instance="a", kind="self_preservation", severity="warning", application="ORDERS"}
+      - series: rs_registry_alerts{job="r", instance="a", kind="self_preservation", severity="info", application="ORDERS"}
         values: 1x120
       - series: rs_registry_self_preservation_in_force{job="r", instance="a", application="ORDERS"}
         values: 1x120
@@ -258,7 +258,7 @@ tests:
         values: _x80 1x40
       - series: rs_registry_self_preservation_in_force{job="r", instance="a"}
         values: 0x80 1x40
-      - series: rs_registry_alerts{job="r", instance="a", kind="self_preservation", severity="warning", application="ORDERS"}
+      - series: rs_registry_alerts{job="r", instance="a", kind="self_preservation", severity="info", application="ORDERS"}
         values: 1x120
       - series: rs_registry_alerts{job="r", instance="a", kind="degraded", severity="warning", application="ORDERS"}
         values: 1x120
@@ -272,7 +272,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="RsRegistryApplicationDown", application="VAULT"}', value: 1}
           - {labels: '{alertname="RsRegistrySelfPreservation"}', value: 1}
-          - {labels: '{alertname="RsRegistrySelfPreservation", application="ORDERS"}', value: 1}
+          - {labels: '{alertname="RsRegistryApplicationDegraded", application="ORDERS"}', value: 1}
 
   - name: a flapping application does not resolve between failures
     interval: 15s
@@ -450,7 +450,7 @@ tests:
     input_series:
       - series: rs_registry_has_leader{job="r", instance="a"}
         values: 1x120
-      - series: rs_registry_alerts{job="r", instance="a", kind="host_outage", severity="critical", application="", subject="10.0.0.7"}
+      - series: rs_registry_alerts{job="r", instance="a", kind="host_outage", severity="warning", application="", subject="10.0.0.7"}
         values: 1x20
       - series: rs_registry_alerts{job="r", instance="a", kind="zone_outage", severity="critical", application="", subject="eu-1a"}
         values: 1x20
@@ -458,11 +458,51 @@ tests:
       - alertname: RsRegistryInfrastructureDown
         eval_time: 3m
         exp_alerts:
-          - exp_labels: {severity: critical, job: r, kind: host_outage, subject: 10.0.0.7}
-            exp_annotations:
-              summary: Host 10.0.0.7 is down in r (host_outage)
-              description: Run "rs-registry get alerts" for the cause and the next step.
           - exp_labels: {severity: critical, job: r, kind: zone_outage, subject: eu-1a}
             exp_annotations:
               summary: Zone eu-1a is down in r (zone_outage)
               description: Run "rs-registry get alerts" for the cause and the next step.
+      - alertname: RsRegistryHostDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: r, subject: 10.0.0.7}
+            exp_annotations:
+              summary: Host 10.0.0.7 is down in r
+              description: Run "rs-registry get alerts" for the cause and the next step.
+
+  - name: a rolling restart and a scale-in fire no rule
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{job="r", instance="a"}
+        values: 1x80
+      - series: rs_registry_build_info{job="r", instance="a"}
+        values: 1x80
+      - series: rs_registry_build_info{job="r", instance="b"}
+        values: 1x4 stale _x6 1x70
+      - series: up{job="r", instance="b"}
+        values: 1x4 0x6 1x70
+      - series: rs_registry_alerts{job="r", instance="a", kind="node_unreachable", severity="warning", application=""}
+        values: _x5 1x6 stale
+      - series: rs_registry_leader_changes_total{job="r", instance="a"}
+        values: 1x4 2x4 3x4 4x4 5x4 6x4 7x50
+      - series: rs_registry_alerts{job="r", instance="a", kind="degraded", severity="info", application="ORDERS"}
+        values: 1x80
+      - series: rs_registry_alerts{job="r", instance="a", kind="self_preservation", severity="info", application="ORDERS"}
+        values: 1x80
+      - series: rs_registry_self_preservation_in_force{job="r", instance="a", application="ORDERS"}
+        values: 1x80
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[20m])
+        eval_time: 20m
+        exp_samples: []
+
+  - name: an election every two minutes fires one rule
+    interval: 2m
+    input_series:
+      - series: rs_registry_leader_changes_total{job="r", instance="a"}
+        values: 1+1x10
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryLeaderUnstable"}', value: 1}

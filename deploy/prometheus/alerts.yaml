@@ -16,7 +16,7 @@ groups:
             Writes are rejected and no lease expires; reads continue. A majority of the voters must be up and able to
             reach each other. Run "rs-registry cluster status" for the cause.
 
-      # The next four rules ignore a node without a leader, whose view of the applications is stale. If no node has a
+      # The next five rules ignore a node without a leader, whose view of the applications is stale. If no node has a
       # leader, the critical rules use every node, so that quorum loss does not resolve an outage.
       - alert: RsRegistryApplicationDown
         expr: >-
@@ -40,11 +40,11 @@ groups:
       - alert: RsRegistryApplicationDegraded
         expr: >-
           max by (cluster, namespace, job, application) (
-            max_over_time(rs_registry_alerts{severity="warning", application!="", kind!="self_preservation"}[2m])
+            max_over_time(rs_registry_alerts{severity="warning", application!=""}[2m])
             and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
           ) > 0
           unless on (cluster, namespace, job, application) (
-            (rs_registry_alerts{severity="critical"} or rs_registry_alerts{kind="self_preservation"})
+            rs_registry_alerts{severity="critical"}
             and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
           )
         for: 5m
@@ -59,7 +59,7 @@ groups:
       - alert: RsRegistryInfrastructureDown
         expr: >-
           max by (cluster, namespace, job, kind, subject) (
-            rs_registry_alerts{kind=~"zone_outage|host_outage|heartbeats_lost"}
+            rs_registry_alerts{kind=~"zone_outage|heartbeats_lost"}
             unless on (cluster, namespace, job, instance) (
               rs_registry_has_leader == 0 and on (cluster, namespace, job) rs_registry_has_leader == 1
             )
@@ -70,9 +70,23 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            {{ if $labels.subject }}{{ if eq $labels.kind "zone_outage" }}Zone{{ else }}Host{{ end }}
-            {{ $labels.subject }} is down{{ else }}Instances of several applications failed together{{ end }}
+            {{ if $labels.subject }}Zone {{ $labels.subject }} is down{{ else }}Instances are missing heartbeats{{ end }}
             in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} ({{ $labels.kind }})
+          description: >-
+            Run "rs-registry get alerts" for the cause and the next step.
+
+      - alert: RsRegistryHostDown
+        expr: >-
+          max by (cluster, namespace, job, subject) (
+            rs_registry_alerts{kind="host_outage"}
+            and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
+          ) > 0
+        for: 1m
+        keep_firing_for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Host {{ $labels.subject }} is down in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
           description: >-
             Run "rs-registry get alerts" for the cause and the next step.
 
@@ -131,7 +145,7 @@ groups:
           unless on (cluster, namespace, job) (
             present_over_time(rs_registry_build_info[6h]) unless on (cluster, namespace, job) rs_registry_build_info
           )
-        for: 1m
+        for: 2m
         labels:
           severity: warning
         annotations:
@@ -212,8 +226,9 @@ groups:
           summary: "{{ $labels.instance }} is {{ $value }} log entries behind"
           description: The node serves stale reads. Check its disk, network and CPU.
 
+      # A rolling restart of five voters can count six changes, which increase() extrapolates.
       - alert: RsRegistryLeaderUnstable
-        expr: max by (cluster, namespace, job) (increase(rs_registry_leader_changes_total[15m])) > 4
+        expr: max by (cluster, namespace, job) (increase(rs_registry_leader_changes_total[15m])) >= 7
         labels:
           severity: warning
         annotations:
@@ -284,22 +299,16 @@ groups:
           summary: "{{ $labels.instance }} returns 5xx for {{ $value | humanizePercentage }} of requests"
           description: Writes or linearizable reads are not reaching a quorum in time, or the node is overloaded.
 
-      # rs_registry_alerts omits silenced and inhibited scopes. For the cluster or a site, only an outage that began in
-      # the last 15 minutes counts as the same incident.
+      # For the cluster or a site; an application's own rules cover its scope. rs_registry_alerts omits silenced and
+      # inhibited scopes. Only an outage that began in the last 15 minutes counts as the same incident.
       - alert: RsRegistrySelfPreservation
         expr: >-
           max by (cluster, namespace, job, application) (
-            (
-              rs_registry_self_preservation_in_force{application=~"[^*].*"}
-              and on (cluster, namespace, job, application) rs_registry_alerts{kind="self_preservation"}
-              unless on (cluster, namespace, job, application) rs_registry_alerts{severity="critical"}
-            ) or (
-              rs_registry_self_preservation_in_force{application!~"[^*].*"}
-              and on (cluster, namespace, job) rs_registry_alerts{kind="self_preservation", application=""}
-              unless on (cluster, namespace, job) (
-                rs_registry_alerts{severity="critical", kind=~"outage|zone_outage|host_outage|heartbeats_lost"}
-                unless rs_registry_alerts offset 15m
-              )
+            rs_registry_self_preservation_in_force{application!~"[^*].*"}
+            and on (cluster, namespace, job) rs_registry_alerts{kind="self_preservation", application=""}
+            unless on (cluster, namespace, job) (
+              rs_registry_alerts{severity="critical", kind=~"outage|zone_outage|heartbeats_lost"}
+              unless rs_registry_alerts offset 15m
             )
           ) == 1
         for: 1m

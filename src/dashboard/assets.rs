@@ -1,5 +1,5 @@
-//! Static dashboard assets, embedded verbatim from this directory. There is no build step, and the page loads
-//! nothing from other origins.
+//! Static dashboard assets, embedded verbatim from `web/`. There is no build step, and the page loads nothing from
+//! other origins. `page.js` routes between the modules in `pages/`; those in `shared/` never import a page.
 
 use std::io::Write;
 use std::sync::LazyLock;
@@ -44,9 +44,9 @@ macro_rules! asset {
         Asset {
             path: $path,
             media_type: $media_type,
-            text: include_str!($file),
-            tag: LazyLock::new(|| format!("{:016x}", xxh3_64(include_bytes!($file)))),
-            packed: LazyLock::new(|| pack(include_str!($file))),
+            text: include_str!(concat!("web/", $file)),
+            tag: LazyLock::new(|| format!("{:016x}", xxh3_64(include_bytes!(concat!("web/", $file))))),
+            packed: LazyLock::new(|| pack(include_str!(concat!("web/", $file)))),
         }
     };
 }
@@ -57,71 +57,75 @@ macro_rules! script {
     };
 }
 
-pub(crate) static ASSETS: [Asset; 57] = [
+pub(crate) static ASSETS: [Asset; 60] = [
     asset!("/", "text/html; charset=utf-8", "page.html"),
     asset!("/dashboard/style.css", "text/css; charset=utf-8", "style.css"),
     asset!("/favicon.svg", "image/svg+xml", "favicon.svg"),
     asset!("/dashboard/warn.svg", "image/svg+xml", "warn.svg"),
     asset!("/dashboard/bad.svg", "image/svg+xml", "bad.svg"),
     script!("page.js"),
-    script!("actions.js"),
-    script!("address.js"),
-    script!("alert_actions.js"),
-    script!("alerts.js"),
-    script!("alerts_page.js"),
-    script!("api.js"),
-    script!("application.js"),
-    script!("clipboard.js"),
-    script!("cluster.js"),
-    script!("compare.js"),
-    script!("connection.js"),
-    script!("detail.js"),
-    script!("dismissed.js"),
-    script!("dom.js"),
-    script!("drains.js"),
-    script!("elements.js"),
-    script!("eureka_servers.js"),
-    script!("event_feed.js"),
-    script!("event_list.js"),
-    script!("event_table.js"),
-    script!("event_text.js"),
-    script!("events_page.js"),
-    script!("failure.js"),
-    script!("first_steps.js"),
-    script!("format.js"),
-    script!("history.js"),
-    script!("instance_row.js"),
-    script!("instance_table.js"),
-    script!("instances.js"),
-    script!("kept_texts.js"),
-    script!("keys.js"),
-    script!("lease.js"),
-    script!("links.js"),
-    script!("marks.js"),
-    script!("nothing_found.js"),
-    script!("now.js"),
-    script!("override.js"),
-    script!("permissions.js"),
-    script!("pinned.js"),
-    script!("plots.js"),
-    script!("progress.js"),
-    script!("question.js"),
-    script!("readers.js"),
-    script!("remaining.js"),
-    script!("replacement.js"),
-    script!("selection.js"),
-    script!("sheet.js"),
-    script!("stream.js"),
-    script!("timeline.js"),
-    script!("timeline_chart.js"),
-    script!("writes.js"),
+    script!("pages/alerts_page.js"),
+    script!("pages/application_page.js"),
+    script!("pages/application_table.js"),
+    script!("pages/compare.js"),
+    script!("pages/detail.js"),
+    script!("pages/eureka_servers.js"),
+    script!("pages/events_page.js"),
+    script!("pages/first_steps.js"),
+    script!("pages/instance_row.js"),
+    script!("pages/instance_table.js"),
+    script!("pages/instances.js"),
+    script!("pages/nothing_found.js"),
+    script!("pages/overview_page.js"),
+    script!("pages/plots.js"),
+    script!("pages/readers.js"),
+    script!("pages/replacement.js"),
+    script!("pages/sheet.js"),
+    script!("pages/timeline_chart.js"),
+    script!("pages/timeline_panel.js"),
+    script!("shared/actions.js"),
+    script!("shared/address.js"),
+    script!("shared/alert_actions.js"),
+    script!("shared/alerts.js"),
+    script!("shared/api.js"),
+    script!("shared/clipboard.js"),
+    script!("shared/cluster.js"),
+    script!("shared/connection.js"),
+    script!("shared/deployments.js"),
+    script!("shared/dismissed.js"),
+    script!("shared/dom.js"),
+    script!("shared/drains.js"),
+    script!("shared/elements.js"),
+    script!("shared/event_feed.js"),
+    script!("shared/event_list.js"),
+    script!("shared/event_table.js"),
+    script!("shared/event_text.js"),
+    script!("shared/failure.js"),
+    script!("shared/format.js"),
+    script!("shared/history.js"),
+    script!("shared/kept_texts.js"),
+    script!("shared/keys.js"),
+    script!("shared/lease.js"),
+    script!("shared/links.js"),
+    script!("shared/marks.js"),
+    script!("shared/override.js"),
+    script!("shared/pending.js"),
+    script!("shared/permissions.js"),
+    script!("shared/pinned.js"),
+    script!("shared/progress.js"),
+    script!("shared/question.js"),
+    script!("shared/remaining.js"),
+    script!("shared/selection.js"),
+    script!("shared/stream.js"),
+    script!("shared/writes.js"),
 ];
 
 /// Returns the Content-Security-Policy hash of the page's only inline script. The script appends a missing
 /// trailing slash to the page URL, because all other assets use relative URLs.
 pub(crate) fn inline_script_hash() -> String {
-    let script =
-        include_str!("page.html").split_once("<script>").and_then(|(_, rest)| rest.split_once("</script>"));
+    let script = include_str!("web/page.html")
+        .split_once("<script>")
+        .and_then(|(_, rest)| rest.split_once("</script>"));
     let (script, _) = script.unwrap_or_default();
     format!("sha256-{}", BASE64.encode(digest(&SHA256, script.as_bytes())))
 }
@@ -134,9 +138,11 @@ mod tests {
     fn all_referenced_assets_exist() {
         let asset_paths: Vec<&str> = ASSETS.iter().map(|asset| asset.path).collect();
         for asset in &ASSETS {
+            let (directory, _) = asset.path.rsplit_once('/').unwrap();
             for quoted in asset.text.split('"').skip(1).step_by(2) {
-                let path = match quoted.strip_prefix("./") {
-                    Some(file) if file.ends_with(".js") => format!("/dashboard/{file}"),
+                let path = match quoted.split_once('/') {
+                    Some((".", file)) if file.ends_with(".js") => format!("{directory}/{file}"),
+                    Some(("..", file)) if file.ends_with(".js") => format!("/dashboard/{file}"),
                     _ if quoted.starts_with("dashboard/") || quoted == "favicon.svg" => format!("/{quoted}"),
                     _ => continue,
                 };

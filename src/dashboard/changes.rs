@@ -9,8 +9,10 @@ use rs_registry_api::changes::{
     self as api, ChangeDetails, ChangeKind, ChangeList, ChangeRow, ChangedAlert, FieldDiff, HistoryGap,
 };
 use rs_registry_core::registry::{Author, redact_text};
+use rs_registry_core::view::View;
 use rs_registry_support::input::PointInTime;
 
+use super::deployments::deployments;
 use super::instance_list::QueryError;
 use crate::history::message::{Event, EventKind, Gap, InstanceDiff};
 use crate::history::{EventRange, HistoryReader};
@@ -21,7 +23,7 @@ pub(super) const MAX_LIMIT: usize = 200;
 const GROUPING_WINDOW_MS: i64 = 60_000;
 /// Maximum number of instance IDs or application names listed in a row.
 const MAX_LISTED_NAMES: usize = 20;
-const PARAMETERS: &str = "app, id, zone, who, kind, since, until, causes, before or limit";
+const PARAMETERS: &str = "app, id, zone, who, kind, since, until, causes, deployments, before or limit";
 
 static KIND_NAMES: LazyLock<String> =
     LazyLock::new(|| format!("{}, gone or alert_ended", EventKind::names().collect::<Vec<_>>().join(", ")));
@@ -40,6 +42,7 @@ pub(crate) struct ChangesQuery {
     until_ms: Option<i64>,
     /// Whether to group similar events across applications.
     by_cause: bool,
+    with_deployments: bool,
     before: Option<u64>,
     limit: Option<usize>,
 }
@@ -72,6 +75,8 @@ impl ChangesQuery {
                 "until" => query.until_ms = Some(parse_time("until", &value, now_ms)?),
                 "causes" if value == "yes" || value == "no" => query.by_cause = value == "yes",
                 "causes" => return Err(invalid("causes", "yes or no")),
+                "deployments" if value == "yes" || value == "no" => query.with_deployments = value == "yes",
+                "deployments" => return Err(invalid("deployments", "yes or no")),
                 "before" => query.before = Some(value.parse().map_err(|_| invalid("before", "a number"))?),
                 "limit" => {
                     let limit = value.parse().ok().filter(|limit| (1..=MAX_LIMIT).contains(limit));
@@ -127,7 +132,12 @@ impl ChangesQuery {
 }
 
 /// Returns the page of changes that match `query`. `history` is `None` if it is disabled.
-pub(crate) fn changes(history: Option<HistoryReader>, query: &ChangesQuery, now_ms: i64) -> ChangeList {
+pub(crate) fn changes(
+    history: Option<HistoryReader>,
+    query: &ChangesQuery,
+    view: &View,
+    now_ms: i64,
+) -> ChangeList {
     let Some(mut history) = history else {
         return ChangeList { now_ms, since_ms: now_ms, is_disabled: true, ..ChangeList::default() };
     };
@@ -150,7 +160,10 @@ pub(crate) fn changes(history: Option<HistoryReader>, query: &ChangesQuery, now_
     let changes = rows.finish();
     let newest_ms = query.before.and(changes.first()).map_or(range.until_ms, |row| row.at_ms);
     let gaps = api_gaps(history.gaps(oldest_ms, newest_ms));
-    ChangeList { now_ms, since_ms: history.since_ms(), next, changes, gaps, is_disabled: false }
+    let page = EventRange { since_ms: oldest_ms, until_ms: newest_ms, ..range };
+    let deployments =
+        if query.with_deployments { deployments(&mut history, page, view, now_ms) } else { Vec::new() };
+    ChangeList { now_ms, since_ms: history.since_ms(), next, changes, gaps, is_disabled: false, deployments }
 }
 
 /// `(kind, application, author, reason, details)`. The application is `None` when grouping by cause.

@@ -1,9 +1,10 @@
-//! Dashboard content: static assets, instance lists and details, changes, timelines and rates.
+//! Dashboard content: static assets, instance lists and details, changes, deployments, timelines and rates.
 //! [`crate::http`] serves it. Alerts come from [`crate::health`].
 
 mod application;
 mod assets;
 mod changes;
+mod deployments;
 mod detail;
 mod instance_list;
 mod override_list;

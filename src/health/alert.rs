@@ -127,6 +127,8 @@ pub struct Alert {
     pub affected: usize,
     /// This condition's key in version 0.3, if different. Acknowledgments stored under that key still apply.
     pub legacy_key: Option<String>,
+    /// The instances that have not failed, if most of a degraded application has.
+    pub(super) survivors: Option<usize>,
     /// Has no effect on an alert that is already recorded.
     pub(super) inhibition: Inhibition,
 }
@@ -167,9 +169,12 @@ pub(crate) fn plural(count: usize, noun: &str) -> String {
 
 /// Joins the first few names and counts the rest, as in "a, b, c and 2 more".
 pub(crate) fn abbreviated_list(names: impl ExactSizeIterator<Item = impl Display>) -> String {
-    const MAX_NAMES: usize = 3;
-    let more = names.len().saturating_sub(MAX_NAMES);
-    let listed = names.take(MAX_NAMES).map(|name| name.to_string()).collect::<Vec<_>>().join(", ");
+    list_up_to(3, names)
+}
+
+pub(super) fn list_up_to(max_names: usize, names: impl ExactSizeIterator<Item = impl Display>) -> String {
+    let more = names.len().saturating_sub(max_names);
+    let listed = names.take(max_names).map(|name| name.to_string()).collect::<Vec<_>>().join(", ");
     if more == 0 { listed } else { format!("{listed} and {more} more") }
 }
 
@@ -198,6 +203,7 @@ impl Alert {
             expired: 0,
             affected: 0,
             legacy_key: None,
+            survivors: None,
             inhibition: Inhibition::None,
         }
     }

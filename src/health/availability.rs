@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 
 use rs_registry_api::instances::InstanceHealth;
-use rs_registry_core::registry::{HealthState, RECENT_WINDOW_MS, STARTUP_GRACE_MS, Severity};
+use rs_registry_core::registry::{AppHistory, HealthState, RECENT_WINDOW_MS, STARTUP_GRACE_MS, Severity};
 
 use super::alert::{Alert, AlertKind, Inhibition, abbreviated_list, key, plural};
 use super::configuration::{DRAIN_NEXT_STEP, is_drain};
@@ -41,11 +41,14 @@ pub(crate) fn alerts(
     let availability = match (app.in_service.len(), app.serving()) {
         (0, _) => out_of_service(app, was_critical, clock.now_ms)
             .or_else(|| without_instances(app, was_critical, clock.now_ms)),
-        (_, 0) => Some(no_healthy_instances(app, domains, was_critical, clock.now_ms)),
+        (_, 0) => Some(no_healthy_instances(app, domains, recorded, clock.now_ms)),
         _ => {
             let failures = Failures::of(app, domains, clock);
-            let alerts = [degraded(app, &failures, recorded), below_minimum(app, &failures, clock.now_ms)];
-            alerts.into_iter().flatten().max_by_key(|alert| (alert.severity, Reverse(alert.inhibition)))
+            let alerts =
+                [degraded(app, &failures, recorded), below_minimum(app, &failures, recorded, clock.now_ms)];
+            let worst =
+                alerts.into_iter().flatten().max_by_key(|alert| (alert.severity, Reverse(alert.inhibition)));
+            worst.map(|alert| Alert { survivors: failures.survivors(app), ..alert })
         }
     };
     let availability = availability.map(|alert| Alert {
@@ -59,34 +62,46 @@ pub(crate) fn alerts(
 
 /// Whether the application's new instances must send a heartbeat before they count as healthy.
 pub(super) fn is_failing(app: &ScannedApplication<'_>, alerts: &[Alert], clock: HealthClock) -> bool {
-    let is_failure = |alert: &Alert| {
-        alert.severity == Severity::Critical
-            || (alert.severity == Severity::Warning
-                && alert.kind != AlertKind::Outage
-                && has_failed_instances(app))
+    let was_failing = app.history.is_some_and(|history| history.is_failing);
+    let has_lost_instances =
+        !app.missing.is_empty() || app.in_service.iter().any(|scanned| is_past_expiry(scanned, clock));
+    let is_failure = |alert: &Alert| match alert.kind {
+        // A loss that looks like scaling in may be the start of a crash loop.
+        AlertKind::Degraded | AlertKind::BelowMinimum => {
+            has_failed_instances(app)
+                && (alert.severity > Severity::Info || was_failing || has_lost_instances)
+        }
+        _ => alert.severity == Severity::Critical,
     };
-    alerts.iter().any(is_failure) || (!app.is_lane && is_crash_looping(app, clock))
+    app.is_crash_looping || alerts.iter().any(is_failure)
 }
 
 fn has_failed_instances(app: &ScannedApplication<'_>) -> bool {
     !app.missing.is_empty() || app.in_service.iter().any(|scanned| scanned.health.is_failed())
 }
 
-/// Whether an instance has recently died before its first heartbeat, and no later one has sent any.
-fn is_crash_looping(app: &ScannedApplication<'_>, clock: HealthClock) -> bool {
-    let vacancies = app.history.iter().flat_map(|history| history.vacancies.recent(clock.now_ms));
-    let mut failed_start_ms =
-        vacancies.filter(|vacancy| vacancy.is_failed_start).map(|vacancy| vacancy.fillable_from_ms).max();
-    let mut successful_start_ms = None;
-    for scanned in &app.in_service {
-        let lease = &scanned.registration().lease;
-        if scanned.instance.has_renewed() {
-            successful_start_ms = successful_start_ms.max(Some(lease.service_up_ms));
-        } else if scanned.health == InstanceHealth::Overdue && scanned.is_late {
-            failed_start_ms = failed_start_ms.max(Some(lease.service_up_ms));
-        }
+fn is_past_expiry(scanned: &ScannedInstance<'_>, clock: HealthClock) -> bool {
+    if scanned.health != InstanceHealth::Overdue {
+        return false;
     }
-    failed_start_ms > successful_start_ms.max(Some(clock.now_ms - STARTUP_GRACE_MS))
+    let lease_ms = clock.lifetime_ms(scanned.instance);
+    clock.has_not_renewed_for(scanned.instance, lease_ms.saturating_add(EXPIRY_TOLERANCE_MS))
+}
+
+/// Whether an application that lost its last instance has returned as a job. A job that merely shares its name with a
+/// service must not end that service's outage.
+pub(super) fn has_become_job(app: &ScannedApplication<'_>) -> bool {
+    let Some(history) = app.history else { return false };
+    let is_next_run = |scanned: &ScannedInstance<'_>| {
+        scanned.is_job()
+            && Some(scanned.registration().lease.service_up_ms) >= history.down_since_ms
+            && (may_be_job(history) || app.expired.iter().any(|expired| expired.id == *scanned.id))
+    };
+    history.last_exit.is_some() && !app.instances.is_empty() && app.instances.iter().all(is_next_run)
+}
+
+fn may_be_job(history: &AppHistory) -> bool {
+    !history.was_established() && history.last_min_instances().is_none()
 }
 
 /// `None` unless overrides are the reason why no instance serves.
@@ -131,7 +146,11 @@ fn without_instances(app: &ScannedApplication<'_>, was_critical: bool, now_ms: i
         (true, true) => "The lease of its last instance expired, and none has been UP since.",
         (true, false) => "Its last instance deregistered, and none has been UP since.",
     };
-    let next_step = "Start it again. If it is retired, clear the alert; if it is a job, set the metadata min-instances to 0.";
+    let next_step = if may_be_job(history) {
+        "Start it again. If it is retired, clear the alert; if it is a job, set the metadata min-instances to 0."
+    } else {
+        "Start it again. If it is retired, clear the alert; if it is a job, also set the metadata min-instances to 0."
+    };
     let predicate = if app.instances.is_empty() { "has no instances" } else { "has no instances in service" };
     let alert = Alert::for_application(AlertKind::Outage, severity, app.name, predicate);
     Some(alert.explain(description, next_step).since(history.down_since_ms))
@@ -140,9 +159,10 @@ fn without_instances(app: &ScannedApplication<'_>, was_critical: bool, now_ms: i
 fn no_healthy_instances(
     app: &ScannedApplication<'_>,
     domains: &FailureDomains<'_>,
-    was_critical: bool,
+    recorded: Option<Severity>,
     now_ms: i64,
 ) -> Alert {
+    let was_critical = recorded == Some(Severity::Critical);
     let changed_ms = app.in_service.iter().map(|scanned| scanned.changed_ms()).max();
     let since_ms = app.history.and_then(|history| history.down_since_ms).or(changed_ms);
     let description = format!("0 of {} UP; {}.", app.total(), app.counts.describe());
@@ -162,6 +182,12 @@ fn no_healthy_instances(
             ..alert(AlertKind::Starting, Severity::Info, "is starting", next_step)
         };
     }
+    if !was_critical && (app.pending() > 0 || is_shutting_down(app, since_ms.unwrap_or(now_ms), now_ms)) {
+        let predicate = format!("has 0 of {} instances UP", app.total());
+        let next_step =
+            "Wait. Instances are starting or shutting down; this becomes critical if they stay unhealthy.";
+        return alert(AlertKind::Degraded, recorded.unwrap_or(Severity::Info), &predicate, next_step);
+    }
     let next_step = "Check the instances' logs and health checks. If a release caused this, roll it back.";
     Alert {
         inhibition: app
@@ -173,6 +199,16 @@ fn no_healthy_instances(
     }
 }
 
+/// Whether the last healthy instance has only just reported `DOWN`, as it does before it deregisters.
+fn is_shutting_down(app: &ScannedApplication<'_>, down_since_ms: i64, now_ms: i64) -> bool {
+    now_ms.saturating_sub(down_since_ms) < SHUTDOWN_GRACE_MS
+        && app.in_service.iter().any(|scanned| {
+            scanned.health == InstanceHealth::Down
+                && scanned.registration().lease.service_up_ms > 0
+                && scanned.changed_ms() >= down_since_ms
+        })
+}
+
 /// The unhealthy and missing instances of an application that still serves.
 struct Failures<'s> {
     unhealthy: Vec<&'s ScannedInstance<'s>>,
@@ -182,6 +218,8 @@ struct Failures<'s> {
     inhibitions: Vec<Inhibition>,
     /// The failures that have lasted too long to be part of a deployment.
     lasting: usize,
+    /// The lasting failures that instances report themselves. The others may have been stopped on purpose.
+    reported: usize,
 }
 
 impl<'s> Failures<'s> {
@@ -191,15 +229,13 @@ impl<'s> Failures<'s> {
             since_ms: app.missing.iter().map(|vacancy| vacancy.expired_ms).collect(),
             inhibitions: app.missing.iter().map(|vacancy| domains.explains_vacancy(vacancy)).collect(),
             lasting: app.missing.len(),
+            reported: 0,
         };
         for scanned in &app.in_service {
             let age_ms = clock.now_ms.saturating_sub(scanned.changed_ms());
             // A deployment either kills an instance, which is then overdue until it expires, or lets it report DOWN.
             let is_lasting = match scanned.health {
-                InstanceHealth::Overdue => {
-                    let lease_ms = clock.lifetime_ms(scanned.instance);
-                    clock.has_not_renewed_for(scanned.instance, lease_ms.saturating_add(EXPIRY_TOLERANCE_MS))
-                }
+                InstanceHealth::Overdue => is_past_expiry(scanned, clock),
                 InstanceHealth::Down => age_ms >= SHUTDOWN_GRACE_MS,
                 InstanceHealth::Starting if age_ms > STARTUP_GRACE_MS => true,
                 _ => continue,
@@ -208,15 +244,27 @@ impl<'s> Failures<'s> {
             failures.since_ms.push(scanned.changed_ms());
             failures.inhibitions.push(domains.explains(scanned));
             failures.lasting += usize::from(is_lasting);
+            failures.reported += usize::from(is_lasting && scanned.health != InstanceHealth::Overdue);
         }
         failures.unhealthy.sort_by_key(|scanned| scanned.changed_ms());
         failures.since_ms.sort_unstable();
         failures.inhibitions.sort_unstable();
         failures
     }
+
+    /// `None` unless more than half of the instances have failed.
+    fn survivors(&self, app: &ScannedApplication<'_>) -> Option<usize> {
+        let survivors = app.serving() + self.since_ms.len() - self.lasting;
+        (survivors < self.lasting).then_some(survivors)
+    }
 }
 
-fn below_minimum(app: &ScannedApplication<'_>, failures: &Failures<'_>, now_ms: i64) -> Option<Alert> {
+fn below_minimum(
+    app: &ScannedApplication<'_>,
+    failures: &Failures<'_>,
+    recorded: Option<Severity>,
+    now_ms: i64,
+) -> Option<Alert> {
     let serving = app.serving();
     let minimum = app.min_instances.filter(|minimum| serving < *minimum)?;
     // Instances that are out of service or being replaced are routine work.
@@ -225,12 +273,21 @@ fn below_minimum(app: &ScannedApplication<'_>, failures: &Failures<'_>, now_ms: 
     let deregistered = departures.map_or(0, |(count, _)| count as usize);
     let planned = app.counts.out_of_service + app.counts.down + app.counts.starting.max(deregistered);
     let has_failure = failures.lasting > 0
-        || failures.unhealthy.iter().any(|scanned| scanned.health == InstanceHealth::Overdue);
-    let severity =
-        if has_failure || serving + planned < minimum { Severity::Warning } else { Severity::Info };
+        || app.is_crash_looping
+        || failures.unhealthy.iter().any(|scanned| scanned.has_stopped_renewing());
+    let pending = app.pending();
+    let shortfall = minimum.saturating_sub(serving + pending);
+    let is_unplanned = shortfall > if has_failure { 0 } else { planned };
+    let is_continued = pending > 0 && recorded > Some(Severity::Info);
+    let severity = if is_unplanned || is_continued { Severity::Warning } else { Severity::Info };
     // The alert is explained if the explained failures make up the whole shortfall.
-    let inhibition =
-        failures.inhibitions.iter().rev().nth(minimum - serving - 1).copied().unwrap_or(Inhibition::None);
+    let inhibition = failures
+        .inhibitions
+        .iter()
+        .rev()
+        .nth(shortfall.saturating_sub(1))
+        .copied()
+        .unwrap_or(Inhibition::None);
     let predicate = format!("has {serving} of {minimum} required instances UP");
     let last_departure_ms = app.history.map(|it| it.departures.1).filter(|ms| *ms > 0);
     let since_ms = app.instances.iter().map(ScannedInstance::changed_ms).chain(last_departure_ms).max();
@@ -244,14 +301,15 @@ fn degraded(
     failures: &Failures<'_>,
     recorded: Option<Severity>,
 ) -> Option<Alert> {
-    let Failures { unhealthy, since_ms, inhibitions, lasting } = failures;
+    let Failures { unhealthy, since_ms, inhibitions, reported, .. } = failures;
     let expected = app.serving() + since_ms.len();
     // The next attempt of a crash loop must not raise the threshold.
     let threshold = (expected - app.unproven).div_ceil(DEGRADED_THRESHOLD_DIVISOR).max(1);
     let since_ms = *since_ms.get(threshold - 1)?;
-    let is_continued =
-        recorded > Some(Severity::Info) || app.history.is_some_and(|history| history.is_failing);
-    let severity = if is_continued || *lasting >= threshold { Severity::Warning } else { Severity::Info };
+    // Losing up to half of the instances cannot be distinguished from scaling in.
+    let is_failure = *reported >= threshold || app.is_crash_looping || failures.survivors(app).is_some();
+    let severity =
+        if is_failure || recorded > Some(Severity::Info) { Severity::Warning } else { Severity::Info };
     let predicate = format!("has {} of {expected} instances UP", app.serving());
     let next_step = if unhealthy.is_empty() {
         "Replace the expired instances. If they were stopped on purpose, clear the alert.".to_owned()

@@ -74,7 +74,7 @@ impl ClusterHealthTracker {
         self.track_leader(cluster.leader(), now_ms);
         let mut alerts: Vec<Alert> =
             cluster.nodes.iter().flat_map(|(id, node)| node_alerts(cluster, *id, node)).collect();
-        alerts.extend(diverged(cluster).chain(version_skew(cluster)).chain(self.leader_flapping()));
+        alerts.extend(diverged(cluster).chain(version_skew(cluster)).chain(self.leader_flapping(cluster)));
         let first_seen = |key: String| {
             let since_ms = self.first_seen_ms.get(&key).copied().unwrap_or(now_ms);
             (key, since_ms)
@@ -112,7 +112,7 @@ impl ClusterHealthTracker {
         self.leader_changes_ms.retain(|at_ms| now_ms - at_ms < LEADER_CHANGE_WINDOW_MS);
     }
 
-    fn leader_flapping(&self) -> Option<Alert> {
+    fn leader_flapping(&self, cluster: &ClusterSnapshot) -> Option<Alert> {
         let changes = self.leader_changes_ms.len();
         let alert =
             Alert::new(AlertKind::LeaderFlapping, Severity::Warning, "Cluster", "keeps changing its leader")
@@ -121,7 +121,9 @@ impl ClusterHealthTracker {
             format!("The leader changed {changes} times in 10 minutes. Writes stall during each election.");
         let alert = alert
             .explain(description, "Check for slow disks, CPU throttling and packet loss between the nodes.");
-        (changes > MAX_LEADER_CHANGES).then(|| alert.since(self.leader_changes_ms.front().copied()))
+        // A rolling restart can move the leadership once per voter.
+        (changes > MAX_LEADER_CHANGES.max(cluster.voters.len()))
+            .then(|| alert.since(self.leader_changes_ms.front().copied()))
     }
 }
 

@@ -54,6 +54,7 @@ impl RegistryFacts {
             preservation: Preservation {
                 scopes,
                 on_broken_paths: holds.on_broken_paths(registry, has_alert),
+                trapped: holds.trapped(registry),
                 holds,
             },
             duplicate_ids: Vec::new(),
@@ -69,6 +70,8 @@ pub struct InstanceReport {
     pub overview: Overview,
     /// The applications whose new instances are not to be trusted.
     pub(super) failing: BTreeSet<String>,
+    /// The applications whose outage is over because they have declared themselves jobs.
+    pub(super) new_jobs: BTreeSet<String>,
     /// The expired instances that nothing has replaced, in applications that still have others.
     missing: usize,
     /// By the label name and value of each scope that has a firing or recorded availability alert.
@@ -159,6 +162,11 @@ impl InstanceReport {
         Self {
             alerts: alerts.into_iter().map(Arc::new).collect(),
             failing,
+            new_jobs: applications
+                .iter()
+                .filter(|app| availability::has_become_job(app))
+                .map(|app| app.name.to_owned())
+                .collect(),
             missing: applications
                 .iter()
                 .filter(|app| !app.instances.is_empty())

@@ -3,6 +3,9 @@
 //!
 //! Heartbeats stop and resume over a whole interval. A wide alert therefore counts late instances, so that it fires as
 //! soon as the first one is overdue, and it defers narrower alerts until its ending is recorded.
+//!
+//! Instances that died with a node cannot be distinguished from clients that hang on it. If that leaves an application
+//! without a healthy instance, the zone's alert or else `heartbeats_lost` names both the node and the application.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,13 +16,14 @@ use rs_registry_core::registry::{
     APPLICATION_LABEL, HealthState, InstanceKey, PreservationScope, SelfPreservation, Severity, Vacancy,
 };
 
-use super::alert::{ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, key, plural, scope};
-use super::holds::HoldEstimator;
+use super::alert::{ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, key, list_up_to, plural, scope};
+use super::holds::{HoldEstimator, TrappedClient};
 use super::scan::{ScannedApplication, ScannedInstance};
 use super::steady::Digest;
 
 /// Minimum number of failed instances for a correlated failure. Fewer could be a coincidence.
 const MIN_FAILED_INSTANCES: usize = 3;
+const MAX_LISTED_APPLICATIONS: usize = 20;
 const HOST_KEY_PREFIX: &str = "host_lost";
 
 /// The scopes in which self-preservation is active, and the leases that are held.
@@ -29,6 +33,7 @@ pub(crate) struct Preservation {
     pub holds: HoldEstimator,
     /// The overdue instances that are held for a node or an issuer instead.
     pub on_broken_paths: BTreeSet<InstanceKey>,
+    pub(super) trapped: BTreeMap<InstanceKey, TrappedClient>,
 }
 
 pub(crate) struct FailureDomains<'s> {
@@ -36,6 +41,7 @@ pub(crate) struct FailureDomains<'s> {
     /// The domains that are down or recovering. [`ALL_INSTANCES`] stands for the network to this cluster.
     failed: BTreeMap<Scope<'s>, Inhibition>,
     zones_out_of_service: BTreeSet<&'s str>,
+    applications: &'s [ScannedApplication<'s>],
     preservation: &'s Preservation,
 }
 
@@ -48,17 +54,17 @@ struct Domain<'s> {
     first_app: &'s str,
     spans_applications: bool,
     last_failure_ms: Option<i64>,
-    /// False while instances are only late.
+    /// False while instances are only late, or have not hung on a node for long.
     is_confirmed: bool,
 }
 
 impl<'s> Domain<'s> {
-    fn add(&mut self, instance: &'s ScannedInstance<'s>) {
+    fn add(&mut self, instance: &'s ScannedInstance<'s>, is_lost: bool) {
         self.instances.push(instance);
         match instance.health {
             InstanceHealth::Up | InstanceHealth::Overdue if instance.is_late => {
                 self.counts.overdue += 1;
-                self.is_confirmed |= instance.health == InstanceHealth::Overdue;
+                self.is_confirmed |= is_lost;
                 self.add_failure(instance.app.as_str(), instance.instance.heartbeat_ms());
             }
             // It has just registered, so it reaches the cluster.
@@ -111,18 +117,27 @@ impl<'s> FailureDomains<'s> {
         state: &'s HealthState,
     ) -> Self {
         let recorded = state.alerts.values().filter_map(|record| record.notification.as_ref());
-        let outages = recorded.filter(|last| last.severity == Severity::Critical).filter_map(scope);
+        let outages = recorded
+            .filter(|last| last.severity == Severity::Critical || last.kind == AlertKind::HostOutage.as_str())
+            .filter_map(scope);
         let failed = outages.map(|scope| (scope, Inhibition::Deferred)).collect();
-        let mut found =
-            Self { alerts: Vec::new(), failed, zones_out_of_service: BTreeSet::new(), preservation };
+        let mut found = Self {
+            alerts: Vec::new(),
+            failed,
+            zones_out_of_service: BTreeSet::new(),
+            applications,
+            preservation,
+        };
         let (mut all, mut zones) = (Domain::default(), BTreeMap::<&str, Domain<'_>>::new());
         for app in applications.iter().filter(|app| !app.is_lane) {
-            for instance in
-                app.instances.iter().filter(|scanned| !scanned.is_job() && !found.has_broken_path(scanned))
-            {
-                all.add(instance);
+            for instance in app.instances.iter().filter(|scanned| !scanned.is_job()) {
+                if found.has_broken_path(instance) && found.trapped(instance).is_none() {
+                    continue;
+                }
+                let is_lost = found.is_lost(instance);
+                all.add(instance, is_lost);
                 if let Some(zone) = &instance.summary.zone {
-                    zones.entry(zone).or_default().add(instance);
+                    zones.entry(zone).or_default().add(instance, is_lost);
                 }
             }
             for (zone, at_ms) in app.expired.iter().filter_map(|it| Some((it.zone.as_deref()?, it.at_ms))) {
@@ -138,14 +153,17 @@ impl<'s> FailureDomains<'s> {
         if all.counts.overdue >= MIN_FAILED_INSTANCES
             && all.counts.overdue >= 9 * all.counts.up
             && all.spans_applications
-            && all
-                .instances
-                .iter()
-                .any(|scanned| scanned.is_late && scanned.health == InstanceHealth::Overdue)
+            && all.instances.iter().any(|scanned| found.is_lost(scanned))
         {
             found.report_lost_heartbeats(&all);
         } else {
-            zones.iter().for_each(|(zone, domain)| found.check_zone(zone, domain, &all));
+            let down_zones = found.down_zones(&zones, &all);
+            if found.has_node_cut_off_applications(&down_zones, &all) {
+                found.report_lost_heartbeats(&all);
+            }
+            for (zone, domain) in &zones {
+                found.check_zone(zone, domain, &all, down_zones.contains(zone));
+            }
             found.check_hosts(applications, &all);
         }
         found.report_self_preservation(applications);
@@ -164,10 +182,90 @@ impl<'s> FailureDomains<'s> {
                 .contains(&InstanceKey::new(instance.app.clone(), instance.id.clone()))
     }
 
+    fn trapped(&self, instance: &ScannedInstance<'_>) -> Option<TrappedClient> {
+        if !instance.has_stopped_renewing() {
+            return None;
+        }
+        self.preservation.trapped.get(&InstanceKey::new(instance.app.clone(), instance.id.clone())).copied()
+    }
+
+    /// Whether the instance has been overdue for long enough to confirm a wide failure.
+    fn is_lost(&self, instance: &ScannedInstance<'_>) -> bool {
+        instance.has_stopped_renewing() && self.trapped(instance).is_none_or(|client| client.is_lasting)
+    }
+
+    fn is_lost_with_node(&self, instance: &ScannedInstance<'_>) -> bool {
+        self.trapped(instance).is_some_and(|client| client.is_lasting)
+    }
+
+    /// The failed instances of the applications that lost their last healthy one with a node, and have not paged.
+    fn cut_off_instances(&self) -> impl Iterator<Item = &ScannedInstance<'_>> {
+        let cut_off = self.applications.iter().filter(|app| {
+            !app.is_lane
+                && app.serving() + app.pending() == 0
+                && app.in_service.iter().any(|scanned| self.is_lost_with_node(scanned))
+                && self.inhibition((APPLICATION_LABEL, app.name)) == Inhibition::None
+        });
+        cut_off.flat_map(|app| &app.in_service).copied().filter(|scanned| scanned.health.is_failed())
+    }
+
+    /// Clients back off for minutes after their node returns, so an announced zone stays down while it cuts off an
+    /// application.
+    fn down_zones(&self, zones: &BTreeMap<&'s str, Domain<'_>>, all: &Domain<'_>) -> BTreeSet<&'s str> {
+        let mut down = BTreeSet::new();
+        for (zone, domain) in zones {
+            let is_continued = self.inhibition(("zone", zone)) == Inhibition::Deferred
+                && self.cut_off_instances().any(|scanned| scanned.summary.zone.as_deref() == Some(*zone));
+            if is_continued || (domain.failed() >= MIN_FAILED_INSTANCES && domain.is_down(all)) {
+                down.insert(*zone);
+            }
+        }
+        down
+    }
+
+    /// Clients hang on a node and escape from it one by one, so once announced, this holds until all have returned.
+    fn has_node_cut_off_applications(&self, down_zones: &BTreeSet<&str>, all: &Domain<'_>) -> bool {
+        let is_elsewhere = |scanned: &ScannedInstance<'_>| {
+            scanned.summary.zone.as_deref().is_none_or(|zone| !down_zones.contains(zone))
+        };
+        let is_continued = self.inhibition(ALL_INSTANCES) == Inhibition::Deferred
+            && all.instances.iter().any(|scanned| self.is_lost_with_node(scanned) && is_elsewhere(scanned));
+        is_continued || self.cut_off_instances().any(is_elsewhere)
+    }
+
+    fn trapping_node(&self, domain: &Domain<'_>) -> Option<u64> {
+        domain.instances.iter().find_map(|scanned| self.trapped(scanned)).map(|client| client.node_id)
+    }
+
+    /// Names the node that a domain's clients may hang on, and the applications whose outage alerts that inhibits.
+    fn describe_node_outage(&self, domain: &Domain<'_>) -> Option<String> {
+        let node_id = self.trapping_node(domain)?;
+        let cause = format!(" Instances have failed, or their clients hang on node {node_id}.");
+        let members: BTreeSet<&str> = domain.instances.iter().map(|scanned| scanned.app.as_str()).collect();
+        let mut down = Vec::new();
+        for app in self.applications.iter().filter(|app| members.contains(app.name)) {
+            let serves =
+                app.in_service.iter().any(|scanned| scanned.health == InstanceHealth::Up && !scanned.is_late);
+            if !serves && !app.in_service.is_empty() {
+                down.push(app.name);
+            }
+        }
+        if down.is_empty() {
+            return Some(cause);
+        }
+        Some(format!("{cause} No healthy instances: {}.", list_up_to(MAX_LISTED_APPLICATIONS, down.iter())))
+    }
+
     /// Whether the instance may be alive, but cut off from the cluster.
     pub(super) fn explains_silence(&self, instance: &ScannedInstance<'_>) -> Inhibition {
         match instance.health {
             InstanceHealth::Overdue if self.has_broken_path(instance) => Inhibition::Inhibited,
+            InstanceHealth::Overdue
+                if self.is_lost_with_node(instance)
+                    && self.is_zone_down(instance.summary.zone.as_deref()) =>
+            {
+                Inhibition::Inhibited
+            }
             InstanceHealth::Overdue => self.inhibition(ALL_INSTANCES),
             _ => Inhibition::None,
         }
@@ -213,7 +311,8 @@ impl<'s> FailureDomains<'s> {
         } else {
             ""
         };
-        let description = format!("{} UP; {}.{held}", domain.counts.up, domain.counts.describe());
+        let node = self.describe_node_outage(domain).unwrap_or_default();
+        let description = format!("{} UP; {}.{node}{held}", domain.counts.up, domain.counts.describe());
         Alert {
             until_ms,
             expired: domain.counts.expired,
@@ -223,18 +322,22 @@ impl<'s> FailureDomains<'s> {
     }
 
     fn report_lost_heartbeats(&mut self, all: &Domain<'_>) {
-        let alert = Alert::new(
+        let mut alert = Alert::new(
             AlertKind::HeartbeatsLost,
             Severity::Critical,
             "All instances",
             "are missing heartbeats",
         );
-        let next_step = "Check the network, DNS and load balancer between the clients and this cluster.";
+        let mut next_step = "Check the network, DNS and load balancer between the clients and this cluster.";
+        if let Some(node_id) = self.trapping_node(all) {
+            alert.summary = format!("Instances are missing heartbeats since the outage of node {node_id}");
+            next_step = "Restart or stop that node so that its clients fail over, and check the instances that do not return.";
+        }
         self.alerts.push(Alert { affected: 0, ..self.outage(alert.keyed("all_silent"), all, next_step) });
         self.failed.insert(ALL_INSTANCES, Inhibition::Inhibited);
     }
 
-    fn check_zone(&mut self, zone: &'s str, domain: &Domain<'_>, all: &Domain<'_>) {
+    fn check_zone(&mut self, zone: &'s str, domain: &Domain<'_>, all: &Domain<'_>, is_down: bool) {
         let alert = |kind, severity, predicate| {
             Alert::new(kind, severity, format!("Zone {zone}"), predicate).label("zone", zone)
         };
@@ -254,7 +357,7 @@ impl<'s> FailureDomains<'s> {
                 alert.since(first.map(|it| it.changed_ms())).by(first.and_then(|it| it.override_author()));
             self.alerts.push(Alert { affected: size, ..alert });
             self.zones_out_of_service.insert(zone);
-        } else if domain.failed() >= MIN_FAILED_INSTANCES && domain.is_down(all) {
+        } else if is_down {
             let alert = alert(AlertKind::ZoneOutage, Severity::Critical, "is down").keyed("zone_lost");
             let next_step = if domain.counts.down > domain.counts.overdue {
                 "Check the dependencies that the zone's instances share: they reach the registry, but report DOWN."
@@ -285,9 +388,9 @@ impl<'s> FailureDomains<'s> {
         for renewing in applications.iter().flat_map(|app| app.instances).filter(|scanned| !scanned.is_late) {
             hosts.remove(renewing.summary.ip_addr.as_str());
         }
-        for instance in &all.instances {
+        for instance in all.instances.iter().filter(|scanned| !self.has_broken_path(scanned)) {
             if let Some(domain) = hosts.get_mut(instance.summary.ip_addr.as_str()) {
-                domain.add(instance);
+                domain.add(instance, self.is_lost(instance));
             }
         }
         for (address, domain) in hosts.iter().filter(|(_, domain)| domain.is_down(all)) {
@@ -298,7 +401,7 @@ impl<'s> FailureDomains<'s> {
                 inhibition: by_zone.max(self.inhibition(ALL_INSTANCES)),
                 key: key(HOST_KEY_PREFIX, format_args!("Host {address}")),
                 legacy_key: Some(key(HOST_KEY_PREFIX, &subject)),
-                ..Alert::new(AlertKind::HostOutage, Severity::Critical, subject, "is down")
+                ..Alert::new(AlertKind::HostOutage, Severity::Warning, subject, "is down")
                     .label("host", address)
             };
             self.alerts.push(self.outage(
@@ -312,11 +415,13 @@ impl<'s> FailureDomains<'s> {
 
     fn report_self_preservation(&mut self, applications: &[ScannedApplication<'_>]) {
         for (scope, SelfPreservation { since_ms, stats: silence }) in &self.preservation.scopes {
-            let in_scope = applications
+            let mut in_scope = applications
                 .iter()
                 .filter(|app| scope.application().is_none_or(|own| own.as_str() == app.name));
-            let overdue =
-                in_scope.flat_map(|app| app.instances).filter(|it| it.health == InstanceHealth::Overdue);
+            let overdue = in_scope
+                .clone()
+                .flat_map(|app| app.instances)
+                .filter(|scanned| scanned.has_stopped_renewing());
             let held: Vec<_> = overdue.filter(|it| scope.contains(it.app, it.registration())).collect();
             let alert = |subject: String| {
                 Alert::new(AlertKind::SelfPreservation, Severity::Warning, subject, "is in self-preservation")
@@ -331,6 +436,13 @@ impl<'s> FailureDomains<'s> {
             };
             alert.inhibition =
                 held.iter().map(|scanned| self.explains(scanned)).min().unwrap_or(Inhibition::None);
+            // Other applications still reach the cluster, so this one's availability alert decides what is announced.
+            if scope.application().is_some() {
+                alert.severity = Severity::Info;
+                if in_scope.any(|app| app.serving() == 0) {
+                    alert.inhibition = Inhibition::Inhibited;
+                }
+            }
             alert.until_ms = self.held_until_ms(held.into_iter());
             let description = format!(
                 "{} of {} stopped renewing together. They stay listed, so clients still call them.",

@@ -13,6 +13,14 @@ use rs_registry_core::registry::{
 
 use super::scan::{HealthClock, ScannedInstance};
 
+/// An overdue instance whose client may hang on an unreachable node.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TrappedClient {
+    pub node_id: u64,
+    /// One interval has passed since its expiry, so neither a retry nor the node's restart has freed it.
+    pub is_lasting: bool,
+}
+
 /// The conditions of all holds at one instant. Cheap to create, because it copies no leases.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HoldEstimator {
@@ -118,6 +126,41 @@ impl HoldEstimator {
             }
         }
         keys
+    }
+
+    /// The overdue instances that an unreachable node would hold if their application had no other.
+    pub(super) fn trapped(&self, registry: &Registry) -> BTreeMap<InstanceKey, TrappedClient> {
+        let mut trapped = BTreeMap::new();
+        if self.faults.is_empty() {
+            return trapped;
+        }
+        for (app, instances) in registry.applications() {
+            for (id, registration) in instances.filter(|(_, registration)| registration.lease.is_overdue()) {
+                if let Some(client) = self.trapped_client(registration) {
+                    trapped.insert(InstanceKey::new(app.clone(), id.clone()), client);
+                }
+            }
+        }
+        trapped
+    }
+
+    fn trapped_client(&self, registration: &Registration) -> Option<TrappedClient> {
+        let policy = self.clock.policy;
+        let lease = self.facts(registration);
+        let conditions = HoldConditions {
+            faults: &self.faults,
+            application: Some(ApplicationHealth { up: 1, healthy: 0 }),
+            ..HoldConditions::default()
+        };
+        let deadline = policy.deadline(&lease, conditions);
+        let (DeadlineReason::BrokenPath(fault) | DeadlineReason::Floor(fault)) = deadline.reason else {
+            return None;
+        };
+        let PathFaultCause::NodeUnreachable(node_id) = fault.cause else { return None };
+        let lifetime_ms = policy.lifetime_ms(lease.terms, lease.has_renewed);
+        let expiry = LogTime(registration.lease.heartbeat_ms()).plus_ms(lifetime_ms);
+        let is_lasting = expiry.plus_ms(lease.terms.interval_ms) <= self.now();
+        (deadline.at > self.now()).then_some(TrappedClient { node_id, is_lasting })
     }
 
     /// Any client may hang on an unreachable node, but that explains its silence only until one interval after its

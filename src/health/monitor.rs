@@ -259,14 +259,14 @@ impl HealthMonitor {
             let monitor = self.clone();
             let planned = blocking(move || {
                 let evaluation = monitor.evaluate_in_background();
-                (notifier.plan_failing(&evaluation), notifier.plan(&evaluation), notifier)
+                (notifier.plan_histories(&evaluation), notifier.plan(&evaluation), notifier)
             });
-            let (failing, updates);
-            (failing, updates, notifier) = planned.await.unwrap_or_default();
+            let (histories, updates);
+            (histories, updates, notifier) = planned.await.unwrap_or_default();
             let format = self.machine.format();
-            if format >= StorageFormat::HEARTBEATS && !failing.is_empty() {
+            if format >= StorageFormat::HEARTBEATS && !histories.is_empty() {
                 // A failure is retried in the next round.
-                drop(proposer.propose(Submission::Leader(&failing)).await);
+                drop(proposer.propose(Submission::Leader(&histories)).await);
             }
             for command in
                 updates.into_iter().filter_map(|(key, update)| update_command(format, &key, update))

@@ -9,7 +9,7 @@ use rs_registry_core::registry::{
     APPLICATION_LABEL, AlertRecord, AlertUpdate, AppHistory, AppName, Notification, Severity,
 };
 
-use super::alert::{AlertKind, Inhibition, scope};
+use super::alert::{Alert, AlertKind, Inhibition, scope};
 use super::availability::availability_key;
 use super::cluster::NODE_LABEL;
 use super::evaluation::{ActiveAlert, Evaluation, Tally};
@@ -19,6 +19,10 @@ const CRITICAL_DELAY_MS: i64 = 5_000;
 const WARNING_DELAY_MS: i64 = 15_000;
 /// How long a recovery must persist before notifying, because a crash-looping instance is briefly UP.
 const RECOVERY_DELAY_MS: i64 = 30_000;
+/// How long a node may be unreachable or not ready before notifying, to outlast its restart.
+const NODE_RESTART_DELAY_MS: i64 = 120_000;
+/// An alert that fires again within this time of a recovery must recover for as long.
+const FLAPPING_WINDOW_MS: i64 = 300_000;
 /// Excess updates are deferred to the next round, so that a burst of alerts does not starve heartbeats.
 const MAX_UPDATES_PER_ROUND: usize = 500;
 
@@ -32,14 +36,31 @@ pub(crate) struct Notifier {
     best_tallies: HashMap<String, Tally>,
     /// Since when each application has been failing without that being recorded.
     failing_since_ms: HashMap<AppName, i64>,
+    /// The recorded alerts, as this leader first saw their current notification.
+    announcements: HashMap<String, Announcement>,
+    /// When each alert ended or was downgraded, within [`FLAPPING_WINDOW_MS`].
+    recovered_ms: HashMap<String, i64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Announcement {
+    notified_ms: i64,
+    severity: Severity,
+    healthy: usize,
+    is_flapping: bool,
 }
 
 impl Notifier {
-    /// Returns the commands that record which applications are failing.
-    pub(crate) fn plan_failing(&mut self, evaluation: &Evaluation) -> Vec<Command> {
+    /// Returns the commands that record which applications are failing, and clear those that have become jobs.
+    pub(crate) fn plan_histories(&mut self, evaluation: &Evaluation) -> Vec<Command> {
         let previous = take(&mut self.failing_since_ms);
         let mut commands = Vec::new();
         for (app, history) in &evaluation.state.applications {
+            // The scan may be older than the history.
+            if history.registered == 0 && evaluation.instances.new_jobs.contains(app.as_str()) {
+                commands.push(Command::ClearApplication { app: app.clone() });
+                continue;
+            }
             let is_failing = evaluation.instances.failing.contains(app.as_str());
             if is_failing == history.is_failing {
                 continue;
@@ -75,8 +96,55 @@ impl Notifier {
         }
     }
 
+    fn observe_records(&mut self, evaluation: &Evaluation) {
+        let now_ms = evaluation.now_ms;
+        let previous = take(&mut self.announcements);
+        self.recovered_ms.retain(|_, at_ms| now_ms - *at_ms < FLAPPING_WINDOW_MS);
+        for (key, earlier) in &previous {
+            if evaluation.notification(key).is_none_or(|last| last.severity < earlier.severity) {
+                self.recovered_ms.insert(key.clone(), now_ms);
+            }
+        }
+        for (key, record) in evaluation.records() {
+            let Some(last) = &record.notification else { continue };
+            let earlier = previous.get(key).copied();
+            let has_recurred =
+                self.recovered_ms.contains_key(key) || earlier.is_some_and(|earlier| earlier.is_flapping);
+            // Its record defers the alerts of all applications, so keeping it open would hide their outages.
+            let must_end_promptly = last.kind == AlertKind::HeartbeatsLost.as_str();
+            let unchanged = earlier.filter(|earlier| earlier.notified_ms == record.notified_ms);
+            let announcement = unchanged.unwrap_or_else(|| Announcement {
+                notified_ms: record.notified_ms,
+                severity: last.severity,
+                healthy: scope(last).map_or(0, |scope| evaluation.instances.tally(scope).healthy),
+                is_flapping: has_recurred && !record.is_downgraded && !must_end_promptly,
+            });
+            self.announcements.insert(key.to_owned(), announcement);
+        }
+    }
+
+    /// Whether at least half of the instances that were healthy at the last notification have failed since.
+    fn has_halved(&self, alert: &Alert) -> bool {
+        let Some(announced) = self.announcements.get(&alert.key) else { return false };
+        alert.survivors.is_some_and(|survivors| 2 * survivors <= announced.healthy)
+    }
+
+    fn delay_ms(&self, key: &str, update: &AlertUpdate) -> i64 {
+        match update {
+            AlertUpdate::Fire(alert) if alert.severity == Severity::Critical => CRITICAL_DELAY_MS,
+            AlertUpdate::Fire(alert) => match AlertKind::from_name(&alert.kind) {
+                Some(AlertKind::NodeUnreachable | AlertKind::NodeNotReady) => NODE_RESTART_DELAY_MS,
+                _ => WARNING_DELAY_MS,
+            },
+            AlertUpdate::ExpireSilence => 0,
+            _ if self.announcements.get(key).is_some_and(|last| last.is_flapping) => FLAPPING_WINDOW_MS,
+            _ => RECOVERY_DELAY_MS,
+        }
+    }
+
     /// Returns the updates that are due, by alert key.
     pub(crate) fn plan(&mut self, evaluation: &Evaluation) -> Vec<(String, AlertUpdate)> {
+        self.observe_records(evaluation);
         let firing: BTreeSet<&str> = evaluation.all.iter().flat_map(|it| it.alert.keys()).collect();
         let mut previous = take(&mut self.min_healthy);
         for alert in evaluation.all.iter().map(|it| &it.alert).filter(|it| it.severity > Severity::Info) {
@@ -102,8 +170,10 @@ impl Notifier {
                 .chain(ending)
                 .map(|it| (key.to_owned(), it))
         });
-        let changes =
-            evaluation.alerts().filter_map(|it| Some((it.alert.key.clone(), change(it, evaluation)?)));
+        let changes = evaluation.alerts().filter_map(|active| {
+            let update = change(active, self.has_halved(&active.alert), evaluation)?;
+            Some((active.alert.key.clone(), update))
+        });
         let mut updates: Vec<_> = endings.chain(changes).collect();
         self.postpone_wide_endings(&updates, evaluation);
         let (now_ms, previous) = (evaluation.now_ms, take(&mut self.pending_since_ms));
@@ -111,7 +181,7 @@ impl Notifier {
             let id = (key.clone(), discriminant(update));
             let since_ms = previous.get(&id).map_or(now_ms, |since_ms| now_ms.min(*since_ms));
             self.pending_since_ms.insert(id, since_ms);
-            now_ms - since_ms >= delay_ms(update)
+            now_ms - since_ms >= self.delay_ms(key, update)
         });
         updates.truncate(MAX_UPDATES_PER_ROUND);
         updates
@@ -162,21 +232,13 @@ impl Notifier {
     }
 }
 
-fn delay_ms(update: &AlertUpdate) -> i64 {
-    match update {
-        AlertUpdate::Fire(it) if it.severity == Severity::Critical => CRITICAL_DELAY_MS,
-        AlertUpdate::Fire(_) => WARNING_DELAY_MS,
-        AlertUpdate::ExpireSilence => 0,
-        _ => RECOVERY_DELAY_MS,
-    }
-}
-
 /// Returns the update to propose if a firing alert differs from its record.
-fn change(active: &ActiveAlert, evaluation: &Evaluation) -> Option<AlertUpdate> {
+fn change(active: &ActiveAlert, has_halved: bool, evaluation: &Evaluation) -> Option<AlertUpdate> {
     let alert = &active.alert;
     let last = evaluation.notification(&alert.key);
     let is_worse = match last {
         Some(last) if last.severity != alert.severity => last.severity < alert.severity,
+        Some(_) if has_halved => true,
         Some(last) => {
             alert.kind == AlertKind::Outage
                 && alert.severity == Severity::Warning

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use rs_registry_api::applications::Counts;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, AppHistory, AppName, Author, ExpiredInstance, ExpiryPolicy, HealthState, InstanceId,
-    InstanceKey, InstanceSummary, LaneApp, LeaseTerms, LogTime, MIN_INSTANCES_KEY, Registration, Status,
-    Successor, Vacancy,
+    APPLICATION_LABEL, AppHistory, AppName, Author, ExpiredInstance, ExpiryPolicy, HealthState,
+    HeartbeatKind, InstanceId, InstanceKey, InstanceSummary, LaneApp, LeaseTerms, LogTime, MIN_INSTANCES_KEY,
+    Registration, STARTUP_GRACE_MS, Status, Successor, Vacancy,
 };
 use rs_registry_core::view::{AppView, InstanceView, NamedInstance, View};
 
@@ -209,6 +209,24 @@ impl<'v> ScannedInstance<'v> {
         registration.status != Status::Up && registration.overridden == Some(registration.status)
     }
 
+    pub(super) fn has_stopped_renewing(&self) -> bool {
+        self.health == InstanceHealth::Overdue && self.is_late
+    }
+
+    /// Whether it is overdue only because it started during a failure. Its first heartbeat is not due yet.
+    pub(super) fn awaits_first_heartbeat(&self) -> bool {
+        self.health == InstanceHealth::Overdue && !self.is_late
+    }
+
+    /// Whether it registered again under an ID that had sent renewals, and has sent none since.
+    fn has_only_restarted(&self) -> bool {
+        // A view's registration does not reflect renewals.
+        self.registration().lease.heartbeat.is_some_and(|registered| {
+            registered.kind == HeartbeatKind::Reregistration
+                && registered.at_ms == self.instance.heartbeat_ms()
+        })
+    }
+
     pub(super) fn is_job(&self) -> bool {
         self.summary.min_instances() == Some(0)
     }
@@ -264,6 +282,8 @@ pub(crate) struct ScannedApplication<'s> {
     pub(super) missing: Vec<&'s Vacancy>,
     /// The healthy instances of a failing application that have yet to send a heartbeat. They replace nothing.
     pub(super) unproven: usize,
+    /// Whether an instance has recently died before its first heartbeat, and no later one has sent any.
+    pub(super) is_crash_looping: bool,
     pub counts: Counts,
     pub min_instances: Option<usize>,
     pub is_lane: bool,
@@ -316,6 +336,7 @@ impl<'s> ScannedApplication<'s> {
         let min_instances = min_instances.map(|minimum| minimum as usize);
         Some(Self {
             name: app.as_str(),
+            is_crash_looping: !is_lane && is_crash_looping(&in_service, history, now_ms),
             instances,
             history,
             expired,
@@ -338,6 +359,32 @@ impl<'s> ScannedApplication<'s> {
     pub(super) fn serving(&self) -> usize {
         self.in_service.iter().filter(|scanned| scanned.health == InstanceHealth::Up).count()
     }
+
+    /// The instances whose first heartbeat is not due yet, which neither start, escalate nor resolve an alert. The
+    /// attempts of a crash loop do not count, because there may always be one.
+    pub(super) fn pending(&self) -> usize {
+        if self.is_crash_looping {
+            return 0;
+        }
+        self.in_service.iter().filter(|scanned| scanned.awaits_first_heartbeat()).count()
+    }
+}
+
+fn is_crash_looping(in_service: &[&ScannedInstance<'_>], history: Option<&AppHistory>, now_ms: i64) -> bool {
+    let vacancies = history.iter().flat_map(|history| history.vacancies.recent(now_ms));
+    let mut failed_start_ms =
+        vacancies.filter(|vacancy| vacancy.is_failed_start).map(|vacancy| vacancy.fillable_from_ms).max();
+    let mut successful_start_ms = None;
+    for scanned in in_service {
+        let lease = &scanned.registration().lease;
+        let has_renewed = scanned.instance.has_renewed();
+        if scanned.has_stopped_renewing() && (!has_renewed || scanned.has_only_restarted()) {
+            failed_start_ms = failed_start_ms.max(Some(lease.registered_ms));
+        } else if has_renewed {
+            successful_start_ms = successful_start_ms.max(Some(lease.service_up_ms));
+        }
+    }
+    failed_start_ms > successful_start_ms.max(Some(now_ms - STARTUP_GRACE_MS))
 }
 
 /// Groups instances that are ordered by application, and adds the applications that have only a history. Ordered

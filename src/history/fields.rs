@@ -33,7 +33,7 @@ fn change(name: &str, is_metadata: bool, old: Option<&str>, new: Option<&str>) -
     FieldChange { name: truncate(name), is_metadata, old: old.map(sanitize), new: new.map(sanitize) }
 }
 
-pub(super) fn truncate(text: &str) -> String {
+pub(crate) fn truncate(text: &str) -> String {
     match text.char_indices().nth(MAX_VALUE_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.into(),

@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn the_api_and_the_dashboard_know_every_kind() {
         let routes = include_str!("../../crates/api/tests/routes.toml");
-        let dashboard = include_str!("../dashboard/event_text.js");
+        let dashboard = include_str!("../dashboard/web/shared/event_text.js");
         for (kind, name) in EventKind::ALL.iter().zip(EventKind::names()) {
             assert_eq!(serde_json::json!(kind.api_kind()), name);
             assert!(routes.contains(&format!("\"{name}\"")), "add {name} to routes.toml");

@@ -34,6 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use capture::Capture;
+pub(crate) use fields::truncate;
 pub(crate) use kinds::TimelineRole;
 pub(crate) use reader::{EventRange, HistoryReader};
 use rs_registry_support::metrics::Metrics;

@@ -218,6 +218,7 @@ pub(crate) static NODE_ROUTES: &[RoutePath<NodeAction>] = {
         page(&[], Home, &[get(NodeAction::Dashboard, RouteLabel::Dashboard)]),
         page(&["favicon.svg"], Registry, &[get(NodeAction::Dashboard, RouteLabel::Dashboard)]),
         page(&["dashboard", FILE], Registry, &[get(NodeAction::Dashboard, RouteLabel::Dashboard)]),
+        page(&["dashboard", "{directory}", FILE], Registry, &[get(NodeAction::Dashboard, RouteLabel::Dashboard)]),
     ]
 };
 
@@ -270,7 +271,7 @@ const fn put<A: Copy>(action: A, label: RouteLabel) -> RouteMethod<A> {
 impl<A> RoutePath<A> {
     pub fn matches(&self, segments: &[&str]) -> bool {
         let matches = |(pattern, segment): (&&str, &&str)| match *pattern {
-            FILE => ASSETS.iter().any(|asset| asset.path.strip_prefix("/dashboard/") == Some(segment)),
+            FILE => ASSETS.iter().any(|asset| asset.path.split('/').skip(1).eq(segments.iter().copied())),
             pattern => pattern == *segment || pattern.starts_with('{'),
         };
         self.segments.len() == segments.len() && self.segments.iter().zip(segments).all(matches)

@@ -150,9 +150,10 @@ impl Node {
 
         let tick = Duration::from_millis(config.lease_tick_ms);
         let lessor = Arc::new(Lessor::new(tick, config.expiry_policy(), config.self_preservation_settings()));
+        let dashboard_url = guard.access_control.authenticator().map(security::dashboard_url_source);
         let outgoing = Outgoing {
             eureka_peers: Arc::new(EurekaPeers::new(&config.eureka_peer)?),
-            webhooks: Webhooks::new(&config.webhook, &config.cluster_name, &metrics)?,
+            webhooks: Webhooks::new(&config.webhook, &config.cluster_name, dashboard_url.as_ref(), &metrics)?,
         };
         let opened = data_dir::open(config, lessor.clone(), metrics.clone())?;
         let has_data = opened.has_data();

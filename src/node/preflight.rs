@@ -47,7 +47,7 @@ pub async fn preflight(config: &Config) -> PreflightReport {
     }
     problems.extend(expired.into_iter().map(anyhow::Error::msg));
     problems.extend(EurekaPeers::new(&config.eureka_peer).err().map(anyhow::Error::from));
-    let webhooks = Webhooks::new(&config.webhook, &config.cluster_name, &metrics);
+    let webhooks = Webhooks::new(&config.webhook, &config.cluster_name, None, &metrics);
     problems.extend(webhooks.err().map(anyhow::Error::from));
     problems.extend(traces(config).err());
     let expected_marker = Marker::new(&config.cluster_name, config.node_id);

@@ -9,9 +9,16 @@ use rs_registry_support::metrics::Metrics;
 use rs_registry_support::tls::{self, PeerTls, PeerTlsConfigs, ReplacementMonitor};
 use tokio::task::JoinSet;
 
-use crate::auth::Authenticator;
+use crate::auth::{Authenticator, SignInOption};
 use crate::config::{Config, UnprotectedListener};
 use crate::http::{AccessControl, PortSecurity};
+use crate::outgoing::webhooks::DashboardUrlSource;
+
+/// Reads the first `dashboard_url` of the current auth file.
+pub(super) fn dashboard_url_source(authenticator: &Authenticator) -> DashboardUrlSource {
+    let accounts = authenticator.watch_accounts();
+    Arc::new(move || accounts.current().sign_in_options().find_map(SignInOption::dashboard_url))
+}
 
 /// Sets up TLS and authentication for the HTTP port, if configured.
 pub(crate) fn http_guard(

@@ -52,7 +52,8 @@ fn acknowledgments_and_silences_are_replicated_and_survive_a_restart() {
     let exit_code = || run(&["get", "alerts", "ORDERS", "--exit-code", &urls]).status.code();
     register(addrs[1], "ORDERS", 1, "UP");
     assert_eq!(exit_code(), Some(0));
-    register(addrs[0], "ORDERS", 1, "DOWN");
+    // Unlike DOWN, this cannot be a graceful shutdown, so it is critical immediately.
+    register(addrs[0], "ORDERS", 1, "STARTING");
     until_alert(addrs[1], "application ORDERS", |alert| alert["severity"] == "critical");
     assert_eq!(exit_code(), Some(4));
     let series =
@@ -330,7 +331,7 @@ fn a_silenced_warning_does_not_hide_an_outage() {
     until_alert(addr, "application ORDERS", |alert| alert["silence"]["max_severity"] == "warning");
     assert_eq!(alerts_exit_code(addr, "ORDERS"), Some(0));
 
-    (1..=3).for_each(|id| register(addr, "ORDERS", id, "DOWN"));
+    (1..=3).for_each(|id| register(addr, "ORDERS", id, "STARTING"));
     until_last_message(&receiver, "ORDERS", "ORDERS has no healthy");
     assert_eq!((alerts_exit_code(addr, "ORDERS"), has_critical_series(addr, "ORDERS")), (Some(4), true));
     let text = run_ok(&["get", "alerts", "ORDERS", &urls]);
@@ -377,7 +378,7 @@ fn a_silence_in_advance_covers_an_outage_and_is_listed() {
     let text = run_ok(&["get", "alerts", &urls]);
     assert!(text.contains("migration (covers all alerts of ORDERS)"), "{text}");
 
-    register(addr, "ORDERS", 1, "DOWN");
+    register(addr, "ORDERS", 1, "STARTING");
     until_alert(addr, "application ORDERS", |it| {
         it["severity"] == "critical" && it["silence"]["reason"] == "migration"
     });
@@ -431,7 +432,7 @@ fn a_silence_in_advance_requires_format_8() {
     let silence = ["alert", "silence", "ORDERS", "--for=1h", "--reason=test", &urls];
     register(addr, "ORDERS", 1, "UP");
     assert!(run_err(&silence).contains("upgrade every node"));
-    register(addr, "ORDERS", 1, "DOWN");
+    register(addr, "ORDERS", 1, "STARTING");
     assert!(run_ok(&silence).contains("covers all severities"));
     register(addr, "ORDERS", 1, "UP");
     run_ok(&silence);

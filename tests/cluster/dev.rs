@@ -46,4 +46,9 @@ fn the_demo_fleet_renews_fetches_and_deploys_without_alerts() {
     }
     run_ok(&["get", "alerts", "--exit-code", &urls]);
     run_ok(&["drain", "DEMO-ORDERS", "orders-1", "--settle", "1s", &urls]);
+
+    let output: Vec<String> = dev.output.try_iter().filter(|line| !line.contains("WARN")).collect();
+    // A busy machine may cause an election, which the supervisor reports.
+    let last = output.iter().rfind(|line| !line.contains("is now the leader"));
+    assert_eq!(last, Some(&format!("Dashboard: http://127.0.0.1:{}/", dev.first_port)), "{output:#?}");
 }

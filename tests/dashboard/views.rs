@@ -11,6 +11,13 @@ fn run_on_empty_registry(script: &str) {
     run_browser_script(script, &script_params(&cluster));
 }
 
+/// Part of the merge gate.
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn every_page_works_during_a_deployment() {
+    run_on_empty_registry("smoke.js");
+}
+
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn instance_table_sorts_naturally_and_shows_complete_values() {

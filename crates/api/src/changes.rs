@@ -20,6 +20,42 @@ pub struct ChangeList {
     pub gaps: Vec<HistoryGap>,
     /// Whether this node is configured to store no history.
     pub is_disabled: bool,
+    /// The deployments that overlap this page, newest first. Omitted without `deployments=yes`, or if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub deployments: Vec<Deployment>,
+}
+
+/// The replacement of an application's instances by those with another `version` in their metadata.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct Deployment {
+    pub app: String,
+    /// The most common other version at the start.
+    pub from_version: String,
+    pub to_version: String,
+    /// `in_progress`, `complete`, or `incomplete` if it was superseded or made no progress for ten minutes.
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub state: DeploymentState,
+    pub started_ms: i64,
+    /// The time of the last progress.
+    pub updated_ms: i64,
+    /// The instances of the new version that are `UP`, or were at the end.
+    pub ready: usize,
+    /// The expected number of instances, based on the application's size at the start.
+    pub total: usize,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DeploymentState {
+    #[default]
+    InProgress,
+    Complete,
+    Incomplete,
+    /// A value from a newer server.
+    #[serde(untagged)]
+    Other(String),
 }
 
 /// A period for which this node may lack events. Another node may have them.

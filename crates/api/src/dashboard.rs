@@ -86,6 +86,9 @@ pub struct NodeState {
     /// When the current leader restarted all leases. Null without a quorum.
     pub leases_run_since_ms: Option<i64>,
     pub not_ready: Option<String>,
+    /// By application, the `silent` instances that started during a failure, and have not missed a heartbeat yet.
+    #[serde(default)]
+    pub awaiting_heartbeat: BTreeMap<String, usize>,
     pub health: AlertList,
     pub cluster_summary: ClusterSummary,
     pub cluster: ClusterStatus,

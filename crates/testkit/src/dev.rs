@@ -18,6 +18,8 @@ pub struct DevCluster {
     pub first_port: u16,
     /// The example commands printed at startup.
     pub commands: Vec<String>,
+    /// The lines printed after those commands.
+    pub output: mpsc::Receiver<String>,
 }
 
 impl DevCluster {
@@ -40,7 +42,7 @@ impl DevCluster {
             std::iter::from_fn(|| next().ok()).take_while(|line| !line.contains("# kill the leader"));
         let commands: Vec<String> = banner.filter(|line| line.starts_with("curl ")).collect();
         assert_eq!(commands.len(), 2, "example commands: {commands:?}");
-        Self { process, first_port, commands }
+        Self { process, first_port, commands, output: lines }
     }
 }
 

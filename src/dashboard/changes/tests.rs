@@ -24,7 +24,12 @@ fn parse(query: &str, now_ms: i64) -> Result<ChangesQuery, QueryError> {
 }
 
 fn listed(node: &TestNode, query: &str) -> Value {
-    json!(changes(Some(node.reader()), &parse(query, node.now_ms()).unwrap(), node.now_ms()))
+    json!(changes(
+        Some(node.reader()),
+        &parse(query, node.now_ms()).unwrap(),
+        &node.machine.view(),
+        node.now_ms()
+    ))
 }
 
 /// Each row as its kind, number of instances and user.
@@ -166,7 +171,7 @@ fn collapsed_registrations_keep_a_rollback_visible() {
         );
     }
     let query = ChangesQuery { kinds: vec![ChangeKind::Registered], ..ChangesQuery::default() };
-    let rows = json!(changes(Some(node.reader()), &query, node.now_ms()).changes);
+    let rows = json!(changes(Some(node.reader()), &query, &node.machine.view(), node.now_ms()).changes);
     let fields = |row: &Value| json!([row["version"], row["repeats"], row["initial_status"]]);
     assert_eq!(
         [fields(&rows[0]), fields(&rows[1])],

@@ -109,6 +109,16 @@ fn brief_pause_or_restart_raises_no_warning() {
 }
 
 #[test]
+fn one_leader_change_per_voter_is_not_flapping() {
+    let mut cluster = ClusterSnapshot { voters: (1..=5).collect(), ..healthy() };
+    let mut tracker = ClusterHealthTracker::default();
+    for (changes, leader) in [1, 2, 3, 4, 5, 1, 2].into_iter().enumerate() {
+        node(&mut cluster, 1).leader = Some(leader);
+        assert_eq!(tracker.observe(&cluster, 0).len(), usize::from(changes > 5));
+    }
+}
+
+#[test]
 fn next_step_uses_cluster_status_advice() {
     let alerts = alerts_after(2000, |it| {
         node(it, 3).is_unreachable = true;

@@ -31,6 +31,7 @@ const REGRESSION_SEEDS: [u64; 1] = [21313];
 const STEP_S: i64 = 2;
 const INTERVAL_S: i64 = 30;
 const LEASE_S: i64 = 90;
+const HOUR_S: i64 = 3600;
 const OUTAGE_BOUND_S: i64 = 70;
 const PARTIAL_BOUND_S: i64 = 116;
 const CRASH_LOOP_BOUND_S: i64 = 200;
@@ -87,7 +88,7 @@ impl Leader {
         let evaluation =
             Evaluation::new(Arc::new(report), Vec::new(), BTreeSet::new(), facts.health, clock.now_ms);
         if has_heartbeats {
-            self.node.apply(at_ms, "", self.notifier.plan_failing(&evaluation));
+            self.node.apply(at_ms, "", self.notifier.plan_histories(&evaluation));
         }
         let mut messages = Vec::new();
         for (key, update) in self.notifier.plan(&evaluation) {
@@ -109,6 +110,8 @@ struct World {
     rng: StdRng,
     now_s: i64,
     alive: BTreeMap<InstanceKey, Process>,
+    /// How long the services have run before anything happens to them.
+    uptime_s: i64,
     started: usize,
     is_cut_off: bool,
     holds_leases: bool,
@@ -134,6 +137,7 @@ impl World {
             rng: StdRng::seed_from_u64(seed),
             now_s: 0,
             alive: BTreeMap::new(),
+            uptime_s: if seed.is_multiple_of(2) { HOUR_S } else { 0 },
             started: 0,
             is_cut_off: false,
             holds_leases: false,
@@ -241,10 +245,21 @@ impl World {
         }
     }
 
+    fn skip_uptime(&mut self) {
+        if self.uptime_s == 0 {
+            return;
+        }
+        self.now_s += self.uptime_s;
+        self.alive.values_mut().for_each(|process| process.next_heartbeat_s += self.uptime_s);
+        self.alive.keys().for_each(|key| self.send(renewal(key)));
+    }
+
     /// Adds what must not make a failure look better.
     fn add_distraction(&mut self) {
+        // An application that ran only briefly, and returns only as a job, has declared that it is one.
+        let would_become_job = self.uptime_s == 0 && self.alive.keys().all(|key| key.app.as_str() != APP);
         for role in [Role::Standby, Role::Job] {
-            if self.rng.random_bool(0.3) {
+            if self.rng.random_bool(0.3) && !(role == Role::Job && would_become_job) {
                 self.log(format!("a {role:?} starts"));
                 self.start(APP, role);
             }
@@ -260,6 +275,7 @@ impl World {
     fn crash(&mut self, count: usize, loop_period_s: Option<i64>) -> Checked {
         let mut slots = self.services();
         let severity = if count == slots.len() { Severity::Critical } else { Severity::Warning };
+        let looks_like_scale_in = loop_period_s.is_none() && 2 * count <= slots.len();
         let keeps_ids = self.rng.random_bool(0.5);
         self.holds_leases = self.rng.random_bool(0.3);
         self.has_script = self.rng.random_bool(0.3);
@@ -292,7 +308,7 @@ impl World {
             if self.messages.iter().any(|(_, message)| !matches!(message, Message::Firing(_))) {
                 return Err("false recovery".to_owned());
             }
-            if elapsed_s >= bound_s {
+            if elapsed_s >= bound_s && !looks_like_scale_in {
                 self.expect_last(Message::Firing(severity), "missed failure")?;
             }
             if elapsed_s == bound_s + 50 {
@@ -310,6 +326,9 @@ impl World {
             restart(self, slot);
         }
         self.wait(2 * LEASE_S);
+        if looks_like_scale_in {
+            return self.expect_silence();
+        }
         self.expect_last(Message::Resolved, "missed recovery")
     }
 
@@ -365,6 +384,10 @@ impl World {
         self.wait_up_to(60);
         self.alive.remove(&job);
         self.wait(2 * LEASE_S);
+        self.expect_silence()
+    }
+
+    fn expect_silence(&self) -> Checked {
         if self.messages.is_empty() { Ok(()) } else { Err("routine work notified".to_owned()) }
     }
 
@@ -374,7 +397,7 @@ impl World {
         let current = CurrentInstances::new(&app, &node.machine.view(), *clock);
         let chart = timeline(
             &app,
-            EPOCH_MS + LEASE_S * 1000..clock.now_ms,
+            EPOCH_MS + (self.uptime_s + LEASE_S) * 1000..clock.now_ms,
             &current,
             Some(node.reader()),
             clock.now_ms,
@@ -402,6 +425,7 @@ impl World {
             self.start(app, Role::Service);
             self.wait_up_to(6);
         }
+        self.skip_uptime();
         self.add_distraction();
         self.wait(2 * LEASE_S);
         for _ in 0..self.rng.random_range(0..3) {

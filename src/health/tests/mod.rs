@@ -1,16 +1,20 @@
 //! A registry, its clients and the leader's notifier under simulated time.
 
 mod cluster;
+mod fleet;
 mod ground_truth;
 mod model;
 mod scenarios;
+mod situations;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
-use rs_registry_core::registry::{Author, Change, Instance, InstanceKey, Metadata, Origin, Registry, Status};
+use rs_registry_core::registry::{
+    AlertUpdate, Author, Change, Instance, InstanceKey, Metadata, Notification, Origin, Registry, Status,
+};
 use rs_registry_core::view::View;
 
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
@@ -165,12 +169,16 @@ impl World {
                 self.registry.expire(&[(key, lease.renew_seq)], &mut changes);
             }
         }
-        let overdue = self.clock.newly_overdue(&View::from_registry(&self.registry, 1));
-        self.registry.mark_overdue(&overdue, &mut changes);
+        self.mark_overdue();
     }
 
-    fn record_failing(&mut self, evaluation: &Evaluation) {
-        for command in self.notifier.plan_failing(evaluation) {
+    fn mark_overdue(&mut self) {
+        let overdue = self.clock.newly_overdue(&View::from_registry(&self.registry, 1));
+        self.registry.mark_overdue(&overdue, &mut Vec::new());
+    }
+
+    fn update_histories(&mut self, evaluation: &Evaluation) {
+        for command in self.notifier.plan_histories(evaluation) {
             command.apply(&mut self.registry, &mut Vec::new());
         }
     }
@@ -180,9 +188,18 @@ impl World {
         if !self.has_quorum {
             return;
         }
-        let (evaluation, mut changes) = (self.evaluate(), Vec::new());
-        self.record_failing(&evaluation);
-        for (key, update) in self.notifier.plan(&evaluation) {
+        self.notify(&self.evaluate());
+    }
+
+    /// Runs one round of the notifier, and returns what started or escalated.
+    fn notify(&mut self, evaluation: &Evaluation) -> Vec<Notification> {
+        let mut changes = Vec::new();
+        let mut fired = Vec::new();
+        self.update_histories(evaluation);
+        for (key, update) in self.notifier.plan(evaluation) {
+            if let AlertUpdate::Fire(notification) = &update {
+                fired.push(Notification::clone(notification));
+            }
             self.registry.update_alert(&key, update, &mut changes);
         }
         for change in changes {
@@ -193,6 +210,7 @@ impl World {
                     .push(format!("{:?} {severity}: {}", event.transition, notification.summary));
             }
         }
+        fired
     }
 
     fn evaluate(&self) -> Evaluation {

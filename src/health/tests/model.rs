@@ -34,6 +34,9 @@ const LEASE_MS: i64 = 90_000;
 /// Time for a record to follow its alert: until restarted leases are confirmed, and the recovery delay.
 const RECORDING_MS: i64 = DETECTION_MS + 40_000;
 const CONVERGENCE_MS: i64 = 60_000;
+const SHUTDOWN_MS: i64 = 45_000;
+/// An alert that fires again within this time stays open for as long.
+const FLAPPING_MS: i64 = 300_000;
 const AGE_OUT_MS: i64 = HOUR * 1000;
 const RECEIVER: &str = "webhook model";
 
@@ -111,6 +114,10 @@ struct Model {
     recorded_outages: BTreeSet<&'static str>,
     /// When each recorded alert started, and the start time that it reported.
     started_ms: BTreeMap<Box<str>, (i64, i64)>,
+    /// When each alert last ended or was downgraded.
+    lowered_ms: BTreeMap<Box<str>, i64>,
+    /// The open alerts that fired again soon after that.
+    flapping: BTreeSet<Box<str>>,
     /// The severity that each silence covers, and its end.
     silences: BTreeMap<String, (Severity, i64)>,
     receiver: (ReceiverState, i64),
@@ -157,6 +164,8 @@ impl Model {
             release: (String::new(), 0),
             recorded_outages,
             started_ms,
+            lowered_ms: BTreeMap::new(),
+            flapping: BTreeSet::new(),
             silences,
             receiver: (ReceiverState::Accepts, START_MS),
             last_messages,
@@ -367,7 +376,7 @@ impl Model {
         self.check_outages(&evaluation)?;
         self.check_alerts(&evaluation)?;
         if self.world.has_quorum {
-            self.world.record_failing(&evaluation);
+            self.world.update_histories(&evaluation);
             self.record_transitions(&evaluation)?;
             let records = self.world.registry.health();
             evaluation = Evaluation::new(evaluation.instances, Vec::new(), BTreeSet::new(), records, now_ms);
@@ -411,7 +420,7 @@ impl Model {
             let instances = || self.instances.iter().filter(|it| it.key.app.as_str() == app);
             let is_evident = |it: &ModelInstance| match it.condition {
                 Condition::Healthy => false,
-                Condition::ReportsDown => true,
+                Condition::ReportsDown => now_ms - it.changed_ms >= SHUTDOWN_MS,
                 Condition::Crashed => {
                     self.world.has_quorum
                         && now_ms - it.changed_ms.max(self.world.leader_since_ms) > DETECTION_MS
@@ -514,6 +523,14 @@ impl Model {
                 }
                 _ => {}
             }
+            if !matches!(transition, AlertTransition::Started | AlertTransition::Escalated) {
+                self.lowered_ms.insert(key.clone(), now_ms);
+                self.flapping.remove(key);
+            } else if notification.kind != "heartbeats_lost"
+                && self.lowered_ms.get(key).is_some_and(|at_ms| now_ms - at_ms <= FLAPPING_MS)
+            {
+                self.flapping.insert(key.clone());
+            }
             if matches!(transition, AlertTransition::Resolved | AlertTransition::Dropped) {
                 self.started_ms.remove(key);
             }
@@ -576,7 +593,9 @@ impl Model {
             let matches = received == severity || (severity == Some(Severity::Info) && received.is_none());
             let since_ms =
                 if severity.is_none() { since_ms.max(self.last_wide_recovery_ms(&key)) } else { since_ms };
-            ensure(matches || !is_settled || now_ms - since_ms < CONVERGENCE_MS, || {
+            let stays_open = severity < received && self.flapping.contains(key.as_str());
+            let bound_ms = CONVERGENCE_MS + if stays_open { FLAPPING_MS } else { 0 };
+            ensure(matches || !is_settled || now_ms - since_ms < bound_ms, || {
                 format!("receiver has {received:?} for {key}, which is {severity:?}")
             })?;
         }

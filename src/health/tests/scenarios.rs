@@ -39,7 +39,7 @@ const RULES: &[Scenario] = &[
         name: "registered, but none UP",
         steps: &[
             (|w| w.start("A", "ab", Up), MINUTE, &[]),
-            (|w| w.start("A", "ab", Down), 10, &["critical outage A"]),
+            (|w| w.start("A", "ab", Down), 50, &["critical outage A"]),
             (|w| w.start("A", "ab", Starting), 2 * HOUR, &["critical outage A"]),
             (|w| w.start("A", "ab", Up), MINUTE, &[]),
         ],
@@ -93,7 +93,7 @@ const RULES: &[Scenario] = &[
         steps: &[
             (|w| { w.start("A", "abcdefghij", Up); w.start("A", "a", Down); }, MINUTE, &[]),
             (|w| w.start("A", "b", Down), MINUTE, &["warning degraded A"]),
-            (|w| w.start("A", "cdefghij", Down), 10, &["critical outage A"]),
+            (|w| w.start("A", "cdefghij", Down), 50, &["critical outage A"]),
             (|w| w.start("A", "a", Up), MINUTE, &["warning degraded A"]),
         ],
         notifications: &[
@@ -111,14 +111,14 @@ const RULES: &[Scenario] = &[
         notifications: &["Started warning: A has 4 of 5 instances UP"],
     },
     Scenario {
-        name: "a fifth is overdue and held, also across a leader change",
+        name: "most are overdue and held, also across a leader change",
         steps: &[
-            (|w| { w.start("A", "abcde", Up); w.kill("A", "a"); w.holds_leases = true; }, 3 * MINUTE, &["warning degraded A"]),
+            (|w| { w.start("A", "abcde", Up); w.kill("A", "abc"); w.holds_leases = true; }, 3 * MINUTE, &["warning degraded A"]),
             (World::change_leader, 55, &["warning degraded A"]),
             (World::restart, 55, &["warning degraded A"]),
             (NOTHING, 2 * MINUTE, &["warning degraded A"]),
         ],
-        notifications: &["Started warning: A has 4 of 5 instances UP"],
+        notifications: &["Started warning: A has 2 of 5 instances UP"],
     },
     Scenario {
         name: "instances expired while others serve",
@@ -204,10 +204,10 @@ const RULES: &[Scenario] = &[
             w.start(app, "ab", Up);
             w.start_with(app, "c", Up, |it| (it.ip_addr, it.host_name, it.port.number) = ("10.9.9.9".into(), "box".into(), port));
             w.kill(app, "c");
-        }, 80, &["critical host_outage Host box"]),
-            (NOTHING, 5 * MINUTE, &["critical host_outage Host 10.9.9.9", "info instances_expired A", "info instances_expired B"]),
+        }, 80, &["warning host_outage Host box"]),
+            (NOTHING, 5 * MINUTE, &["warning host_outage Host 10.9.9.9", "info instances_expired A", "info instances_expired B"]),
         ],
-        notifications: &["Started critical: Host box is down"],
+        notifications: &["Started warning: Host box is down"],
     },
     Scenario {
         name: "no client gets through",
@@ -335,7 +335,7 @@ const OVERLAPPING_INCIDENTS: &[Scenario] = &[
     Scenario {
         name: "an outage outlasts the deregistration of its instances",
         steps: &[
-            (|w| { w.start("A", "ab", Up); w.start("A", "ab", Down); }, 10, &["critical outage A"]),
+            (|w| { w.start("A", "ab", Up); w.start("A", "ab", Down); }, 50, &["critical outage A"]),
             (|w| w.deregister("A", "ab"), 5 * MINUTE, &["critical outage A"]),
             (|w| w.start("A", "c", Starting), MINUTE, &["critical outage A"]),
         ],
@@ -358,9 +358,9 @@ const OVERLAPPING_INCIDENTS: &[Scenario] = &[
         name: "two outages during a zone outage",
         steps: &[
             (|w| { two_zones(w); w.start_tagged("B", "defg", Up, "zone", "east"); kill_west(w); w.holds_leases = true; }, 2 * MINUTE, &["critical zone_outage Zone west"]),
-            (|w| w.start_tagged("A", "abc", Down, "zone", "east"), 10, &["critical zone_outage Zone west", "critical outage A"]),
+            (|w| w.start_tagged("A", "abc", Down, "zone", "east"), 50, &["critical zone_outage Zone west", "critical outage A"]),
             (|w| w.start_tagged("A", "abc", Up, "zone", "east"), 45, &["critical zone_outage Zone west", "warning degraded A"]),
-            (|w| w.start_tagged("A", "abc", Down, "zone", "east"), 10, &["critical zone_outage Zone west", "critical outage A"]),
+            (|w| w.start_tagged("A", "abc", Down, "zone", "east"), 50, &["critical zone_outage Zone west", "critical outage A"]),
         ],
         notifications: &[
             "Started critical: Zone west is down",
@@ -516,9 +516,9 @@ fn a_host_is_down_only_if_none_of_its_instances_renews() {
     world.kill("B", "c");
     world.wait(80);
     world.restart();
-    let host = ["host_outage", "critical", "", "10.9.9.9"].map(str::to_owned);
+    let host = ["host_outage", "warning", "", "10.9.9.9"].map(str::to_owned);
     assert!(world.evaluate().metric_series().contains_key(&host));
-    assert!(world.alerts()[0].starts_with("critical host_outage"), "{:?}", world.alerts());
+    assert!(world.alerts()[0].starts_with("warning host_outage"), "{:?}", world.alerts());
 }
 
 #[test]
@@ -538,7 +538,7 @@ fn a_restarted_node_knows_which_instances_never_sent_a_heartbeat() {
         }
         world.wait(2 * MINUTE);
         let before = world.alerts();
-        assert!(before[0].starts_with("critical host_outage"), "{before:?}");
+        assert!(before[0].starts_with("warning host_outage"), "{before:?}");
         world.restart();
         assert_eq!(world.alerts(), before);
     }
@@ -578,7 +578,7 @@ fn escalation_overrides_the_silence_acknowledgment_and_start_time_of_a_warning()
     assert!(!world.evaluate().is_announceable("application A"));
     let outage_ms = world.registry.now_ms();
     world.start("A", "b", Down);
-    for seconds in [0, 10] {
+    for seconds in [45, 10] {
         world.wait(seconds);
         let alert = world.evaluate().list(None, 1).alerts.remove(0);
         assert_eq!((alert.since_ms, alert.acknowledgment, alert.silence), (outage_ms, None, None));
@@ -588,7 +588,7 @@ fn escalation_overrides_the_silence_acknowledgment_and_start_time_of_a_warning()
     world.start("A", "b", Up);
     world.wait(MINUTE);
     world.start("A", "b", Down);
-    world.wait(10);
+    world.wait(50);
     assert_eq!(world.notifications.iter().filter(|it| it.starts_with("Escalated critical")).count(), 2);
 }
 
@@ -663,7 +663,7 @@ fn limits_hide_old_alerts_from_the_list_but_not_from_the_evaluation() {
     }
     world.step(90_000);
     world.wait(15);
-    world.start("ORDERS", "a", Down);
+    world.start("ORDERS", "a", Starting);
     world.wait(10);
     assert_eq!(world.notifications.len(), 601);
     assert_eq!(world.notifications[600], "Started critical: ORDERS has no healthy instances");

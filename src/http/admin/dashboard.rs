@@ -8,6 +8,7 @@
 //! Each event is serialized once for all viewers. A slow viewer skips events; there is no backpressure or
 //! buffering. Only `permissions` is per viewer: users limited to some applications get it on every change.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::ready;
 use std::sync::{Arc, LazyLock, Mutex};
@@ -17,9 +18,11 @@ use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use futures_util::{Stream, StreamExt, stream};
+use rs_registry_api::applications::Overview;
 use rs_registry_api::dashboard::{DashboardLink, Hello, NodeState, Permissions, Rates, Tick, Viewer};
 use rs_registry_core::eureka::accepts_gzip;
 use rs_registry_core::registry::{AppName, Registry, Status};
+use rs_registry_core::view::{AppView, View};
 use rs_registry_support::runtime::{blocking, lock};
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -262,11 +265,27 @@ fn node_state(state: &AppState) -> NodeState {
         statuses: statuses.into(),
         leases_run_since_ms: clock.leases_restarted_ms,
         not_ready: probes::not_ready_reason(state),
+        awaiting_heartbeat: awaiting_heartbeat(&evaluation.instances.overview, &view),
         troubles: legacy_summary(&evaluation, &health),
         health,
         cluster_summary,
         cluster: cluster::cluster_state(state),
     }
+}
+
+fn awaiting_heartbeat(overview: &Overview, view: &View) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    for app in overview.applications.iter().filter(|app| app.counts.overdue > 0) {
+        let instances = view.application(app.name.as_str()).into_iter().flat_map(AppView::named_instances);
+        let awaiting = instances
+            .filter(|(_, _, instance)| instance.is_overdue() == Some(true) && !instance.has_timed_out())
+            .filter(|(_, _, instance)| instance.registration().status == Status::Up)
+            .count();
+        if awaiting > 0 {
+            counts.insert(app.name.clone(), awaiting);
+        }
+    }
+    counts
 }
 
 /// `data` always fits on one line because JSON escapes line breaks.

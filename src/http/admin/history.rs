@@ -49,8 +49,9 @@ pub(super) async fn list_changes(state: &Arc<AppState>, query: Option<&str>) -> 
         Ok(query) => query,
         Err(error) => return json_error(StatusCode::BAD_REQUEST, error),
     };
-    let response =
-        read(state, QUERY_TIMEOUT, move |_, history, now_ms| as_json(&changes(history, &query, now_ms)));
+    let response = read(state, QUERY_TIMEOUT, move |state, history, now_ms| {
+        as_json(&changes(history, &query, &state.state_machine.view(), now_ms))
+    });
     response.await.unwrap_or_else(identity)
 }
 

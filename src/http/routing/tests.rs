@@ -63,6 +63,8 @@ fn fixture_covers_every_route() {
     let known: BTreeSet<&str> = ROUTES.lines().map(path_of).collect();
     for (prefix, segments) in eureka.chain(pages) {
         let segments = segments.iter().map(|segment| match *segment {
+            "{directory}" => "shared",
+            "{file}" if segments.contains(&"{directory}") => "api.js",
             "{file}" => "page.js",
             "{app}" => "A",
             segment if segment.starts_with('{') => "i",

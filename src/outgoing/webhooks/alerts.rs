@@ -108,12 +108,18 @@ impl Webhook {
         &self,
         messages: Vec<PendingMessage>,
     ) -> (Vec<(WebhookEvent, PendingMessage)>, Vec<PendingMessage>) {
+        let dashboard_url = self.dashboard_url.as_ref().and_then(|source| source());
         let mut due = Vec::new();
         let mut skipped = Vec::new();
         for message in messages {
             let is_selected = Self::selects(&self.applications, message.event.notification.application());
             if is_selected
-                && let Some(event) = WebhookEvent::alert(message.at_ms, &message.event, self.subscription)
+                && let Some(event) = WebhookEvent::alert(
+                    message.at_ms,
+                    &message.event,
+                    self.subscription,
+                    dashboard_url.as_deref(),
+                )
             {
                 due.push((event, message));
             } else if message.attempt.is_none() {
@@ -304,7 +310,7 @@ mod tests {
     fn deliveries_of_removed_webhooks_are_stale() {
         let mut configured = "http://a/,http://b/".parse::<config::Webhooks>().unwrap().to_vec();
         configured[0].events = config::WebhookEvents::Alerts;
-        let webhooks = Webhooks::new(&configured, "shop", &Arc::default()).unwrap();
+        let webhooks = Webhooks::new(&configured, "shop", None, &Arc::default()).unwrap();
         let [alerts, changes] = [0, 1].map(|index| webhooks.0[index].progress_key.to_string());
         let delivery = AlertDelivery { notified_ms: 1, severity: Severity::Critical, is_confirmed: true };
         let deliveries =

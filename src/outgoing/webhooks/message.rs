@@ -1,5 +1,6 @@
 //! Webhook events, each with human-readable text for chat services and structured JSON data.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rs_registry_core::registry::{
     AlertEvent, AlertTransition, InstanceKey, Notification, OverdueStats, PreservationScope, Registration,
     SelfPreservation, Severity,
@@ -135,12 +136,17 @@ impl WebhookEvent {
     }
 
     /// Returns `None` if the subscription cannot express the transition.
-    pub(crate) fn alert(at_ms: i64, event: &AlertEvent, subscription: WebhookSubscription) -> Option<Self> {
+    pub(crate) fn alert(
+        at_ms: i64,
+        event: &AlertEvent,
+        subscription: WebhookSubscription,
+        dashboard_url: Option<&str>,
+    ) -> Option<Self> {
         let AlertEvent { key, transition, notification } = event;
         let Notification { kind, severity, labels, since_ms, summary, description, next_step } = notification;
         // Hash the key: it may contain characters that are invalid in a request ID.
         let id = &format!("alert-{at_ms}-{:016x}", xxh3_64(format!("{key} {transition:?}").as_bytes()));
-        let text = escape_for_chat(
+        let mut text = escape_for_chat(
             match transition {
                 AlertTransition::Started => {
                     format!("{}: {summary}. {description} {next_step}", capitalized(*severity))
@@ -161,10 +167,15 @@ impl WebhookEvent {
             return (is_resolved || is_firing)
                 .then(|| Self::new("trouble", id, at_ms, text, json!({"app": app, "is_over": is_resolved})));
         }
-        let data = json!({
+        let mut data = json!({
             "app": app, "state": transition, "key": key, "kind": kind, "severity": severity, "labels": labels,
             "since_ms": since_ms, "summary": summary, "description": description, "next_step": next_step,
         });
+        if let Some(dashboard_url) = dashboard_url {
+            let url = page_url(dashboard_url, app);
+            text = format!("{text} {url}");
+            data["url"] = url.into();
+        }
         Some(Self::new("alert", id, at_ms, text, data))
     }
 
@@ -192,6 +203,15 @@ impl WebhookEvent {
             "in_force": active.is_some(),
         });
         Self::new("self_preservation", id, at_ms, text, data)
+    }
+}
+
+/// The dashboard page of an alert. The name is encoded so that it can neither end the link nor add markup.
+fn page_url(dashboard_url: &str, app: Option<&str>) -> String {
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
+    match app {
+        Some(app) => format!("{dashboard_url}#app={}", utf8_percent_encode(app, ENCODED)),
+        None => format!("{dashboard_url}#alerts"),
     }
 }
 
@@ -370,6 +390,32 @@ mod tests {
             escape_for_chat("[pay](http://x) *a* _b_ my_app"),
             r"\[pay\](http://x) \*a\* \_b\_ my_app"
         );
+    }
+
+    #[test]
+    fn alert_links_to_its_page_only_if_the_dashboard_url_is_known() {
+        let root = Some("https://ops.example/r/");
+        for (dashboard_url, app, expected) in [
+            (root, Some("A-B &<@*"), Some("https://ops.example/r/#app=A-B%20%26%3C%40%2A")),
+            (root, None, Some("https://ops.example/r/#alerts")),
+            (None, Some("A"), None),
+        ] {
+            let notification = Notification {
+                kind: "outage".to_owned(),
+                severity: Severity::Critical,
+                labels: app.map(|app| ("application".to_owned(), app.to_owned())).into_iter().collect(),
+                since_ms: 0,
+                summary: "summary".to_owned(),
+                description: String::new(),
+                next_step: String::new(),
+            };
+            let alert = AlertEvent { key: "key".into(), transition: AlertTransition::Resolved, notification };
+            let event = WebhookEvent::alert(0, &alert, WebhookEvents::Alerts.into(), dashboard_url)
+                .expect("an event");
+            let data: Value = serde_json::from_str(&event.json).expect("JSON");
+            assert_eq!(data["url"].as_str(), expected);
+            assert_eq!(event.text.strip_prefix("Resolved: summary "), expected);
+        }
     }
 
     #[test]

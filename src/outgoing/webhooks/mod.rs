@@ -46,6 +46,9 @@ pub enum WebhooksError {
     Client { webhook: String, source: Box<HttpClientError> },
 }
 
+/// Returns the dashboard's public URL, with a trailing slash, if it is known. It can change while the node runs.
+pub type DashboardUrlSource = Arc<dyn Fn() -> Option<String> + Send + Sync>;
+
 /// The configured webhooks.
 #[derive(Clone, Default)]
 pub struct Webhooks(Vec<Arc<Webhook>>);
@@ -54,6 +57,7 @@ pub struct Webhook {
     /// Unique name. Does not include the URL path.
     name: String,
     cluster_name: String,
+    dashboard_url: Option<DashboardUrlSource>,
     /// The key under which the webhook's progress is stored in the replicated state.
     progress_key: Box<str>,
     url: ServerUrl,
@@ -74,6 +78,7 @@ impl Webhooks {
     pub fn new(
         configured: &[config::Webhook],
         cluster_name: &str,
+        dashboard_url: Option<&DashboardUrlSource>,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, WebhooksError> {
         let webhooks = configured.iter().enumerate().map(|(index, webhook)| {
@@ -83,7 +88,7 @@ impl Webhooks {
                 0 => webhook.name(),
                 earlier => format!("{} #{}", webhook.name(), earlier + 1),
             };
-            Webhook::new(webhook, name, cluster_name, metrics).map(Arc::new)
+            Webhook::new(webhook, name, cluster_name, dashboard_url.cloned(), metrics).map(Arc::new)
         });
         Ok(Self(webhooks.collect::<Result<_, _>>()?))
     }
@@ -98,6 +103,7 @@ impl Webhook {
         configured: &config::Webhook,
         name: String,
         cluster_name: &str,
+        dashboard_url: Option<DashboardUrlSource>,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, WebhooksError> {
         let webhook = || name.clone();
@@ -127,6 +133,7 @@ impl Webhook {
             metrics: metrics.clone(),
             name,
             cluster_name: cluster_name.to_owned(),
+            dashboard_url,
             url,
             path_and_query: configured.url_suffix.clone(),
             subscription: WebhookSubscription {

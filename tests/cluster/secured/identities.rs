@@ -15,6 +15,7 @@ use rustls::ClientConfig;
 use serde_json::{Value, json};
 use tonic::Code;
 
+use crate::webhooks::WebhookReceiver;
 use crate::xds::{XdsClient, XdsConnectOptions};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -194,6 +195,28 @@ fn issuer_options_admit_tokens_without_discovery_or_aud() {
     let rejected = Request::get("/api/whoami").with(&token("other", "main")).expect(addr);
     assert!(outcome(&rejected).starts_with("401 rejected; the token has no client_id"));
     assert!(rejected.headers().iter().any(|(_, value)| value.contains("error=\"invalid_token\"")));
+}
+
+#[test]
+fn notifications_link_to_the_dashboard_url() {
+    let provider = MockProvider::start();
+    let issuer = TestIssuer::new(&provider.url);
+    *provider.jwks.lock().unwrap() = issuer.jwks();
+    let mut cluster =
+        configure(|_| issuer.auth_entry_with("client_id = 'a'\ndashboard_url = 'https://ops.example/r'"));
+    let receiver = WebhookReceiver::start(0);
+    let config = cluster.scratch("config.toml");
+    fs::write(&config, format!("[[webhook]]\nurl = 'http://{}'\nevents = 'alerts'\n", receiver.addr))
+        .unwrap();
+    cluster.nodes[0].spec.extra_flags.push(format!("--config={}", config.display()));
+    cluster.start_nodes();
+    let spec = &cluster.nodes[0].spec;
+    let down = Document::new("ORDERS", "1").set("status", json!("DOWN"));
+    down.register().with(&spec.credentials).expect_eventually(spec.http, 204);
+    until("a notification has the link", || {
+        let texts = receiver.texts().join("\n");
+        texts.contains(" https://ops.example/r/#app=ORDERS").then_some(()).ok_or(texts)
+    });
 }
 
 #[test]

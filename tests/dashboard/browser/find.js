@@ -76,8 +76,10 @@ await browse(async (page) => {
   await listed(page, billing);
   await seen(page, "#application-summary", "3 of 3 healthy");
   await seen(page, "#served li", "billing by VIP: 3");
-  await seen(page, "#application-latest tbody tr", "registered with version 4.3.0");
-  await seen(page, "#application-readers", "No clients fetch it by name.");
+  await seen(page, "#application-latest tbody tr", "registered with version 4.1.0");
+  await page.click("#tab-clients");
+  await seen(page, "#application-readers", "No clients fetch this application.");
+  await accessible(page);
   await page.click("#matrix button");
   await seen(page, "#selection", "1 selected");
   await accessible(page);

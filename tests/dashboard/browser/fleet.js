@@ -12,7 +12,14 @@ const FLEET = [
   ["PRICING", 6, "5.9.0"], ["RECOMMENDATIONS", 9, "2.31.0"], ["RETURNS", 3, "1.4.3"], ["REVIEWS", 3, "4.0.1"], ["SEARCH", 15, "6.7.2"],
   ["SHIPPING", 6, "3.3.9"], ["TAX", 3, "2.0.6"], ["WAREHOUSE", 6, "7.7.1"], ["WEB-FRONTEND", 18, "24.51.0"],
 ];
-const VIEWS = [["overview", "#", "#latest li"], ["application", "#app=CHECKOUT", ".plot .healthy"], ["alerts", "#alerts", "#resolved-alerts[aria-busy=false]"], ["events", "#changes", "#changes-lines tbody tr"]];
+const VIEWS = [
+  ["overview", "#", "#deployments li"],
+  ["application", "#app=CHECKOUT", "main:has(.plot .healthy) #rows tr"],
+  ["deployments", "#app=CHECKOUT&tab=events", "#application-latest .deployment"],
+  ["alerts", "#alerts", "#resolved-alerts[aria-busy=false]"],
+  ["events", "#changes", "#changes-lines tbody tr"],
+  ["cluster", "#cluster", "#tiles .tile"],
+];
 
 const running = new Map(FLEET.map(([app]) => [app, []]));
 const launched = new Map();
@@ -49,7 +56,7 @@ async function photograph(state) {
       await seen(page, "#connection", "live");
       for (const [view, hash, ready] of VIEWS) {
         await go(page, hash);
-        await page.waitForSelector(view === "overview" && viewport ? "#applications-rows tr" : ready);
+        await page.waitForSelector(ready);
         for (const theme of ["light", "dark"]) {
           await page.emulateMediaFeatures([{ name: "prefers-color-scheme", value: theme }]);
           await fits(page);

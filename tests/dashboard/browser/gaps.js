@@ -19,11 +19,13 @@ await browse(async (page) => {
   await page.reload();
   await seen(page, "#latest .gap", GAP_TEXT);
   await go(page, "#app=ORDERS");
-  for (const part of ["#application-latest .gap", "#timeline-notes"]) await seen(page, part, GAP_TEXT);
+  await seen(page, "#rows", "orders-1");
+  await page.click("#tab-events");
+  await seen(page, "#application-latest .gap", GAP_TEXT);
   await page.waitForSelector(".plot .missing");
+  assert.equal((await page.$eval("main", (main) => main.innerText)).split(GAP_TEXT).length, 2, "the gap is described once");
   await accessible(page);
   await picture(page, "gap");
-  await seen(page, "#rows", "orders-1");
   await openInstance(page, "orders-1.shop.internal:8080");
   await seen(page, "#detail section", GAP_TEXT);
   await go(page, "#alerts");
@@ -44,9 +46,9 @@ await browse(async (page) => {
   await go(page, "#changes");
   for (const text of ["A new leader was elected", "LOOPexpired, 40 times since "]) await seen(page, "#changes-lines", text);
 
-  overrides = { changes: [], buckets: Array(181).fill(null), is_disabled: true };
+  overrides = { changes: [], buckets: Array(181).fill(null), is_disabled: true, since_ms: 0 };
   await go(page, "#app=BILLING");
   for (const part of ["#timeline-events .coverage", "#timeline-notes"]) await seen(page, part, "Event history is disabled on this node.");
-  await seen(page, ".plot .missing", "No history");
-  assert.doesNotMatch(await page.$eval("#timeline", (panel) => panel.innerText), /No events/);
+  await seen(page, ".legend", "No history");
+  assert.doesNotMatch(await page.$eval("#timeline-events", (panel) => panel.innerText), /No events/);
 });

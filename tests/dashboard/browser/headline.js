@@ -25,7 +25,13 @@ const SCENARIOS = {
     assert.equal(await page.title(), "⚠ ORDERS has no instances – rs-registry");
     await accessible(page);
     await picture(page, "failed-release");
-    await start("ORDERS", "v1-c");
+    await page.waitForFunction(async () => (await (await fetch("api/changes?app=ORDERS&kind=alert")).json()).changes.length > 0, { polling: 500 });
+    const rollback = await start("ORDERS", "v1-c", { renews: false });
+    await seen(page, "#counts", "Awaiting heartbeat 1");
+    await go(page, `#app=ORDERS&instance=${JSON.stringify(["ORDERS", "v1-c"])}`);
+    for (const part of ["#rows .status", "#detail .standing"]) await seen(page, part, "Awaiting heartbeat");
+    await go(page, "#");
+    await rollback.renew();
     await expectHeadline(page, "ok", HEALTHY, { Up: 3 });
   },
 
@@ -58,12 +64,6 @@ const SCENARIOS = {
   },
 
   async nightlyJob(page) {
-    // A declared job leaves nothing behind, even if it is killed.
-    const declared = await start("REPORT", "sunday", { metadata: { "min-instances": "0" } });
-    await expectHeadline(page, "ok", HEALTHY, { Up: 3 }, STAYS_QUIET);
-    await declared.crash();
-    await expectHeadline(page, "ok", HEALTHY, { Up: 2 }, STAYS_QUIET);
-    await page.waitForSelector(NO_ALERTS);
     for (const night of ["monday", "tuesday"]) {
       const job = await start("REPORT", night, { status: "STARTING" });
       await expectHeadline(page, "info", "2 of 3 instances healthy", { Starting: 1, Up: 2 }, STAYS_QUIET);
@@ -72,6 +72,12 @@ const SCENARIOS = {
       await job.stop();
       await expectHeadline(page, "info", `${HEALTHY}; 1 application without instances`, { Up: 2 }, STAYS_QUIET);
     }
+    // A declared job leaves nothing behind, even if it is killed.
+    const declared = await start("REPORT", "wednesday", { metadata: { "min-instances": "0" } });
+    await expectHeadline(page, "ok", HEALTHY, { Up: 3 }, STAYS_QUIET);
+    await declared.crash();
+    await expectHeadline(page, "ok", HEALTHY, { Up: 2 }, STAYS_QUIET);
+    await page.waitForSelector(NO_ALERTS);
   },
 
   async autoscaling(page) {

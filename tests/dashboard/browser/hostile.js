@@ -18,6 +18,8 @@ async function markupStaysTextInHistoryAndAlerts(page) {
   await go(page, `#${new URLSearchParams({ app: "<I>MARKUP" })}`);
   for (const part of ["#application-latest", "#rows [data-column=instance]", "#rows [data-column=version]"]) await seen(page, part, markup);
   await seen(page, ".version-label", "<img src");
+  await start("<I>MARKUP", "next", { status: "DOWN", metadata: { version: "<img src=y>" } });
+  for (const part of ["#application-deployments", "#application-latest .deployment"]) await seen(page, part, `${markup} → <img src=y>`);
   await page.waitForSelector(`.marker[title*="${markup}"]`);
   await go(page, "#alerts");
   await seen(page, "#firing-alerts", "<I>MARKUP");

@@ -19,6 +19,7 @@ async function readEvents(page, list) {
   await seen(page, list, "returned to service");
   await (await page.$(`${list} ~ .load-older:not([hidden])`))?.click();
   await seen(page, list, "version 1.0");
+  await page.click(`${list} .deployment button`);
   assert.doesNotMatch(await page.$eval(list, (table) => table.textContent), /may be missing/);
   const read = (rows) => rows.map(({ cells }) => [cells[0].firstChild.dateTime, `${cells[2].textContent}; ${cells[3].textContent}`]).reverse();
   return page.$$eval(`${list} tr[data-severity='']`, read);
@@ -37,6 +38,6 @@ for (const { url } of given.nodes) {
     await go(page, "#alerts");
     await seen(page, "#silence-rows", "database upgrade");
     stories.push(events);
-  }, { url: `${url}#app=ORDERS` });
+  }, { url: `${url}#app=ORDERS&tab=events` });
 }
 for (const story of stories) assert.deepEqual(story, stories[0]);

@@ -22,7 +22,7 @@ export async function request(method, path, body) {
 }
 
 /** Registers an instance whose lease outlasts the test, unless it crashes. */
-export async function start(app, id, { status = "UP", metadata = {}, lane, fields = {} } = {}) {
+export async function start(app, id, { status = "UP", metadata = {}, lane, fields = {}, renews = true } = {}) {
   addresses += 1;
   const path = `eureka/${lane ? `lane-${lane}/` : ""}apps/${app}`;
   const document = {
@@ -34,7 +34,7 @@ export async function start(app, id, { status = "UP", metadata = {}, lane, field
   // Only a heartbeat proves a recovery, so one follows each registration, as with a real client.
   const update = async (changes) => {
     await request("POST", path, { instance: Object.assign(document, changes) });
-    await renew();
+    if (renews) await renew();
   };
   await update(fields);
   return {

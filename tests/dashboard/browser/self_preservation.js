@@ -1,9 +1,10 @@
 // Instances that self-preservation keeps are shown as silent, and not as up.
 
-import { accessible, browse, go, openInstance, picture, seen } from "./browse.js";
+import { accessible, browse, go, openInstance, picture, seen, showInfo } from "./browse.js";
 
 await browse(async (page) => {
   await seen(page, "#counts", "Missing heartbeats 2");
+  await showInfo(page);
   await seen(page, "#alerts li", "6 of 8 instances UP 2 missing heartbeats.");
   await seen(page, "#alerts li", "QUIET is in self-preservation 2 of 8 leases stopped renewing together. They stay listed, so clients still call them.");
   await go(page, "#cluster");

@@ -94,7 +94,7 @@ async function whoIsGoneIsNamed(page) {
 /** While nothing is committed, a plot has a gap and not the last value. */
 async function aPlotHasNoValueWhereNoneIs(page) {
   const parts = await page.evaluate(async () => {
-    const plots = await import("./dashboard/plots.js");
+    const plots = await import("./dashboard/pages/plots.js");
     const rates = (commit) => ({ renewals: 1, registrations: 0, reads: 0, expirations: 0, commit_ms: commit });
     plots.begin([2, null, null, 2, 2, ...Array(20).fill(null), 3, 3].map(rates));
     plots.draw();
@@ -108,7 +108,7 @@ async function nothingIsDueThatIsNot(page) {
   const now = 1_000_000;
   const said = (changes) =>
     page.evaluate(async (now, { leader = 1, since = 0, app = null, age = 100, isQuorumLost = false }) => {
-      const { leaseState } = await import("./dashboard/lease.js");
+      const { leaseState } = await import("./dashboard/shared/lease.js");
       const inForce = app === null ? [] : [{ application: app }];
       const cluster = { leader_id: leader, self_preservation: { in_force: inForce, longest_hold_ms: 600_000 } };
       const lease = { app: "A", renewed_ms: now - age * 1000, effective_duration_ms: 90_000, overdue_after_ms: 60_000 };

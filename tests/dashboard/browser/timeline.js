@@ -27,10 +27,11 @@ const urlParameters = (page) => page.evaluate(() => Object.fromEntries(new URLSe
 /** Waits until the list has exactly these instance events, newest first. */
 async function expectEvents(page, expected) {
   const matches = (texts) => {
+    for (const button of document.querySelectorAll("#application-latest [aria-expanded=false]")) button.click();
     const rows = [...document.querySelectorAll("#application-latest tbody tr[data-severity='']")];
     return rows.length === texts.length && rows.every((row, index) => row.textContent.includes(texts[index]));
   };
-  await page.waitForFunction(matches, {}, expected).catch(async () => assert.fail(`expected ${expected}: ${await page.$eval("#timeline", (panel) => panel.innerText)}`));
+  await page.waitForFunction(matches, {}, expected).catch(async () => assert.fail(`expected ${expected}: ${await page.$eval("#timeline-events", (panel) => panel.innerText)}`));
 }
 
 async function pointAt(page, minutesAgo) {
@@ -75,16 +76,18 @@ async function keyboard(page) {
   await seen(page, "#timeline-events .coverage", "No events in the selected range.");
   await page.keyboard.press("Escape");
   await expectEvents(page, [OVERRIDDEN, STOPPED, DEPLOYED]);
-  assert.deepEqual(await urlParameters(page), { app: "ORDERS" });
+  assert.deepEqual(await urlParameters(page), { app: "ORDERS", tab: "events" });
 }
 
 async function ranges(page) {
   await page.click("#timeline-ranges [value='24h']");
   await expectEvents(page, [OVERRIDDEN, STOPPED, DEPLOYED, OLD]);
   await seen(page, ".version-label", "2.0");
-  assert.deepEqual(await urlParameters(page), { app: "ORDERS", range: "24h" });
+  assert.deepEqual(await urlParameters(page), { app: "ORDERS", tab: "events", range: "24h" });
   await page.click("#timeline-ranges [value='7d']");
-  await page.waitForFunction(() => [...document.querySelectorAll(".axis span")].filter((tick) => /^\d+ [A-Z]/.test(tick.textContent)).length >= 6);
+  // The history covers 26 hours of that week.
+  await page.waitForFunction(() => [...document.querySelectorAll(".axis span")].some((tick) => /^\d+ [A-Z]/.test(tick.textContent)));
+  assert.equal(await page.$(".plot .missing"), null);
 
   // A link to a selection that is older than the range.
   await go(page, `#app=ORDERS&since=${Date.now() - 310 * MINUTE_MS}&until=${Date.now() - 290 * MINUTE_MS}`);
@@ -120,7 +123,7 @@ async function eventsPageFiltersByTime(page) {
   }, new Date(Date.now() - 20 * MINUTE_MS + 9 * 60 * MINUTE_MS).toISOString().slice(0, 19));
   await page.waitForFunction(() => /^[^:]*:\d\d:\d\dORDERSderegisteredorders-1$/.test(document.querySelector("#changes-lines tbody").textContent));
   await page.click("#changes-ranges [value='1h']");
-  await seen(page, "#changes-lines", DEPLOYED);
+  await seen(page, "#changes-lines", "partly deployed 1.0 → 2.0, 1 of 2");
   assert.deepEqual(await urlParameters(page), { changes: "", app: "ORDERS", range: "1h" });
   assert.ok(!(await page.$eval("#changes-lines", (table) => table.textContent)).includes(OLD));
 }

@@ -114,7 +114,7 @@ async function anyZonesFit(page) {
   assert.deepEqual(head.slice(0, 2), [["northam…east1-a", ZONES[0]], ["northam…east1-b", ZONES[1]]]);
   assert.deepEqual([head.length, head.at(-1)], [7, ["Other", "Other zones, or no zone"]]);
   const up = await page.$$eval("#applications-rows tr", (rows) => rows.map((row) => row.querySelector("th").textContent + [...row.querySelectorAll(".z")].map((cell) => cell.textContent).join(" ")));
-  assert.ok(up.includes("ORDERS1 1 1 1 1 0/6 1/3"), `${up}`);
+  assert.ok(up.includes("ORDERS1/1 1/1 1/1 1/1 1/1 0/6 1/3"), `${up}`);
   for (const width of [1440, 1366, 700]) {
     await page.setViewport({ width, height: 900 });
     await fits(page);

@@ -25,6 +25,8 @@ use self::child::{NodeProcess, StopRequest, SupervisorExit};
 use self::monitor::ClusterMonitor;
 use super::StopSignals;
 
+const LOG_FILTER_VARIABLE: &str = "RS_REGISTRY_LOG_FILTER";
+
 /// Run a local development cluster with one process per node
 #[derive(Debug, clap::Args)]
 pub struct DevArgs {
@@ -84,10 +86,9 @@ pub fn run(args: DevArgs) -> anyhow::Result<()> {
         console.log(&warning);
     }
     if args.demo {
-        console.log("running sample applications named DEMO-*; try: rs-registry drain DEMO-ORDERS orders-1 --settle 1s");
         runtime.spawn(demo::DemoFleet::new(&plans)?.run());
     }
-    let outcome = runtime.block_on(supervise(executable, plans, &directory, console));
+    let outcome = runtime.block_on(supervise(executable, plans, &directory, console, args.demo));
     // A cleanup error takes precedence, so that the user learns of a leftover directory.
     directory.close().and(outcome)
 }
@@ -97,6 +98,7 @@ async fn supervise(
     plans: Vec<NodePlan>,
     directory: &ClusterDir,
     console: Console,
+    is_demo: bool,
 ) -> anyhow::Result<()> {
     let mut signals = StopSignals::listen().context("cannot listen for signals")?;
     let (stop, stopping) = watch::channel(StopRequest::No);
@@ -105,13 +107,18 @@ async fn supervise(
     for plan in &plans {
         let (pid, pid_rx) = watch::channel(None);
         pids.push(pid_rx);
-        let command = child::command(&executable, plan, &plans, &directory.node_dir(plan.id));
+        let mut command = child::command(&executable, plan, &plans, &directory.node_dir(plan.id));
+        if is_demo && std::env::var_os(LOG_FILTER_VARIABLE).is_none() {
+            // The fleet's audit log would scroll the banner out of view.
+            command.env(LOG_FILTER_VARIABLE, "warn");
+        }
         processes.spawn(NodeProcess::new(plan.id, command, console.clone(), pid, stopping.clone()).run());
     }
     // Created after spawning the nodes so that it does not delay their startup.
     let client = StatusClient::new().context("cannot create the node status client")?;
     let mut monitor = JoinSet::new();
-    monitor.spawn(ClusterMonitor::new(plans, pids, client, console.clone()).run());
+    let epilogue = plans.first().filter(|_| is_demo).map(demo::suggestions);
+    monitor.spawn(ClusterMonitor::new(plans, pids, client, console.clone(), epilogue).run());
 
     let mut exits = Vec::new();
     loop {

@@ -20,6 +20,8 @@ pub(crate) struct ClusterMonitor {
     pids: Vec<watch::Receiver<Option<u32>>>,
     console: Console,
     client: StatusClient,
+    /// Printed at the end of the banner.
+    epilogue: Option<String>,
     /// The last reported leader; `None` until the table is shown.
     announced: Option<ObservedLeader>,
     /// The PID last reported as ready for each node.
@@ -38,10 +40,11 @@ impl ClusterMonitor {
         pids: Vec<watch::Receiver<Option<u32>>>,
         client: StatusClient,
         console: Console,
+        epilogue: Option<String>,
     ) -> Self {
         let ready_pids = vec![None; plans.len()];
         let remind_at = Instant::now() + WAITING_LOG_INTERVAL;
-        Self { plans, pids, console, client, announced: None, ready_pids, remind_at }
+        Self { plans, pids, console, client, epilogue, announced: None, ready_pids, remind_at }
     }
 
     /// Runs until the task is aborted.
@@ -63,6 +66,9 @@ impl ClusterMonitor {
         let leader = leader(observations);
         if let (Some(leader), true) = (leader, observations.iter().all(|node| node.ready)) {
             self.console.print_raw(&overview(&self.rows(pids, observations)));
+            if let Some(epilogue) = &self.epilogue {
+                self.console.print_raw(epilogue);
+            }
             self.announced = Some(leader);
             self.ready_pids = pids.to_vec();
         } else if Instant::now() >= self.remind_at {

@@ -1,0 +1,200 @@
+// Renders events, newest first, with each gap in the history at its position among them. The routine events of a
+// deployment are collapsed into one row.
+
+import { linkTo, linkToInstance } from "./address.js";
+import { deploymentKey, deploymentsOf, describeProgress, describeState } from "./deployments.js";
+import { create } from "./dom.js";
+import { KeyedChildren, setText } from "./elements.js";
+import { describeEvent, isAlertEnd } from "./event_text.js";
+import { count, dayAndSeconds, moment, shortened } from "./format.js";
+import { describeGap } from "./history.js";
+
+/**
+ * @typedef {import("./history.js").EventRow} EventRow
+ * @typedef {import("./history.js").HistoryGap} HistoryGap
+ * @typedef {import("./history.js").Deployment} Deployment
+ * @typedef {{deployment: Deployment, events: EventRow[], isExpanded: boolean, now: number}} DeploymentGroup
+ *
+ * @typedef {object} EventLayout
+ * @property {HTMLElement} parent
+ * @property {() => {element: HTMLElement}} createEvent
+ * @property {() => object} createGap
+ * @property {(toggle: () => void) => object} createDeployment
+ */
+
+const MAX_LISTED_NAMES = 3;
+const MAX_ID_LENGTH = 18;
+
+/**
+ * One sentence per event, for narrow panels.
+ * @param {HTMLElement} parent
+ * @returns {EventLayout}
+ */
+export const sentenceLayout = (parent) => ({ parent, createEvent: () => new EventItem(), createGap: () => new GapItem(), createDeployment: () => new DeploymentSentence() });
+
+export class EventList {
+  #items;
+  #maxRows;
+  /** @type {Set<string>} */
+  #expanded = new Set();
+
+  /**
+   * @param {EventLayout} layout
+   * @param {number} maxRows
+   * @param {() => void} redraw
+   */
+  constructor({ parent, createEvent, createGap, createDeployment }, maxRows, redraw) {
+    this.#maxRows = maxRows;
+    this.#items = new KeyedChildren(parent, (/** @type {string} */ key) => {
+      if (key.startsWith("gap")) return createGap();
+      if (key.startsWith("deployment")) {
+        return createDeployment(() => {
+          if (!this.#expanded.delete(key)) this.#expanded.add(key);
+          redraw();
+        });
+      }
+      const item = createEvent();
+      item.element.classList.toggle("nested", key.startsWith("nested"));
+      return item;
+    }, { isOneStop: true });
+  }
+
+  /**
+   * @param {EventRow[]} events
+   * @param {HistoryGap[]} gaps May contain duplicates.
+   * @param {Deployment[]} deployments
+   * @param {number} now
+   */
+  show(events, gaps, deployments, now) {
+    /** @type {Map<string, EventRow | HistoryGap | DeploymentGroup>} */
+    const items = new Map();
+    const pending = gaps.toSorted((left, right) => right.to_ms - left.to_ms);
+    const addGapsAfter = (/** @type {number} */ at) => {
+      while (pending.length > 0 && pending[0].to_ms > at) {
+        const [gap] = pending.splice(0, 1);
+        items.set(`gap ${gap.from_ms} ${gap.cause}`, gap);
+      }
+    };
+    for (const event of events) {
+      addGapsAfter(event.at_ms);
+      const owners = deploymentsOf(event, deployments);
+      if (owners.length === 0) items.set(`${event.seq}`, event);
+      for (const deployment of owners) {
+        const key = deploymentKey(deployment);
+        const group = /** @type {DeploymentGroup} */ (items.get(key) ?? { deployment, events: [], isExpanded: this.#expanded.has(key), now });
+        group.events.push(event);
+        items.set(key, group);
+      }
+    }
+    addGapsAfter(-Infinity);
+    this.#items.show([...items].slice(0, this.#maxRows).flatMap(([key, item]) => {
+      const nested = "events" in item && item.isExpanded ? item.events : [];
+      return [[key, item], ...nested.map((event) => [`nested ${event.seq}`, event])];
+    }));
+  }
+}
+
+class GapItem {
+  element = create("li", { className: "gap" });
+
+  /** @param {HistoryGap} gap */
+  show(gap) {
+    setText(this.element, describeGap(gap));
+  }
+}
+
+class EventItem {
+  #parts = new EventParts();
+  #sentence = create("p", {}, this.#parts.app, this.#parts.text, this.#parts.user, this.#parts.reason);
+  element = create("li", {}, this.#parts.time, this.#sentence);
+
+  /** @param {EventRow} event */
+  show(event) {
+    this.#parts.show(event, this.element, (text) => {
+      // An alert's summary repeats the application.
+      const brief = text.replace(`: ${event.app} has `, ": ");
+      const predicate = `${event.instances === 1 ? `${shortened(event.ids[0], MAX_ID_LENGTH)} ` : ""}${brief}${event.who === null ? "" : " by "}`;
+      return this.#parts.app.hidden ? predicate.charAt(0).toUpperCase() + predicate.slice(1) : `: ${predicate}`;
+    });
+    // The line may be cut off.
+    this.#sentence.title = `${this.#sentence.textContent}\n${this.#parts.names.textContent}`.trim();
+  }
+}
+
+class DeploymentSentence {
+  #parts = new EventParts();
+  element = create("li", {}, this.#parts.time, create("p", {}, this.#parts.app, ": ", this.#parts.text));
+
+  /** @param {DeploymentGroup} group */
+  show(group) {
+    this.#parts.showDeployment(group);
+    this.element.title = this.#parts.text.textContent;
+  }
+}
+
+/** The elements that describe one event, which a layout arranges. */
+export class EventParts {
+  time = create("time");
+  app = create("a", { data: { stop: "" } });
+  text = create("span");
+  user = create("b");
+  reason = create("span", { className: "quiet" });
+  names = create("span", { className: "note" });
+  #namesSignature = "";
+
+  /**
+   * @param {EventRow} event
+   * @param {HTMLElement} row
+   * @param {(text: string) => string} phrase Fits the description into the layout.
+   */
+  show(event, row, phrase) {
+    const { at_ms: at, app, zone, kind, who, reason, application_count: applications } = event;
+    const spansApplications = applications > 1;
+    const hasSubject = spansApplications || app !== null;
+    row.dataset.severity = kind !== "alert" ? "" : isAlertEnd(event) ? "ok" : (event.alert?.severity ?? "");
+    this.#showTime(at);
+    this.app.hidden = !hasSubject;
+    this.app.href = linkTo(spansApplications ? { changes: "", ...(zone && { zone }), kind, until: at } : { app });
+    setText(this.app, spansApplications ? `${count(applications)} applications` : (app ?? ""));
+    setText(this.text, phrase(`${describeEvent(event)}${spansApplications && zone ? `, all in ${zone}` : ""}`));
+    setText(this.user, who ?? "");
+    setText(this.reason, reason === null ? "" : ` “${reason}”`);
+    if (spansApplications) {
+      this.#showNames(event.applications ?? [], applications, (name) => create("a", { href: linkTo({ app: name }) }, name));
+    } else {
+      // Collapsed repeats record only the first few instances.
+      const total = event.repeats && event.instances > event.ids.length ? Infinity : event.instances;
+      this.#showNames(event.ids, total, (id) => create("a", { href: linkToInstance(app, id), data: { instance: JSON.stringify([app, id]) } }, id));
+    }
+  }
+
+  /** @param {DeploymentGroup} group */
+  showDeployment({ deployment, events, now }) {
+    this.#showTime(events[0].at_ms);
+    this.app.href = linkTo({ app: deployment.app, tab: "events" });
+    setText(this.app, deployment.app);
+    setText(this.text, `${describeState(deployment)} ${describeProgress(deployment, now)}`);
+  }
+
+  /** @param {number} at */
+  #showTime(at) {
+    this.time.dateTime = new Date(at).toISOString();
+    this.time.title = moment(at);
+    setText(this.time, dayAndSeconds(at));
+  }
+
+  /**
+   * @param {string[]} names
+   * @param {number} total Infinity if it is unknown.
+   * @param {(name: string) => HTMLElement} createLink
+   */
+  #showNames(names, total, createLink) {
+    const signature = JSON.stringify([names, total]);
+    if (this.#namesSignature === signature) return;
+    this.#namesSignature = signature;
+    const listed = names.slice(0, MAX_LISTED_NAMES);
+    const links = listed.flatMap((name, index) => (index > 0 ? [", ", createLink(name)] : [createLink(name)]));
+    const rest = total === Infinity ? " and others" : ` and ${count(total - listed.length)} more`;
+    this.names.replaceChildren(...links, listed.length > 0 && total > listed.length ? rest : "");
+  }
+}
