@@ -441,6 +441,9 @@ pub struct DescribeResponse {
         ::prost::alloc::string::String,
         u64,
     >,
+    /// the leader from which it receives the log, but to which it cannot forward
+    #[prost(uint64, optional, tag = "16")]
+    pub unreachable_leader: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeLogRequest {

@@ -173,6 +173,10 @@ impl PathMonitor {
         let ack_age = status.last_ack.get(&id).copied().flatten();
         let age = [ack_age, refusal_age].into_iter().flatten().min().unwrap_or(Duration::MAX);
         if age < status.unresponsive_after {
+            // Such a node keeps each write waiting until it times out, so its clients hang as on a frozen one.
+            if self.node.peers.cannot_forward(id, status.node_id) {
+                return Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age };
+            }
             if self.node.peers.warns(id, WarningKind::Overload, RENEWALS_AT_RISK) {
                 return overloaded;
             }

@@ -6,6 +6,7 @@ mod polling;
 mod readers;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -40,6 +41,9 @@ pub struct Peers {
     local_settings: Mutex<SharedSettings>,
     local_tokens: Mutex<BTreeMap<String, Instant>>,
     callers: DescribeCallers,
+    /// Whether a forwarded batch has failed since the leader was last checked.
+    has_failed_forward: AtomicBool,
+    unreachable_leader: Mutex<Option<NodeId>>,
 }
 
 impl Peers {
@@ -62,6 +66,8 @@ impl Peers {
             local_settings: Mutex::default(),
             local_tokens: Mutex::default(),
             callers: DescribeCallers::default(),
+            has_failed_forward: AtomicBool::new(false),
+            unreachable_leader: Mutex::default(),
         };
         peers.set(addresses);
         peers
@@ -151,6 +157,23 @@ impl Peers {
             Some(ResponseResult::Overloaded(_)) => Err(ForwardError::Overloaded(leader)),
             Some(ResponseResult::Unknown(_)) | None => Err(unknown("leadership changed during the write")),
         }
+    }
+
+    pub(super) fn record_failed_forward(&self) {
+        self.has_failed_forward.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn take_failed_forward(&self) -> bool {
+        self.has_failed_forward.swap(false, Ordering::Relaxed)
+    }
+
+    /// The leader from which this node receives the log, but to which it cannot forward writes.
+    pub(super) fn unreachable_leader(&self) -> Option<NodeId> {
+        *lock(&self.unreachable_leader)
+    }
+
+    pub(super) fn set_unreachable_leader(&self, leader: Option<NodeId>) {
+        *lock(&self.unreachable_leader) = leader;
     }
 
     /// Returns the open forwarding stream to `leader`, or opens one.

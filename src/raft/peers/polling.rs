@@ -181,6 +181,13 @@ impl Peers {
         lock(&self.poll_results).get(&id).and_then(PeerPollResult::report).is_some_and(warns)
     }
 
+    /// Whether the peer reported in the last poll that it cannot forward writes to `leader`.
+    pub fn cannot_forward(&self, id: NodeId, leader: NodeId) -> bool {
+        let has_responded = lock(&self.poll_results).get(&id).is_some_and(PeerPollResult::is_reachable);
+        has_responded
+            && lock(&self.descriptions).get(&id).is_some_and(|peer| peer.unreachable_leader == Some(leader))
+    }
+
     /// Whether the peer's host is up but its process is not, so that its clients fail over immediately.
     pub async fn refuses_connections(&self, id: NodeId, timeout: Duration) -> bool {
         let Some(connection) = self.connection(id) else { return false };
@@ -219,6 +226,8 @@ pub struct PeerDescription {
     pub settings: SharedSettings,
     /// By issuer URL, when the newest token that a client has shown to the peer was issued.
     pub newest_tokens: BTreeMap<String, Instant>,
+    /// The leader to which the peer cannot forward writes; always `None` for older versions.
+    pub unreachable_leader: Option<NodeId>,
 }
 
 /// Empty for older versions.
@@ -304,6 +313,7 @@ pub(crate) async fn describe(
         .filter_map(|(issuer, age_ms)| Some((issuer, sent_at.checked_sub(Duration::from_millis(age_ms))?)));
     Ok(PeerDescription {
         newest_tokens: newest_tokens.collect(),
+        unreachable_leader: response.unreachable_leader,
         http_addr: response.http_addr,
         version: response.version,
         formats: StorageFormatRange::from_stored(response.oldest_format, response.newest_format),

@@ -255,6 +255,9 @@ impl BatchRouter {
             response = forward => response,
             () = self.until_deposed(leader) => return AttemptOutcome::Failed(ProposeError::Unknown),
         };
+        if response.is_err() {
+            self.peers.record_failed_forward();
+        }
         match response {
             Ok(written) => {
                 let applied = self.wait_until_applied(leader, written, deadline).await;
