@@ -94,6 +94,8 @@ pub(crate) struct Outbox {
     entries: HashMap<InstanceKey, OutboxEntry, RandomState>,
     /// Send queue for changes, in log order.
     changes: VecDeque<InstanceKey>,
+    /// Changes that could not be sent safely, in log order.
+    postponed: VecDeque<InstanceKey>,
     /// Send queue for renewals. A renewal that was later upgraded to a change is in both queues.
     renewals: VecDeque<InstanceKey>,
     /// Log time of the most recently recorded change.
@@ -201,10 +203,31 @@ impl Outbox {
         }
     }
 
+    /// Sets aside changes that were just taken, so that later ones can pass them. They still count as undelivered.
+    pub(crate) fn postpone(&mut self, changes: Vec<OutboxEntry>) {
+        for entry in changes {
+            let is_older = |key: &InstanceKey| self.entries[key].since_ms <= entry.since_ms;
+            self.postponed.insert(self.postponed.partition_point(is_older), entry.key.clone());
+            self.entries.insert(entry.key.clone(), entry);
+        }
+    }
+
+    /// Queues the postponed changes again, unless that would delay other changes.
+    pub(crate) fn retry_postponed(&mut self) {
+        if self.changes.is_empty() {
+            self.changes.append(&mut self.postponed);
+        }
+    }
+
+    pub(crate) fn has_sendable_entries(&self) -> bool {
+        self.entries.len() > self.postponed.len()
+    }
+
     /// Drops entries queued before log time `before_ms` whose instances no longer exist.
     pub(crate) fn prune(&mut self, before_ms: i64, exists: impl Fn(&InstanceKey) -> bool) {
         self.entries.retain(|key, entry| entry.since_ms >= before_ms || exists(key));
         self.changes.retain(|key| self.entries.contains_key(key));
+        self.postponed.retain(|key| self.entries.contains_key(key));
         self.renewals.retain(|key| self.entries.contains_key(key));
     }
 
@@ -232,9 +255,10 @@ impl Outbox {
         self.first_change().map(|entry| entry.since)
     }
 
-    /// The queue is in log order, so its first change is the oldest.
+    /// The queues are in log order, so the oldest change is at the front of one.
     fn first_change(&self) -> Option<&OutboxEntry> {
-        self.changes.front().and_then(|key| self.entries.get(key))
+        let fronts = self.postponed.front().into_iter().chain(self.changes.front());
+        fronts.filter_map(|key| self.entries.get(key)).min_by_key(|entry| entry.since_ms)
     }
 }
 

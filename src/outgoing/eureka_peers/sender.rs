@@ -171,6 +171,7 @@ impl<'s> PeerSender<'s> {
         let mut next_scan = Instant::now();
         loop {
             if next_scan <= Instant::now() {
+                self.outbox.retry_postponed();
                 self.end_inherited_drains().await;
                 self.enqueue_renewals().await;
                 next_scan = Instant::now() + RENEWAL_SCAN_INTERVAL;
@@ -178,7 +179,7 @@ impl<'s> PeerSender<'s> {
             // Runs after the renewal scan, so that a registration supersedes the accompanying renewal.
             self.enqueue_changes().await;
             self.publish_queue();
-            if self.outbox.len() == 0 {
+            if !self.outbox.has_sendable_entries() {
                 drop(timeout_at(next_scan, listener.changed()).await);
             } else if let Some(batch) = self.prepare().await {
                 self.send_batch(batch).await;
@@ -315,16 +316,25 @@ impl<'s> PeerSender<'s> {
     }
 
     /// Eureka applies a cancellation to whichever process has the ID, so a late one must not reach a successor.
-    async fn skip_superseded_cancellations(&self, entries: &mut [OutboxEntry]) {
-        let late = entries.iter().filter(|entry| entry.is_late_cancellation(self.resumed_ms));
-        let keys = late.map(|entry| entry.key.clone()).collect();
-        let copies = self.read_copies(keys, RESPONSE_TIMEOUT).await;
+    /// Removes and returns the entries that could not be checked.
+    async fn skip_superseded_cancellations(&self, entries: &mut Vec<OutboxEntry>) -> Vec<OutboxEntry> {
+        if self.peer.is_site {
+            return Vec::new();
+        }
+        let late = entries
+            .iter()
+            .filter(|entry| entry.is_late_cancellation(self.resumed_ms) && !entry.pending.registered);
+        let keys: Vec<InstanceKey> = late.map(|entry| entry.key.clone()).collect();
+        let copies = self.read_copies(keys.clone(), RESPONSE_TIMEOUT).await;
+        let is_unchecked =
+            |entry: &mut OutboxEntry| keys.contains(&entry.key) && !copies.contains_key(&entry.key);
+        let unchecked = entries.extract_if(.., is_unchecked).collect();
         for entry in entries {
             let Some(copy) = copies.get(&entry.key) else { continue };
             let last = self.machine.with_registry(|registry| registry.delta().deleted(&entry.key).cloned());
             // After the delta has dropped the registration, only the time of its cancellation is known.
             let dirty_ms = last.as_ref().map_or(entry.cancelled_ms, |last| last.last_dirty_ms);
-            if entry.pending.registered || !copy.is_newer_than(dirty_ms) {
+            if !copy.is_newer_than(dirty_ms) {
                 continue;
             }
             entry.pending.cancelled = false;
@@ -334,6 +344,7 @@ impl<'s> PeerSender<'s> {
                 entry.pending.status = Some(StatusAction::Reset);
             }
         }
+        unchecked
     }
 
     fn publish_queue(&self) {
@@ -346,7 +357,20 @@ impl<'s> PeerSender<'s> {
 
     async fn prepare(&mut self) -> Option<PreparedBatch> {
         let mut entries = self.outbox.take(self.batch_limit);
-        self.skip_superseded_cancellations(&mut entries).await;
+        let unchecked = self.skip_superseded_cancellations(&mut entries).await;
+        if let Some(first) = unchecked.first() {
+            let reason = format!(
+                "cannot read {} from the peer, so its deregistration is postponed; check that the peer is running \
+                 and allows reads",
+                first.key
+            );
+            if entries.is_empty() {
+                self.fail_over(&reason).await;
+            } else {
+                self.peer.health().record_error(reason, Instant::now());
+            }
+        }
+        self.outbox.postpone(unchecked);
         let current: Vec<Option<Arc<Registration>>> = self.machine.with_registry(|registry| {
             entries.iter().map(|entry| registry.get(&entry.key).cloned()).collect()
         });
@@ -390,17 +414,22 @@ impl<'s> PeerSender<'s> {
             }
             BatchResult::Retry(reason) => {
                 self.outbox.requeue(entries);
-                self.url_index = (self.url_index + 1) % urls.len();
-                self.failed_urls += 1;
-                let is_unreachable = self.failed_urls >= urls.len();
-                self.on_failure(&reason, is_unreachable);
-                // Fail over to the next URL immediately; back off only after all of them have failed.
-                if is_unreachable {
-                    tokio::time::sleep(self.backoff).await;
-                    self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
-                }
+                self.fail_over(&reason).await;
             }
             BatchResult::Rejected(reason) => self.on_rejected(entries, &reason),
+        }
+    }
+
+    /// Switches to the next URL immediately, and backs off only after all of them have failed.
+    async fn fail_over(&mut self, reason: &str) {
+        let url_count = self.peer.urls.current().len();
+        self.url_index = (self.url_index + 1) % url_count;
+        self.failed_urls += 1;
+        let is_unreachable = self.failed_urls >= url_count;
+        self.on_failure(reason, is_unreachable);
+        if is_unreachable {
+            tokio::time::sleep(self.backoff).await;
+            self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
         }
     }
 

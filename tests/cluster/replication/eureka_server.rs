@@ -27,6 +27,7 @@ struct FakeEurekaState {
     /// The items of all accepted batches, in order.
     items: Mutex<Vec<Value>>,
     handler: Mutex<BatchHandler>,
+    read_status: Mutex<StatusCode>,
 }
 
 impl EurekaServer {
@@ -35,6 +36,7 @@ impl EurekaServer {
         let state = Arc::new(FakeEurekaState {
             items: Mutex::default(),
             handler: Mutex::new(Box::new(accept_every_item)),
+            read_status: Mutex::new(StatusCode::NOT_FOUND),
         });
         let (stop, stopped) = oneshot::channel::<()>();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
@@ -42,6 +44,7 @@ impl EurekaServer {
         listener.set_nonblocking(true).expect("set nonblocking");
         let app = axum::Router::new()
             .route("/eureka/peerreplication/batch/", post(replicate))
+            .fallback(read)
             .with_state(state.clone());
         thread::spawn(move || {
             let runtime =
@@ -76,6 +79,11 @@ impl EurekaServer {
         self.set_handler(accept_every_item);
     }
 
+    /// Sets the response to reads of an instance, which is 404 at first.
+    pub fn set_read_status(&self, status: StatusCode) {
+        *self.state.read_status.lock().unwrap_or_else(PoisonError::into_inner) = status;
+    }
+
     /// Returns the items received for an instance, in order.
     pub fn items_of(&self, id: &str) -> Vec<Value> {
         let items = self.state.items.lock().unwrap_or_else(PoisonError::into_inner);
@@ -104,6 +112,10 @@ fn accept_every_item(items: &[Value]) -> (u16, Value) {
 /// Builds a batch response by applying `item_result` to each item.
 pub fn batch_response(items: &[Value], item_result: impl Fn(&Value) -> Value) -> (u16, Value) {
     (200, json!({"responseList": items.iter().map(item_result).collect::<Vec<_>>()}))
+}
+
+async fn read(State(state): State<Arc<FakeEurekaState>>) -> StatusCode {
+    *state.read_status.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn replicate(State(state): State<Arc<FakeEurekaState>>, body: Bytes) -> impl IntoResponse {

@@ -1,5 +1,6 @@
 //! Outbound replication: the leader forwards client writes from any node to the `eureka_peer` servers.
 
+use axum::http::StatusCode;
 use rs_registry_testkit::{Cluster, Document, Request, until};
 use serde_json::{Value, json};
 
@@ -166,6 +167,25 @@ fn unsent_changes_are_replicated_after_power_loss() {
             && removed.last().is_some_and(|last| last == "Cancel");
         if is_replicated { Ok(()) } else { Err(format!("{added:?} {removed:?}")) }
     });
+}
+
+#[test]
+fn late_deregistration_waits_until_the_peer_can_be_read() {
+    let server = EurekaServer::start();
+    let mut cluster = Cluster::start_with(1, &["--eureka-peer", &server.url()]);
+    let addr = cluster.addrs()[0];
+    assert_eq!(send(&document("goes").register(), addr), 204);
+    server.wait_for_actions("goes", &["Register"]);
+    server.reject_all();
+    server.set_read_status(StatusCode::INTERNAL_SERVER_ERROR);
+    assert_eq!(send(&document("goes").cancel(), addr), 200);
+    cluster.nodes[0].restart();
+    server.accept_all();
+    document("comes").register().expect_eventually(addr, 204);
+    until("a later change passes it", || server.actions_of("comes").pop().ok_or_else(String::new));
+    assert_eq!(server.actions_of("goes"), ["Register"]);
+    server.set_read_status(StatusCode::NOT_FOUND);
+    server.wait_for_actions("goes", &["Register", "Cancel"]);
 }
 
 #[test]

@@ -157,3 +157,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn postponed_change_holds_back_progress_but_not_other_changes() {
+    let mut outbox = outbox();
+    outbox.record(&key("late"), ClientAction::Cancelled, 101);
+    outbox.record(&key("next"), ClientAction::Registered, 105);
+    let late = outbox.take(1);
+    outbox.postpone(late);
+    outbox.retry_postponed();
+    assert_eq!(keys(&outbox.take(BATCH_SIZE)), ["next"]);
+    assert!(!outbox.has_sendable_entries());
+    assert_eq!(outbox.progress_ms(), Some(100));
+    outbox.retry_postponed();
+    assert_eq!(keys(&outbox.take(BATCH_SIZE)), ["late"]);
+}
