@@ -1,5 +1,6 @@
 //! The `paced` workload with a connection per client. Each client registers, fetches the registry, and then renews
 //! and fetches the delta. Like Eureka's Java client, it reconnects to the next server after a failure.
+//! Like Spring, it returns a server's cookie until then.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -52,7 +53,7 @@ pub(crate) async fn run(
         }
         let number = fleet.allocate_index();
         let target = fleet.home_target(number);
-        let connection = BenchConnection::new(Arc::clone(&fleet.targets()[target]));
+        let connection = BenchConnection::with_cookies(Arc::clone(&fleet.targets()[target]));
         let (fleet, window, stats) = (Arc::clone(fleet), window.clone(), stats.clone());
         tasks.spawn(Client { fleet, number, timing, target, connection, window, stats }.run(start));
     }
@@ -111,7 +112,7 @@ impl Client {
                 break outcome;
             }
             self.target = (self.target + 1) % servers;
-            self.connection = BenchConnection::new(Arc::clone(&self.fleet.targets()[self.target]));
+            self.connection = BenchConnection::with_cookies(Arc::clone(&self.fleet.targets()[self.target]));
             failovers += 1;
             if failovers == servers {
                 break outcome;
@@ -127,9 +128,9 @@ impl Client {
     fn request(&self, call: Call, target: &BenchTarget) -> RawRequest {
         match call {
             Call::Register => connection::register(target, &self.fleet.documents, self.number),
-            Call::Fetch => connection::read_all(target, true),
+            Call::Fetch => self.connection.fetch_request(""),
             Call::Renew => connection::renew(target, &self.fleet.documents, self.number),
-            Call::Delta => connection::delta(target, true),
+            Call::Delta => self.connection.fetch_request("/delta"),
         }
     }
 }

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::documents::InstanceGenerator;
-use super::framing::{BodyDecoder, FramingError, HEAD_MAX_BYTES, Head, head};
+use super::framing::{BodyDecoder, FramingError, HEAD_MAX_BYTES, Head, cookie, head};
 
 /// Timeout for a request, including connecting. Long enough for a full fetch of a large registry.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,6 +41,8 @@ pub(crate) struct BenchConnection {
     open: Option<Stream>,
     buffer: Vec<u8>,
     connect_count: u64,
+    /// The `Cookie` line for the next fetch, which is empty at first. `None` if cookies are ignored.
+    cookie_header: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +85,23 @@ impl ResponseSummary {
 
 impl BenchConnection {
     pub(crate) fn new(target: Arc<BenchTarget>) -> Self {
-        Self { target, open: None, buffer: vec![0; INITIAL_BUFFER_BYTES], connect_count: 0 }
+        Self {
+            target,
+            open: None,
+            buffer: vec![0; INITIAL_BUFFER_BYTES],
+            connect_count: 0,
+            cookie_header: None,
+        }
+    }
+
+    pub(crate) fn with_cookies(target: Arc<BenchTarget>) -> Self {
+        Self { cookie_header: Some(String::new()), ..Self::new(target) }
+    }
+
+    /// Builds a request for a compressed page that returns the server's last cookie.
+    pub(crate) fn fetch_request(&self, path: &str) -> RawRequest {
+        let cookie = self.cookie_header.as_deref().unwrap_or_default();
+        request(&self.target, "GET", path, &format!("Accept-Encoding: gzip\r\n{cookie}"), "")
     }
 
     pub(crate) fn target(&self) -> &BenchTarget {
@@ -134,6 +152,11 @@ impl BenchConnection {
         stream.write_all(request).await.map_err(RequestFailure::Io)?;
         stream.flush().await.map_err(RequestFailure::Io)?;
         let (head, filled) = self.read_head(&mut stream).await?;
+        if let Some(header) = &mut self.cookie_header
+            && let Some(cookie) = cookie(&self.buffer[..head.length])
+        {
+            *header = format!("Cookie: {cookie}\r\n");
+        }
         let body_bytes = self.read_body(&mut stream, &head, filled, captured).await?;
         if head.keep_alive {
             self.open = Some(stream);

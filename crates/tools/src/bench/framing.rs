@@ -82,6 +82,13 @@ pub(crate) fn head(bytes: &[u8]) -> Result<Option<Head>, FramingError> {
     Ok(Some(Head { status, length, framing, gzip, keep_alive }))
 }
 
+/// The `name=value` pair of the first cookie that a complete response head sets.
+pub(crate) fn cookie(head: &[u8]) -> Option<&str> {
+    let mut headers = std::str::from_utf8(head).ok()?.lines().filter_map(|line| line.split_once(':'));
+    let (_, value) = headers.find(|(name, _)| name.eq_ignore_ascii_case("set-cookie"))?;
+    value.split(';').next().map(str::trim)
+}
+
 fn decimal(value: &[u8]) -> Option<u64> {
     std::str::from_utf8(value).ok()?.trim().parse().ok()
 }
