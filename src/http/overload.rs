@@ -19,6 +19,8 @@ const MAX_FETCH_DELAY: Duration = Duration::from_secs(1);
 /// One turn adds at most this much to the queueing delay. A single slow turn, such as the first encoding of a
 /// large registry, or a pause of the process, is not overload.
 const MAX_DELAY_PER_TURN: Duration = Duration::from_millis(100);
+/// Above this queueing delay, the node sends shorter deltas, so that it need not shed anything.
+const CONGESTION_DELAY: Duration = Duration::from_millis(150);
 /// Turns for fetches per turn for a handshake. Most clients reconnect after a failed fetch, so favoring handshakes
 /// would create more of them.
 const FETCHES_PER_HANDSHAKE: usize = 8;
@@ -55,6 +57,7 @@ pub struct LoadShedder {
     fetches: Queue,
     long_polls: Queue,
     last_snapshot: Mutex<Option<ViewSnapshot>>,
+    congested_at: Mutex<Option<Instant>>,
     shed_fetches: Episode,
     shed_renewals: Episode,
     is_electing: Box<dyn Fn() -> bool + Send + Sync>,
@@ -90,6 +93,7 @@ impl LoadShedder {
             fetches: Queue::new(threads * FETCHES_PER_HANDSHAKE),
             long_polls: Queue::new(threads * FETCHES_PER_HANDSHAKE),
             last_snapshot: Mutex::default(),
+            congested_at: Mutex::default(),
             shed_fetches: episode("fetches", "overloaded: rejecting large fetches with 503"),
             shed_renewals: episode(RENEWALS_AT_RISK, "overloaded: rejecting new connections or renewals"),
             is_electing: Box::new(is_electing),
@@ -110,6 +114,9 @@ impl LoadShedder {
         };
         let _queued = GaugeGuard::new(&metrics.queued);
         let (slot, delay) = queue.wait().await?;
+        if work != Work::LongPoll && delay > CONGESTION_DELAY {
+            *lock(&self.congested_at) = Some(Instant::now());
+        }
         if let Some((_, episode, counter)) = shed.filter(|(max_delay, ..)| delay > *max_delay) {
             counter.inc();
             episode.extend(&self.metrics);
@@ -121,6 +128,10 @@ impl LoadShedder {
         }
         tokio::task::yield_now().await;
         Some(slot)
+    }
+
+    pub(crate) fn is_congested(&self) -> bool {
+        lock(&self.congested_at).is_some_and(|at| at.elapsed() < OVERLOAD_HOLD)
     }
 
     /// Records that a renewal was rejected for lack of capacity.

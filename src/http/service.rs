@@ -94,7 +94,7 @@ impl HttpService {
         let target = RouteMatch::new(request.method(), request.uri().path());
         let mut reading = reading::begin(self.readers(), &target, &request, from);
         if let Some(reading) = &mut reading {
-            reading::select_delta(reading, &target, &mut request);
+            reading::select_delta(reading, &target, &mut request, self.load_shedder());
         }
         let (head, body) = self.handle(request).await.into_parts();
         let pending = PendingDelivery::default();
@@ -146,14 +146,18 @@ impl HttpService {
     }
 
     /// Whether the response is built from many instances, so that the request must wait for a turn.
-    pub(crate) fn is_expensive(&self, target: &RouteMatch, path: &str) -> bool {
+    pub(crate) fn is_expensive<B>(&self, target: &RouteMatch, request: &Request<B>) -> bool {
         use EurekaAction::{Application, Applications, Delta, SecureVip, Vip};
+        let path = request.uri().path();
         let view = || self.state.provisional.local_view();
         let name = || target.names(path).map(|[name, _]| name).unwrap_or_default();
         let count = |view: &View, app: &str| view.application(app).map_or(0, AppView::instance_count);
         let instances = match target.destination {
             Destination::Eureka(action @ (Applications | Delta)) => {
-                let view = view();
+                let view = match self.state.provisional.view() {
+                    Some(provisional) => provisional.view.clone(),
+                    None => eureka::read::shorten_delta(&self.state, view(), request.extensions()),
+                };
                 let all = if action == Delta { view.delta_count() } else { view.instance_count() };
                 let selected = target.options.applications(path);
                 selected.map_or(all, |apps| all.min(apps.iter().map(|app| count(&view, app.as_str())).sum()))

@@ -3,10 +3,14 @@
 //! A Java client can discard a response after it has stored the cookie, and the hash code does not reveal every missed
 //! change. So each change is sent in [`REPEATS`] consecutive responses, and the whole delta again as a backstop. Only an
 //! unbroken chain of responses from this node counts: any doubt starts over with the whole delta.
+//!
+//! A full fetch needs no repeats. The client made it because its cache was empty or wrong, so it makes another one if it
+//! discards the response.
 
 #[cfg(test)]
 mod tests;
 
+use std::mem::replace;
 use std::time::Duration;
 
 use super::fetch_history::Tick;
@@ -15,6 +19,9 @@ use super::fetch_history::Tick;
 const REPEATS: usize = 6;
 /// A third of the delta's retention, so that at least two backstops include each change.
 const BACKSTOP_INTERVAL: Duration = Duration::from_secs(60);
+/// On a congested node, the next response still makes up for a discarded one, and one backstop includes each change.
+const CONGESTED_REPEATS: usize = 2;
+const CONGESTED_BACKSTOP_INTERVAL: Duration = Duration::from_secs(120);
 
 /// A request for the full registry or the delta, from a client that returns its cookie.
 #[derive(Debug, Clone, Copy)]
@@ -23,6 +30,20 @@ pub struct BulkRequest {
     pub path_hash: u64,
     /// The version in the cookie.
     pub version: u64,
+    /// Whether a full fetch has set the cookie.
+    pub follows_full_fetch: bool,
+    pub is_full_fetch: bool,
+    pub is_congested: bool,
+}
+
+/// What a client needs from its next delta.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeltaScope {
+    Whole,
+    /// Only the changes after this log index.
+    After(u64),
+    /// No delta suffices: the client has the cookie of a full fetch, but not all of its body.
+    RepeatFullFetch,
 }
 
 /// A response whose last byte the socket has accepted.
@@ -47,22 +68,43 @@ pub(crate) struct DeliveryChain {
     serial: u32,
     /// When the latest request started, if it gets the whole delta.
     whole_requested_at: Option<Tick>,
-    whole_sent_at: Tick,
+    /// The time from which the next backstop is due.
+    whole_sent_at: Option<Tick>,
+    has_unfinished_full_fetch: bool,
 }
 
 impl DeliveryChain {
-    /// Returns the request's serial number, and the log index up to which changes can be left out.
-    pub(crate) fn begin(&mut self, request: BulkRequest, now: Tick) -> (u32, Option<u64>) {
+    /// Also returns the request's serial number.
+    pub(crate) fn begin(&mut self, request: BulkRequest, now: Tick) -> (u32, DeltaScope) {
         let is_unbroken =
             self.expected_version.take() == Some(request.version) && self.path_hash == request.path_hash;
-        if !is_unbroken {
-            self.indexes = [0; REPEATS];
-            self.path_hash = request.path_hash;
-        }
+        let was_unfinished = replace(&mut self.has_unfinished_full_fetch, request.is_full_fetch);
+        self.path_hash = request.path_hash;
         self.serial = self.serial.wrapping_add(1);
-        let needs_whole = self.indexes[0] == 0 || now.since(self.whole_sent_at) >= BACKSTOP_INTERVAL;
-        self.whole_requested_at = needs_whole.then_some(now);
-        (self.serial, (!needs_whole).then_some(self.indexes[0]))
+        if request.follows_full_fetch {
+            self.indexes = [request.version; REPEATS];
+            self.whole_sent_at.get_or_insert(now);
+        } else if !is_unbroken {
+            self.indexes = [0; REPEATS];
+        }
+        let scope = if request.is_full_fetch {
+            DeltaScope::Whole
+        } else if request.follows_full_fetch && was_unfinished {
+            DeltaScope::RepeatFullFetch
+        } else {
+            self.scope(request.is_congested, now)
+        };
+        // A client that discards this full fetch may still need the backstop.
+        self.whole_requested_at = (scope == DeltaScope::Whole && !request.is_full_fetch).then_some(now);
+        (self.serial, scope)
+    }
+
+    fn scope(&self, is_congested: bool, now: Tick) -> DeltaScope {
+        let repeats = if is_congested { CONGESTED_REPEATS } else { REPEATS };
+        let interval = if is_congested { CONGESTED_BACKSTOP_INTERVAL } else { BACKSTOP_INTERVAL };
+        let is_backstop_due = self.whole_sent_at.is_none_or(|sent_at| now.since(sent_at) >= interval);
+        let index = self.indexes[REPEATS - repeats];
+        if index == 0 || is_backstop_due { DeltaScope::Whole } else { DeltaScope::After(index) }
     }
 
     pub(crate) fn complete(&mut self, serial: u32, response: BulkResponse) {
@@ -71,10 +113,11 @@ impl DeliveryChain {
             return;
         }
         self.expected_version = Some(response.version);
+        self.has_unfinished_full_fetch = false;
         if response.has_body {
             self.indexes.rotate_left(1);
             self.indexes[REPEATS - 1] = response.index;
-            self.whole_sent_at = self.whole_requested_at.unwrap_or(self.whole_sent_at);
+            self.whole_sent_at = self.whole_requested_at.or(self.whole_sent_at);
         }
     }
 }

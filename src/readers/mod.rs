@@ -16,7 +16,7 @@ mod tests;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub use deliveries::{BulkRequest, BulkResponse};
+pub use deliveries::{BulkRequest, BulkResponse, DeltaScope};
 use fetch_history::{DEFAULT_FETCH_INTERVAL, Tick};
 use identity::{AddressIndex, InstancesByAddress};
 pub use identity::{CacheBehavior, ReadRequester, ReaderId, is_tool};
@@ -245,11 +245,11 @@ impl InFlightRead {
         self.slot.cookie()
     }
 
-    /// Returns the log index up to which this client's delta can leave out changes.
-    pub fn begin_bulk(&mut self, request: BulkRequest) -> Option<u64> {
-        let (serial, index) = lock(&self.shard).deliveries(self.cookie()?)?.begin(request, self.started);
+    /// Returns `None` for a client without a cookie.
+    pub fn begin_bulk(&mut self, request: BulkRequest) -> Option<DeltaScope> {
+        let (serial, scope) = lock(&self.shard).deliveries(self.cookie()?)?.begin(request, self.started);
         self.bulk_serial = Some(serial);
-        index
+        Some(scope)
     }
 
     /// Has no effect without [`Self::begin_bulk`].

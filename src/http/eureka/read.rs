@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{Extensions, HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use rs_registry_core::eureka::WireFormat;
 use rs_registry_core::registry::AppName;
 use rs_registry_core::view::{FetchKind, LaneSelection, Page, PageQuery, Resource, View};
@@ -19,9 +19,10 @@ use crate::http::response::{
 };
 use crate::http::state::AppState;
 use crate::http::watch::client_cache::ClientCache;
-use crate::http::watch::reading::{DeltaAfter, needs_committed_data};
+use crate::http::watch::reading::needs_committed_data;
 use crate::provisional::ProvisionalView;
 use crate::raft::Freshness;
+use crate::readers::DeltaScope;
 use crate::serving::ClientKind;
 
 const CONSISTENCY: &str = "consistency";
@@ -64,32 +65,38 @@ pub(crate) struct ReadSource {
     snapshot: ViewSnapshot,
     /// Set if the snapshot's view is this one.
     provisional: Option<Arc<ProvisionalView>>,
+    must_repeat_full_fetch: bool,
 }
 
 /// Prefers the snapshot that was selected while the request queued, unless the request must be linearizable.
 pub(crate) fn source_for(state: &AppState, head: &Parts, parameters: &QueryParameters<'_>) -> ReadSource {
     let shared = head.extensions.get::<ViewSnapshot>().filter(|_| parameters.first(CONSISTENCY).is_none());
     let mut snapshot = shared.cloned().unwrap_or_else(|| current_snapshot(state));
+    let must_repeat_full_fetch = head.extensions.get() == Some(&DeltaScope::RepeatFullFetch);
     if let Some(provisional) = state.provisional.view()
         && !is_linearizable(head.uri.query())
         && !needs_committed_data(&head.headers)
     {
         snapshot.view = provisional.view.clone();
-        return ReadSource { snapshot, provisional: Some(provisional) };
+        return ReadSource { snapshot, provisional: Some(provisional), must_repeat_full_fetch };
     }
-    if state.config.short_deltas
-        && let Some(DeltaAfter(index)) = head.extensions.get()
-    {
-        snapshot.view = snapshot.view.with_delta_after(*index);
+    snapshot.view = shorten_delta(state, snapshot.view, &head.extensions);
+    ReadSource { snapshot, provisional: None, must_repeat_full_fetch }
+}
+
+/// Leaves the changes that the client does not need out of a committed view's delta.
+pub(crate) fn shorten_delta(state: &AppState, view: Arc<View>, request: &Extensions) -> Arc<View> {
+    match request.get() {
+        Some(DeltaScope::After(index)) if state.config.short_deltas => view.with_delta_after(*index),
+        _ => view,
     }
-    ReadSource { snapshot, provisional: None }
 }
 
 /// Serves a page. `registered_names` are the names that the applications of a filtered bulk read may be
 /// registered under; only their changes invalidate the ETag.
 pub(crate) async fn read(
     state: &AppState,
-    ReadSource { snapshot: ViewSnapshot { index, view }, provisional }: ReadSource,
+    ReadSource { snapshot: ViewSnapshot { index, view }, provisional, must_repeat_full_fetch }: ReadSource,
     query: PageQuery<'_>,
     registered_names: Option<&[AppName]>,
     headers: &HeaderMap,
@@ -97,6 +104,9 @@ pub(crate) async fn read(
     let provisional = provisional.as_deref();
     let committed_index = provisional.map_or(view.index(), |provisional| provisional.committed.index());
     let cache = match query.resource {
+        Resource::Bulk { kind: FetchKind::Delta, .. } if must_repeat_full_fetch => {
+            Some(ClientCache::Incomplete)
+        }
         Resource::Bulk { kind: FetchKind::Delta, .. } => {
             Some(ClientCache::after_delta(state, headers, committed_index, provisional))
         }

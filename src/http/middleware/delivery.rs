@@ -65,7 +65,11 @@ impl PendingDelivery {
         // A response without an index contains no registry data.
         let read = reading.zip(index(response.headers())).and_then(|(reading, index)| {
             let version = match cache {
-                Some(ClientCache::Complete(index) | ClientCache::Provisional { index, .. }) => index,
+                Some(
+                    ClientCache::Complete(index)
+                    | ClientCache::Replaced(index)
+                    | ClientCache::Provisional { index, .. },
+                ) => index,
                 Some(ClientCache::Unverified | ClientCache::PossiblyProvisional) => 0,
                 Some(ClientCache::Incomplete) => return None,
                 // A response without an ETag has no version, so it does not constrain later reads.
@@ -83,12 +87,13 @@ impl PendingDelivery {
         let existing = read.reading.cookie().filter(|_| reads_all);
         let mut reader = read.reading.new_cookie().or(existing);
         let provisional = cache.and_then(ClientCache::provisional_version);
-        if cache == Some(ClientCache::Unverified) || provisional.is_some() {
+        if cache.is_some() {
             // The clients behind a proxy share one quota of offers, but each needs this cookie.
             reader.get_or_insert_with(ReaderId::random);
         }
         let version = RegistryVersion { index: read.sent.version, cluster };
-        let cookie = reader.map(|reader| ReaderCookie { reader, version, provisional });
+        let is_from_full_fetch = matches!(cache, Some(ClientCache::Replaced(_)));
+        let cookie = reader.map(|reader| ReaderCookie { reader, version, provisional, is_from_full_fetch });
         if let Some(cookie) = cookie.and_then(ReaderCookie::header) {
             response.headers_mut().append(header::SET_COOKIE, cookie);
         }

@@ -105,7 +105,7 @@ impl Pipeline {
         // 3. Reader tracking
         let mut reading = reading::begin(service.readers(), &target, &request, client.from.ip());
         if let Some(reading) = &mut reading {
-            reading::select_delta(reading, &target, &mut request);
+            reading::select_delta(reading, &target, &mut request, service.load_shedder());
         }
         if target.is_watch() {
             prepare_watch(&mut request, client.from.ip(), last_sent.is_none(), &mut permit);
@@ -124,7 +124,7 @@ impl Pipeline {
 
         // 5. Load shedding. A queued request does not count as in flight, or it could keep renewals out.
         let mut slot = None;
-        if service.is_expensive(&target, request.uri().path()) {
+        if service.is_expensive(&target, &request) {
             drop(permit);
             let work = if waited.is_some() { Work::LongPoll } else { Work::Fetch };
             let Some(admitted) = Box::pin(service.wait_for_turn(work, &mut request)).await else {

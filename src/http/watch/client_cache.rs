@@ -22,6 +22,8 @@ const UNKNOWN_PROVISIONAL_VERSION: u64 = 0;
 pub(crate) enum ClientCache {
     /// It reflects every change up to this log index.
     Complete(u64),
+    /// A full page has replaced it with the registry at this log index.
+    Replaced(u64),
     /// It also reflects the uncommitted changes of this version.
     Provisional { index: u64, version: u64 },
     /// The client sent no cookie, and may have missed a change.
@@ -37,7 +39,7 @@ impl ClientCache {
     pub(crate) fn after_full_fetch(index: u64, provisional: Option<&ProvisionalView>) -> Self {
         match provisional.and_then(ProvisionalView::cached_version) {
             Some(version) => Self::Provisional { index, version },
-            None => Self::Complete(index),
+            None => Self::Replaced(index),
         }
     }
 
@@ -63,9 +65,10 @@ impl ClientCache {
         let machine = &state.state_machine;
         let cached = cookie.map(|cookie| cookie.version);
         let served = RegistryVersion { index, cluster: machine.cluster_tag() };
-        match Self::classify(cached, served, machine.delta_horizon(), state.health.now_ms()) {
-            Self::Complete(_) => Self::after_full_fetch(index, provisional),
-            other => other,
+        let cache = Self::classify(cached, served, machine.delta_horizon(), state.health.now_ms());
+        match (cache, provisional.and_then(ProvisionalView::cached_version)) {
+            (Self::Complete(_), Some(version)) => Self::Provisional { index, version },
+            _ => cache,
         }
     }
 
@@ -74,7 +77,7 @@ impl ClientCache {
         match self {
             Self::Provisional { version, .. } => Some(version),
             Self::PossiblyProvisional => Some(UNKNOWN_PROVISIONAL_VERSION),
-            Self::Complete(_) | Self::Unverified | Self::Incomplete => None,
+            Self::Complete(_) | Self::Replaced(_) | Self::Unverified | Self::Incomplete => None,
         }
     }
 

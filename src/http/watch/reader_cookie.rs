@@ -1,5 +1,6 @@
 //! The cookie that identifies a reader across nodes: `rs-registry=<id>.<version>; Path=/`. The version is
 //! that of the response that set the cookie. After a provisional response, `~<provisional version>` follows it.
+//! After a full fetch, `+` precedes it, which older nodes parse as a sign.
 //!
 //! Netflix and Spring clients return it. It proves what they were sent, which can shorten their delta or reveal a
 //! gap.
@@ -29,6 +30,7 @@ pub(crate) struct ReaderCookie {
     pub version: RegistryVersion,
     /// Set if the client may also have cached uncommitted changes.
     pub provisional: Option<u64>,
+    pub is_from_full_fetch: bool,
 }
 
 impl ReaderCookie {
@@ -46,14 +48,16 @@ impl ReaderCookie {
             Some((version, provisional)) => (version, Some(provisional.parse().ok()?)),
             None => (version, None),
         };
-        Some(Self { reader, version: RegistryVersion::parse(version)?, provisional })
+        let is_from_full_fetch = version.starts_with('+');
+        Some(Self { reader, version: RegistryVersion::parse(version)?, provisional, is_from_full_fetch })
     }
 
     /// The value of a `Set-Cookie` header.
     pub(crate) fn header(self) -> Option<HeaderValue> {
-        let Self { reader, version, provisional } = self;
+        let Self { reader, version, provisional, is_from_full_fetch } = self;
+        let prefix = if is_from_full_fetch { "+" } else { "" };
         let suffix = provisional.map(|provisional| format!("~{provisional}")).unwrap_or_default();
-        HeaderValue::try_from(format!("{NAME}={:x}.{version}{suffix}; Path=/", reader.to_u64())).ok()
+        HeaderValue::try_from(format!("{NAME}={:x}.{prefix}{version}{suffix}; Path=/", reader.to_u64())).ok()
     }
 }
 
@@ -141,13 +145,21 @@ mod tests {
     #[test]
     fn cookie_round_trips() {
         let version = RegistryVersion { index: 17, cluster: 0x9f };
-        let cookie = ReaderCookie { reader: ReaderId::from_u64(0xabc), version, provisional: None };
+        let cookie = ReaderCookie {
+            reader: ReaderId::from_u64(0xabc),
+            version,
+            provisional: None,
+            is_from_full_fetch: false,
+        };
         assert_eq!(cookie.header().unwrap(), "rs-registry=abc.17.9f; Path=/");
         assert_eq!(from_headers(&["rs-registry=abc.17.9f"]), Some(cookie));
         assert_eq!(from_headers(&["JSESSIONID=1", "a=b; rs-registry=\"abc.17.9f\"; c"]), Some(cookie));
         let provisional = ReaderCookie { provisional: Some(5), ..cookie };
         assert_eq!(provisional.header().unwrap(), "rs-registry=abc.17.9f~5; Path=/");
         assert_eq!(from_headers(&["rs-registry=abc.17.9f~5"]), Some(provisional));
+        let full = ReaderCookie { is_from_full_fetch: true, ..cookie };
+        assert_eq!(full.header().unwrap(), "rs-registry=abc.+17.9f; Path=/");
+        assert_eq!(from_headers(&["rs-registry=abc.+17.9f"]), Some(full));
     }
 
     #[test]

@@ -8,11 +8,12 @@ use rs_registry_core::registry::AppName;
 use rs_registry_core::view::LaneSelection;
 use tokio::time::Instant;
 
+use crate::http::overload::LoadShedder;
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{Destination, RouteMatch};
 use crate::http::watch::reader_cookie::ReaderCookie;
 use crate::readers::{
-    BulkRequest, CacheBehavior, InFlightRead, Interest, ReadRequester, ReaderTracker, is_tool,
+    BulkRequest, CacheBehavior, DeltaScope, InFlightRead, Interest, ReadRequester, ReaderTracker, is_tool,
 };
 
 /// The Netflix client sends its own address in this header, which identifies it behind a proxy.
@@ -100,25 +101,30 @@ pub(crate) fn begin<B>(
     Some(readers.begin(requester, interest, cache_behavior(target, action, headers), Instant::now()))
 }
 
-/// Request extension: the client has received the changes up to this log index often enough.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct DeltaAfter(pub u64);
-
-/// Marks a request whose delta can be shortened.
-pub(crate) fn select_delta<B>(reading: &mut InFlightRead, target: &RouteMatch, request: &mut Request<B>) {
+/// Adds a [`DeltaScope`] to the extensions of a full or delta request that has a cookie.
+pub(crate) fn select_delta<B>(
+    reading: &mut InFlightRead,
+    target: &RouteMatch,
+    request: &mut Request<B>,
+    load_shedder: &LoadShedder,
+) {
     if !target.reads_all() {
         return;
     }
     let Some(cookie) = ReaderCookie::from_headers(request.headers()) else { return };
     let path = request.uri().path();
-    let bulk =
-        BulkRequest { path_hash: xxhash_rust::xxh3::xxh3_64(path.as_bytes()), version: cookie.version.index };
-    if let Some(index) = reading.begin_bulk(bulk)
-        && target.destination == Destination::Eureka(EurekaAction::Delta)
-        && target.options.lanes(path).is_none()
-    {
-        request.extensions_mut().insert(DeltaAfter(index));
-    }
+    let bulk = BulkRequest {
+        path_hash: xxhash_rust::xxh3::xxh3_64(path.as_bytes()),
+        version: cookie.version.index,
+        follows_full_fetch: cookie.is_from_full_fetch,
+        is_full_fetch: target.destination != Destination::Eureka(EurekaAction::Delta),
+        is_congested: load_shedder.is_congested(),
+    };
+    let scope = match reading.begin_bulk(bulk) {
+        Some(DeltaScope::After(_)) if target.options.lanes(path).is_some() => DeltaScope::Whole,
+        scope => scope.unwrap_or(DeltaScope::Whole),
+    };
+    request.extensions_mut().insert(scope);
 }
 
 /// The interest of a client that reads lanes. It covers every lane-qualified name of an application, so that

@@ -33,6 +33,8 @@ struct World {
     seconds: u64,
     nodes: [DeliveryChain; 2],
     cookie: u64,
+    has_full_fetch_cookie: bool,
+    is_congested: bool,
     /// Host names by instance ID.
     truth: BTreeMap<String, String>,
     cache: BTreeMap<String, String>,
@@ -64,26 +66,42 @@ impl World {
     }
 
     fn poll(&mut self, node: usize, fate: Fate) {
+        self.fetch(FetchKind::Delta, node, fate);
+    }
+
+    fn fetch(&mut self, kind: FetchKind, node: usize, fate: Fate) {
+        let is_full_fetch = kind == FetchKind::Full;
         self.seconds += 1;
         // Renewals advance the log too.
         self.index += 3;
-        let request = BulkRequest { path_hash: 1, version: self.cookie };
-        let (serial, omitted) =
-            self.nodes[node].begin(request, Tick::after(Duration::from_secs(self.seconds)));
-        let view = omitted.map_or(self.view.clone(), |index| self.view.with_delta_after(index));
+        let request = BulkRequest {
+            path_hash: is_full_fetch.into(),
+            version: self.cookie,
+            follows_full_fetch: self.has_full_fetch_cookie,
+            is_full_fetch,
+            is_congested: self.is_congested,
+        };
+        let (serial, scope) = self.nodes[node].begin(request, Tick::after(Duration::from_secs(self.seconds)));
+        let view = match scope {
+            DeltaScope::Whole => self.view.clone(),
+            DeltaScope::After(index) => self.view.with_delta_after(index),
+            DeltaScope::RepeatFullFetch => return self.fetch(FetchKind::Full, node, fate),
+        };
         if fate != Fate::Aborted {
             self.nodes[node]
                 .complete(serial, BulkResponse { index: self.index, version: view.index(), has_body: true });
         }
         if fate != Fate::Lost {
             self.cookie = view.index();
+            self.has_full_fetch_cookie = is_full_fetch;
         }
         if fate == Fate::Applied {
+            if is_full_fetch {
+                self.cache.clear();
+            }
             self.apply(
-                serde_json::from_slice(
-                    &view.bulk(FetchKind::Delta, WireFormat::CompactJson, false).into_bytes(),
-                )
-                .unwrap(),
+                serde_json::from_slice(&view.bulk(kind, WireFormat::CompactJson, false).into_bytes())
+                    .unwrap(),
             );
         }
     }
@@ -128,6 +146,28 @@ proptest! {
     }
 
     #[test]
+    fn a_congested_node_makes_up_for_one_discarded_response(rounds in rounds(1), full_fetch_at in 0..12_usize) {
+        let mut world = World { is_congested: true, ..World::default() };
+        for (number, round) in rounds.into_iter().enumerate() {
+            if number == full_fetch_at {
+                world.fetch(FetchKind::Full, 0, Fate::Applied);
+            }
+            play(&mut world, round);
+            prop_assert_eq!(&world.cache, &world.truth);
+        }
+    }
+
+    #[test]
+    fn a_congested_node_repairs_any_loss_within_two_minutes(rounds in rounds(4)) {
+        let mut world = World { is_congested: true, ..World::default() };
+        rounds.into_iter().for_each(|round| play(&mut world, round));
+        world.change(0, false);
+        world.fetch(FetchKind::Full, 0, Fate::Discarded);
+        (0..=120).for_each(|_| world.poll(0, Fate::Applied));
+        prop_assert_eq!(world.cache, world.truth);
+    }
+
+    #[test]
     fn the_backstop_repairs_any_loss_within_a_minute(rounds in rounds(9)) {
         let mut world = World::default();
         rounds.into_iter().for_each(|round| play(&mut world, round));
@@ -144,4 +184,28 @@ fn a_change_is_received_about_ten_times() {
         world.poll(0, Fate::Applied);
     }
     assert!((6..=12).contains(&(world.received / 600)), "{}", world.received);
+}
+
+#[test]
+fn only_changes_after_a_full_fetch_are_repeated() {
+    for (is_congested, repeats) in [(false, 6), (true, 2)] {
+        let mut world = World { is_congested, ..World::default() };
+        world.change(0, false);
+        world.fetch(FetchKind::Full, 0, Fate::Applied);
+        world.poll(0, Fate::Applied);
+        assert_eq!(world.received, 1);
+        world.change(0, false);
+        (0..30).for_each(|_| world.poll(0, Fate::Applied));
+        assert_eq!(world.received, 1 + repeats);
+    }
+}
+
+#[test]
+fn an_unfinished_full_fetch_is_repeated_once() {
+    let mut world = World::default();
+    world.change(0, false);
+    world.fetch(FetchKind::Full, 0, Fate::Aborted);
+    (0..3).for_each(|_| world.poll(0, Fate::Applied));
+    assert_eq!(world.cache, world.truth);
+    assert_eq!(world.received, 1);
 }

@@ -1,6 +1,6 @@
 //! Recent changes for Eureka delta fetches, grouped by application for encoding.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use imbl::OrdMap;
 
@@ -28,6 +28,8 @@ pub(super) struct DeltaGroup {
     latest_index: u64,
     lane_members: LaneMembership,
     fragments: FragmentCache,
+    /// See [`DeltaGroup::after`].
+    suffixes: Mutex<Vec<Arc<DeltaGroup>>>,
 }
 
 impl DeltaView {
@@ -82,16 +84,11 @@ impl DeltaView {
         &self.groups
     }
 
-    /// The entries that were added after log index `index`. Complete groups share their encodings with `self`.
+    /// The entries that were added after log index `index`, and a few earlier ones.
     pub(super) fn after(&self, index: u64) -> Self {
         let mut recent = Self { latest_index: self.latest_index, ..Self::default() };
         for group in self.groups.values().filter(|group| group.latest_index > index) {
-            let mut group = group.clone();
-            if group.entries.get_min().is_some_and(|(_, (.., added_at))| *added_at <= index) {
-                let newer = group.entries.iter().rev().take_while(|(_, (.., added_at))| *added_at > index);
-                let newer = newer.map(|(seq, entry)| (*seq, entry.clone())).collect();
-                Arc::make_mut(&mut group).entries = newer;
-            }
+            let group = group.after(index);
             recent.entries += group.entries.len();
             recent.groups.insert(group.app.clone(), group);
         }
@@ -137,7 +134,30 @@ impl DeltaGroup {
             latest_index: 0,
             lane_members,
             fragments: FragmentCache::default(),
+            suffixes: Mutex::default(),
         }
+    }
+
+    /// A suffix with the entries after log index `index`, and at most half as many earlier ones. There are few such
+    /// lengths, so their encodings are cached until this application changes.
+    fn after(self: &Arc<Self>, index: u64) -> Arc<Self> {
+        if self.entries.get_min().is_none_or(|(_, (.., added_at))| *added_at > index) {
+            return self.clone();
+        }
+        let needed = self.entries.values().rev().take_while(|(.., added_at)| *added_at > index).count();
+        let step = needed.next_power_of_two().div_ceil(4);
+        let len = needed.next_multiple_of(step);
+        if len >= self.entries.len() {
+            return self.clone();
+        }
+        let mut suffixes = self.suffixes.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cached) = suffixes.iter().find(|suffix| suffix.entries.len() == len) {
+            return cached.clone();
+        }
+        let entries = self.entries.iter().rev().take(len).map(|(seq, entry)| (*seq, entry.clone())).collect();
+        let suffix = Arc::new(Self { entries, ..Self::clone(self) });
+        suffixes.push(suffix.clone());
+        suffix
     }
 
     pub(super) fn app(&self) -> &AppName {
@@ -173,6 +193,7 @@ impl Clone for DeltaGroup {
             latest_index: self.latest_index,
             lane_members: self.lane_members.clone(),
             fragments: FragmentCache::default(),
+            suffixes: Mutex::default(),
         }
     }
 }
