@@ -39,7 +39,7 @@ install_tools() {
 # fingerprints, so an outdated entry costs time but cannot change a result; the key only decides when to replace it.
 cache_root=${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/dependencies
 cache_entry() {
-    echo "$cache_root/$(cat Cargo.lock Cargo.toml rust-toolchain.toml .ci/common.sh | sha256sum | cut -c1-16)"
+    echo "$cache_root/$(cat Cargo.lock Cargo.toml crates/dev-features/Cargo.toml rust-toolchain.toml .ci/common.sh | sha256sum | cut -c1-16)"
 }
 
 restore_cache() {
@@ -75,7 +75,7 @@ deny() {
 
 build_debug() {
     cargo test --no-run
-    cargo test --no-run --test cluster
+    cargo test --no-run -p rs-registry-suites --test cluster
 }
 
 check_rustdoc() {
@@ -84,9 +84,7 @@ check_rustdoc() {
 
 clippy() {
     cargo clippy --workspace --features rs-registry-api/openapi --all-targets -- -D warnings
-    # --all-targets leaves out the targets with `test = false`.
-    cargo clippy --workspace --features rs-registry-api/openapi --test '*' -- -D warnings
-    cargo clippy --workspace --features rs-registry/injected-bugs --lib --test sim -- -D warnings
+    cargo clippy --workspace --features rs-registry-suites/injected-bugs --lib --test sim -- -D warnings
 }
 
 # simulate FIRST_SEED SEEDS: all tests of the simulation.
@@ -106,7 +104,7 @@ slow_cluster_tests() {
     # Points target/quick/rs-registry at this tier's build; the simulation writes the same path.
     build_system_tests
     # The two skipped functions are entry points of subprocesses, not tests.
-    NODE_BINARY=$PWD/target/quick/rs-registry run_tests '' --test cluster -- --ignored \
+    NODE_BINARY=$PWD/target/quick/rs-registry run_tests '' -p rs-registry-suites --test cluster -- --ignored \
         --skip upgrade::next_version_entry_point --skip run::service_entry_point "$@"
 }
 
@@ -114,7 +112,7 @@ slow_cluster_tests() {
 power_cuts() {
     # The skipped function is the entry point of a subprocess, not a test.
     POWER_CUT_SEEDS=$1 POWER_CUT_NODE_CUTS=$2 POWER_CUT_SEED=$3 \
-        run_tests '' --test power_cut -- --include-ignored --nocapture --skip log::log_writer_entry_point
+        run_tests '' -p rs-registry-suites --test power_cut -- --include-ignored --nocapture --skip log::log_writer_entry_point
 }
 
 # The first steps of both tiers. They are quick, so that simple mistakes are reported before anything is compiled.
@@ -124,5 +122,6 @@ declare_static_checks() {
     step lint 10m .ci/lint/run
     # The timeout allows for compiling cargo-deny on a machine without micromamba.
     step deny 30m deny
+    step features 5m .ci/check-features
     step restore-cache 10m restore_cache
 }

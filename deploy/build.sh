@@ -40,7 +40,7 @@ build() {
     fi
     # Not by RUSTFLAGS: a directory's name may have spaces.
     env "${variables[@]}" CARGO_ENCODED_RUSTFLAGS="$(IFS=$'\x1f' && echo "${flags[*]}")" \
-        cargo build --locked --profile dist --target "$target" --target-dir "$2" --bin rs-registry
+        cargo build --locked --profile dist --target "$target" --target-dir "$2" -p rs-registry
 }
 
 # check_allocator BINARY: a linker may leave out src/allocator_settings.c, and the program takes more memory then.

@@ -53,7 +53,7 @@ jobs:
       - run: |
           version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
           rustup toolchain install --no-self-update --profile minimal "$version"
-          cargo "+$version" check --locked --bin rs-registry
+          cargo "+$version" check --locked -p rs-registry
 
   macos:
     strategy:
@@ -75,10 +75,10 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install --no-self-update
-      - run: cargo build --locked --profile "$CARGO_PROFILE" --bin rs-registry
+      - run: cargo build --locked --profile "$CARGO_PROFILE" -p rs-registry
       - run: /bin/bash tests/install/smoke.sh "$BINARY"
       - run: cargo test --locked
-      - run: cargo test --locked --test cluster
+      - run: cargo test --locked -p rs-registry-suites --test cluster
       - if: inputs.macos-profile
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

@@ -21,7 +21,7 @@ if [ "${#missing[@]}" -gt 0 ]; then
 fi
 
 if [ -z "${NODE_BINARY:-}" ]; then
-    cargo build --release --locked --target-dir target
+    cargo build --release --locked -p rs-registry --target-dir target
     export NODE_BINARY=$PWD/target/release/rs-registry
 fi
 tests/migration/server/build.sh

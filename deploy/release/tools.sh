@@ -7,7 +7,7 @@ missing_packages=() missing_architectures=() missing_targets=() missing_componen
 case $(uname -m) in
     x86_64) own=amd64 ;;
     aarch64) own=arm64 ;;
-    *) echo "unsupported CPU $(uname -m): use cargo build --profile dist" >&2; exit 1 ;;
+    *) echo "unsupported CPU $(uname -m): use cargo build --profile dist -p rs-registry" >&2; exit 1 ;;
 esac
 
 # machine ARCHITECTURE: prints the name that compilers and QEMU use for a Debian architecture.

@@ -188,8 +188,8 @@ impl ChangeTopic {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
     use rs_registry_core::registry::{Instance, LaneName};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance, plain_registration};
 
     use super::*;
 

@@ -310,7 +310,7 @@ fn changes_after(
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::Origin;
-    use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+    use rs_registry_testkit::arbitrary::{key_of, plain_registration};
 
     use super::*;
 

@@ -8,10 +8,10 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use rs_registry_core::registry::arbitrary::{APPS, entries, key_of, plain_instance, plain_registration};
 use rs_registry_core::registry::{
     Change, ChangeCause, EncodedInstance, Instance, InstanceKey, Origin, Registration, Registry, Status,
 };
+use rs_registry_testkit::arbitrary::{APPS, entries, key_of, plain_instance, plain_registration};
 use tokio::time::timeout;
 
 use super::history::{ChangeHistory, MAX_CHANGES};

@@ -118,8 +118,8 @@ fn compared(scanned: &[ScannedInstance<'_>]) -> Vec<MetadataDistribution> {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
     use rs_registry_core::registry::{Instance, Metadata, Origin, Registry, Status};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 
     use super::*;
 

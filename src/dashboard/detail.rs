@@ -193,8 +193,8 @@ fn instance_event(event: &Event) -> Option<InstanceEvent> {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
     use rs_registry_core::registry::{Origin, Registry};
+    use rs_registry_testkit::arbitrary::{key_of, plain_registration};
     use serde_json::json;
 
     use super::*;

@@ -67,8 +67,8 @@ fn row(
 #[cfg(test)]
 mod tests {
     use rs_registry_core::cluster::StorageFormat;
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
     use rs_registry_core::registry::{Author, Origin, Registry};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance};
     use serde_json::json;
 
     use super::*;

@@ -12,12 +12,12 @@ use domain::base::name::Name;
 use domain::base::opt::ClientSubnet;
 use domain::base::{Message, RecordSection};
 use domain::rdata::AllRecordData;
-use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
 use rs_registry_core::registry::{
     Change, ChangeCause, Instance, Metadata, Origin, Port, Registration, Status,
 };
 use rs_registry_core::view::View;
 use rs_registry_support::metrics::DnsResult;
+use rs_registry_testkit::arbitrary::{key_of, plain_instance, plain_registration};
 
 use super::responder::{DnsResponse, QueryContext, Responder, Transport, truncated_response};
 use crate::config::{Config, ConfigFlags};

@@ -246,7 +246,7 @@ fn worst_case(peer: &EurekaPeer) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::key_of;
+    use rs_registry_testkit::arbitrary::key_of;
 
     use super::*;
     use crate::config::EurekaPeers;

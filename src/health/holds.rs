@@ -269,8 +269,8 @@ fn hold_cause(cause: &PathFaultCause) -> HoldCause {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
     use rs_registry_core::registry::{LeaseTerms, Origin, OverdueStats, PathFault};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 
     use super::*;
 

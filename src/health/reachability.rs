@@ -205,9 +205,9 @@ impl<'a> LookupNameCounter<'a> {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
     use rs_registry_core::registry::{Instance, Origin, Registry, Status};
     use rs_registry_core::view::View;
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 
     use super::*;
     use crate::health::scan::{HealthClock, scan};

@@ -58,8 +58,8 @@ fn fields(instance: &Instance) -> [(&'static str, Option<String>); 9] {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
     use rs_registry_core::registry::{Metadata, Status};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 
     use super::*;
 

@@ -9,8 +9,8 @@ use rand::{RngExt, SeedableRng};
 use rs_registry_core::cluster::{StorageFormat, StorageFormatRange};
 use rs_registry_core::command::{ClusterEvent, Command, MemberAction};
 use rs_registry_core::encoding::EncodedCommands;
-use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
 use rs_registry_core::registry::{AlertUpdate, Author, Change, Instance, Metadata, Origin, Registry, Status};
+use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 use tempfile::TempDir;
 
 use super::collapse::{DAY_MS, WINDOW_MS};

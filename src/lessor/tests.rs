@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use rs_registry_core::registry::arbitrary::{APPS, key_of, plain_instance, plain_registration};
 use rs_registry_core::registry::{ChangeCause, Instance, InstanceKey, LaneName, Lease, Metadata, Origin};
+use rs_registry_testkit::arbitrary::{APPS, key_of, plain_instance, plain_registration};
 
 use super::deadlines::ExpiredLease;
 use super::*;

@@ -1,6 +1,6 @@
 use rs_registry_core::cluster::StorageFormat;
-use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
 use rs_registry_core::registry::{Instance, InstanceKey, Metadata, Registry, Status};
+use rs_registry_testkit::arbitrary::{START_MS, key_of, plain_instance};
 
 use super::map::{MAX_DOCUMENT_BYTES, MAX_ENTRIES};
 use super::*;

@@ -73,7 +73,7 @@ fn can_go_unnoticed(change: &Change) -> bool {
 mod tests {
     use rs_registry_core::command::Command;
     use rs_registry_core::registry::Origin;
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 
     use super::*;
 

@@ -143,7 +143,7 @@ fn address(registration: &Registration) -> String {
 mod tests {
     use rs_registry_core::cluster::StorageFormatRange;
     use rs_registry_core::registry::Instance;
-    use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+    use rs_registry_testkit::arbitrary::{START_MS, key_of, plain_instance};
 
     use super::*;
 

@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::encoding::encode_header;
 use rs_registry_core::encoding::message::{LogId, StateHeader, StoredHeader};
-use rs_registry_core::registry::arbitrary::{TestEntry, entries, key_of, plain_instance};
 use rs_registry_core::registry::{Origin, Registry, RegistryLoadError, RegistrySnapshot};
+use rs_registry_testkit::arbitrary::{TestEntry, entries, key_of, plain_instance};
 
 use super::state_block::decompress;
 use super::*;

@@ -9,7 +9,7 @@ use rs_registry_testkit::NodeSpec;
 use super::run;
 use super::trial::{NODES, Trial};
 
-const SHIM_SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/chaos/slow_dns.c");
+const SHIM_SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/chaos/slow_dns.c");
 /// Enough for several elections on a busy machine.
 const MAX_FAILOVER_TIME: Duration = Duration::from_secs(5);
 

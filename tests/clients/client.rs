@@ -1,6 +1,6 @@
 //! Describes a client library's capabilities for the shared failover scenario.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 /// A client library and the operations it supports.
@@ -57,12 +57,12 @@ pub fn xml_escaped_key(key: &str) -> String {
 
 /// Returns the path of an artifact that `run.sh` downloads or builds. Panics if it is missing.
 pub fn artifact_path(name: &str) -> PathBuf {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/clients").join(name);
+    let path = rs_registry_testkit::repository_root().join("target/clients").join(name);
     assert!(path.exists(), "{} is missing; run tests/clients/run.sh", path.display());
     path
 }
 
 /// Returns the path of a file in `tests/clients`.
 pub fn source_path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(name)
+    rs_registry_testkit::repository_root().join("tests/clients").join(name)
 }

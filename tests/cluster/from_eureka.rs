@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rs_registry_testkit::{ChildProcess, free_addr_at, run_ok};
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/spring");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/spring");
 const PASSWORD: &str = "hunter2";
 
 fn run(dir: &Path, arguments: &str, variables: &[(&str, &str)]) -> Output {
@@ -566,7 +566,7 @@ fn the_migration_steps_have_the_addresses_of_the_servers() {
 fn the_suggested_tls_settings_are_those_of_the_installation_guide() {
     let node = Translation::of_yaml(&peer_yaml("a", &["b", "c"], ""));
     assert!(node.text.contains("`rs-registry init a b c`"), "{}", node.text);
-    let template = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/systemd/node.toml"))
+    let template = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/systemd/node.toml"))
         .expect("a template");
     let expected: Vec<&str> = template.lines().filter(|line| line.contains("_file = ")).collect();
     let suggested = node.text.lines().filter_map(|line| line.strip_prefix("#   "));

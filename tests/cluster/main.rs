@@ -2,7 +2,7 @@
 //! when nodes are killed, paused, replaced or upgraded, and cover the CLI, metrics, ACLs, TLS and
 //! replication.
 //!
-//! Run all tests with `cargo test --test cluster`, or one module with `cargo test --test cluster drain::`.
+//! Run all tests with `cargo test -p rs-registry-suites --test cluster`, or one module with `cargo test -p rs-registry-suites --test cluster drain::`.
 //! A failing test prints the tail of each node's log.
 
 mod abandoned_writes;

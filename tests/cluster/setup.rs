@@ -34,7 +34,10 @@ impl Workspace {
             .args(["-ec", &format!("IFS=; {script}")])
             .current_dir(self.0.path())
             .env("RS_REGISTRY", &*SERVER);
-        shell.env("SCRIPT", concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/certificates.sh")).output().unwrap()
+        shell
+            .env("SCRIPT", concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/certificates.sh"))
+            .output()
+            .unwrap()
     }
 
     /// Returns stdout and stderr.

@@ -9,7 +9,7 @@ mod situations;
 mod views;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -21,11 +21,11 @@ use serde_json::{Value, json};
 /// The directory where `run.sh` installs the browser automation modules. The scripts are copied there because
 /// Node resolves modules relative to the script.
 static BROWSER_DIR: LazyLock<PathBuf> = LazyLock::new(|| {
-    let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let browser_dir = manifest_dir.join("target/dashboard");
+    let root = rs_registry_testkit::repository_root();
+    let browser_dir = root.join("target/dashboard");
     let scripts = browser_dir.join("browser");
     fs::create_dir_all(&scripts).expect("failed to create script directory");
-    for entry in fs::read_dir(manifest_dir.join("tests/dashboard/browser")).expect("failed to list scripts") {
+    for entry in fs::read_dir(root.join("tests/dashboard/browser")).expect("failed to list scripts") {
         let entry = entry.expect("failed to read directory entry");
         fs::copy(entry.path(), scripts.join(entry.file_name())).expect("failed to copy script");
     }

@@ -2,7 +2,7 @@
 # Shared by the suites' run.sh scripts and by CI. Source it with the repository root as the working directory.
 
 # Cargo arguments for optimized test builds. TEST_PROFILE and TEST_FEATURES let a caller reuse a build it already has.
-optimized_build=(--profile "${TEST_PROFILE:-quick}" --features "${TEST_FEATURES:-}")
+optimized_build=(-p rs-registry-suites --profile "${TEST_PROFILE:-quick}" --features "${TEST_FEATURES:-}")
 
 # run_tests PREFIX CARGO_ARG... -- [FILTER | LIBTEST_OPTION]...
 #

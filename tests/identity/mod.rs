@@ -8,7 +8,6 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rs_registry_testkit::test_ca::{HOST, TestCa};
@@ -52,7 +51,7 @@ fn run_script(script: &str, node_count: u64) {
         "proxy": listener(HOST, free_addr().port()),
     });
 
-    let work_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/identity");
+    let work_dir = rs_registry_testkit::repository_root().join("target/identity");
     let log_file = cluster.scratch("script.log");
     let child = Command::new("node")
         .arg(script)

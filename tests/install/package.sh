@@ -15,7 +15,7 @@ cleanup() {
 trap cleanup EXIT
 
 # Also compiles each package on its own.
-cargo package --workspace --locked --allow-dirty
+cargo package --locked --allow-dirty --package=rs-registry{,-api,-core,-support,-tools}
 
 # The sibling crates are not on crates.io, so the unpacked packages stand in for them.
 patches=()

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use rs_registry::storage::{InstanceUpdate, StateStore, StateUpdate};
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::encoding::message::StateHeader;
-use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
 use rs_registry_core::registry::{
     AppName, DEFAULT_PORT, DEFAULT_SECURE_PORT, DataCenter, Instance, InstanceId, InstanceKey, Lease,
     LeaseOwner, Metadata, Registration, RegistrySnapshot, Status,
 };
+use rs_registry_testkit::arbitrary::{key_of, plain_registration};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 
 #[global_allocator]

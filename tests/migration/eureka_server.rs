@@ -1,7 +1,7 @@
 //! Runs Spring Cloud's Eureka server in a JVM.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ impl EurekaServer {
     }
 
     fn command(&self) -> Command {
-        let application = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/migration/server/application");
+        let application = rs_registry_testkit::repository_root().join("target/migration/server/application");
         let jar = application.join("server.jar");
         assert!(jar.exists(), "{} is missing; run tests/migration/run.sh", jar.display());
         let mut command = Command::new("java");

@@ -9,7 +9,7 @@ use std::{env, fs};
 use rs_registry_testkit::users::{self, PASSWORD};
 use rs_registry_testkit::{Request, TestDir};
 
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// Runs a program of the virtual environment in `dir`.
 fn run(dir: &Path, program: &str, arguments: &[&str]) {

@@ -8,7 +8,6 @@ mod instance;
 mod registry;
 mod replacement;
 
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
 
@@ -34,7 +33,7 @@ fn no_call_fails_while_instances_are_drained_and_replaced() {
     // Plotted as others will read it.
     let svg = plot::svg(&timeline::from_csv(&csv));
     let dir = std::env::var_os("ROLLING_DIR").unwrap_or_else(|| "docs".into());
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join(dir);
+    let dir = rs_registry_testkit::repository_root().join(dir);
     for (file, content) in [("rolling.csv", csv), ("rolling.svg", svg)] {
         let path = dir.join(file);
         fs::write(&path, content).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

@@ -1,7 +1,7 @@
 //! Starts the registries being compared, each in its own processes.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub enum Registry {
 impl Registry {
     /// Starts a standalone Eureka server with default settings.
     pub fn eureka() -> Self {
-        let jar = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/differential/server.jar");
+        let jar = rs_registry_testkit::repository_root().join("target/differential/server.jar");
         assert!(jar.exists(), "{} is missing; run tests/rolling/run.sh", jar.display());
         let addr = free_addr();
         let directory = TestDir::retained_on_failure("rolling", &format!("eureka-{}", addr.port()));

@@ -12,7 +12,7 @@ cd "$(dirname "$0")/../.."
 [[ "${RUSTFLAGS:-}" == *tokio_unstable* ]] || export RUSTFLAGS="${RUSTFLAGS:-} --cfg tokio_unstable"
 export SIM_SEEDS="${SIM_SEEDS:-100}"
 # The target directory is shared with the other suites, so that dependencies are compiled once.
-build=(--profile "${TEST_PROFILE:-quick}" --features injected-bugs --test sim)
+build=(-p rs-registry-suites --profile "${TEST_PROFILE:-quick}" --features injected-bugs --test sim)
 [ "${1:-}" != --no-run ] || exec cargo test "${build[@]}" --no-run
 [ -z "${SEED:-}" ] || set -- invariants_hold_under_faults "$@"
 run_tests "" "${build[@]}" -- --nocapture "$@"

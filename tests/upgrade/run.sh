@@ -60,10 +60,10 @@ for release in "${releases[@]}"; do
     [ -x "$cache/$release/rs-registry" ] || build_release "$release"
 done
 
-cargo test --test upgrade --no-run
+cargo test -p rs-registry-suites --test upgrade --no-run
 $run || exit 0
 
 for release in "${releases[@]}"; do
     echo "upgrade: testing from $release"
-    RELEASED_BINARY="$cache/$release/rs-registry" cargo test --test upgrade -- --include-ignored --nocapture --test-threads=1
+    RELEASED_BINARY="$cache/$release/rs-registry" cargo test -p rs-registry-suites --test upgrade -- --include-ignored --nocapture --test-threads=1
 done

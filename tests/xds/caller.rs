@@ -223,12 +223,12 @@ fn call(connection: &mut Option<Connection>, request: &Request, addr: SocketAddr
 
 /// Returns the path of a file in `tests/xds`.
 fn source(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/xds").join(name)
+    rs_registry_testkit::repository_root().join("tests/xds").join(name)
 }
 
 /// Returns the path of an artifact that `run.sh` installs.
 fn installed(name: &str) -> PathBuf {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/xds").join(name);
+    let path = rs_registry_testkit::repository_root().join("target/xds").join(name);
     assert!(path.exists(), "{} is missing; run tests/xds/run.sh", path.display());
     path
 }

@@ -4,7 +4,7 @@
 //! A registration grants a lease and puts an instance-sized value; a renewal is a lease keep-alive.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 use std::{fmt, thread};
@@ -61,7 +61,7 @@ impl<'a> Etcd<'a> {
     pub fn build(output: &'a OutputDir) -> anyhow::Result<Self> {
         eprintln!("building etcd");
         let path = output.path().join("etcd");
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/e2e/compare/etcd");
+        let source = rs_registry_testkit::repository_root().join("benches/e2e/compare/etcd");
         let mut go = Command::new("go");
         let build = go.arg("build").arg("-o").arg(&path).arg(".").current_dir(source).output();
         let build = build.context("build failed: cannot run `go`")?;

@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ impl<'a> Spring<'a> {
     /// Builds the Eureka server. Requires a JDK and Maven.
     pub fn build(output: &'a OutputDir) -> anyhow::Result<Self> {
         eprintln!("building the Eureka server");
-        let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/differential/server/pom.xml");
+        let pom = rs_registry_testkit::repository_root().join("tests/differential/server/pom.xml");
         let build_dir = output.path().join("spring");
         let mut maven = Command::new("mvn");
         maven

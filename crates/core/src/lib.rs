@@ -12,6 +12,10 @@
 
 #![warn(unreachable_pub)]
 
+// `registry::arbitrary` is also compiled into the testkit.
+#[cfg(test)]
+extern crate self as rs_registry_core;
+
 pub mod cluster;
 pub mod command;
 pub mod encoding;

@@ -3,6 +3,9 @@
 //!
 //! The Rust items of this crate are internal and may change in any release.
 
+// A feature of the core crate would make Cargo compile the server a second time for its tests.
+#[path = "../../core/src/registry/arbitrary.rs"]
+pub mod arbitrary;
 mod clients;
 mod cluster;
 pub mod dev;
@@ -24,7 +27,7 @@ pub use http::{Connection, Credentials, Request, Response, exchange, gzip, retry
 pub use http2::{Frame, FrameConnection};
 pub use node::{ClusterView, Node, NodeBinary, NodeSpec, RELEASED, SERVER};
 pub use process::{
-    ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, is_free, resident_kib, run,
-    run_err, run_ok, until, until_within, wait_for_loopback,
+    ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, is_free, repository_root,
+    resident_kib, run, run_err, run_ok, until, until_within, wait_for_loopback,
 };
 pub use registry::{Applications, Document, MetricSamples, applications};

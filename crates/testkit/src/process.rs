@@ -60,6 +60,10 @@ pub(crate) fn target_dir() -> PathBuf {
     profile_dir().parent().expect("the profile directory is in the target directory").to_owned()
 }
 
+pub fn repository_root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in crates/testkit")
+}
+
 /// The server binary that Cargo built along with the test.
 pub(crate) fn server_binary() -> String {
     profile_dir().join("rs-registry").to_string_lossy().into_owned()

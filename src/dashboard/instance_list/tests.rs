@@ -1,6 +1,6 @@
 use rs_registry_core::eureka::{RequestFormat, decode_document};
-use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
 use rs_registry_core::registry::{Instance, InstanceKey, Metadata, Origin, Registry};
+use rs_registry_testkit::arbitrary::{key_of, plain_instance, plain_registration};
 use serde_json::{Value, json};
 
 use super::query::MAX_TEXT_BYTES;

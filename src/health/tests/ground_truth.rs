@@ -12,10 +12,10 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
 use rs_registry_core::registry::{
     AlertUpdate, Instance, InstanceKey, Metadata, Origin, PathFault, PathFaultCause, Severity, Status,
 };
+use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 use rs_registry_testkit::env_value;
 
 use crate::dashboard::{CurrentInstances, timeline};

@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rs_registry_core::cluster::StorageFormat;
-use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
 use rs_registry_core::registry::{
     AlertUpdate, Author, Change, Instance, InstanceKey, Metadata, Notification, Origin, Registry, Status,
 };
 use rs_registry_core::view::View;
+use rs_registry_testkit::arbitrary::{START_MS, key_of, plain_instance};
 
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;

@@ -328,10 +328,10 @@ fn describe_reader(node: NodeId, reader: &ReaderInfo, now: Instant) -> Reader {
 #[cfg(test)]
 mod tests {
 
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
     use rs_registry_core::registry::{
         Change, ChangeCause, Instance, LaneName, Lease, Metadata, Origin, Registration,
     };
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance, plain_registration};
 
     use super::*;
 

@@ -120,7 +120,7 @@ fn address(host: &str, port: i32) -> String {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::Port;
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance, plain_registration};
 
     use super::*;
 

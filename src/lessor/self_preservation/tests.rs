@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use rs_registry_core::registry::arbitrary::key_of;
 use rs_registry_core::registry::{LeaseOwner, PathFault, PathFaultCause};
+use rs_registry_testkit::arbitrary::key_of;
 use simulation::{DURATION_MS, HOLD_MS, INTERVAL_MS, SLACK_MS, Simulation, TICK_MS, settings};
 
 use super::*;

@@ -147,7 +147,7 @@ fn supersedes_drain(local: &Registration) -> bool {
 mod tests {
     use rs_registry_core::cluster::StorageFormat;
     use rs_registry_core::registry::Origin;
-    use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+    use rs_registry_testkit::arbitrary::{START_MS, key_of, plain_instance};
 
     use super::*;
 

@@ -102,7 +102,7 @@ fn clears_override(change: &ChangeKind) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+    use rs_registry_testkit::arbitrary::{key_of, plain_registration};
 
     use super::{ClientAction, *};
     use crate::outgoing::eureka_peers::outbox::Outbox;

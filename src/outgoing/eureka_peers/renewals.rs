@@ -60,8 +60,8 @@ impl RenewalScanner {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
     use rs_registry_core::registry::{Origin, Registry};
+    use rs_registry_testkit::arbitrary::{START_MS, key_of, plain_instance};
 
     use super::*;
 

@@ -96,7 +96,7 @@ fn format_error_chain(error: &HttpClientError) -> String {
 mod tests {
     use bytes::Bytes;
     use hyper::HeaderMap;
-    use rs_registry_core::registry::arbitrary::key_of;
+    use rs_registry_testkit::arbitrary::key_of;
 
     use super::*;
 

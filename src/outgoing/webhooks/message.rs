@@ -304,8 +304,8 @@ pub(crate) fn body(cluster_name: &str, events: &[WebhookEvent]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
     use rs_registry_core::registry::{Metadata, Status};
+    use rs_registry_testkit::arbitrary::{key_of, plain_registration};
 
     use super::*;
 

@@ -203,8 +203,8 @@ fn feed_coverage_after(changes: &ChangeFeed, mut position: FeedPosition) -> Feed
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
     use rs_registry_core::registry::{Instance, Origin, OverdueStats};
+    use rs_registry_testkit::arbitrary::{START_MS, key_of, plain_instance};
 
     use super::*;
     use crate::config::WebhookEvents;

@@ -38,8 +38,8 @@ fn renewal_interval(command: &Command, view: &View) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
     use rs_registry_core::registry::{Instance, Origin, Registry};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Checkpoints depend only on the log, whether a node keeps running, restarts or installs a snapshot.
 
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::arbitrary::{START_MS, TestOp, key_of, plain_instance};
 use rs_registry_core::registry::{Origin, Status};
+use rs_registry_testkit::arbitrary::{START_MS, TestOp, key_of, plain_instance};
 
 use super::*;
 use crate::state_machine::checkpoints::{CHECKPOINT_INTERVAL, Checkpoint};

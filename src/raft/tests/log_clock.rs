@@ -1,6 +1,6 @@
 //! Tests that log time is consistent across applied entries, snapshots and restarts.
 
-use rs_registry_core::registry::arbitrary::START_MS;
+use rs_registry_testkit::arbitrary::START_MS;
 
 use super::*;
 

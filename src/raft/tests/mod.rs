@@ -19,10 +19,10 @@ use openraft::EntryPayload;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
 use rs_registry_core::cluster::StorageFormatRange;
-use rs_registry_core::registry::arbitrary::TestEntry;
 use rs_registry_core::registry::{Change, Registry, RegistrySnapshot};
 use rs_registry_core::view::View;
 use rs_registry_support::metrics::Metrics;
+use rs_registry_testkit::arbitrary::TestEntry;
 
 use super::log::{LOG_FILE_BYTES, LogStore};
 use super::types::{RaftEntry, TypeConfig, log_id};

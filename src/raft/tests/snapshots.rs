@@ -5,7 +5,7 @@ use std::io::{Read, Seek, Write};
 use proptest::prelude::*;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::Origin;
-use rs_registry_core::registry::arbitrary::{TestOp, entries, key_of, plain_instance};
+use rs_registry_testkit::arbitrary::{TestOp, entries, key_of, plain_instance};
 
 use super::*;
 use crate::raft::snapshot::{RaftSnapshot, SnapshotData};

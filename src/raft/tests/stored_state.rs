@@ -2,7 +2,7 @@
 //! and the log.
 
 use proptest::prelude::*;
-use rs_registry_core::registry::arbitrary::entries;
+use rs_registry_testkit::arbitrary::entries;
 
 use super::*;
 use crate::storage::{InstanceUpdate, StateUpdate};
@@ -89,8 +89,8 @@ proptest! {
 /// Entries that register, renew, override and deregister. Each one changes the state.
 fn sample_entries() -> Vec<RaftEntry> {
     use rs_registry_core::command::Command;
-    use rs_registry_core::registry::arbitrary::{START_MS, TestOp, key_of, plain_instance};
     use rs_registry_core::registry::{Origin, Status};
+    use rs_registry_testkit::arbitrary::{START_MS, TestOp, key_of, plain_instance};
     let (a, b) = (key_of("APP", "a"), key_of("APP", "b"));
     let register = |key: &rs_registry_core::registry::InstanceKey| Command::Register {
         key: key.clone(),

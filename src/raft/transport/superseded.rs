@@ -80,7 +80,7 @@ mod tests {
     use rs_registry_core::command::Command;
     use rs_registry_core::encoding::{EncodedBatch, EncodedCommands};
     use rs_registry_core::registry::Origin;
-    use rs_registry_core::registry::arbitrary::key_of;
+    use rs_registry_testkit::arbitrary::key_of;
     use tokio::sync::mpsc;
 
     use super::*;

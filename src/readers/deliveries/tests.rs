@@ -7,9 +7,9 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use rs_registry_core::command::Command;
 use rs_registry_core::eureka::WireFormat;
-use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
 use rs_registry_core::registry::{Instance, Origin, Registry};
 use rs_registry_core::view::{FetchKind, View};
+use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 use serde_json::Value;
 
 use super::*;

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use proptest::prelude::*;
 use rs_registry_core::encoding::encode_header;
-use rs_registry_core::registry::arbitrary::{TestEntry, entries};
+use rs_registry_testkit::arbitrary::{TestEntry, entries};
 
 use super::*;
 

@@ -13,11 +13,11 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use proptest::sample::select;
 use protocol::ResourceType;
-use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
 use rs_registry_core::registry::{
     AppName, Change, ChangeCause, Lease, Metadata, Origin, Port, Registration, Status,
 };
 use rs_registry_core::view::View;
+use rs_registry_testkit::arbitrary::{key_of, plain_instance, plain_registration};
 
 use super::scope::WatchScope;
 use super::*;

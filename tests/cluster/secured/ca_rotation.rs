@@ -12,7 +12,7 @@ use rs_registry_testkit::{
     ChildProcess, Cluster, Credentials, Document, Request, SERVER, StopOnDrop, free_addr, until,
 };
 
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const INIT: &str = "rs-registry init";
 
 /// Runs a line of the manual with `secrets` as its directory, and returns whether it succeeded.

@@ -1,7 +1,7 @@
 //! Snapshot tests of every external name, which a refactoring must not change.
 //!
 //! Each `.txt` file in this directory lists one name per line and may only grow. To record new names, run
-//! `UPDATE_SURFACE=1 cargo test --test cluster surface::`. That never removes a line. Routes are recorded in
+//! `UPDATE_SURFACE=1 cargo test -p rs-registry-suites --test cluster surface::`. That never removes a line. Routes are recorded in
 //! `src/http/routing/expected_routes.txt`.
 
 mod definitions;
@@ -15,7 +15,7 @@ use std::{env, fs};
 
 type Names = BTreeSet<String>;
 
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// The recorded names of one kind.
 struct Snapshot {

@@ -5,10 +5,10 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use crate::cluster::{ClusterId, StorageFormat};
-use crate::command::Command;
-use crate::encoding::{EncodedBatch, EncodedCommands};
-use crate::registry::{
+use rs_registry_core::cluster::{ClusterId, StorageFormat};
+use rs_registry_core::command::Command;
+use rs_registry_core::encoding::{EncodedBatch, EncodedCommands};
+use rs_registry_core::registry::{
     Action, AppName, Change, CommandOutcome, DELTA_RETENTION_MS, DataCenter, Instance, InstanceId,
     InstanceKey, Lease, Metadata, Origin, OverdueStats, PeerProgress, Port, PreservationScope, Registration,
     Registry, Status,
@@ -237,7 +237,9 @@ fn key() -> impl Strategy<Value = InstanceKey> {
 }
 
 fn scope() -> impl Strategy<Value = PreservationScope> {
-    let site = PreservationScope::Site(crate::registry::LaneName::parse("us").expect("a valid lane name"));
+    let site = PreservationScope::Site(
+        rs_registry_core::registry::LaneName::parse("us").expect("a valid lane name"),
+    );
     prop_oneof![
         select(vec![PreservationScope::Cluster, site]),
         key().prop_map(|key| PreservationScope::Application(key.app))

@@ -6,7 +6,7 @@ mod address;
 mod alert_record;
 mod app_history;
 mod apply;
-#[cfg(any(test, feature = "arbitrary"))]
+#[cfg(test)]
 pub mod arbitrary;
 mod churn;
 mod delta;

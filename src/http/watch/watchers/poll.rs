@@ -247,8 +247,8 @@ fn events<'t>(instances: impl Iterator<Item = &'t Bytes>, stage: &mut BodyStage)
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
     use rs_registry_core::registry::{Origin, Registry};
+    use rs_registry_testkit::arbitrary::{START_MS, key_of, plain_instance};
 
     use super::*;
 

@@ -225,8 +225,8 @@ pub(crate) fn candidates<'v>(
 mod tests {
     use std::sync::Arc;
 
-    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
     use rs_registry_core::registry::{Change, ChangeCause, Instance, Metadata, Origin, Registration};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance, plain_registration};
 
     use super::*;
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use rs_registry_core::registry::arbitrary::key_of;
 use rs_registry_core::registry::{
     ExpiryPolicy, Heartbeat, HeartbeatKind, InstanceKey, Lease, LeaseOwner, LeaseTime,
 };
+use rs_registry_testkit::arbitrary::key_of;
 
 use crate::config::SelfPreservationSettings;
 use crate::lessor::deadlines::Deadlines;

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use rs_registry_core::registry::arbitrary::{IDS, key_of};
+use rs_registry_testkit::arbitrary::{IDS, key_of};
 
 use super::*;
 
