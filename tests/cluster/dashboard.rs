@@ -288,7 +288,8 @@ fn events_are_sent_until_the_node_stops() {
         tick["state"]["cluster_summary"],
         json!({"quorum_lost": false, "unavailable": {}, "fault_tolerance": 0})
     );
-    assert_eq!(tick["state"]["leases_run_since_ms"], hello["state"]["leases_run_since_ms"]);
+    // The estimate of log time can move back a little, but the leases must not have restarted.
+    assert!(tick["state"]["leases_run_since_ms"].as_i64() <= hello["state"]["leases_run_since_ms"].as_i64());
     assert!(tick["state"]["leases_run_since_ms"].is_i64(), "{tick}");
 
     let status = cluster.nodes[0].terminate();
