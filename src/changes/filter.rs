@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use arcstr::ArcStr;
 use rs_registry_core::registry::{AppName, InstanceKey, LaneApp, Registration, Status, vip_names};
 
 use super::history::{ChangeKind, ChangeRecord, ZoneChange};
@@ -129,7 +130,7 @@ impl InstanceFilter {
 
 /// The instance's zone, in lowercase.
 pub(super) fn zone_of(registration: &Registration) -> Option<String> {
-    registration.instance.summary().zone.map(|zone| zone.to_lowercase())
+    registration.instance.zone().map(str::to_lowercase)
 }
 
 fn status(text: &str) -> Result<Status, FilterError> {
@@ -160,12 +161,14 @@ fn extend<T: Ord>(
 pub enum ChangeTopic {
     App(AppName),
     /// A lowercase VIP name.
-    Vip(Box<str>),
+    Vip(ArcStr),
 }
 
 impl ChangeTopic {
     pub fn vip(name: &str) -> Self {
-        Self::Vip(name.trim().to_lowercase().into())
+        let name = name.trim();
+        let is_lowercase = name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase());
+        Self::Vip(if is_lowercase { name.into() } else { name.to_lowercase().into() })
     }
 
     /// The topics of a change: the instance's application, and its VIPs before and after.
@@ -174,11 +177,17 @@ impl ChangeTopic {
         before: Option<&Registration>,
         after: Option<&Registration>,
     ) -> Vec<Self> {
-        let mut topics = vec![Self::App(key.app.clone())];
+        // Most instances use one name for both addresses, and keep it.
+        let mut topics = Vec::with_capacity(2);
+        topics.push(Self::App(key.app.clone()));
+        let mut previous = None;
         for registration in before.into_iter().chain(after) {
             let vips = registration.instance.vips();
-            let addresses = [vips.vip_address, vips.secure_vip_address];
-            topics.extend(addresses.iter().flatten().flat_map(|address| vip_names(address)).map(Self::vip));
+            for address in [vips.vip_address, vips.secure_vip_address].into_iter().flatten() {
+                if previous.replace(address) != Some(address) {
+                    topics.extend(vip_names(address).map(Self::vip));
+                }
+            }
         }
         topics.sort_unstable();
         topics.dedup();

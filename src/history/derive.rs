@@ -3,7 +3,8 @@
 
 use rs_registry_core::command::ClusterEvent;
 use rs_registry_core::registry::{
-    AlertUpdate, Change, ChangeCause, InstanceKey, Notification, Registration, Status, redact_text,
+    AlertUpdate, Change, ChangeCause, EncodedInstance, InstanceKey, Notification, Registration, Status,
+    redact_text,
 };
 
 use super::capture::{AlertAction, Capture, Occurrence};
@@ -156,21 +157,22 @@ fn override_kind(status: Option<Status>) -> EventKind {
 }
 
 fn instance_event(kind: EventKind, key: &InstanceKey, registration: Option<&Registration>) -> Event {
-    let summary = registration.map(|it| it.instance.summary());
+    let instance = registration.map(|registration| &registration.instance);
     let text = |text: Option<&str>| truncate(&redact_text(text.unwrap_or_default()));
     let mut event = Event {
         app: key.app.to_string(),
         id: key.id.to_string(),
-        zone: text(summary.as_ref().and_then(|it| it.zone.as_deref())),
-        version: text(summary.as_ref().and_then(|it| it.version())),
+        zone: text(instance.and_then(EncodedInstance::zone)),
+        version: text(instance.and_then(EncodedInstance::version)),
         ..of_kind(kind)
     };
     if kind == EventKind::Registered
-        && let Some((registration, summary)) = registration.zip(summary)
+        && let Some(registration) = registration
     {
         event.status = name(registration.status);
-        let host = text(Some(&summary.ip_addr));
-        event.address = match summary.endpoint().port {
+        let (ip_addr, port) = registration.instance.ip_addr_and_port();
+        let host = text(Some(&ip_addr));
+        event.address = match port {
             Some(port) if host.contains(':') => format!("[{host}]:{port}"),
             Some(port) => format!("{host}:{port}"),
             None => host,

@@ -88,7 +88,7 @@ impl AppState {
             |write| self.write_permissions.check(principal, requester.from.map(|from| from.ip()), &write);
         if let Command::Register { instance, .. } = &command {
             let vips = instance.vips();
-            let addresses = [vips.vip_address.as_deref(), vips.secure_vip_address.as_deref()];
+            let addresses = [vips.vip_address, vips.secure_vip_address];
             let names = addresses.into_iter().flatten().flat_map(vip_names).map(str::trim);
             // Clients without a VIP send an empty string.
             let names: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();

@@ -85,13 +85,6 @@ pub struct InstanceAddresses {
     #[prost(message, optional, tag = "9")]
     pub secure_port: ::core::option::Option<Port>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct InstanceVips {
-    #[prost(string, optional, tag = "21")]
-    pub vip_address: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(string, optional, tag = "22")]
-    pub secure_vip_address: ::core::option::Option<::prost::alloc::string::String>,
-}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InstanceSummary {
     #[prost(string, tag = "2")]

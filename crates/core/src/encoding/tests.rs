@@ -134,10 +134,32 @@ proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes in vec(any::<u8>(), 0..200)) {
         drop(decode_and_apply(&bytes));
-        drop(EncodedInstance::from_untrusted(&bytes).map(|instance| (instance.decode(), instance.declared(), instance.vips())));
+        drop(EncodedInstance::from_untrusted(&bytes).map(|instance| (instance.decode(), instance.declared(), instance.vips().vip_address.is_some())));
         drop(message::Registration::decode(&*bytes).map(decode_registration));
         drop(message::DeltaEntry::decode(&*bytes).map(decode_delta_entry));
         drop(message::Outcome::decode(&*bytes).map(decode_outcome));
+    }
+
+    #[test]
+    fn reading_in_place_agrees_with_decoding(
+        parts in vec(registration(), 1..3),
+        edits in vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
+    ) {
+        // Concatenating documents repeats their fields.
+        let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.instance.bytes()).copied().collect();
+        for (at, byte) in edits {
+            *at.get_mut(&mut bytes) = byte;
+        }
+        let decoded = message::Instance::decode(&*bytes).ok().and_then(|message| crate::registry::Instance::try_from(message).ok());
+        let validated = EncodedInstance::from_untrusted(&bytes);
+        prop_assert_eq!(validated.is_ok(), decoded.is_some());
+        if let Ok(instance) = validated {
+            let summary = instance.summary();
+            prop_assert_eq!(instance.vips().vip_address, summary.vip_address.as_deref());
+            prop_assert_eq!(instance.zone(), summary.zone.as_deref());
+            prop_assert_eq!(instance.version(), summary.version());
+            prop_assert_eq!(instance.ip_addr_and_port().1, summary.endpoint().port);
+        }
     }
 
     #[test]
@@ -159,8 +181,8 @@ proptest! {
             (full.status, full.overridden_status, full.duration_secs)
         );
         let VipAddresses { vip_address, secure_vip_address } = instance.vips();
-        prop_assert_eq!(vip_address.as_deref(), full.vip_address.as_deref());
-        prop_assert_eq!(secure_vip_address.as_deref(), full.secure_vip_address.as_deref());
+        prop_assert_eq!(vip_address, full.vip_address.as_deref());
+        prop_assert_eq!(secure_vip_address, full.secure_vip_address.as_deref());
         let decoded = decode_lease(encode_lease(&key, &registration).lease.unwrap(), instance).unwrap();
         prop_assert_eq!(&decoded, &*registration);
 

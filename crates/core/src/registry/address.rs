@@ -28,14 +28,25 @@ impl EncodedInstance {
         let addresses = message::InstanceAddresses::decode(self.bytes()).unwrap_or_default();
         let ip = ip_address(&addresses.ip_addr, &addresses.host_name);
         let ip = ip.filter(|ip| !ip.is_loopback() && !ip.is_multicast());
-        let ports = [addresses.port, addresses.secure_port].into_iter().flatten().filter(|port| port.enabled);
-        let ports = ports.filter_map(|port| u16::try_from(port.number).ok()).filter(|port| *port > 0);
+        let ports = usable_ports(&addresses);
         ip.into_iter().flat_map(move |ip| ports.clone().map(move |port| SocketAddr::new(ip, port)))
     }
 
     pub(super) fn host_name(&self) -> String {
         message::InstanceAddresses::decode(self.bytes()).unwrap_or_default().host_name
     }
+
+    /// `ipAddr` as declared, and the plain port or else the secure one.
+    pub fn ip_addr_and_port(&self) -> (String, Option<u16>) {
+        let addresses = message::InstanceAddresses::decode(self.bytes()).unwrap_or_default();
+        let port = usable_ports(&addresses).next();
+        (addresses.ip_addr, port)
+    }
+}
+
+fn usable_ports(addresses: &message::InstanceAddresses) -> impl Iterator<Item = u16> + Clone + use<> {
+    let ports = [addresses.port, addresses.secure_port].into_iter().flatten().filter(|port| port.enabled);
+    ports.filter_map(|port| u16::try_from(port.number).ok()).filter(|port| *port > 0)
 }
 
 /// Above this many instances, an address counts as shared (such as a proxy's) and is exempt from takeover.
@@ -86,7 +97,17 @@ impl AddressIndex {
         }
     }
 
+    pub(crate) fn replace(&mut self, old: &EncodedInstance, new: &EncodedInstance, slot: usize) {
+        if !self.is_retired && !old.socket_addrs().eq(new.socket_addrs()) {
+            self.remove(old, slot);
+            self.add(new, slot);
+        }
+    }
+
     pub(crate) fn remove(&mut self, instance: &EncodedInstance, slot: usize) {
+        if self.is_retired {
+            return;
+        }
         for socket_addr in instance.socket_addrs() {
             let Entry::Occupied(mut occupied) = self.by_hash.entry(hash(socket_addr)) else {
                 continue;

@@ -4,18 +4,27 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use prost::Message;
-// These are `#[doc(hidden)]` in prost, but public because its generated code uses them.
-use prost::encoding::{DecodeContext, decode_key, skip_field};
 
 use super::instance::{Instance, Metadata, Status};
 use super::instance_message::{DecodeError, ValidatedFields, pairs_to_message};
+use super::name::AppName;
+use super::raw_fields::{RawField, raw_fields, text_fields};
 use crate::encoding::message;
 
-/// The protobuf field number of `Instance.metadata`.
+// Field numbers of the `Instance` and `Pair` messages.
+const APP_FIELD: u32 = 3;
+const AMAZON_FIELD: u32 = 12;
 const METADATA_FIELD: u32 = 15;
+const VIP_FIELDS: [u32; 2] = [21, 22];
+const PAIR_FIELDS: [u32; 2] = [1, 2];
+/// The strings that are validated in place. prost validates every other field, so this list need not be complete.
+const TEXT_FIELDS: [RangeInclusive<u32>; 2] = [1..=5, 16..=23];
+
+const VERSION_KEY: &str = "version";
 
 /// The validated bytes of an instance document. Equality is bytewise, and clones share the allocation.
 #[derive(Clone, PartialEq, Eq)]
@@ -32,9 +41,9 @@ pub struct DeclaredStatus {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct VipAddresses {
-    pub vip_address: Option<String>,
-    pub secure_vip_address: Option<String>,
+pub struct VipAddresses<'i> {
+    pub vip_address: Option<&'i str>,
+    pub secure_vip_address: Option<&'i str>,
 }
 
 /// The instance fields shown in listings.
@@ -55,12 +64,12 @@ pub struct InstanceSummary {
 impl InstanceSummary {
     /// The trimmed metadata value, or `None` if it is missing or blank.
     pub fn metadata_value(&self, name: &str) -> Option<&str> {
-        value(&self.metadata, name)
+        value(borrowed(&self.metadata), name)
     }
 
     /// The application version from the `version` metadata.
     pub fn version(&self) -> Option<&str> {
-        self.metadata_value("version")
+        self.metadata_value(VERSION_KEY)
     }
 }
 
@@ -70,7 +79,18 @@ impl EncodedInstance {
         if bytes.is_empty() {
             return Err(DecodeError::Missing("an instance"));
         }
-        ValidatedFields::from_message(&message::Instance::decode(bytes)?)?;
+        let mut without_text = message::Instance::default();
+        let mut app = None;
+        for field in raw_fields(bytes) {
+            let field = field?;
+            if !is_valid_text(field) {
+                without_text.merge(field.bytes)?;
+            } else if field.number == APP_FIELD {
+                app = field.text();
+            }
+        }
+        AppName::normalize(app.unwrap_or_default())?;
+        ValidatedFields::from_message(&without_text)?;
         Ok(Self(bytes.into()))
     }
 
@@ -95,7 +115,8 @@ impl EncodedInstance {
     /// identical documents. Panics under the same conditions as [`Self::decode`].
     #[must_use]
     pub fn with_metadata(&self, metadata: &Metadata) -> Self {
-        let fields = raw_fields(self.bytes()).expect("instance bytes were validated on input");
+        let fields: Result<Vec<_>, _> = raw_fields(self.bytes()).collect();
+        let fields = fields.expect("instance bytes were validated on input");
         let fields_by_order = |order: Ordering| {
             let fields = fields.iter().filter(move |field| field.number.cmp(&METADATA_FIELD) == order);
             fields.map(|field| field.bytes)
@@ -129,10 +150,25 @@ impl EncodedInstance {
     }
 
     /// Decodes only the VIP addresses.
-    pub fn vips(&self) -> VipAddresses {
-        let message::InstanceVips { vip_address, secure_vip_address } =
-            message::InstanceVips::decode(self.bytes()).unwrap_or_default();
+    pub fn vips(&self) -> VipAddresses<'_> {
+        let [vip_address, secure_vip_address] = text_fields(self.bytes(), VIP_FIELDS);
         VipAddresses { vip_address, secure_vip_address }
+    }
+
+    /// Like [`InstanceSummary::zone`], without decoding.
+    pub fn zone(&self) -> Option<&str> {
+        zone(self.pairs(METADATA_FIELD), self.pairs(AMAZON_FIELD))
+    }
+
+    /// Like [`InstanceSummary::version`], without decoding.
+    pub fn version(&self) -> Option<&str> {
+        value(self.pairs(METADATA_FIELD), VERSION_KEY)
+    }
+
+    fn pairs(&self, number: u32) -> impl Iterator<Item = (&str, &str)> {
+        let fields = raw_fields(self.bytes()).flatten().filter(move |field| field.number == number);
+        let pairs = fields.filter_map(|field| field.payload).map(|pair| text_fields(pair, PAIR_FIELDS));
+        pairs.map(|[name, value]| (name.unwrap_or_default(), value.unwrap_or_default()))
     }
 
     /// Decodes only the fields shown in listings.
@@ -150,26 +186,44 @@ impl EncodedInstance {
             secure_port: enabled(summary.secure_port),
             vip_address: summary.vip_address,
             secure_vip_address: summary.secure_vip_address,
-            zone: value(&metadata, "zone").or_else(|| value(&amazon, "availability-zone")).map(str::to_owned),
+            zone: zone(borrowed(&metadata), borrowed(&amazon)).map(str::to_owned),
             metadata,
         }
     }
 }
 
-fn value<'p>(pairs: &'p [(String, String)], name: &str) -> Option<&'p str> {
-    let matching = pairs.iter().filter(|(key, _)| key == name);
+/// Whether a field consists only of valid strings, so that decoding it cannot fail.
+fn is_valid_text(field: RawField<'_>) -> bool {
+    match (field.number, field.payload) {
+        (AMAZON_FIELD | METADATA_FIELD, Some(pair)) => {
+            raw_fields(pair).all(|part| part.is_ok_and(|part| part.text().is_some()))
+        }
+        (number, _) => TEXT_FIELDS.iter().any(|range| range.contains(&number)) && field.text().is_some(),
+    }
+}
+
+fn borrowed(pairs: &[(String, String)]) -> impl Iterator<Item = (&str, &str)> {
+    pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+}
+
+fn zone<'p, P: Iterator<Item = (&'p str, &'p str)>>(metadata: P, amazon: P) -> Option<&'p str> {
+    value(metadata, "zone").or_else(|| value(amazon, "availability-zone"))
+}
+
+fn value<'p>(pairs: impl Iterator<Item = (&'p str, &'p str)>, name: &str) -> Option<&'p str> {
+    let matching = pairs.filter(|(key, _)| *key == name);
     matching.map(|(_, value)| value.trim()).find(|value| !value.is_empty())
 }
 
 impl From<&Instance> for EncodedInstance {
     fn from(instance: &Instance) -> Self {
-        Self(message::Instance::from(instance).encode_to_vec().into())
+        instance.clone().into()
     }
 }
 
 impl From<Instance> for EncodedInstance {
     fn from(instance: Instance) -> Self {
-        (&instance).into()
+        Self(message::Instance::from(instance).encode_to_vec().into())
     }
 }
 
@@ -180,24 +234,4 @@ impl fmt::Debug for EncodedInstance {
             Err(error) => write!(f, "EncodedInstance({error})"),
         }
     }
-}
-
-pub(crate) struct RawField<'m> {
-    pub number: u32,
-    /// The encoded field including its tag, so concatenating all fields reproduces the message.
-    pub bytes: &'m [u8],
-}
-
-/// Splits a message into its fields in wire order, including those unknown to this version.
-pub(crate) fn raw_fields(mut message: &[u8]) -> Result<Vec<RawField<'_>>, prost::DecodeError> {
-    let mut fields = Vec::new();
-    while !message.is_empty() {
-        let mut rest = message;
-        let (number, wire_type) = decode_key(&mut rest)?;
-        skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
-        let bytes = &message[..message.len() - rest.len()];
-        fields.push(RawField { number, bytes });
-        message = rest;
-    }
-    Ok(fields)
 }

@@ -105,7 +105,8 @@ impl Metadata {
         K: Into<Box<str>>,
         V: Into<Box<str>>,
     {
-        let mut unique: Vec<(Box<str>, Box<str>)> = Vec::new();
+        let pairs = pairs.into_iter();
+        let mut unique: Vec<(Box<str>, Box<str>)> = Vec::with_capacity(pairs.size_hint().0);
         let mut positions: HashMap<Box<str>, usize> = HashMap::new();
         for (name, value) in pairs {
             let (name, value) = (name.into(), value.into());
@@ -143,6 +144,10 @@ impl Metadata {
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (&**name, &**value))
+    }
+
+    pub(super) fn into_pairs(self) -> impl Iterator<Item = (Box<str>, Box<str>)> {
+        self.0.into_iter()
     }
 
     pub fn is_empty(&self) -> bool {

@@ -34,8 +34,14 @@ pub fn status(value: i32) -> Result<Status, DecodeError> {
 }
 
 pub fn pairs_to_message(metadata: &Metadata) -> Vec<message::Pair> {
-    let pair = |(name, value): (&str, &str)| message::Pair { name: name.into(), value: value.into() };
-    metadata.iter().map(pair).collect()
+    pairs_into_message(metadata.clone())
+}
+
+fn pairs_into_message(metadata: Metadata) -> Vec<message::Pair> {
+    metadata
+        .into_pairs()
+        .map(|(name, value)| message::Pair { name: name.into(), value: value.into() })
+        .collect()
 }
 
 pub fn pairs(pairs: Vec<message::Pair>) -> Metadata {
@@ -51,27 +57,27 @@ fn port_to_message(port: Port) -> message::Port {
     message::Port { number: port.number, enabled: port.enabled }
 }
 
-fn owned(text: &Option<Box<str>>) -> Option<String> {
-    text.as_deref().map(str::to_owned)
+fn owned(text: Option<Box<str>>) -> Option<String> {
+    text.map(String::from)
 }
 
 fn boxed(text: Option<String>) -> Option<Box<str>> {
     text.map(String::into_boxed_str)
 }
 
-impl From<&Instance> for message::Instance {
-    fn from(instance: &Instance) -> Self {
-        let (data_center, amazon) = match &instance.data_center {
+impl From<Instance> for message::Instance {
+    fn from(instance: Instance) -> Self {
+        let (data_center, amazon) = match instance.data_center {
             DataCenter::MyOwn => (message::DataCenter::MyOwn, Vec::new()),
             DataCenter::Netflix => (message::DataCenter::Netflix, Vec::new()),
-            DataCenter::Amazon(metadata) => (message::DataCenter::Amazon, pairs_to_message(metadata)),
+            DataCenter::Amazon(metadata) => (message::DataCenter::Amazon, pairs_into_message(metadata)),
         };
         message::Instance {
-            instance_id: owned(&instance.instance_id),
-            host_name: instance.host_name.to_string(),
+            instance_id: owned(instance.instance_id),
+            host_name: instance.host_name.into(),
             app: instance.app.to_string(),
-            ip_addr: instance.ip_addr.to_string(),
-            sid: owned(&instance.sid),
+            ip_addr: instance.ip_addr.into(),
+            sid: owned(instance.sid),
             status: status_to_message(Some(instance.status)),
             overridden_status: status_to_message(Some(instance.overridden_status)),
             port: Some(port_to_message(instance.port)),
@@ -81,22 +87,21 @@ impl From<&Instance> for message::Instance {
             amazon,
             renewal_interval_secs: instance.renewal_interval_secs,
             duration_secs: instance.duration_secs,
-            metadata: pairs_to_message(&instance.metadata),
-            app_group_name: owned(&instance.app_group_name),
-            home_page_url: owned(&instance.home_page_url),
-            status_page_url: owned(&instance.status_page_url),
-            health_check_url: owned(&instance.health_check_url),
-            secure_health_check_url: owned(&instance.secure_health_check_url),
-            vip_address: owned(&instance.vip_address),
-            secure_vip_address: owned(&instance.secure_vip_address),
-            asg_name: owned(&instance.asg_name),
+            metadata: pairs_into_message(instance.metadata),
+            app_group_name: owned(instance.app_group_name),
+            home_page_url: owned(instance.home_page_url),
+            status_page_url: owned(instance.status_page_url),
+            health_check_url: owned(instance.health_check_url),
+            secure_health_check_url: owned(instance.secure_health_check_url),
+            vip_address: owned(instance.vip_address),
+            secure_vip_address: owned(instance.secure_vip_address),
+            asg_name: owned(instance.asg_name),
         }
     }
 }
 
-/// The fields of an `Instance` message that require validation.
+/// The enums and ports of an `Instance` message, which require validation.
 pub(super) struct ValidatedFields {
-    app: AppName,
     status: Status,
     overridden_status: Status,
     port: Port,
@@ -110,7 +115,6 @@ impl ValidatedFields {
         let data_center = message::DataCenter::try_from(value)
             .map_err(|_| DecodeError::UnknownEnumValue { what: "data center", value })?;
         Ok(Self {
-            app: AppName::parse(&message.app)?,
             status: status(message.status)?,
             overridden_status: status(message.overridden_status)?,
             port: port(message.port)?,
@@ -124,7 +128,7 @@ impl TryFrom<message::Instance> for Instance {
     type Error = DecodeError;
 
     fn try_from(message: message::Instance) -> Result<Self, DecodeError> {
-        let ValidatedFields { app, status, overridden_status, port, secure_port, data_center } =
+        let ValidatedFields { status, overridden_status, port, secure_port, data_center } =
             ValidatedFields::from_message(&message)?;
         let data_center = match data_center {
             message::DataCenter::MyOwn => DataCenter::MyOwn,
@@ -134,7 +138,7 @@ impl TryFrom<message::Instance> for Instance {
         Ok(Instance {
             instance_id: boxed(message.instance_id),
             host_name: message.host_name.into(),
-            app,
+            app: AppName::parse(&message.app)?,
             ip_addr: message.ip_addr.into(),
             sid: boxed(message.sid),
             status,

@@ -80,10 +80,7 @@ impl InstanceMap {
             && let Some((stored_key, previous)) = self.slots.get_mut(slot)
         {
             let (old, new) = (&previous.registration.instance, &entry.registration.instance);
-            if !old.socket_addrs().eq(new.socket_addrs()) {
-                self.by_address.remove(old, slot);
-                self.by_address.add(new, slot);
-            }
+            self.by_address.replace(old, new, slot);
             return (stored_key.clone(), Some(std::mem::replace(previous, entry)));
         }
         let instances = self.applications.entry(key.app);

@@ -31,6 +31,7 @@ mod outage;
 mod overrides;
 mod path_fault;
 mod preview;
+mod raw_fields;
 mod register;
 mod secrets;
 mod self_preservation;

@@ -40,11 +40,15 @@ pub struct AppName(ArcStr);
 impl AppName {
     /// Uppercases and validates a name.
     pub fn parse(text: &str) -> Result<Self, NameError> {
+        Ok(Self(Self::normalize(text)?.as_ref().into()))
+    }
+
+    pub(super) fn normalize(text: &str) -> Result<Cow<'_, str>, NameError> {
         // Fast path: most names are already uppercase.
         let is_upper = text.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_lowercase());
         let upper = if is_upper { Cow::Borrowed(text) } else { Cow::Owned(text.to_uppercase()) };
         check_name("application name", &upper)?;
-        Ok(Self(upper.as_ref().into()))
+        Ok(upper)
     }
 
     pub fn as_str(&self) -> &str {

@@ -213,11 +213,11 @@ impl View {
         index: &vip::VipIndex,
         name: &str,
         format: WireFormat,
-        address_of: impl Fn(VipAddresses) -> Option<String>,
+        address_of: impl Fn(VipAddresses<'_>) -> Option<&str>,
     ) -> Page {
         let has_name = |registration: &Registration| {
             let address = address_of(registration.instance.vips());
-            address.is_some_and(|address| vip_names(&address).any(|it| it == name))
+            address.is_some_and(|address| vip_names(address).any(|it| it == name))
         };
         let apps: BTreeSet<AppName> = layers
             .vips(name)

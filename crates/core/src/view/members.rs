@@ -66,7 +66,7 @@ impl<'v> ServiceMembers<'v> {
         let has_vip = move |registration: &&Registration| {
             vip.is_none_or(|vip| {
                 let address = registration.instance.vips().vip_address;
-                address.is_some_and(|address| vip_names(&address).any(|name| name == vip))
+                address.is_some_and(|address| vip_names(address).any(|name| name == vip))
             })
         };
         let instances = self.applications.clone().into_iter().flat_map(AppView::instances);

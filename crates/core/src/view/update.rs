@@ -189,8 +189,8 @@ impl View {
     /// unchanged.
     fn refresh_status(&mut self, previous: &Registration, registration: &Registration) {
         let vips = registration.instance.vips();
-        self.vips.invalidate_pages(vips.vip_address.as_deref());
-        self.secure_vips.invalidate_pages(vips.secure_vip_address.as_deref());
+        self.vips.invalidate_pages(vips.vip_address);
+        self.secure_vips.invalidate_pages(vips.secure_vip_address);
         self.statuses.add(registration.status);
         self.statuses.remove(previous.status);
     }
@@ -198,8 +198,8 @@ impl View {
     /// Adds an instance to the status counts and VIP indexes.
     fn index_instance(&mut self, app: &AppName, registration: &Registration) {
         let vips = registration.instance.vips();
-        self.vips.insert(vips.vip_address.as_deref(), app);
-        self.secure_vips.insert(vips.secure_vip_address.as_deref(), app);
+        self.vips.insert(vips.vip_address, app);
+        self.secure_vips.insert(vips.secure_vip_address, app);
         self.statuses.add(registration.status);
     }
 
@@ -224,8 +224,8 @@ impl View {
     fn unindex_instance(&mut self, app: &AppName, previous: &Registration) {
         self.statuses.remove(previous.status);
         let vips = previous.instance.vips();
-        self.vips.remove(vips.vip_address.as_deref(), app);
-        self.secure_vips.remove(vips.secure_vip_address.as_deref(), app);
+        self.vips.remove(vips.vip_address, app);
+        self.secure_vips.remove(vips.secure_vip_address, app);
     }
 }
 

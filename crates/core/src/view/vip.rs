@@ -31,10 +31,10 @@ struct VipEntry {
 
 /// The number of an application's instances per VIP address. Usually they all have the same one.
 #[derive(Debug, Default)]
-pub(super) struct VipCounts(BTreeMap<String, usize>);
+pub(super) struct VipCounts<'i>(BTreeMap<&'i str, usize>);
 
-impl VipCounts {
-    pub(super) fn add(&mut self, address: Option<String>) {
+impl<'i> VipCounts<'i> {
+    pub(super) fn add(&mut self, address: Option<&'i str>) {
         if let Some(address) = address {
             *self.0.entry(address).or_default() += 1;
         }
@@ -48,7 +48,7 @@ impl VipIndex {
     }
 
     /// Counts all instances of `app` in bulk.
-    pub(super) fn insert_all(&mut self, counts: &VipCounts, app: &AppName) {
+    pub(super) fn insert_all(&mut self, counts: &VipCounts<'_>, app: &AppName) {
         for (address, instances) in &counts.0 {
             self.insert_many(Some(address), app, *instances);
         }
@@ -111,11 +111,11 @@ impl VipIndex {
         &self,
         name: &str,
         apps: &'v OrdMap<AppName, Arc<AppView>>,
-        address_of: impl Fn(&Registration) -> Option<String>,
+        address_of: impl Fn(&Registration) -> Option<&str>,
     ) -> Vec<(&'v AppName, Vec<Registration>)> {
         let Some(entry) = self.0.get(name) else { return Vec::new() };
         let has_name = |registration: &Registration| {
-            address_of(registration).is_some_and(|address| vip_names(&address).any(|it| it == name))
+            address_of(registration).is_some_and(|address| vip_names(address).any(|it| it == name))
         };
         let apps = entry.apps.keys().filter_map(|app| apps.get(app));
         apps.map(|app| (app.name(), app.current_matching(has_name))).collect()
@@ -127,7 +127,7 @@ impl VipIndex {
         name: &str,
         format: WireFormat,
         apps: &OrdMap<AppName, Arc<AppView>>,
-        address_of: impl Fn(&Registration) -> Option<String>,
+        address_of: impl Fn(&Registration) -> Option<&str>,
     ) -> Page {
         let build = || encode(format, &self.members(name, apps, address_of));
         match self.0.get(name) {
