@@ -9,6 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
+use futures_util::FutureExt;
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::logging;
 use rs_registry_tools::cli::StopSignals;
@@ -86,7 +87,7 @@ async fn serve(config: Config, stop_on_stdin_eof: bool) -> anyhow::Result<NodeEx
     // Use a separate task so that a second signal is handled even while the node blocks its thread.
     // Dropping the set aborts it.
     let mut watcher = JoinSet::new();
-    watcher.spawn(watch(signals, stdin_eof_rx, stop));
+    watcher.spawn(watch(signals, stdin_eof_rx, stop).boxed());
     node::run(config, async {
         // This fails only if the watcher has exited, in which case the node should stop too.
         let _ = stopped.await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 pub(crate) use callers::DrainCallers;
 use callers::{PeerWait, PendingCallers};
+use futures_util::FutureExt;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{CommandOutcome, InstanceKey, LaneApp, Origin, Registry, Status};
@@ -279,7 +280,7 @@ impl Drop for Drain {
             let (context, requester, keys) =
                 (self.context.clone(), std::mem::take(&mut self.requester), std::mem::take(&mut self.keys));
             // The request's task is ending, so spawn a new one. The write timeouts bound its lifetime.
-            runtime.spawn(async move { finish(&context, &requester, &keys).await });
+            runtime.spawn(async move { finish(&context, &requester, &keys).await }.boxed());
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use rs_registry_core::registry::ClusterOutage;
 use rs_registry_support::input::reload_failures;
 use rs_registry_support::metrics::{Warning, WarningKind};
@@ -62,51 +63,57 @@ impl BackgroundTasks {
         let mut tasks = JoinSet::new();
         self.start_raft_tasks(&mut tasks);
         let interval = Duration::from_millis(self.config.state_flush_interval_ms);
-        tasks.spawn(flush_state_periodically(self.state_machine.clone(), interval));
+        tasks.spawn(flush_state_periodically(self.state_machine.clone(), interval).boxed());
         self.start_leader_tasks(&mut tasks);
         let entry =
             bootstrap_or_join(self.consensus.clone(), self.peers.clone(), self.config.clone(), importer);
-        tasks.spawn(async move {
-            if let Err(error) = entry.await {
-                drop(join_failure.send(error).await);
+        tasks.spawn(
+            async move {
+                if let Err(error) = entry.await {
+                    drop(join_failure.send(error).await);
+                }
             }
-        });
+            .boxed(),
+        );
         self.start_peer_tasks(&mut tasks);
-        tasks.spawn(self.clone().upgrade_format());
-        tasks.spawn(async move { comparer.run(&self.peers).await });
+        tasks.spawn(self.clone().upgrade_format().boxed());
+        tasks.spawn(async move { comparer.run(&self.peers).await }.boxed());
         tasks
     }
 
     /// Spawns the tasks for log compaction, heartbeats, elections and membership changes.
     fn start_raft_tasks(&self, tasks: &mut JoinSet<()>) {
         let Self { config, consensus, .. } = self;
-        tasks.spawn(consensus.compaction(config).run());
+        tasks.spawn(consensus.compaction(config).run().boxed());
         let (node, interval) = (consensus.clone(), Duration::from_millis(config.heartbeat_interval_ms));
-        tasks.spawn(async move { node.run_heartbeats(interval).await });
+        tasks.spawn(async move { node.run_heartbeats(interval).await }.boxed());
         let (node, election_timeout_min) =
             (consensus.clone(), Duration::from_millis(config.election_timeout_min_ms));
-        tasks.spawn(async move { node.campaign_early(election_timeout_min).await });
+        tasks.spawn(async move { node.campaign_early(election_timeout_min).await }.boxed());
         let (node, peers) = (consensus.clone(), self.peers.clone());
         let stagger = Duration::from_millis(config.heartbeat_interval_ms);
-        tasks.spawn(async move { node.replace_dead_leader(&peers, stagger).await });
+        tasks.spawn(async move { node.replace_dead_leader(&peers, stagger).await }.boxed());
         let node = consensus.clone();
-        tasks.spawn(async move { node.withdraw_on_failure().await });
+        tasks.spawn(async move { node.withdraw_on_failure().await }.boxed());
         let node = consensus.clone();
-        tasks.spawn(async move { node.run_membership_changes().await });
-        tasks.spawn(warn_about_two_voters(consensus.clone()));
+        tasks.spawn(async move { node.run_membership_changes().await }.boxed());
+        tasks.spawn(warn_about_two_voters(consensus.clone()).boxed());
     }
 
     /// Spawns the tasks that expire leases while this node is the leader.
     fn start_leader_tasks(&self, tasks: &mut JoinSet<()>) {
         let (state_machine, lessor) = (self.state_machine.clone(), self.lessor.clone());
-        tasks.spawn(watch_role_changes(self.consensus.clone(), move |is_leader| {
-            if is_leader {
-                state_machine.with_registry(|registry| lessor.promote(registry));
-            } else {
-                lessor.demote();
-            }
-        }));
-        tasks.spawn(self.clone().expire_leases());
+        tasks.spawn(
+            watch_role_changes(self.consensus.clone(), move |is_leader| {
+                if is_leader {
+                    state_machine.with_registry(|registry| lessor.promote(registry));
+                } else {
+                    lessor.demote();
+                }
+            })
+            .boxed(),
+        );
+        tasks.spawn(self.clone().expire_leases().boxed());
     }
 
     /// Spawns the tasks that deliver changes to Eureka peers and webhooks while this node is the leader.
@@ -148,11 +155,11 @@ impl BackgroundTasks {
     /// Spawns the tasks that keep peer information, such as addresses, up to date.
     fn start_peer_tasks(&self, tasks: &mut JoinSet<()>) {
         let (consensus, peers) = (self.consensus.clone(), self.peers.clone());
-        tasks.spawn(sync_peers_with_membership(consensus.clone(), peers.clone()));
-        tasks.spawn(check_forwarding(consensus.clone(), peers.clone()));
-        tasks.spawn(log_readiness_blockers(consensus.clone(), peers.clone()));
+        tasks.spawn(sync_peers_with_membership(consensus.clone(), peers.clone()).boxed());
+        tasks.spawn(check_forwarding(consensus.clone(), peers.clone()).boxed());
+        tasks.spawn(log_readiness_blockers(consensus.clone(), peers.clone()).boxed());
         let address = self.config.peer_addr.to_string();
-        tasks.spawn(async move { consensus.reconcile_peer_address(&peers, &address).await });
+        tasks.spawn(async move { consensus.reconcile_peer_address(&peers, &address).await }.boxed());
     }
 
     async fn upgrade_format(self) {

@@ -100,7 +100,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
         "serving"
     );
     let mut status_reports = JoinSet::new();
-    status_reports.spawn(systemd::report_status(node.core.consensus().clone()));
+    status_reports.spawn(systemd::report_status(node.core.consensus().clone()).boxed());
     tokio::select! {
         () = &mut stop => {}
         // The state has diverged, so exit without transferring leadership or persisting it.
@@ -159,8 +159,9 @@ impl Node {
         let has_data = opened.has_data();
         let DataDir { lock, log, state_machine } = opened;
         if let Some(authenticator) = guard.access_control.authenticator() {
-            file_tasks
-                .spawn(authenticator.maintain_issuers(config.data_dir.join("issuers"), metrics.clone()));
+            file_tasks.spawn(
+                authenticator.maintain_issuers(config.data_dir.join("issuers"), metrics.clone()).boxed(),
+            );
         }
         let initial_source = initial_source::InitialSource::check(config, &state_machine, has_data).await?;
         let address_changes = data_dir::read_address_changes(&config.data_dir)?;
@@ -186,23 +187,22 @@ impl Node {
             core.consensus().addresses().set_changes(address_changes);
             let cleanup =
                 data_dir::remove_logged_address_changes(config.data_dir.clone(), core.consensus().clone());
-            file_tasks.spawn(cleanup);
+            file_tasks.spawn(cleanup.boxed());
         }
-        file_tasks.spawn(data_dir::update_marker(config.clone(), core.state_machine().clone()));
+        file_tasks.spawn(data_dir::update_marker(config.clone(), core.state_machine().clone()).boxed());
         let accounts =
             guard.access_control.authenticator().map(|authenticator| authenticator.watch_accounts());
         let exchange =
             shared_settings::SettingsExchange::new(config, accounts, core.peers().clone(), metrics.clone());
-        file_tasks.spawn(exchange.run());
-        file_tasks.spawn(rejoin_check::warn_about_stale_lists(
-            config.clone(),
-            core.consensus().clone(),
-            metrics.clone(),
-        ));
+        file_tasks.spawn(exchange.run().boxed());
+        file_tasks.spawn(
+            rejoin_check::warn_about_stale_lists(config.clone(), core.consensus().clone(), metrics.clone())
+                .boxed(),
+        );
         if let Some(watcher) = peer_tls_watcher {
             let peer_addr = config.peer_addr.to_string();
             let check = peer_tls_reload::PeerTlsCheck::new(peer_addr, core.peers().clone(), metrics.clone());
-            file_tasks.spawn(watcher.run_with(check));
+            file_tasks.spawn(watcher.run_with(check).boxed());
         }
         core.serve_subscribers();
         spawn_monitors(config, &mut core);
@@ -216,9 +216,12 @@ impl Node {
         let (stop_http, _) = watch::channel(false);
         let http_stopped = shutdown_signal(&stop_http);
         let (service, http_metrics, http_config) = (core.http_service(), metrics.clone(), config.clone());
-        let http = tokio::spawn(async move {
-            http::serve(service, http, &http_config, guard, http_metrics, http_stopped).await;
-        });
+        let http = tokio::spawn(
+            async move {
+                http::serve(service, http, &http_config, guard, http_metrics, http_stopped).await;
+            }
+            .boxed(),
+        );
         Ok(Self { core, http, peers, stop_http, stop_peers, file_tasks, metrics, _lock: lock })
     }
 

@@ -139,17 +139,17 @@ impl NodeCore {
         let (report_join_failure, join_failure) = mpsc::channel(1);
         let path_monitor = PathMonitor::new(background.clone(), issuers, wall_clock);
         let mut background = background.start(comparer, initial_source, report_join_failure);
-        background.spawn(path_monitor.run());
+        background.spawn(path_monitor.run().boxed());
         if config.provisional_changes {
             let limit = Duration::from_millis(config.provisional_limit_ms);
-            background.spawn(app_state.provisional.clone().run(limit));
+            background.spawn(app_state.provisional.clone().run(limit).boxed());
         }
         Ok(Self {
             supervisor,
             background,
             join_failure: Arc::new(Mutex::new(join_failure)),
             recipient_check: RecipientCheck::new(identity, config.node_id),
-            batcher: tokio::spawn(Batcher::run(batcher)),
+            batcher: tokio::spawn(Batcher::run(batcher).boxed()),
             app_state: Arc::new(app_state),
             peers,
             consensus,
@@ -236,16 +236,19 @@ impl NodeCore {
         let server: PeerServer<PeerService> = service.into_server();
         let service =
             tonic::service::interceptor::InterceptedService::new(server, self.recipient_check.clone());
-        tokio::spawn(async move {
-            let serving = Server::builder()
-                .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
-                .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE))
-                .add_service(service)
-                .serve_with_incoming_shutdown(incoming.map_ok(MeteredConnection::new), stopped);
-            if let Err(error) = serving.await {
-                tracing::error!(%error, "peer server failed");
+        tokio::spawn(
+            async move {
+                let serving = Server::builder()
+                    .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
+                    .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE))
+                    .add_service(service)
+                    .serve_with_incoming_shutdown(incoming.map_ok(MeteredConnection::new), stopped);
+                if let Err(error) = serving.await {
+                    tracing::error!(%error, "peer server failed");
+                }
             }
-        })
+            .boxed(),
+        )
     }
 
     /// The result of the latest state comparison with the other nodes.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Uri;
+use futures_util::FutureExt;
 use futures_util::{Stream, stream};
 use hyper_util::rt::TokioIo;
 use rs_registry_support::logging::LogThrottle;
@@ -139,7 +140,7 @@ pub(crate) fn incoming(
     tls: PeerTls,
 ) -> impl Stream<Item = io::Result<PeerTlsStream>> + Send {
     let (accepted, mut peers) = mpsc::channel(1);
-    tokio::spawn(accept(listener, tls, accepted));
+    tokio::spawn(accept(listener, tls, accepted).boxed());
     stream::poll_fn(move |cx| peers.poll_recv(cx).map(|peer| peer.map(Ok)))
 }
 

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context;
+use futures_util::FutureExt;
 use rs_registry_support::input::FileWatcher;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::tls::{self, PeerTls, PeerTlsConfigs, ReplacementMonitor};
@@ -31,8 +32,8 @@ pub(crate) fn http_guard(
         None => None,
         Some(files) => {
             let (tls, watcher) = tls::load_client_tls(files, metrics.clone()).context("client TLS")?;
-            watchers.spawn(ReplacementMonitor::new(tls.clone(), peer_tls, metrics.clone()).run());
-            watchers.spawn(watcher.run());
+            watchers.spawn(ReplacementMonitor::new(tls.clone(), peer_tls, metrics.clone()).run().boxed());
+            watchers.spawn(watcher.run().boxed());
             Some(tls)
         }
     };
@@ -40,7 +41,7 @@ pub(crate) fn http_guard(
         None => None,
         Some(file) => {
             let (authenticator, watcher) = Authenticator::from_file(file.clone(), tls.clone())?;
-            watchers.spawn(watcher.run());
+            watchers.spawn(watcher.run().boxed());
             if authenticator.accounts().has_certificates() && config.tls_client_ca_file.is_none() {
                 tracing::warn!("[[certificate]] in the auth file has no effect without tls_client_ca_file");
             }

@@ -44,19 +44,22 @@ impl TaskSupervisor {
         let panics = self.metrics.component_panics(name);
         #[cfg(test)]
         let start = with_injected_panic(start, self.panics.clone());
-        self.tasks.spawn(async move {
-            while let Err(panic) = AssertUnwindSafe(start()).catch_unwind().await {
-                panics.inc();
-                let reason = panic_message(&*panic).unwrap_or("no panic message");
-                tracing::error!(
-                    target: "rs_registry::node::optional_parts",
-                    part = name,
-                    reason,
-                    "background task panicked; restarting"
-                );
-                sleep(RESTART_DELAY).await;
+        self.tasks.spawn(
+            async move {
+                while let Err(panic) = AssertUnwindSafe(start()).catch_unwind().await {
+                    panics.inc();
+                    let reason = panic_message(&*panic).unwrap_or("no panic message");
+                    tracing::error!(
+                        target: "rs_registry::node::optional_parts",
+                        part = name,
+                        reason,
+                        "background task panicked; restarting"
+                    );
+                    sleep(RESTART_DELAY).await;
+                }
             }
-        });
+            .boxed(),
+        );
     }
 
     pub async fn stop(&mut self) {

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{io, thread};
 
+use futures_util::FutureExt;
 use openraft::OptionalSend;
 use openraft::impls::TokioRuntime;
 use openraft::rt::AsyncRuntime;
@@ -39,7 +40,7 @@ impl AsyncRuntime for RaftRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(IS_TIMEOUT_WAIVED.scope(Cell::new(false), monitored(future)))
+        TokioRuntime::spawn(IS_TIMEOUT_WAIVED.scope(Cell::new(false), monitored(future)).boxed())
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

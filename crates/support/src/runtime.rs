@@ -23,7 +23,11 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     if is_simulated() {
         return Ok(work());
     }
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
+    let (sender, result) = tokio::sync::oneshot::channel();
+    // Erases both types, because Tokio's task machinery is compiled again for each one.
+    let task: Box<dyn FnOnce() + Send> = Box::new(move || drop(sender.send(work())));
+    tokio::task::spawn_blocking(task).await.map_err(io::Error::other)?;
+    result.await.map_err(io::Error::other)
 }
 
 /// Returns `duration` in milliseconds, saturating at `u64::MAX`.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::stream;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::encoding::EncodedCommands;
@@ -65,7 +66,7 @@ impl ForwardStream {
         };
         let senders = Mutex::new(Some(HashMap::new()));
         let pending = Arc::new(PendingForwards { next_id: AtomicU64::new(0), senders });
-        tokio::spawn(dispatch_responses(opened.into_inner(), pending.clone()));
+        tokio::spawn(dispatch_responses(opened.into_inner(), pending.clone()).boxed());
         Ok(Self { requests, pending, clock: StreamClock::start() })
     }
 
