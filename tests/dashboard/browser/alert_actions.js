@@ -79,13 +79,16 @@ async function silence(page) {
 
 async function clearing(page) {
   await otherCart.report("UP");
-  await otherCart.crash();
-  await expectHeadline(page, "warning", DEGRADED, { [EXPIRED]: 1, Up: 2 });
-  await start("CART", "cart-replacement");
-  await expectHeadline(page, "ok", "All instances healthy", { [EXPIRED]: 1, Up: 3 });
-  await pressOnAlert(page, "CART lost 1 instance", "Clear expired instances");
+  // Losing half of the instances would look like scaling in.
+  const thirdCart = await start("CART", "cart-extra");
+  await expectHeadline(page, "ok", "All instances healthy", { Up: 4 });
+  await Promise.all([otherCart.crash(), thirdCart.crash()]);
+  await expectHeadline(page, "warning", "CART has 1 of 3 instances UP", { [EXPIRED]: 2, Up: 2 });
+  await startMany("CART", ["cart-replacement-1", "cart-replacement-2"]);
+  await expectHeadline(page, "ok", "All instances healthy", { [EXPIRED]: 2, Up: 4 });
+  await pressOnAlert(page, "CART lost 2 instances", "Clear expired instances");
   await confirm(page);
-  await expectHeadline(page, "ok", "All instances healthy", { Up: 3 });
+  await expectHeadline(page, "ok", "All instances healthy", { Up: 4 });
 }
 
 async function timedOverride(page) {
