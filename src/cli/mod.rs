@@ -192,8 +192,8 @@ mod tests {
         let formats = StorageFormatRange::SUPPORTED;
         let row = format!("| {} | {} to {} |", env!("CARGO_PKG_VERSION"), formats.oldest(), formats.newest());
         assert!(
-            include_str!("../../docs/operations.md").contains(&row),
-            "docs/operations.md lacks the row {row}"
+            include_str!("../../docs/upgrades.md").contains(&row),
+            "docs/upgrades.md lacks the row {row}"
         );
     }
 

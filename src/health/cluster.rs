@@ -189,7 +189,7 @@ fn peer_readiness(cluster: &ClusterSnapshot, id: NodeId, node: &NodeSnapshot) ->
         return Some(alert.explain(description, cluster.advice_or("Check that node's log and /readyz.")));
     }
     let next_step = cluster.advice_or(&format!(
-        "Restart node {id}. If its data is lost, see \"Rebuild a node that lost its disk\" in operations.md."
+        "Restart node {id}. If its data is lost, see \"Rebuild a node that lost its disk\" in membership.md."
     ));
     let alert =
         node_alert(AlertKind::NodeUnreachable, Severity::Warning, id, "is unreachable").keyed("node_lost");

@@ -131,7 +131,7 @@ fn config_check_hides_the_password_in_initial_registry() {
     }
 }
 
-/// Follows "Grow a single node into three" in docs/operations.md.
+/// Follows "Grow a single node into three" in docs/membership.md.
 #[test]
 fn default_node_grows_into_three_under_heartbeats() {
     const INSTANCES: usize = 10;

@@ -166,9 +166,9 @@ await_heartbeats
 
 ssh node3 systemctl disable --now rs-registry
 hosts="node1 node2 node4"
-follow operations.md "Replace a node" 1
-follow install.md systemd 1
-follow operations.md "Replace a node" 2
+follow membership.md "Replace a node" 1
+follow membership.md "Replace a node" 2
+follow membership.md "Replace a node" 3
 await_heartbeats
 
 follow security.md "Renew certificates" 1
