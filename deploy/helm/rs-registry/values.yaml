@@ -53,7 +53,7 @@ tls:
   # key defaults to ca.crt. Requires clientSecret, [[certificate]] entries in auth.toml, and a CA other than the peers'.
   clientCA: {}
 auth:
-  # Secret with auth.toml, which defines users, tokens, client certificates and JWT issuers. See docs/security.md. Its
+  # Secret with auth.toml, which defines users, tokens, client certificates and JWT issuers. See docs/identity.md. Its
   # other keys become files next to auth.toml, for an issuer's keys_file, ca_file or client_secret_file.
   secret: ""
   # More such files from other Secrets and ConfigMaps, such as {secret: sso, key: client-secret} or
