@@ -382,7 +382,7 @@ async fn expire_due_leases(proposer: &Proposer, decisions: LessorDecisions) -> b
         let OverdueStats { overdue: silent, leases } = stats;
         tracing::warn!(
             %scope, silent, leases,
-            "self-preservation activated: too many overdue leases; expiration is suspended"
+            "self-preservation activated: too many expiring leases; expiration is suspended"
         );
         committed &= set_self_preservation(proposer, scope, Some(stats)).await;
     }

@@ -157,7 +157,7 @@ fn self_preservation(to: &mut Scrape, active: &[ActiveScope]) {
         to.gauges(name, help, "application", std::iter::once(("", cluster)).chain(applications));
     };
     gauge("self_preservation_in_force", "1 if self-preservation is active in this scope", |_| 1);
-    gauge("self_preservation_silent", "Leases that are overdue or about to expire", |it| it.overdue);
+    gauge("self_preservation_silent", "Leases that are near or past their expiry", |it| it.overdue);
     gauge("self_preservation_held", "Leases held past expiry by self-preservation", |it| it.held);
 }
 

@@ -241,7 +241,7 @@ const REASONS: &[(&[&str], &str)] = &[
             "eureka.server.expected-client-renewal",
             "eureka.instance.registry",
         ],
-        "self-preservation counts overdue leases instead of renewals per minute",
+        "self-preservation counts expiring leases instead of renewals per minute",
     ),
     (&["eureka.instance"], "describes the server's own registration; nodes do not register themselves"),
     (&["eureka.server.eviction"], "expired leases are removed within 0.5 s, without an eviction timer"),

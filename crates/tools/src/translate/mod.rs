@@ -154,7 +154,7 @@ pub(crate) fn write(keys: &mut KeyReader<'_>, output: &mut Output) {
     }
     let aliases = ["eureka.server.renewal-percent-threshold", "eureka.renewalPercentThreshold"];
     if let Some(percent) = keys.take(&aliases, overdue_percent) {
-        output.comment(&format!("From {}, inverted: the share of leases that may be overdue", percent.key));
+        output.comment(&format!("From {}, inverted: the tolerated share of expiring leases", percent.key));
         output.setting("self_preservation_threshold_percent", percent.value);
     }
 }
