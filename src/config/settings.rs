@@ -86,17 +86,17 @@ pub struct Config {
     #[serde(default)]
     pub replaces: Option<u64>,
 
-    /// Wait to be added to a running cluster with `rs-registry cluster add-learner`
+    /// Never bootstrap; unless already a member, wait to be added with `rs-registry cluster add-learner`
     ///
-    /// A new node needs an empty data_dir and a node_id higher than any used before. Keep this set: it prevents
-    /// a bootstrap after a disk loss.
+    /// A new node needs an empty data_dir and a node_id higher than any used before. An existing member keeps its
+    /// ID and data. Keep this set: it prevents a bootstrap after a disk loss. Cannot be combined with replaces.
     #[arg(long, help_heading = CLUSTER, value_name = "true|false", action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", default_value_t = false)]
     pub join: bool,
 
-    /// Automatically join a running cluster as a learner, through the nodes in initial_cluster
+    /// Never bootstrap; unless already a member, join as a learner through the nodes in initial_cluster
     ///
-    /// A new node needs an empty data_dir and a node_id higher than any used before. Keep this set: it prevents
-    /// a bootstrap after a disk loss.
+    /// A new node needs an empty data_dir and a node_id higher than any used before. An existing member keeps its
+    /// ID and data. Keep this set: it prevents a bootstrap after a disk loss. Cannot be combined with replaces.
     #[arg(long, help_heading = CLUSTER, value_name = "true|false", action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", default_value_t = false)]
     pub auto_join: bool,
 
@@ -315,9 +315,9 @@ pub struct Config {
 
     /// Eureka servers to replicate to, by their client service URLs: http://HOST:PORT/eureka/,...
     ///
-    /// Use the same value on every node; only the leader replicates. The config file also accepts
-    /// [[eureka_peer]] tables with url (or urls, for the nodes of one cluster) and optional password_file
-    /// (for the user in the URL) and ca_file.
+    /// Use the same value on every node; only the leader replicates. The config file also accepts [[eureka_peer]]
+    /// tables with url (or urls, for the nodes of one cluster) and optional password_file (for the user in the
+    /// URL), token_file (a bearer token), cert_file and key_file (a client certificate), and ca_file.
     #[arg(long, help_heading = OUTGOING, value_name = "URL,...")]
     #[serde(default)]
     pub eureka_peer: EurekaPeers,
