@@ -12,6 +12,7 @@
 //! - `SEED=7` runs one seed and prints its full trace.
 //! - `FAULTS=usual,empty_disk` selects the fault groups.
 
+mod allocations;
 mod availability;
 mod bug_injection;
 mod caller_model;
