@@ -6,7 +6,7 @@
 const char *_rjem_malloc_conf = "narenas:1,dirty_decay_ms:50,muzzy_decay_ms:0,tcache_max:8192,thp:never";
 
 // glibc's, in all other builds; GLIBC_TUNABLES replaces them. By default glibc raises its mmap threshold over time, and then
-// retains the buffers of each checkpoint. See "Source builds" in docs/benchmarks.md for what these settings save.
+// retains the buffers of each checkpoint.
 #include <stdlib.h>
 
 #ifdef __GLIBC__

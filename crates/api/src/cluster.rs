@@ -200,7 +200,7 @@ pub struct ActivePreservation {
     /// All leases in the scope, as last counted by the leader.
     pub leases: u32,
     pub reason: String,
-    /// The number of leases that are overdue in log time.
+    /// The number of leases that would have expired without self-preservation.
     pub held: usize,
     /// The first 100 of them.
     pub held_instances: Vec<HeldInstance>,
