@@ -19,9 +19,12 @@ use super::fetch_history::Tick;
 const REPEATS: usize = 6;
 /// A third of the delta's retention, so that at least two backstops include each change.
 const BACKSTOP_INTERVAL: Duration = Duration::from_secs(60);
-/// On a congested node, the next response still makes up for a discarded one, and one backstop includes each change.
-const CONGESTED_REPEATS: usize = 2;
-const CONGESTED_BACKSTOP_INTERVAL: Duration = Duration::from_secs(120);
+/// A congested node relies on the backstop to make up for a discarded response, which is rare.
+const CONGESTED_REPEATS: usize = 1;
+const CONGESTED_BACKSTOP_INTERVAL: Duration = Duration::from_secs(110);
+/// Congestion does not affect clients that poll less often. A change can wait one poll for its first response, and the
+/// backstop can be one poll late. With the backstop's interval, that must not exceed the delta's retention.
+const MAX_CONGESTED_POLL_INTERVAL: Duration = Duration::from_secs(35);
 
 /// A request for the full registry or the delta, from a client that returns its cookie.
 #[derive(Debug, Clone, Copy)]
@@ -66,6 +69,7 @@ pub(crate) struct DeliveryChain {
     indexes: [u64; REPEATS],
     /// Identifies the latest request.
     serial: u32,
+    requested_at: Option<Tick>,
     /// When the latest request started, if it gets the whole delta.
     whole_requested_at: Option<Tick>,
     /// The time from which the next backstop is due.
@@ -79,6 +83,8 @@ impl DeliveryChain {
         let is_unbroken =
             self.expected_version.take() == Some(request.version) && self.path_hash == request.path_hash;
         let was_unfinished = replace(&mut self.has_unfinished_full_fetch, request.is_full_fetch);
+        let previous_request = self.requested_at.replace(now);
+        let polls_often = previous_request.is_some_and(|at| now.since(at) <= MAX_CONGESTED_POLL_INTERVAL);
         self.path_hash = request.path_hash;
         self.serial = self.serial.wrapping_add(1);
         if request.follows_full_fetch {
@@ -92,7 +98,7 @@ impl DeliveryChain {
         } else if request.follows_full_fetch && was_unfinished {
             DeltaScope::RepeatFullFetch
         } else {
-            self.scope(request.is_congested, now)
+            self.scope(request.is_congested && polls_often, now)
         };
         // A client that discards this full fetch may still need the backstop.
         self.whole_requested_at = (scope == DeltaScope::Whole && !request.is_full_fetch).then_some(now);

@@ -146,7 +146,7 @@ proptest! {
     }
 
     #[test]
-    fn a_congested_node_makes_up_for_one_discarded_response(rounds in rounds(1), full_fetch_at in 0..12_usize) {
+    fn a_congested_node_keeps_the_cache_exact(rounds in rounds(0), full_fetch_at in 0..12_usize) {
         let mut world = World { is_congested: true, ..World::default() };
         for (number, round) in rounds.into_iter().enumerate() {
             if number == full_fetch_at {
@@ -177,6 +177,35 @@ proptest! {
 }
 
 #[test]
+fn a_congested_node_makes_up_for_a_discarded_response_at_any_poll_interval() {
+    // With a longer interval, Eureka too sends some changes only once.
+    for interval_secs in 10..90 {
+        for discarded in 0..12 {
+            let mut world = World { is_congested: true, ..World::default() };
+            for poll in 0..25 {
+                world.change(poll, false);
+                world.seconds += interval_secs - 1;
+                // Lets old changes leave the delta before the poll.
+                world.change(100, false);
+                world.poll(0, if poll == discarded { Fate::Discarded } else { Fate::Applied });
+            }
+            assert_eq!(world.cache, world.truth, "every {interval_secs} s, discarding poll {discarded}");
+        }
+    }
+}
+
+#[test]
+fn a_late_change_does_not_bring_back_a_mass_start() {
+    let mut world = World::default();
+    (0..500).for_each(|number| world.change(number, false));
+    world.index += 300;
+    let cached_index = world.index;
+    world.index += 1100;
+    world.change(500, false);
+    assert_eq!(world.view.with_delta_after(cached_index).delta_count(), 1);
+}
+
+#[test]
 fn a_change_is_received_about_ten_times() {
     let mut world = World::default();
     for number in 0..600 {
@@ -188,7 +217,7 @@ fn a_change_is_received_about_ten_times() {
 
 #[test]
 fn only_changes_after_a_full_fetch_are_repeated() {
-    for (is_congested, repeats) in [(false, 6), (true, 2)] {
+    for (is_congested, repeats) in [(false, 6), (true, 1)] {
         let mut world = World { is_congested, ..World::default() };
         world.change(0, false);
         world.fetch(FetchKind::Full, 0, Fate::Applied);

@@ -138,15 +138,14 @@ impl DeltaGroup {
         }
     }
 
-    /// A suffix with the entries after log index `index`, and at most half as many earlier ones. There are few such
+    /// A suffix with the entries after log index `index`, and fewer earlier ones than that. There are few such
     /// lengths, so their encodings are cached until this application changes.
     fn after(self: &Arc<Self>, index: u64) -> Arc<Self> {
         if self.entries.get_min().is_none_or(|(_, (.., added_at))| *added_at > index) {
             return self.clone();
         }
         let needed = self.entries.values().rev().take_while(|(.., added_at)| *added_at > index).count();
-        let step = needed.next_power_of_two().div_ceil(4);
-        let len = needed.next_multiple_of(step);
+        let len = needed.next_power_of_two();
         if len >= self.entries.len() {
             return self.clone();
         }

@@ -67,8 +67,8 @@ const FULL_FETCH_VERSION: &str = "1";
 /// No client computes a hash code with a count of zero.
 const MISMATCH_SUFFIX: &str = "UNKNOWN_0_";
 
-/// Window N covers the last 2^N - 1 log entries.
-const DELTA_WINDOWS: usize = 20;
+/// Each window covers a quarter more log entries than the one before it, and the last one about 500,000.
+const DELTA_WINDOWS: usize = 56;
 
 /// The two pages that clients poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,7 +104,7 @@ pub struct View {
     pages: BulkPages,
     lane_pages: LanePageCache,
     /// See [`View::with_delta_after`].
-    delta_windows: OnceLock<Box<[OnceLock<Arc<View>>; DELTA_WINDOWS]>>,
+    delta_windows: OnceLock<Box<[OnceLock<Arc<View>>]>>,
     /// See [`View::forcing_full_fetch`].
     forcing_variant: OnceLock<Arc<View>>,
     forces_full_fetch: bool,

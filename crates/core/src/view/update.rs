@@ -1,13 +1,14 @@
 //! Derives the next view from the current one, at a cost proportional to the changes, not the registry size.
 
+use std::iter::successors;
 use std::sync::{Arc, OnceLock};
 
-use super::View;
 use super::application::AppView;
 use super::instance::{InstanceView, RenewalIndex};
 use super::page::PerFormat;
 use super::selection::AppChangeIndexes;
 use super::vip::VipCounts;
+use super::{DELTA_WINDOWS, View};
 use crate::registry::{AppName, Change, InstanceKey, Registration, Registry};
 
 impl View {
@@ -114,15 +115,17 @@ impl View {
     /// Do not read it through lanes, whose deltas are derived from older entries too.
     pub fn with_delta_after(self: &Arc<Self>, index: u64) -> Arc<View> {
         let latest = self.delta.latest_index();
-        let window = u64::BITS - latest.saturating_sub(index).leading_zeros();
-        let Some(slot) = self.delta_windows.get_or_init(Box::default).get(window as usize) else {
+        let slots = self.delta_windows.get_or_init(|| vec![OnceLock::new(); DELTA_WINDOWS].into());
+        let spans = successors(Some(0_u64), |span| Some(span + span / 4 + 1));
+        let starts = spans.map(|span| latest.saturating_sub(span));
+        let Some((start, slot)) = starts.zip(slots).find(|(start, _)| *start <= index) else {
             return self.clone();
         };
-        let shortened = slot.get_or_init(|| {
-            let delta = self.delta.after(latest.saturating_sub((1 << window) - 1));
-            Arc::new(View { delta, ..self.successor(self.index) })
-        });
-        if shortened.delta_count() == self.delta_count() { self.clone() } else { shortened.clone() }
+        let shortened = slot
+            .get_or_init(|| Arc::new(View { delta: self.delta.after(start), ..self.successor(self.index) }));
+        // A smaller saving does not pay for building another page.
+        let saves_half = shortened.delta_count() * 2 <= self.delta_count();
+        if saves_half { shortened.clone() } else { self.clone() }
     }
 
     /// This view with a hash code that matches no cache. That is how Eureka's protocol requests a full fetch.
