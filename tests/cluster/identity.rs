@@ -27,7 +27,7 @@ fn extra_initial_cluster_nodes_do_not_bootstrap_second_cluster() {
     cluster.nodes[0].wait_for_log("initial_cluster lists nodes that are not members");
     for node in &cluster.nodes[1..] {
         until("the new node explains how to join", || {
-            let ready = Request::get("/readyz").expect(node.spec.http);
+            let ready = Request::get("/readyz").send(node.spec.http).map_err(|error| error.to_string())?;
             let text = ready.text();
             let has_join_hint = ready.status == 503 && text.contains("cluster add-learner");
             has_join_hint.then_some(()).ok_or(text)
