@@ -147,7 +147,11 @@ impl FailoverScenario {
         let secure_vip = format!("{vip}-secure");
         let (names, path) = match read {
             ReadOperation::All => (vec!["all"], "/apps".to_owned()),
-            ReadOperation::Delta => (vec!["delta"], "/apps/delta".to_owned()),
+            ReadOperation::Delta => {
+                // A client with cookies gets the whole delta only if most of it is newer than its full fetch.
+                edge_cases::register(addr);
+                (vec!["delta"], "/apps/delta".to_owned())
+            }
             ReadOperation::Application => (vec!["app", PROVIDER], format!("/apps/{PROVIDER}")),
             ReadOperation::Instance => (vec!["instance", PROVIDER, id], instance_path),
             ReadOperation::Vip => (vec!["vip", &vip], format!("/vips/{vip}")),
