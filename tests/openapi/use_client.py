@@ -122,7 +122,8 @@ def check_alerts():
     for status in (Status.UP, Status.DOWN):
         call(register_instance, "BILLING", body=registration("b", "BILLING", status), expect=204)
     [alert] = wait_for("an alert", alerts)
-    assert_equal((alert.kind, alert.severity), ("outage", models.Severity.CRITICAL))
+    # Until the shutdown grace ends, the instance may only be shutting down.
+    assert_equal((alert.kind, alert.severity), ("degraded", models.Severity.INFO))
     call(acknowledge_alert, body=models.AlertRequest(key=alert.key), expect=204)
     call(silence_alert, body=models.SilenceRequest(key=alert.key, duration="1h", reason="known"), expect=204)
     [alert] = wait_for("the silence", lambda: [it for it in alerts() if it.silence])
