@@ -14,6 +14,7 @@ use crate::drain::{DrainContext, MAX_CONCURRENT_DRAINS};
 use crate::health::HealthMonitor;
 use crate::http::admin::dashboard::DashboardFeed;
 use crate::http::eureka::rejection_log::MisconfigurationLog;
+use crate::http::eureka::reregistrations::ReregistrationTracker;
 use crate::http::eureka::start_burst::StartBurstDetector;
 use crate::http::overload::LoadShedder;
 use crate::http::watch::long_poll::LongPolls;
@@ -53,6 +54,7 @@ pub struct AppState {
     pub health: Arc<HealthMonitor>,
     pub load_shedder: LoadShedder,
     pub misconfigurations: MisconfigurationLog,
+    pub reregistrations: ReregistrationTracker,
     pub start_bursts: StartBurstDetector,
     pub cluster: ClusterInfo,
     /// Not comparable with the registry's timestamps, which are log time.
@@ -156,6 +158,7 @@ impl AppState {
             readers,
             load_shedder: LoadShedder::new(config.threads, is_electing, metrics),
             misconfigurations: MisconfigurationLog::default(),
+            reregistrations: ReregistrationTracker::default(),
             start_bursts: StartBurstDetector::default(),
             cluster,
             wall_clock,

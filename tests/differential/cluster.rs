@@ -6,6 +6,7 @@ use rs_registry_testkit::{Cluster, Request, Response};
 use serde_json::{Value, json};
 
 use super::keep_alive::KeepAliveClient;
+use super::target::Target;
 use super::text::encode;
 
 pub struct ClusterUnderTest {
@@ -50,6 +51,16 @@ impl ClusterUnderTest {
         }
         let delta = self.read("/eureka/apps/delta");
         self.stale_delta_entries = instances(&delta).map(DeltaEntryKey::of).collect();
+    }
+
+    /// The node remembers each instance's latest batched heartbeat that got a 404, unless it has no timestamp.
+    pub fn forget_requested_registrations(&mut self, targets: impl Iterator<Item = Target>) {
+        let heartbeats: Vec<Value> = targets
+            .map(|target| json!({"action": "Heartbeat", "appName": target.app(), "id": target.id()}))
+            .collect();
+        let body = json!({"replicationList": heartbeats}).to_string();
+        let response = self.client().round_trip(&Request::post("/eureka/peerreplication/batch/").json(body));
+        assert_eq!(response.status, 200, "{response:?}");
     }
 
     /// Returns the connection to the current sequence's node.

@@ -70,6 +70,8 @@ impl ServerPair {
         self.reference.client().disconnect();
         self.reference.reset();
         self.subject.reset(sequence.node);
+        self.subject
+            .forget_requested_registrations(sequence.steps().into_iter().flat_map(|step| step.targets));
         let mut memory = RuleState::default();
         let mut executed = Vec::new();
         stats.sequences += 1;

@@ -8,9 +8,9 @@ use serde_json::json;
 
 use super::duplicator::BatchDuplicator;
 use super::environment::EUREKA_HOSTS;
-use super::eureka_server::EurekaServer;
+use super::eureka_server::{EurekaServer, service_url};
 use super::event_log::{EventLog, report};
-use super::listing::{difference, listing};
+use super::listing::{difference, listing, wait_for_up_instances};
 
 /// Longer than Eureka's delay before it retries a batch.
 const QUIET_PERIOD: Duration = Duration::from_millis(1_500);
@@ -72,6 +72,45 @@ fn duplicate_replication_batches_are_idempotent() {
     run.apply_and_verify(&client.cancel(), 200, "Cancel", &client, 1);
     run.cluster.assert_states_equal();
     report("idempotency", &run.events.text(), &format!("{} changes, each shown once", run.changes));
+}
+
+#[test]
+#[ignore = "needs a Eureka server and clients: tests/migration/run.sh"]
+fn instances_that_stop_just_after_a_heartbeat_stay_removed() {
+    let cluster = Cluster::start_in(TestDir::retained_on_failure("migration", "stopped"), 3, |_| {});
+    let addrs = cluster.addrs();
+    let peers = addrs.iter().copied().map(service_url).collect();
+    let log_file = cluster.scratch("eureka.log");
+    let mut eureka = EurekaServer::new(free_addr_at(EUREKA_HOSTS[0]), peers, log_file.clone());
+    eureka.extra_args.push("--eureka.client.register-with-eureka=false".to_owned());
+    eureka.start();
+
+    let lease = json!({"renewalIntervalInSecs": RENEWAL_SECS, "durationInSecs": LEASE_SECS});
+    let clients: Vec<Document> = (0..20)
+        .map(|number| {
+            Document::new("ORDERS", &format!("orders-{number}"))
+                .set("ipAddr", json!(format!("10.2.3.{number}")))
+                .set("leaseInfo", lease.clone())
+        })
+        .collect();
+    for client in &clients {
+        assert_eq!(client.register().expect(eureka.addr).status, 204);
+    }
+    wait_for_up_instances(addrs[0], clients.len());
+    // A retried registration could otherwise follow its cancellation.
+    std::thread::sleep(2 * QUIET_PERIOD);
+
+    for client in &clients {
+        assert_eq!(client.renew().expect(eureka.addr).status, 200);
+        // Spreads the instances over several batches.
+        std::thread::sleep(Duration::from_millis(100));
+        assert_eq!(client.cancel().expect(eureka.addr).status, 200);
+    }
+    std::thread::sleep(2 * QUIET_PERIOD);
+    let log = std::fs::read_to_string(log_file).expect("Eureka's log");
+    assert!(log.contains("hence replicating the instance"), "no heartbeat got a 404");
+    let listed = clients.iter().filter(|client| client.read().expect(addrs[0]).status != 404);
+    assert_eq!(listed.count(), 0, "stopped instances are listed");
 }
 
 impl IdempotencyScenario {

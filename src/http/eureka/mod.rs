@@ -5,6 +5,7 @@ pub(crate) mod read;
 pub(crate) mod register;
 pub(crate) mod rejection_log;
 mod replication;
+pub(crate) mod reregistrations;
 pub(crate) mod start_burst;
 
 use std::borrow::Cow;

@@ -27,6 +27,8 @@ const IMPORT: HeaderName = HeaderName::from_static("x-registry-import");
 /// A batch item after validation.
 enum ValidatedItem {
     Proposed(BatchAction, Command),
+    /// A registration that the sender has canceled since. It succeeds without a write.
+    Superseded,
     /// The reason is set only for imports, which show it to the operator.
     Rejected(StatusCode, Option<String>),
 }
@@ -58,6 +60,7 @@ pub(crate) async fn replicate(
     let mut outcomes = result.inspect_err(|_| {
         replicated.unavailable.inc_by(items.len() as u64);
     })?;
+    state.reregistrations.record(&commands, &outcomes);
     if let Some(lane) = lane {
         outcomes.iter_mut().for_each(|outcome| restore_names(outcome, lane));
     }
@@ -96,7 +99,7 @@ impl ValidatedItem {
     fn command(&self) -> Option<&Command> {
         match self {
             ValidatedItem::Proposed(_, command) => Some(command),
-            ValidatedItem::Rejected(..) => None,
+            ValidatedItem::Superseded | ValidatedItem::Rejected(..) => None,
         }
     }
 }
@@ -124,7 +127,8 @@ fn validate(state: &AppState, requester: &Requester, mut item: BatchItem, origin
         }
     };
     match state.authorize(requester, command) {
-        Ok(command) => ValidatedItem::Proposed(action, command),
+        Ok(command) if state.reregistrations.admit(&command) => ValidatedItem::Proposed(action, command),
+        Ok(_) => ValidatedItem::Superseded,
         // Eureka peers do not know the `reason` field.
         Err(forbidden) => {
             let reason = (origin == Origin::Import).then(|| forbidden.to_string());
@@ -208,6 +212,7 @@ fn item_response<'o>(
         ValidatedItem::Rejected(code, reason) => {
             return BatchItemResult { reason: reason.as_deref(), ..status(*code) };
         }
+        ValidatedItem::Superseded => return status(StatusCode::OK),
         ValidatedItem::Proposed(action, _) => action,
     };
     match outcomes.next() {

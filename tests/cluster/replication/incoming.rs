@@ -128,3 +128,69 @@ fn migrated_client_survives_late_replicated_cancel() {
     assert_eq!(item_status_codes(&cancel, addr), [200]);
     assert_eq!(read_status(), 404);
 }
+
+fn register_newer(id: &str, status: &str) -> Value {
+    let mut newer = register(id);
+    newer["instanceInfo"]["lastDirtyTimestamp"] = "1700000000001".into();
+    newer["instanceInfo"]["status"] = status.into();
+    newer
+}
+
+/// Eureka sends every change to every node, and queues a registration for each heartbeat that gets a 404.
+#[test]
+fn stopped_instance_stays_removed_however_eureka_batches_its_changes() {
+    let cluster = Cluster::start(3);
+    let addrs = cluster.addrs();
+    for reports_down in [false, true] {
+        for first_batch_len in 1..=2 + usize::from(reports_down) {
+            for later_batch_len in 1..=3 {
+                let id = &format!("{reports_down}-{first_batch_len}-{later_batch_len}");
+                let mut queue = vec![item("Heartbeat", id)];
+                queue.extend(reports_down.then(|| register_newer(id, "DOWN")));
+                queue.push(item("Cancel", id));
+                assert_eq!(item_status_codes(&batch(&[register(id)]), addrs[0]), [200]);
+                assert_eq!(item_status_codes(&batch(&queue), addrs[0]), vec![200; queue.len()]);
+
+                queue.push(register(id));
+                let (first, later) = queue.split_at(first_batch_len);
+                for addr in &addrs[1..] {
+                    assert_eq!(item_status_codes(&batch(first), *addr)[0], 404, "{id}");
+                    for items in later.chunks(later_batch_len) {
+                        item_status_codes(&batch(items), *addr);
+                    }
+                    assert_eq!(document(id).read().expect(*addr).status, 404, "{id}");
+                    assert_eq!(item_status_codes(&batch(&[register(id)]), *addr), [200]);
+                    assert_eq!(document(id).read().expect(*addr).status, 404, "{id} after a retry");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn live_instance_registers_again_after_replicated_cancel() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let heartbeat = |id| item("Heartbeat", id);
+    let cancel = |id| item("Cancel", id);
+    for (id, items) in [
+        ("missing", vec![heartbeat("missing"), register("missing")]),
+        ("canceled", vec![register("canceled"), cancel("canceled"), register("canceled")]),
+        ("newer", vec![heartbeat("newer"), cancel("newer"), register_newer("newer", "UP")]),
+        ("renews", vec![heartbeat("renews"), cancel("renews"), heartbeat("renews"), register("renews")]),
+        ("twice", vec![heartbeat("twice"), register("twice"), cancel("twice"), register("twice")]),
+    ] {
+        for item in items {
+            item_status_codes(&batch(&[item]), addr);
+        }
+        assert_eq!(document(id).read().expect(addr).status, 200, "{id}");
+    }
+    for (id, registration) in [
+        ("client", document("client").register()),
+        ("import", batch(&[register("import")]).header("X-Registry-Import", "true")),
+    ] {
+        assert_eq!(item_status_codes(&batch(&[heartbeat(id), cancel(id)]), addr), [404, 404]);
+        registration.expect(addr);
+        assert_eq!(document(id).read().expect(addr).status, 200, "{id}");
+    }
+}

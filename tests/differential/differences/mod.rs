@@ -9,7 +9,7 @@ mod input;
 mod replication;
 mod xml;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use rs_registry_testkit::normalize::{self, RequestContext, ResponseParts};
 use rs_registry_testkit::{Request, Response};
@@ -41,6 +41,8 @@ pub struct RuleState {
     from_peers: HashSet<(String, String)>,
     /// The subset of `from_peers` that their client may since have registered directly.
     moved: HashSet<(String, String)>,
+    /// The `lastDirtyTimestamp` of each batched heartbeat that got a 404, and whether a cancellation followed.
+    requested: HashMap<(String, String), Vec<(i64, bool)>>,
     /// Instances whose override may have come from their own registration document.
     self_overridden: HashSet<(String, String)>,
 }
@@ -172,8 +174,8 @@ pub const RULES: [DifferenceRule; 32] = [
         apply: replication::adopted_override,
     },
     DifferenceRule {
-        reason: "a client that has just moved from another server survives its late cancellation from there",
-        apply: replication::late_cancellation,
+        reason: "a peer's late change is ignored: the cancellation of a client that has just moved here, or the registration of an instance that it canceled after a heartbeat's 404",
+        apply: replication::late_change,
     },
     DifferenceRule {
         reason: "an item's response has the instance as it was after that item, not after the rest of the batch",

@@ -44,9 +44,37 @@ pub fn adopted_override(case: &mut StepComparison<'_>) -> SyncState {
     SyncState::InSync
 }
 
+pub fn late_change(case: &mut StepComparison<'_>) -> SyncState {
+    match (late_cancellation(case), late_registration(case)) {
+        (SyncState::InSync, SyncState::InSync) => SyncState::InSync,
+        _ => SyncState::Diverged,
+    }
+}
+
+/// Does not track whether a request is still pending. If it is not, the sequence merely ends early.
+fn late_registration(case: &mut StepComparison<'_>) -> SyncState {
+    let Action::Batch { items } = &case.step.action else { return SyncState::InSync };
+    let mut sync_state = SyncState::InSync;
+    for (index, (item, target)) in items.iter().zip(&case.step.targets).enumerate() {
+        let status = &case.expected["body"]["responseList"][index]["statusCode"];
+        let requests = case.memory.requested.entry(key(*target)).or_default();
+        let registered_ms = item.document.as_ref().and_then(|document| document.dirty_ms());
+        match item.action {
+            "Heartbeat" if *status == 404 => requests.extend(item.dirty.map(|dirty_ms| (dirty_ms, false))),
+            "Cancel" => requests.iter_mut().for_each(|(_, is_canceled)| *is_canceled = true),
+            "Register" if registered_ms.is_some_and(|dirty_ms| requests.contains(&(dirty_ms, true))) => {
+                sync_state = SyncState::Diverged;
+                accept_remaining_items(case, index + 1, *target);
+            }
+            _ => {}
+        }
+    }
+    sync_state
+}
+
 /// Does not track whether the client has renewed since. If it has, the servers agree and the sequence merely
 /// ends early.
-pub fn late_cancellation(case: &mut StepComparison<'_>) -> SyncState {
+fn late_cancellation(case: &mut StepComparison<'_>) -> SyncState {
     let (target, targets) = (case.step.target, &case.step.targets);
     match &case.step.action {
         Action::Register { replicated: true, .. } | Action::Renew { replicated: true, .. } => {
