@@ -5,7 +5,7 @@
 
 mod tracker;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -111,13 +111,14 @@ impl PathMonitor {
                 tracker.interrupt();
             }
             let issuers = self.publish_tokens();
-            if is_leader {
+            if let Some((_, leads_since)) = leadership {
                 let needs = lessor.take_token_needs();
                 for url in issuers {
                     let observation = tracker.observe_issuer(&url, peers.newest_token(&url), &needs, now_ms);
                     observations.insert(Dependency::Issuer(url.as_ref().into()), observation);
                 }
                 tracker.reconcile(&observations, now_ms);
+                tracker.record_responsive(self.responsive_members(&status, leads_since));
                 let faults = tracker.faults();
                 lessor.set_path_faults(&faults);
                 self.unreplicated.send_replace((faults != recorded).then_some(faults));
@@ -146,6 +147,13 @@ impl PathMonitor {
             observations.insert(Dependency::Node(id), observation);
         }
         observations
+    }
+
+    fn responsive_members(&self, status: &RaftStatus, leads_since: Instant) -> BTreeSet<NodeId> {
+        let members = status.nodes.keys().copied();
+        members
+            .filter(|id| matches!(self.observe_member(*id, status, leads_since), Observation::Working { .. }))
+            .collect()
     }
 
     /// Makes this node's newest tokens available to the leader. Returns the URLs of all issuers.

@@ -1,6 +1,6 @@
 //! Turns observations of nodes and issuers into the list of path faults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -64,11 +64,13 @@ pub(super) struct FaultTracker {
     limits: PathHoldLimits,
     periods: BTreeMap<Dependency, WorkingPeriod>,
     faults: Vec<TrackedFault>,
+    /// See [`Self::record_responsive`].
+    responsive: BTreeSet<u64>,
 }
 
 impl FaultTracker {
     pub(super) fn new(limits: PathHoldLimits) -> Self {
-        Self { limits, periods: BTreeMap::new(), faults: Vec::new() }
+        Self { limits, periods: BTreeMap::new(), faults: Vec::new(), responsive: BTreeSet::new() }
     }
 
     pub(super) fn faults(&self) -> Vec<PathFault> {
@@ -83,6 +85,13 @@ impl FaultTracker {
             since: Instant::now(),
         };
         self.faults = faults.iter().map(track).collect();
+        self.responsive.clear();
+    }
+
+    /// Records the members that respond or refuse connections. After a pause, even these briefly have an open fault,
+    /// which must end if the member is removed before the next [`Self::reconcile`].
+    pub(super) fn record_responsive(&mut self, members: BTreeSet<u64>) {
+        self.responsive = members;
     }
 
     /// Ends all working periods, because clients may have been unable to renew.
@@ -145,15 +154,13 @@ impl FaultTracker {
             if fault.ended_ms.is_some() {
                 continue;
             }
+            let may_be_frozen =
+                matches!(fault.cause, PathFaultCause::NodeUnreachable(id) if !self.responsive.contains(&id));
             let has_ended = match observations.get(&Dependency::of(&fault.cause)) {
                 Some(Observation::Working { .. }) => true,
                 Some(Observation::Broken { .. } | Observation::Unknown) => false,
                 // Removing a frozen member does not release the clients that are waiting for it.
-                None if matches!(fault.cause, PathFaultCause::NodeUnreachable(_))
-                    && observed_at.elapsed() < RETENTION =>
-                {
-                    continue;
-                }
+                None if may_be_frozen && observed_at.elapsed() < RETENTION => continue,
                 None => true,
             };
             *observed_at = Instant::now();
@@ -269,6 +276,17 @@ mod tests {
             let observation = tracker.observe_issuer("sso", newest_token, needs, 60_000);
             tracker.reconcile(&BTreeMap::from([(Dependency::Issuer("sso".into()), observation)]), 60_000);
             assert_eq!(tracker.faults().pop().map(|fault| (fault.worked_ms.end, fault.ended_ms)), expected);
+        }
+    }
+
+    #[test]
+    fn removal_ends_the_fault_only_of_a_responsive_member() {
+        for (responsive_id, ended_ms) in [(2, Some(1)), (3, None)] {
+            let mut tracker = tracker();
+            observe(&mut tracker, FROZEN, 0);
+            tracker.record_responsive(BTreeSet::from([responsive_id]));
+            tracker.reconcile(&BTreeMap::new(), 1);
+            assert_eq!(tracker.faults()[0].ended_ms, ended_ms);
         }
     }
 
