@@ -18,13 +18,19 @@ pub struct ServerPair {
 }
 
 /// Counts of requests and rule applications.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct RunStats {
     pub sequences: usize,
     pub steps: usize,
     pub equal: usize,
     /// How often each of [`differences::RULES`] changed the expected response.
     pub rule_hits: [usize; differences::RULES.len()],
+}
+
+impl Default for RunStats {
+    fn default() -> Self {
+        Self { sequences: 0, steps: 0, equal: 0, rule_hits: [0; differences::RULES.len()] }
+    }
 }
 
 /// The step at which the responses differed, with the preceding steps.

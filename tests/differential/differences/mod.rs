@@ -60,7 +60,7 @@ pub enum SyncState {
     Diverged,
 }
 
-pub const RULES: [DifferenceRule; 32] = [
+pub const RULES: [DifferenceRule; 33] = [
     // ---- Content-Type and error pages
     DifferenceRule {
         reason: "a body has the Content-Type of its format, and the plain text of a 400 that of the accepted format, in lower case",
@@ -174,8 +174,12 @@ pub const RULES: [DifferenceRule; 32] = [
         apply: replication::adopted_override,
     },
     DifferenceRule {
-        reason: "a peer's late change is ignored: the cancellation of a client that has just moved here, or the registration of an instance that it canceled after a heartbeat's 404",
-        apply: replication::late_change,
+        reason: "a client that has just moved from another server survives its late cancellation from there",
+        apply: replication::late_cancellation,
+    },
+    DifferenceRule {
+        reason: "the registration that follows a heartbeat's 404 is ignored if the peer has canceled the instance in between",
+        apply: replication::late_registration,
     },
     DifferenceRule {
         reason: "an item's response has the instance as it was after that item, not after the rest of the batch",

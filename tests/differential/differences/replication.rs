@@ -44,15 +44,8 @@ pub fn adopted_override(case: &mut StepComparison<'_>) -> SyncState {
     SyncState::InSync
 }
 
-pub fn late_change(case: &mut StepComparison<'_>) -> SyncState {
-    match (late_cancellation(case), late_registration(case)) {
-        (SyncState::InSync, SyncState::InSync) => SyncState::InSync,
-        _ => SyncState::Diverged,
-    }
-}
-
 /// Does not track whether a request is still pending. If it is not, the sequence merely ends early.
-fn late_registration(case: &mut StepComparison<'_>) -> SyncState {
+pub fn late_registration(case: &mut StepComparison<'_>) -> SyncState {
     let Action::Batch { items } = &case.step.action else { return SyncState::InSync };
     let mut sync_state = SyncState::InSync;
     for (index, (item, target)) in items.iter().zip(&case.step.targets).enumerate() {
@@ -74,7 +67,7 @@ fn late_registration(case: &mut StepComparison<'_>) -> SyncState {
 
 /// Does not track whether the client has renewed since. If it has, the servers agree and the sequence merely
 /// ends early.
-fn late_cancellation(case: &mut StepComparison<'_>) -> SyncState {
+pub fn late_cancellation(case: &mut StepComparison<'_>) -> SyncState {
     let (target, targets) = (case.step.target, &case.step.targets);
     match &case.step.action {
         Action::Register { replicated: true, .. } | Action::Renew { replicated: true, .. } => {
