@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 # Oldest first. Add the commit of each new release.
-all_releases=(d99bf53 3156618 40fcfd8 6c06c7b 4d66404 3044791)
+all_releases=(d99bf53 3156618 40fcfd8 6c06c7b 4d66404 3044791 75e5283)
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/releases"
 
 run=true
