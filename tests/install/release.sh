@@ -70,7 +70,6 @@ for architecture in "${architectures[@]}"; do
     fi
 done
 
-tests/install/docker_context.sh "$licenses"
 tests/install/build.sh
 
 # tests/install/smoke.sh runs these binaries on macOS. Here, check the magic number and CPU type of the Mach-O header.
