@@ -39,7 +39,7 @@ install_tools() {
 # fingerprints, so an outdated entry costs time but cannot change a result; the key only decides when to replace it.
 cache_root=${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/dependencies
 cache_entry() {
-    echo "$cache_root/$(cat Cargo.lock Cargo.toml crates/dev-features/Cargo.toml rust-toolchain.toml .ci/common.sh | sha256sum | cut -c1-16)"
+    echo "$cache_root/$(cat Cargo.lock Cargo.toml crates/workspace-hack/Cargo.toml rust-toolchain.toml .ci/common.sh | sha256sum | cut -c1-16)"
 }
 
 restore_cache() {

@@ -21,6 +21,8 @@ use rs_registry::lessor::Lessor;
 use rs_registry::raft::TypeConfig;
 use rs_registry::state_machine::StateMachine;
 use rs_registry::storage::{SnapshotDir, StateStore};
+use rs_registry_client_cli::bench::documents::InstanceGenerator;
+use rs_registry_client_cli::bench::plan::DocumentKind;
 use rs_registry_core::cluster::{StorageFormat, StorageFormatRange};
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::{EncodedBatch, EncodedCommands};
@@ -33,8 +35,6 @@ use rs_registry_core::registry::{
     Status,
 };
 use rs_registry_core::view::View;
-use rs_registry_tools::bench::documents::InstanceGenerator;
-use rs_registry_tools::bench::plan::DocumentKind;
 use tempfile::TempDir;
 
 /// The `lastDirtyTimestamp` of every document.

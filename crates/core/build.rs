@@ -1,4 +1,4 @@
-//! Rejects Windows. The server and the tools depend on this crate, so the build stops before compiling them.
+//! Rejects Windows. The server and the CLI depend on this crate, so the build stops before compiling them.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -10,10 +10,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use rs_registry_client_cli::cli::admin_client::MAX_BACKUP_BYTES;
+use rs_registry_client_cli::cli::cluster::node_id;
 use rs_registry_support::dir_lock::sync_dir;
 use rs_registry_support::input::escape_unprintable;
-use rs_registry_tools::cli::admin_client::MAX_BACKUP_BYTES;
-use rs_registry_tools::cli::cluster::node_id;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
@@ -181,7 +181,7 @@ fn download<W: Write>(
     empty_writer: impl FnMut() -> io::Result<W>,
 ) -> anyhow::Result<(W, String)> {
     let client = args.nodes.client()?;
-    let runtime = rs_registry_tools::cli::runtime()?;
+    let runtime = rs_registry_client_cli::cli::runtime()?;
     let bar = bar();
     let path = match args.consistency {
         Consistency::Linearizable => "/api/backup",
@@ -333,7 +333,7 @@ pub(crate) fn restore(mut args: RestoreArgs) -> anyhow::Result<()> {
     let cluster_name = resolve_cluster_name(&args, &backup)?;
     let members = initial_cluster.iter().map(|(id, addr)| (*id, addr.to_string())).collect();
     let target = RestoreTarget { data_dir, node_id, cluster_name, members };
-    let start_log_id = rs_registry_tools::cli::runtime()?.block_on(node::restore(&target, &backup))?;
+    let start_log_id = rs_registry_client_cli::cli::runtime()?.block_on(node::restore(&target, &backup))?;
     let json = json!({
         "data_dir": target.data_dir.to_string_lossy(),
         "node_id": target.node_id,

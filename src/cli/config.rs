@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use rs_registry_api::cluster::voter_count_warning;
+use rs_registry_client_cli::cli::from_eureka::{self, FromEurekaArgs};
 use rs_registry_support::logging::{self, LogFormat};
-use rs_registry_tools::cli::from_eureka::{self, FromEurekaArgs};
 use serde_json::json;
 
 use super::output::OutputArgs;
@@ -142,7 +142,7 @@ fn local_peer_listener(config: &Config) -> Option<SocketAddr> {
 /// Checks the files, directories and ports that the configuration requires on this machine.
 fn check_machine(config: &Config, output: OutputArgs, report: &mut CheckReport) -> anyhow::Result<()> {
     logging::init(LogFormat::Human, &config.log_filter)?;
-    let mut preflight = rs_registry_tools::cli::runtime()?.block_on(node::preflight(config));
+    let mut preflight = rs_registry_client_cli::cli::runtime()?.block_on(node::preflight(config));
     preflight.warnings.into_iter().for_each(|warning| report.warn(warning));
     report.are_ports_checked = !preflight.is_running;
     if preflight.is_running {

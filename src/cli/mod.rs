@@ -1,4 +1,4 @@
-//! The command line. Subcommands that depend on server code live here; the rest are in the tools crate.
+//! The command line. Subcommands that depend on server code live here; the rest are in `crates/client-cli`.
 
 mod backup;
 mod config;
@@ -22,13 +22,13 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use rs_registry_core::cluster::StorageFormatRange;
-use rs_registry_support::input::PathParser;
-use rs_registry_support::logging::{self, FlushGuard, print_to_stderr};
-use rs_registry_tools::cli::{
+use rs_registry_client_cli::cli::{
     alerts, bench, cluster, dev, drain, health, import, instances, nodes, one_line, output, print, run,
     table, whoami,
 };
+use rs_registry_core::cluster::StorageFormatRange;
+use rs_registry_support::input::PathParser;
+use rs_registry_support::logging::{self, FlushGuard, print_to_stderr};
 
 use self::cluster::{ClusterCommandOutcome, EXIT_NO_LEADER};
 use crate::config::{Config, ConfigFlags, process_env_vars};

@@ -49,7 +49,7 @@ pub(crate) struct RecoverArgs {
 
 /// Prints the recovery plan, and applies it if `--yes` is set.
 pub(crate) fn run(args: RecoverArgs) -> anyhow::Result<()> {
-    rs_registry_tools::cli::runtime()?.block_on(recover(args))
+    rs_registry_client_cli::cli::runtime()?.block_on(recover(args))
 }
 
 async fn recover(args: RecoverArgs) -> anyhow::Result<()> {

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::FutureExt;
+use rs_registry_client_cli::cli::StopSignals;
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::logging;
-use rs_registry_tools::cli::StopSignals;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 

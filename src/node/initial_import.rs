@@ -9,10 +9,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use rs_registry_client_cli::import::InitialRegistry;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{EncodedInstance, InitialImport, InstanceKey, Registry};
-use rs_registry_tools::import::InitialRegistry;
 use tokio::time::{Instant, sleep};
 
 use super::initial_source::{InitialSource, check_trial, used_directory};

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::{fs, io};
 
 use anyhow::{Context, anyhow, ensure};
+use rs_registry_client_cli::import::InitialRegistry;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{InitialImport, Registry};
 use rs_registry_support::runtime::WallClock;
-use rs_registry_tools::import::InitialRegistry;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;

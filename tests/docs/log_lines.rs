@@ -7,7 +7,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 const PAGE: &str = include_str!("../../docs/troubleshooting.md");
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/tools/src"];
+const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/client-cli/src"];
 /// Stands in for the variable parts of a log message.
 const WILDCARD: char = '…';
 

@@ -8,7 +8,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 const PAGE: &str = include_str!("../../docs/architecture.md");
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/tools/src"];
+const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/client-cli/src"];
 /// The generated protobuf messages sit below the conversion code, so they count as a separate module.
 const MESSAGES_MODULE: &str = "encoding::message";
 /// The API crate counts as a single module.

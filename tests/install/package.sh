@@ -15,11 +15,11 @@ cleanup() {
 trap cleanup EXIT
 
 # Also compiles each package on its own.
-cargo package --locked --allow-dirty --package=rs-registry{,-api,-core,-support,-tools}
+cargo package --locked --allow-dirty --package=rs-registry{,-api,-core,-support,-client-cli}
 
 # The sibling crates are not on crates.io, so the unpacked packages stand in for them.
 patches=()
-for name in rs-registry rs-registry-{api,core,support,tools}; do
+for name in rs-registry rs-registry-{api,core,support,client-cli}; do
     tar -xzf "$target/package/$name-$version.crate" -C "$work" --touch
     [ "$name" = rs-registry ] || patches+=(--config "patch.crates-io.$name.path='$work/$name-$version'")
 done

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use allocation_counter::{AllocationInfo, measure};
 use axum::body::Body;
 use axum::http::{Request, header};
+use rs_registry_client_cli::bench::documents::InstanceGenerator;
+use rs_registry_client_cli::bench::plan::DocumentKind;
 use rs_registry_support::runtime::simulate;
-use rs_registry_tools::bench::documents::InstanceGenerator;
-use rs_registry_tools::bench::plan::DocumentKind;
 use tokio::sync::oneshot;
 
 use super::bug_injection::BugInjection;

@@ -151,7 +151,7 @@ fn recommended_timeouts_fit_in_one_renewal_interval() {
     for (source, text) in [
         ("the manual", include_str!("../../docs/clients.md")),
         ("the chart", include_str!("../../deploy/helm/rs-registry/templates/NOTES.txt")),
-        ("dev", include_str!("../../crates/tools/src/cli/dev/monitor.rs")),
+        ("dev", include_str!("../../crates/client-cli/src/cli/dev/monitor.rs")),
     ] {
         for key in ["connect-timeout=", "socket-timeout="] {
             assert!(text.contains(key), "{source} lacks {key}");

@@ -15,9 +15,9 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::ListenerExt;
+use rs_registry_client_cli::bench::documents::InstanceGenerator;
+use rs_registry_client_cli::bench::plan::DocumentKind;
 use rs_registry_testkit::Request;
-use rs_registry_tools::bench::documents::InstanceGenerator;
-use rs_registry_tools::bench::plan::DocumentKind;
 
 use super::config::Read;
 use crate::common::OutputDir;

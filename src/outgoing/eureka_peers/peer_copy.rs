@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use hyper::header::ACCEPT;
 use hyper::{Method, StatusCode};
+use rs_registry_client_cli::import::instance_path;
 use rs_registry_core::eureka::{MAX_BATCH_BYTES, decode_listed_instance};
 use rs_registry_core::registry::{InstanceKey, Status};
 use rs_registry_support::http_client::{ClientRequest, HttpClient, ServerUrl};
-use rs_registry_tools::import::instance_path;
 use tokio::time::sleep;
 
 const MAX_CONCURRENT_READS: usize = 4;

@@ -17,7 +17,7 @@ const CRATES: [(&str, &str); 5] = [
     ("crates/api/src", "rs_registry_api"),
     ("crates/core/src", "rs_registry_core"),
     ("crates/support/src", "rs_registry_support"),
-    ("crates/tools/src", "rs_registry_tools"),
+    ("crates/client-cli/src", "rs_registry_client_cli"),
 ];
 const LOG_MACROS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 

@@ -1,4 +1,4 @@
-//! The subcommands that do not run a node in their own process.
+//! The client half of the CLI: the subcommands that do not run a node in their own process.
 //!
 //! - [`cli`] has one module per subcommand, plus the shared client code.
 //! - [`import`] copies the registry of running Eureka servers into a cluster.
