@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| rs_registry_properties::header(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| properties::header(input));

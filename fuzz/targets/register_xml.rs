@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| rs_registry_properties::register(rs_registry_core::eureka::RequestFormat::Xml, input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| properties::register(rs_registry_core::eureka::RequestFormat::Xml, input));

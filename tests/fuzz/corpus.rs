@@ -5,8 +5,9 @@ use std::fs;
 use std::path::Path;
 
 use rs_registry_core::eureka::RequestFormat;
-use rs_registry_properties as properties;
 use rs_registry_testkit::golden::{self, GROUPS};
+
+use super::properties;
 
 /// A fuzz target. Its name is both its corpus directory and its target in `fuzz/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +56,7 @@ impl FuzzTarget {
 /// Returns all inputs for a target, keyed by name.
 pub fn inputs(target: FuzzTarget) -> BTreeMap<String, Vec<u8>> {
     let mut inputs = recorded_inputs(target);
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name());
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus").join(target.name());
     let entries = fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     for entry in entries {
         let path = entry.expect("a directory entry").path();

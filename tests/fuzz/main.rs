@@ -7,6 +7,7 @@
 mod corpus;
 mod json;
 mod mutation;
+mod properties;
 mod xml;
 
 use axum::http::Method;
@@ -17,7 +18,6 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use rs_registry::http::{Destination, EurekaAction, QueryParameters, RouteMatch};
-use rs_registry_properties as properties;
 
 #[test]
 fn properties_hold_for_the_whole_corpus() {
@@ -56,7 +56,7 @@ fn corpus_contains_valid_registrations() {
 #[test]
 #[ignore = "writes files, for fuzz/run.sh"]
 fn write_seeds() {
-    let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/fuzz/seeds");
+    let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("target/fuzz/seeds");
     for kind in FuzzTarget::ALL {
         let dir = dir.join(kind.name());
         std::fs::create_dir_all(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
