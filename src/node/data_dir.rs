@@ -14,6 +14,7 @@ use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::dir_lock::{DirLock, sync_dir};
 use rs_registry_support::input;
 use rs_registry_support::metrics::Metrics;
+use rs_registry_support::ownership::ownership_remedy;
 use rs_registry_support::runtime::blocking;
 use serde::{Deserialize, Serialize};
 
@@ -89,7 +90,8 @@ pub(super) fn load(
         let state = open_state(&dir.join("state"), config.formats);
         anyhow::Ok((log.join().unwrap_or_else(|panic| resume_unwind(panic)), state))
     })?;
-    let ((log, snapshots), (store, stored)) = (log?, state?);
+    let (log, snapshots) = log.map_err(|error| with_ownership_remedy(error, dir))?;
+    let (store, stored) = state.map_err(|error| with_ownership_remedy(error, dir))?;
     sync_dir(dir).context("cannot sync the data directory")?;
     let machine =
         StateMachine::open(store, stored, snapshots, observer, metrics).context("cannot load the state")?;
@@ -106,6 +108,19 @@ pub(super) fn load(
         check_single_member(config, OfflineStorage::new(log.clone(), machine.clone()))?;
     }
     Ok(DataDir { lock, log, state_machine: machine })
+}
+
+/// The lock shows that the directory is usable, but a command that ran as root may have left files in it.
+fn with_ownership_remedy(error: anyhow::Error, dir: &Path) -> anyhow::Error {
+    let kind = match (error.downcast_ref::<LogError>(), error.downcast_ref::<StateStoreError>()) {
+        (Some(LogError::Io { cause, .. } | LogError::Open { cause, .. }), _) => Some(cause.kind()),
+        (_, Some(state_error)) => state_error.disk_error().map(|cause| cause.kind()),
+        _ => error.downcast_ref::<io::Error>().map(io::Error::kind),
+    };
+    if kind != Some(io::ErrorKind::PermissionDenied) {
+        return error;
+    }
+    anyhow!("{error:#}; {}", ownership_remedy(dir))
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -15,6 +15,7 @@ use rs_registry_core::cluster::{ClusterId, FormatError, StorageFormat, StorageFo
 use rs_registry_support::dir_lock::{
     DirError, DirLock, LOCK_FILE_NAME, create_dir, is_empty_path, read_pid, sync_dir,
 };
+use rs_registry_support::ownership::explain_denial;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -94,7 +95,13 @@ impl Marker {
         match read {
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(cause) => return Err(MarkerError::Io { action: "cannot read", path, cause }),
+            Err(cause) => {
+                return Err(MarkerError::Io {
+                    action: "cannot read",
+                    path,
+                    cause: explain_denial(cause, dir),
+                });
+            }
         }
         // A newer format may have different keys, so parse only the version first.
         let version =
@@ -127,7 +134,11 @@ impl Marker {
             fs::rename(&tmp, &path)?;
             sync_dir(dir)
         });
-        written.map_err(|cause| MarkerError::Io { action: "cannot write", path, cause })
+        written.map_err(|cause| MarkerError::Io {
+            action: "cannot write",
+            path,
+            cause: explain_denial(cause, dir),
+        })
     }
 }
 
@@ -157,8 +168,11 @@ struct MarkerVersion {
 
 /// Rejects a directory that contains anything other than `allowed` and [`IGNORED_ENTRIES`].
 fn reject_unknown_files(dir: &Path, allowed: &[&str]) -> Result<(), MarkerError> {
-    let unreadable =
-        |cause| MarkerError::Io { action: "cannot read data directory", path: dir.to_owned(), cause };
+    let unreadable = |cause| MarkerError::Io {
+        action: "cannot read data directory",
+        path: dir.to_owned(),
+        cause: explain_denial(cause, dir),
+    };
     for entry in fs::read_dir(dir).map_err(unreadable)? {
         let name = entry.map_err(unreadable)?.file_name();
         if !IGNORED_ENTRIES.iter().chain(allowed).any(|known| name == *known) {
@@ -199,7 +213,7 @@ pub fn check_available(
     tempfile::tempfile_in(parent).map(drop).map_err(|cause| MarkerError::Io {
         action: "cannot write to",
         path: parent.to_owned(),
-        cause,
+        cause: explain_denial(cause, dir),
     })
 }
 

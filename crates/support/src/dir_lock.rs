@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
+use crate::ownership::explain_denial;
+
 /// The lock file. It contains the PID of the lock holder.
 pub const LOCK_FILE_NAME: &str = "LOCK";
 /// Bounds the read in case the file was written by some other software; a PID is much shorter.
@@ -39,7 +41,9 @@ impl DirLock {
         let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
         let mut file = match opened {
             Ok(file) => file,
-            Err(cause) => return Err(DirError::Io { action: "cannot write", path, cause }),
+            Err(cause) => {
+                return Err(DirError::Io { action: "cannot write", path, cause: explain_denial(cause, dir) });
+            }
         };
         match file.try_lock() {
             Ok(()) => {}
@@ -65,8 +69,11 @@ pub fn read_pid(file: &mut File) -> Option<u32> {
 
 /// Creates `dir` and any missing parents, and fsyncs the new directory entries.
 pub fn create_dir(dir: &Path) -> Result<(), DirError> {
-    let to_error =
-        |cause| DirError::Io { action: "cannot create data directory", path: dir.to_owned(), cause };
+    let to_error = |cause| DirError::Io {
+        action: "cannot create data directory",
+        path: dir.to_owned(),
+        cause: explain_denial(cause, dir),
+    };
     if dir.is_dir() {
         // A previous process may have crashed between creating the directory and syncing its parent. Ignore
         // errors: if we cannot open the parent, another user created the directory.

@@ -5,6 +5,7 @@
 //! - [`stream`] intercepts operations on a connection.
 //! - [`http_client`] sends requests to other servers.
 //! - [`runtime`] runs blocking work and provides the wall clock; simulations replace both.
+//! - [`ownership`] explains how to give this process a file that it may not use.
 //! - [`dir_lock`] locks a directory for exclusive use by one process.
 //! - [`metrics`] defines the counters, histograms and gauges served at `/metrics`.
 //! - [`trace`] records spans for individual requests.
@@ -19,6 +20,7 @@ pub mod http_client;
 pub mod input;
 pub mod logging;
 pub mod metrics;
+pub mod ownership;
 pub mod runtime;
 pub mod stream;
 pub mod tls;

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::dir_lock::{DirLock, create_dir, sync_dir};
+use rs_registry_support::ownership::explain_denial;
 
 use super::{Marker, MarkerError, reject_unknown_files};
 
@@ -34,7 +35,7 @@ pub fn provision(dir: &Path) -> Result<Provisioning<'_>, MarkerError> {
     provisioning.begin().map_err(|cause| MarkerError::Io {
         action: "cannot write to",
         path: dir.into(),
-        cause,
+        cause: explain_denial(cause, dir),
     })?;
     Ok(provisioning)
 }
@@ -66,8 +67,11 @@ fn ensure_unused(dir: &Path) -> Result<(), MarkerError> {
     if let Some(Marker { node_id, cluster_id, .. }) = Marker::read(dir, StorageFormatRange::SUPPORTED)? {
         return Err(MarkerError::AlreadyInitialized { dir: dir.to_owned(), node_id, cluster_id });
     }
-    let unreadable =
-        |cause| MarkerError::Io { action: "cannot read data directory", path: dir.to_owned(), cause };
+    let unreadable = |cause| MarkerError::Io {
+        action: "cannot read data directory",
+        path: dir.to_owned(),
+        cause: explain_denial(cause, dir),
+    };
     let is_interrupted = dir.join(IN_PROGRESS_FILE).try_exists().map_err(unreadable)?;
     let allowed: &[&str] =
         if is_interrupted { &[IN_PROGRESS_FILE, PROVISIONED_DIRS[0], PROVISIONED_DIRS[1]] } else { &[] };

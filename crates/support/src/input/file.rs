@@ -8,6 +8,8 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use crate::ownership::explain_denial;
+
 /// The limit for configuration, auth, certificate, key and CA files. A system CA bundle has about 200 KiB.
 pub const MAX_FILE_BYTES: u64 = 4 << 20;
 /// The limit for files that hold a password, a token or signing secrets.
@@ -29,8 +31,9 @@ pub(super) fn read_file_and_type(path: &Path, max_bytes: u64) -> io::Result<(Vec
 
 /// Reads a whole file. Blocks indefinitely on a hung mount.
 pub(super) fn read_limited(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
+    let file = File::open(path).map_err(|error| explain_denial(error, path))?;
     let mut contents = Vec::new();
-    if File::open(path)?.take(max_bytes + 1).read_to_end(&mut contents)? as u64 > max_bytes {
+    if file.take(max_bytes + 1).read_to_end(&mut contents)? as u64 > max_bytes {
         let limit = match max_bytes >> 20 {
             0 => format!("{} KiB", max_bytes >> 10),
             mebibytes => format!("{mebibytes} MiB"),
