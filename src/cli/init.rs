@@ -1,17 +1,18 @@
 //! `init`: creates and maintains the files of a secure cluster, and prints what to do with them.
 
-use std::path::{Path, PathBuf};
+mod next_steps;
+
+use std::path::PathBuf;
 
 use anyhow::{Context, anyhow, bail};
 use serde_json::json;
 
+use self::next_steps::next_steps;
 use super::output::OutputArgs;
 use super::print_to_stderr;
 use crate::config::check_cluster_name;
-use crate::setup::init::{ENV_FILE, InitOutcome, InitRequest, Operation, init};
-use crate::setup::{
-    CA_FILE, CONFIG_FILE, HostName, NodeNames, RotationStep, parse_certificate_name, shell_word,
-};
+use crate::setup::init::{InitRequest, Operation, init};
+use crate::setup::{HostName, NodeNames, RotationStep, parse_certificate_name};
 
 const MEMBERSHIP: &str = "Membership changes";
 const ROTATION: &str = "CA rotation, in this order";
@@ -132,95 +133,4 @@ pub(crate) fn run(args: &InitArgs) -> anyhow::Result<()> {
         "next_steps": next_steps,
     });
     args.output.print(&next_steps, &json)
-}
-
-fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String {
-    let operator_dir = &outcome.operator_dir;
-    let mut paragraphs = vec![summary(request, outcome), deployment(request, outcome)];
-    let mut commands = vec![format!(". {}", shell_word(&operator_dir.join(ENV_FILE)))];
-    for id in &outcome.affected_ids {
-        if outcome.operation == Operation::Remove {
-            commands.push(format!("rs-registry cluster remove {id}"));
-            continue;
-        }
-        commands.push(format!("rs-registry cluster wait-healthy --member {id}"));
-        if outcome.operation == Operation::Add {
-            commands.push(format!("rs-registry cluster promote {id}"));
-        }
-    }
-    if outcome.affected_ids.is_empty() {
-        commands.push("rs-registry cluster wait-healthy".to_owned());
-    }
-    paragraphs.push(format!("Then, on this machine:\n\n  {}", commands.join(" &&\n  ")));
-    if outcome.operation != Operation::Renew {
-        paragraphs.push(spring_properties(outcome));
-    }
-    if outcome.operation == Operation::Create {
-        paragraphs.push(jvm_trust(&operator_dir.join(CA_FILE)));
-    }
-    paragraphs.join("\n\n") + "\n"
-}
-
-fn summary(request: &InitRequest, outcome: &InitOutcome) -> String {
-    let hosts = outcome.hosts.iter().map(HostName::as_str).collect::<Vec<_>>().join(", ");
-    let ca_file = shell_word(&outcome.operator_dir.join(CA_FILE));
-    match (request.rotation, &outcome.operation) {
-        (Some(RotationStep::Add), _) => {
-            format!("Added a CA. Every node and client must trust {ca_file} before --switch-ca.")
-        }
-        (Some(RotationStep::Switch), _) => {
-            "Issued certificates from the new CA. Deploy them before --remove-old-ca.".to_owned()
-        }
-        (Some(RotationStep::RemoveOld), _) => {
-            format!("Removed the old CA. Give {ca_file} to the clients again.")
-        }
-        (None, Operation::Create) => format!(
-            "Created a {}-node cluster: {hosts}.\nKeep these directories. {} has the passwords and the CA's key.",
-            outcome.hosts.len(),
-            shell_word(&outcome.operator_dir)
-        ),
-        (None, Operation::Renew) => "Renewed the certificates for one year.".to_owned(),
-        (None, _) => format!("Updated the member lists. The nodes are now: {hosts}."),
-    }
-}
-
-fn deployment(request: &InitRequest, outcome: &InitOutcome) -> String {
-    let is_local = !request.is_script && outcome.hosts.iter().all(|host| host.loopback_ip().is_some());
-    let mut text = if is_local {
-        "Start each node that is not running, in its own terminal:\n".to_owned()
-    } else {
-        "Copy each directory and this binary to its machine, and run there:\n".to_owned()
-    };
-    for host in &outcome.hosts {
-        if is_local {
-            let config = request.out.join(host.as_str()).join(CONFIG_FILE);
-            text += &format!("\n  rs-registry serve --config {}", shell_word(&config));
-        } else {
-            text += &format!("\n  sudo ./rs-registry install {host}/");
-        }
-    }
-    text
-}
-
-fn spring_properties(outcome: &InitOutcome) -> String {
-    let urls: Vec<String> = outcome
-        .client_addrs
-        .iter()
-        .map(|addr| format!("https://apps:${{REGISTRY_PASSWORD}}@{addr}/eureka/"))
-        .collect();
-    format!(
-        "For Spring clients, set REGISTRY_PASSWORD to the contents of {}, and:\n\n  eureka.client.service-url.defaultZone={}",
-        shell_word(&outcome.operator_dir.join("apps.password")),
-        urls.join(",")
-    )
-}
-
-fn jvm_trust(ca_file: &Path) -> String {
-    format!(
-        "To make a JVM trust the CA, in addition to the public ones:\n\n  \
-         cp \"$JAVA_HOME/lib/security/cacerts\" trust.jks &&\n  \
-         keytool -importcert -noprompt -alias rs-registry -file {} -keystore trust.jks -storepass changeit &&\n  \
-         java -Djavax.net.ssl.trustStore=trust.jks -Djavax.net.ssl.trustStorePassword=changeit -jar app.jar",
-        shell_word(ca_file)
-    )
 }

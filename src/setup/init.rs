@@ -9,7 +9,7 @@ use super::authority::Authority;
 use super::files::{FileChanges, read_optional};
 use super::members::{Membership, existing_hosts, load_config};
 use super::operator::{OPERATOR_DIR, cli_variables, prepare_users};
-use super::{AUTH_FILE, CA_FILE, CERT_FILE, HostName, KEY_FILE, NodeNames, RotationStep};
+use super::{AUTH_FILE, CA_FILE, CERT_FILE, Deployment, HostName, KEY_FILE, NodeNames, RotationStep};
 
 pub(crate) const ENV_FILE: &str = "env";
 /// Every certificate covers these, for health checks and port forwarding.
@@ -42,6 +42,7 @@ pub(crate) struct InitOutcome {
     pub operation: Operation,
     pub operator_dir: PathBuf,
     pub hosts: Vec<HostName>,
+    pub deployment: Deployment,
     pub client_addrs: Vec<String>,
     /// The nodes that joined, left or moved.
     pub affected_ids: Vec<u64>,
@@ -75,11 +76,15 @@ pub(crate) fn init(request: &InitRequest) -> anyhow::Result<InitOutcome> {
     let InitRun { operation, operator_dir, changes, affected_ids, warnings, .. } = run;
     changes.apply()?;
 
-    let client_addrs: Vec<String> = hosts.iter().map(|host| client_addr(&request.out, host)).collect();
+    let has_script_layout = request.is_script || operator_dir == request.out;
+    let deployment = Deployment::detect(&request.out, &hosts, has_script_layout)?;
+    let client_addrs = deployment
+        .published_addrs()
+        .unwrap_or_else(|| hosts.iter().map(|host| client_addr(&request.out, host)).collect());
     let mut variables = FileChanges::default();
     variables.write(operator_dir.join(ENV_FILE), cli_variables(&operator_dir, &client_addrs)?);
     variables.apply()?;
-    Ok(InitOutcome { operation, operator_dir, hosts, client_addrs, affected_ids, warnings })
+    Ok(InitOutcome { operation, operator_dir, hosts, deployment, client_addrs, affected_ids, warnings })
 }
 
 fn client_addr(out: &Path, host: &HostName) -> String {

@@ -5,6 +5,7 @@
 //! invalid request therefore changes nothing, and a run can be repeated.
 
 mod authority;
+mod deployment;
 mod files;
 mod host;
 pub(crate) mod init;
@@ -14,15 +15,15 @@ mod operator;
 mod system;
 
 pub(crate) use authority::RotationStep;
+pub(crate) use deployment::Deployment;
 pub(crate) use host::{HostName, NodeNames, parse_certificate_name};
-pub(crate) use operator::shell_word;
 
 // The files of a node, both in its generated directory and once installed.
 pub(crate) const CONFIG_FILE: &str = "node.toml";
 pub(crate) const CA_FILE: &str = "ca.pem";
-const CERT_FILE: &str = "node.pem";
-const KEY_FILE: &str = "node.key";
-const AUTH_FILE: &str = "auth.toml";
+pub(crate) const CERT_FILE: &str = "node.pem";
+pub(crate) const KEY_FILE: &str = "node.key";
+pub(crate) const AUTH_FILE: &str = "auth.toml";
 
 const INSTALLED_CONFIG_DIR: &str = "/etc/rs-registry";
 const INSTALLED_DATA_DIR: &str = "/var/lib/rs-registry/node";

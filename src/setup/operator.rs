@@ -2,6 +2,8 @@
 
 use std::path::{self, Path};
 
+use rs_registry_support::ownership::shell_word;
+
 use super::files::{FileChanges, read_optional};
 use super::{AUTH_FILE, CA_FILE};
 use crate::auth;
@@ -45,13 +47,4 @@ pub(super) fn cli_variables(dir: &Path, client_addrs: &[String]) -> anyhow::Resu
         shell_word(&dir.join(CA_FILE)),
         shell_word(&dir.join("admin.password")),
     ))
-}
-
-/// Quotes a path for a POSIX shell, if necessary.
-pub(crate) fn shell_word(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    if text.chars().all(|character| character.is_ascii_alphanumeric() || "/._-:".contains(character)) {
-        return text.into_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }

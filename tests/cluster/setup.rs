@@ -218,6 +218,35 @@ fn script_keeps_its_layout_and_an_openssl_ca() {
 }
 
 #[test]
+fn printed_steps_and_urls_fit_the_deployment() {
+    const STEPS: [&str; 4] =
+        ["rs-registry serve", "rs-registry install", "docker compose", "kubectl create secret"];
+    for (create, out, expected_step, expected_url) in [
+        ("$SCRIPT deploy/secrets node1 node2 node3", "deploy/secrets", "docker compose", "localhost:8762"),
+        ("$SCRIPT deploy/secrets 'r,*.r-peers.shop'", "deploy/secrets", "kubectl create secret", "r:8761"),
+        ("$SCRIPT deploy/secrets a b c", "deploy/secrets", "rs-registry install", "b:8761"),
+        ("$SCRIPT other node1 node2 node3", "other", "rs-registry install", "node2:8761"),
+        (
+            "$RS_REGISTRY init --out deploy/secrets node1 node2 node3",
+            "deploy/secrets",
+            "rs-registry install",
+            "node2:8761",
+        ),
+        ("$RS_REGISTRY init --out local 127.0.0.1", "local", "rs-registry serve", "127.0.0.1:8761"),
+    ] {
+        let workspace = Workspace::new();
+        let renew = format!("$RS_REGISTRY init --out {out}");
+        for command in [create, &renew] {
+            let printed = workspace.ok(command);
+            let steps: Vec<&str> = STEPS.into_iter().filter(|step| printed.contains(step)).collect();
+            assert_eq!(steps, [expected_step], "{command}: {printed}");
+            let variables = workspace.ok(&format!("find {out} -name env -exec cat {{}} +"));
+            assert!(variables.contains(&format!("https://admin@{expected_url}")), "{command}: {variables}");
+        }
+    }
+}
+
+#[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "creates a Linux user")]
 fn install_is_repeatable_and_keeps_what_is_not_its_own() {
     let workspace = Workspace::with_cluster();

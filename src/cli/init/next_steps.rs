@@ -1,0 +1,152 @@
+//! The text that `init` prints: what it did, and the commands that deploy its files.
+
+use std::path::Path;
+
+use rs_registry_support::ownership::shell_word;
+
+use crate::setup::init::{ENV_FILE, InitOutcome, InitRequest, Operation};
+use crate::setup::{
+    AUTH_FILE, CA_FILE, CERT_FILE, CONFIG_FILE, Deployment, HostName, KEY_FILE, RotationStep,
+};
+
+pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String {
+    let mut paragraphs = vec![summary(request, outcome)];
+    match &outcome.deployment {
+        Deployment::InPlace => paragraphs.push(serve_commands(&request.out, &outcome.hosts)),
+        Deployment::Systemd => paragraphs.push(install_commands(&outcome.hosts)),
+        Deployment::Compose => paragraphs.push(compose_command(&request.out)),
+        Deployment::Kubernetes { service, namespace } => {
+            paragraphs.push(secret_commands(&request.out.join(service.as_str()), namespace));
+        }
+    }
+    // The chart's notes have the checks and the client settings for its pods.
+    if !matches!(outcome.deployment, Deployment::Kubernetes { .. }) {
+        paragraphs.push(cluster_commands(outcome));
+        if outcome.operation != Operation::Renew {
+            paragraphs.push(spring_properties(outcome));
+        }
+    }
+    if outcome.operation == Operation::Create && outcome.deployment == Deployment::Compose {
+        paragraphs
+            .push("On the Compose network, use node1:8761, node2:8761 and node3:8761 instead.".to_owned());
+    }
+    if outcome.operation == Operation::Create {
+        paragraphs.push(jvm_trust(&outcome.operator_dir.join(CA_FILE)));
+    }
+    paragraphs.join("\n\n") + "\n"
+}
+
+fn summary(request: &InitRequest, outcome: &InitOutcome) -> String {
+    let hosts = outcome.hosts.iter().map(HostName::as_str).collect::<Vec<_>>().join(", ");
+    let ca_file = shell_word(&outcome.operator_dir.join(CA_FILE));
+    match (request.rotation, &outcome.operation) {
+        (Some(RotationStep::Add), _) => {
+            format!("Added a CA. Every node and client must trust {ca_file} before --switch-ca.")
+        }
+        (Some(RotationStep::Switch), _) => {
+            "Issued certificates from the new CA. Deploy them before --remove-old-ca.".to_owned()
+        }
+        (Some(RotationStep::RemoveOld), _) => {
+            format!("Removed the old CA. Give {ca_file} to the clients again.")
+        }
+        (None, Operation::Create) => format!(
+            "Created a {}-node cluster: {hosts}.\nKeep these directories. {} has the passwords and the CA's key.",
+            outcome.hosts.len(),
+            shell_word(&outcome.operator_dir)
+        ),
+        (None, Operation::Renew) => "Renewed the certificates for one year.".to_owned(),
+        (None, _) => format!("Updated the member lists. The nodes are now: {hosts}."),
+    }
+}
+
+fn serve_commands(out: &Path, hosts: &[HostName]) -> String {
+    let mut text = "Start each node that is not running, in its own terminal:\n".to_owned();
+    for host in hosts {
+        let config = out.join(host.as_str()).join(CONFIG_FILE);
+        text += &format!("\n  rs-registry serve --config {}", shell_word(&config));
+    }
+    text
+}
+
+fn install_commands(hosts: &[HostName]) -> String {
+    let mut text = "Copy each directory and this binary to its machine, and run there:\n".to_owned();
+    for host in hosts {
+        text += &format!("\n  sudo ./rs-registry install {host}/");
+    }
+    text
+}
+
+/// The Compose files are beside `out`.
+fn compose_command(out: &Path) -> String {
+    let deploy_dir = if out.ends_with("secrets") { out.with_file_name("") } else { out.join("..") };
+    format!(
+        "Start the nodes, unless they are running, in which case they reload their files:\n\n  \
+         docker compose -f {} -f {} up --build --wait",
+        shell_word(&deploy_dir.join("compose.yaml")),
+        shell_word(&deploy_dir.join("compose.tls.yaml"))
+    )
+}
+
+fn secret_commands(node_dir: &Path, namespace: &str) -> String {
+    let [ca, cert, key, auth] =
+        [CA_FILE, CERT_FILE, KEY_FILE, AUTH_FILE].map(|name| shell_word(&node_dir.join(name)));
+    let create = format!("kubectl create secret generic --namespace {namespace} --dry-run=client -o yaml");
+    format!(
+        "Create or update the Secrets:\n\n  \
+         {create} registry-tls --type=kubernetes.io/tls \\\n    \
+         --from-file=ca.crt={ca} \\\n    \
+         --from-file=tls.crt={cert} \\\n    \
+         --from-file=tls.key={key} | kubectl apply -f - &&\n  \
+         {create} registry-users \\\n    \
+         --from-file={auth} | kubectl apply -f -\n\n\
+         Running pods reload them. For a new cluster, install the chart with these values; it prints the client \
+         settings:\n\n  \
+         --set tls.clientSecret=registry-tls --set tls.peerSecret=registry-tls --set auth.secret=registry-users"
+    )
+}
+
+fn cluster_commands(outcome: &InitOutcome) -> String {
+    let mut commands = vec![format!(". {}", shell_word(&outcome.operator_dir.join(ENV_FILE)))];
+    for id in &outcome.affected_ids {
+        if outcome.operation == Operation::Remove {
+            commands.push(format!("rs-registry cluster remove {id}"));
+            continue;
+        }
+        commands.push(format!("rs-registry cluster wait-healthy --member {id}"));
+        if outcome.operation == Operation::Add {
+            commands.push(format!("rs-registry cluster promote {id}"));
+        }
+    }
+    if outcome.affected_ids.is_empty() {
+        commands.push("rs-registry cluster wait-healthy".to_owned());
+    }
+    // Compose needs no binary on the host, and has already waited for the nodes.
+    let introduction = match outcome.deployment {
+        Deployment::Compose => "If rs-registry is installed on this machine, connect it to the cluster",
+        _ => "Then, on this machine",
+    };
+    format!("{introduction}:\n\n  {}", commands.join(" &&\n  "))
+}
+
+fn spring_properties(outcome: &InitOutcome) -> String {
+    let urls: Vec<String> = outcome
+        .client_addrs
+        .iter()
+        .map(|addr| format!("https://apps:${{REGISTRY_PASSWORD}}@{addr}/eureka/"))
+        .collect();
+    format!(
+        "For Spring clients, set REGISTRY_PASSWORD to the contents of {}, and:\n\n  eureka.client.service-url.defaultZone={}",
+        shell_word(&outcome.operator_dir.join("apps.password")),
+        urls.join(",")
+    )
+}
+
+fn jvm_trust(ca_file: &Path) -> String {
+    format!(
+        "To make a JVM trust the CA, in addition to the public ones:\n\n  \
+         cp \"$JAVA_HOME/lib/security/cacerts\" trust.jks &&\n  \
+         keytool -importcert -noprompt -alias rs-registry -file {} -keystore trust.jks -storepass changeit &&\n  \
+         java -Djavax.net.ssl.trustStore=trust.jks -Djavax.net.ssl.trustStorePassword=changeit -jar app.jar",
+        shell_word(ca_file)
+    )
+}
