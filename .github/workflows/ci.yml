@@ -43,6 +43,16 @@ jobs:
             target/ci
             target/chaos
 
+  # The gate has no access to the real base image.
+  image:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: sudo CONTAINERS_DOCKER_HOST=unix:///var/run/docker.sock tests/containers/run.sh --whole-dockerfile
+
   minimum-rust:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

@@ -7,6 +7,8 @@
 # shellcheck disable=SC2317,SC2329 # The manual's commands call some of these functions.
 set -euo pipefail
 root=$(realpath "$(dirname "$0")/../..")
+# shellcheck source=tests/harness/manual.sh
+. "$root/tests/harness/manual.sh"
 binary=$(realpath "$1")
 PATH=$PATH:/usr/sbin
 hierarchy=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET)
@@ -95,16 +97,6 @@ java() {
     command java -Deureka.instance.lease-renewal-interval-in-seconds=5 \
         -Dlogging.level.com.netflix.discovery.DiscoveryClient=debug "$@" 10.93.0.254 "$zone" 1000 \
         <<<"start orders-1 orders 8080" >$work/spring.log 2>&1 &
-}
-
-# block PAGE HEADING NUMBER [LANGUAGE]: prints one of a section's code blocks.
-block() {
-    awk -v heading="$2" -v wanted="$3" -v fence="\`\`\`${4:-sh}" '
-        /^##+ / { in_section = substr($0, index($0, " ") + 1) == heading }
-        in_section && $1 == fence { in_block = ++count == wanted; next }
-        $1 == "```" { in_block = 0 }
-        in_block { print; found = 1 }
-        END { if (!found) print "echo missing block >&2; false" }' "$root/docs/$1"
 }
 
 hosts="node1 node2 node3"
