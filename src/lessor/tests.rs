@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use rs_registry_core::registry::{ChangeCause, Instance, InstanceKey, LaneName, Lease, Metadata, Origin};
 use rs_registry_testkit::arbitrary::{APPS, key_of, plain_instance, plain_registration};
+use rs_registry_testkit::search_size;
 
 use super::deadlines::ExpiredLease;
 use super::*;
@@ -354,7 +355,7 @@ fn interleaved_commands() -> impl Strategy<Value = Vec<Vec<(usize, usize, u8)>>>
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(20))]
+    #![proptest_config(ProptestConfig::with_cases(search_size(5, 20)))]
 
     /// A new leader keeps applying entries during the takeover. Afterward, exactly the registered leases have
     /// a deadline.

@@ -306,10 +306,13 @@ pub(crate) fn block_key(generation: u64, number: u64) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use rs_registry_testkit::search_size;
 
     use super::*;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(search_size(24, 256)))]
+
         #[test]
         fn compression_round_trips(
             words in proptest::collection::vec("[a-c]{0,9}", 0..300),

@@ -18,6 +18,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use rs_registry::http::{Destination, EurekaAction, QueryParameters, RouteMatch};
+use rs_registry_testkit::search_size;
 
 #[test]
 fn properties_hold_for_the_whole_corpus() {
@@ -76,7 +77,7 @@ fn name() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(search_size(250, 2000)))]
 
     #[test]
     fn properties_hold_for_mutated_json_registrations(input in mutated(FuzzTarget::RegisterJson)) {

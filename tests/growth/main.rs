@@ -1,6 +1,6 @@
 //! Checks that the cost of parsing untrusted input is linear in its length: whatever its shape, doubling the
-//! input may at most about double the allocations. The 1 MiB inputs also expose quadratic running time,
-//! which would take minutes or hours.
+//! input may at most about double the allocations. With `LONG_SEARCHES=1`, inputs of 1 MiB also expose
+//! quadratic running time, which would take minutes or hours.
 //!
 //! Run with `cargo test --test growth`. This is a separate binary because it counts every allocation in the
 //! process.
@@ -12,6 +12,7 @@ mod xml;
 
 use std::alloc::System;
 
+use rs_registry_testkit::search_size;
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
 #[global_allocator]
@@ -43,12 +44,16 @@ struct InputShape {
 #[test]
 fn allocations_grow_linearly_with_input_length() {
     let shapes = [json::shapes(), xml::shapes(), paths::shapes(), gzip::shapes()].into_iter().flatten();
+    let includes_max_size = search_size(false, true);
     let mut failures = Vec::new();
     for shape in shapes {
         let (base_cost, doubled_cost) = (shape.cost(BASE_INPUT_BYTES), shape.cost(2 * BASE_INPUT_BYTES));
         if doubled_cost > NEGLIGIBLE_BYTES && doubled_cost as f64 > base_cost as f64 * MAX_GROWTH_FACTOR {
             failures
                 .push(format!("{}: {base_cost} bytes, but {doubled_cost} for twice the input", shape.name));
+            continue;
+        }
+        if !includes_max_size {
             continue;
         }
         let cost_at_limit = shape.cost(shape.max_bytes);

@@ -1,7 +1,10 @@
 //! Size limits: an oversized body or instance gets a 413 and has no effect.
 
+use std::io::Write;
 use std::net::SocketAddr;
 
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 use serde_json::{Value, json};
 
@@ -22,7 +25,7 @@ fn body_over_1_mib_is_rejected_with_any_framing() {
         ("with a length of 10 GB that never comes", post().header("Content-Length", "10000000000")),
         ("in chunks", post().header("Transfer-Encoding", "chunked").body(chunked(&text, 64 * KIB))),
         ("compressed", post().header("Content-Encoding", "gzip").body(gzip(&text))),
-        ("as a bomb", post().header("Content-Encoding", "gzip").body(gzip(&vec![b' '; 64 * MIB]))),
+        ("as a bomb", post().header("Content-Encoding", "gzip").body(gzip_bomb(64 * MIB))),
     ];
     for (case, request) in framed {
         assert_too_large(&request, addr, case);
@@ -30,6 +33,22 @@ fn body_over_1_mib_is_rejected_with_any_framing() {
     let batch = json!({"replicationList": [], "pad": "x".repeat(MIB)}).to_string();
     assert_too_large(&Request::post("/eureka/peerreplication/batch/").json(batch), addr, "a batch");
     assert_eq!(applications(addr).len(), 0);
+}
+
+/// Repeats one deflate block, because a debug build takes most of a minute to compress this much. The stream has no
+/// trailer, so a server that read it to the end would respond 400.
+fn gzip_bomb(expanded_bytes: usize) -> Vec<u8> {
+    let spaces = [b' '; 64 * KIB];
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    let mut append_block = || {
+        encoder.write_all(&spaces).and_then(|()| encoder.flush()).expect("compress");
+        encoder.get_ref().clone()
+    };
+    let header_and_first_block = append_block();
+    let block = append_block().split_off(header_and_first_block.len());
+    let bomb = [header_and_first_block, block.repeat(expanded_bytes / spaces.len() - 1)].concat();
+    assert!(bomb.len() < MIB, "only the expanded size may exceed the limit");
+    bomb
 }
 
 /// Small responses are rendered inline and large ones on another thread. The results must be the same.
@@ -121,7 +140,7 @@ fn batch_response_size_is_bounded() {
     const ITEMS: usize = 8_000;
     let cluster = Cluster::start(3);
     let document = padded("stored", 60 * KIB).set("lastDirtyTimestamp", json!(1_700_000_000_000_i64));
-    assert_eq!(document.register().expect(cluster.addrs()[0]).status, 204);
+    assert_eq!(document.register().expect_available(cluster.addrs()[0]).status, 204);
     let stale = json!({"appName": "SIZES", "id": "stored", "action": "Heartbeat", "lastDirtyTimestamp": 1});
     let batch = json!({"replicationList": vec![stale; ITEMS]}).to_string();
     for addr in cluster.addrs() {

@@ -16,7 +16,7 @@ use rs_registry_core::registry::{
     AlertUpdate, Instance, InstanceKey, Metadata, Origin, PathFault, PathFaultCause, Severity, Status,
 };
 use rs_registry_testkit::arbitrary::{key_of, plain_instance};
-use rs_registry_testkit::env_value;
+use rs_registry_testkit::{env_value, search_size};
 
 use crate::dashboard::{CurrentInstances, timeline};
 use crate::health::DigestCache;
@@ -25,7 +25,6 @@ use crate::health::notifier::Notifier;
 use crate::health::scan::HealthClock;
 use crate::history::tests::{EPOCH_MS, TestNode};
 
-const QUICK_SEEDS: u64 = 40;
 /// An attempt of a crash loop raised the threshold of its own alert.
 const REGRESSION_SEEDS: [u64; 1] = [21313];
 const STEP_S: i64 = 2;
@@ -474,7 +473,7 @@ fn violation(seed: u64, format: StorageFormat) -> Option<String> {
 #[test]
 fn notifications_and_timeline_match_the_truth() {
     let first = env_value("ALERT_FIRST_SEED").unwrap_or(1);
-    let seeds = first..first + env_value("ALERT_SEEDS").unwrap_or(QUICK_SEEDS);
+    let seeds = first..first + env_value("ALERT_SEEDS").unwrap_or(search_size(6, 40));
     let violations: Vec<String> =
         seeds.chain(REGRESSION_SEEDS).filter_map(|seed| violation(seed, StorageFormat::HEARTBEATS)).collect();
     assert!(violations.is_empty(), "{}", violations.join("\n\n"));

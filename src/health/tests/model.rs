@@ -13,7 +13,7 @@ use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
     AlertEvent, AlertTransition, AlertUpdate, OverdueStats, PreservationScope, Severity,
 };
-use rs_registry_testkit::env_value;
+use rs_registry_testkit::{env_value, search_size};
 
 use super::*;
 use crate::dashboard::{InstanceQuery, list_instances};
@@ -21,7 +21,6 @@ use crate::health::alert::Inhibition;
 use crate::health::{AlertKind, application_silence_key};
 use crate::outgoing::webhooks::reconcile::pending;
 
-const QUICK_SEEDS: u64 = 30;
 /// Seeds that found bugs: a deployment as self-preservation ended, a recovery before the alert was sent, a silence
 /// that expired during a recovery, a quorum loss before a first heartbeat, and expiries that postponed a recovery.
 const REGRESSION_SEEDS: [u64; 13] =
@@ -621,9 +620,10 @@ fn firing_severity(event: &AlertEvent) -> Option<Severity> {
 #[test]
 fn invariants_hold() {
     let first = env_value("ALERT_FIRST_SEED").unwrap_or(1);
-    let seeds = first..first + env_value("ALERT_SEEDS").unwrap_or(QUICK_SEEDS);
+    let seeds = first..first + env_value("ALERT_SEEDS").unwrap_or(search_size(3, 30));
+    let regression_seeds = REGRESSION_SEEDS.into_iter().take(search_size(3, usize::MAX));
     let violations: Vec<String> =
-        seeds.chain(REGRESSION_SEEDS).filter_map(|seed| run(seed, None).err()).collect();
+        seeds.chain(regression_seeds).filter_map(|seed| run(seed, None).err()).collect();
     let summary: Vec<_> = violations.iter().filter_map(|it| it.lines().next()).collect();
     assert!(violations.is_empty(), "{}\n\n{}", summary.join("\n"), violations[0]);
 }
@@ -631,15 +631,19 @@ fn invariants_hold() {
 #[test]
 fn each_invariant_detects_its_injected_bug() {
     const MAX_SEEDS: u64 = 200;
-    for (bug, expected) in [
-        (InjectedBug::LeaderChangeRenewsLeases, "missed outage"),
-        (InjectedBug::EveryEndingIsARecovery, "false recovery"),
-        (InjectedBug::RejectedMessageCountsAsDelivered, "receiver"),
-        (InjectedBug::SilenceCoversAllSeverities, "wrong silence"),
-        (InjectedBug::DrainLooksLikeAFailure, "routine work"),
-        (InjectedBug::IgnoresHeartbeatsWhileDown, "unsupported claim"),
+    // Each search starts at a seed that is known to detect the bug, which only saves time.
+    for (bug, first_seed, expected) in [
+        (InjectedBug::LeaderChangeRenewsLeases, 5, "missed outage"),
+        (InjectedBug::EveryEndingIsARecovery, 2, "false recovery"),
+        (InjectedBug::RejectedMessageCountsAsDelivered, 2, "receiver"),
+        (InjectedBug::SilenceCoversAllSeverities, 7, "wrong silence"),
+        (InjectedBug::DrainLooksLikeAFailure, 17, "routine work"),
+        (InjectedBug::IgnoresHeartbeatsWhileDown, 8, "unsupported claim"),
     ] {
-        let mut violations = (1..=MAX_SEEDS).filter_map(|seed| run(seed, Some(bug)).err());
-        assert!(violations.any(|it| it.starts_with(expected)), "{bug:?} was not detected");
+        let is_detected =
+            |seed: &u64| run(*seed, Some(bug)).is_err_and(|violation| violation.starts_with(expected));
+        let mut seeds = (first_seed..=MAX_SEEDS).chain(1..first_seed);
+        let seed = seeds.find(is_detected).unwrap_or_else(|| panic!("{bug:?} was not detected"));
+        println!("{bug:?} is detected with seed {seed}");
     }
 }

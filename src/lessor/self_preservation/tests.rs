@@ -8,6 +8,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use rs_registry_core::registry::{LeaseOwner, PathFault, PathFaultCause};
 use rs_registry_testkit::arbitrary::key_of;
+use rs_registry_testkit::search_size;
 use simulation::{DURATION_MS, HOLD_MS, INTERVAL_MS, SLACK_MS, Simulation, TICK_MS, settings};
 
 use super::*;
@@ -347,7 +348,7 @@ fn partitions() -> impl Strategy<Value = Vec<(Range<usize>, u64)>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(60))]
+    #![proptest_config(ProptestConfig::with_cases(search_size(15, 60)))]
 
     /// No lease expires early, and every lease that stays overdue expires within the maximum hold time, after
     /// which self-preservation is inactive.

@@ -3,6 +3,7 @@
 
 use proptest::prelude::*;
 use rs_registry_testkit::arbitrary::entries;
+use rs_registry_testkit::search_size;
 
 use super::*;
 use crate::storage::{InstanceUpdate, StateUpdate};
@@ -26,7 +27,7 @@ fn action() -> impl Strategy<Value = AfterApply> {
 
 proptest! {
     // Each case opens sled several times, which is slow.
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(search_size(12, 48)))]
 
     #[test]
     fn stored_state_matches_registry_after_reopen(

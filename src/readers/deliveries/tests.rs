@@ -10,6 +10,7 @@ use rs_registry_core::eureka::WireFormat;
 use rs_registry_core::registry::{Instance, Origin, Registry};
 use rs_registry_core::view::{FetchKind, View};
 use rs_registry_testkit::arbitrary::{key_of, plain_instance};
+use rs_registry_testkit::search_size;
 use serde_json::Value;
 
 use super::*;
@@ -179,7 +180,7 @@ proptest! {
 #[test]
 fn a_congested_node_makes_up_for_a_discarded_response_at_any_poll_interval() {
     // With a longer interval, Eureka too sends some changes only once.
-    for interval_secs in 10..90 {
+    for interval_secs in (10..90).rev().step_by(search_size(10, 1)) {
         for discarded in 0..12 {
             let mut world = World { is_congested: true, ..World::default() };
             for poll in 0..25 {

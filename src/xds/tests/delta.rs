@@ -254,7 +254,7 @@ fn reconnecting_client_receives_only_changes() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(search_size(100, 500)))]
 
     #[test]
     fn wildcard_client_converges_to_all_applications(events in prop::collection::vec(event(), 1..60)) {

@@ -18,6 +18,7 @@ use rs_registry_core::registry::{
 };
 use rs_registry_core::view::View;
 use rs_registry_testkit::arbitrary::{key_of, plain_instance, plain_registration};
+use rs_registry_testkit::search_size;
 
 use super::scope::WatchScope;
 use super::*;

@@ -23,6 +23,12 @@ pub const IDS: [&str; 3] = ["a", "b", "c"];
 /// Over half the instance size limit, so one such value fits but two do not.
 const LARGE_VALUE_BYTES: usize = 40 * 1024;
 
+/// The number of cases, seeds or bytes that a search covers: `quick` by default, and `long` with `LONG_SEARCHES=1`,
+/// which CI sets.
+pub fn search_size<T>(quick: T, long: T) -> T {
+    if std::env::var_os("LONG_SEARCHES").is_some_and(|value| value == "1") { long } else { quick }
+}
+
 #[derive(Debug, Clone)]
 pub struct TestEntry {
     pub stamped_ms: i64,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::model::{ModelOutcome, ModelRecord, RegistryModel};
-use crate::registry::arbitrary::{TestEntry, entries};
+use crate::registry::arbitrary::{TestEntry, entries, search_size};
 use crate::registry::{CommandOutcome, InstanceKey, Registration, Registry};
 use crate::view::View;
 
@@ -116,7 +116,7 @@ fn check_against_model(entries: &[TestEntry]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(search_size(200, 2000)))]
 
     #[test]
     fn random_commands_match_the_model(entries in entries(30)) {

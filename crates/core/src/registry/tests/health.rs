@@ -8,7 +8,7 @@ use crate::cluster::{ClusterId, StorageFormat};
 use crate::command::Command;
 use crate::encoding::EncodedCommands;
 use crate::registry::alert_record::MAX_ALERT_RECEIVERS;
-use crate::registry::arbitrary::{START_MS, entries, key_of, plain_instance};
+use crate::registry::arbitrary::{START_MS, entries, key_of, plain_instance, search_size};
 use crate::registry::health_state::MAX_IDLE_HISTORIES;
 use crate::registry::*;
 
@@ -59,6 +59,8 @@ fn notification(severity: Severity) -> Box<Notification> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(search_size(64, 256)))]
+
     #[test]
     fn reading_the_state_hash_does_not_affect_it(entries in entries(30)) {
         let mut observed = registry(StorageFormat::HEARTBEATS);

@@ -11,7 +11,7 @@ use crate::encoding::{
     encode_operator_override, encode_registration, encode_self_preservation, message,
 };
 use crate::eureka::arbitrary::registration;
-use crate::registry::arbitrary::{TestEntry, entries, key_of};
+use crate::registry::arbitrary::{TestEntry, entries, key_of, search_size};
 use crate::registry::{
     CommandOutcome, HealthState, Instance, Registration, Registry, RegistryLoadError, RegistrySnapshot,
 };
@@ -172,6 +172,8 @@ fn single_field_variants(one: &Registration, other: &Registration) -> Vec<Regist
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(search_size(64, 256)))]
+
     #[test]
     fn replay_is_deterministic(entries in entries(30)) {
         let (mut one, mut other) = (Registry::default(), Registry::default());

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::registry::Registry;
-use crate::registry::arbitrary::{APPS, IDS, TestEntry, entries};
+use crate::registry::arbitrary::{APPS, IDS, TestEntry, entries, search_size};
 use crate::view::FetchKind;
 
 /// Applies `entries` to a registry and a view. Occasional reads fill the caches to exercise invalidation.
@@ -57,7 +57,7 @@ fn instances(view: &View) -> Vec<String> {
 
 proptest! {
     // Each case reads hundreds of pages.
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(search_size(6, 32)))]
 
     #[test]
     fn incremental_view_matches_a_rebuilt_view(

@@ -10,6 +10,7 @@ use crate::eureka::{
     StatusCounts, application_fragment, applications_header, applications_separator, applications_trailer,
     instance_document,
 };
+use crate::registry::arbitrary::search_size;
 use crate::registry::vip_names;
 use crate::view::FetchKind;
 
@@ -225,7 +226,7 @@ fn all_pages(view: &View) -> Vec<Page> {
 
 proptest! {
     // Each case reads hundreds of pages.
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(search_size(16, 64)))]
 
     #[test]
     fn incremental_updates_match_a_single_update(entries in entries(false)) {

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::command::Command;
-use crate::registry::arbitrary::{APPS, IDS, START_MS, key_of, plain_instance};
+use crate::registry::arbitrary::{APPS, IDS, START_MS, key_of, plain_instance, search_size};
 use crate::registry::{DELTA_RETENTION_MS, Registry};
 use crate::view::{FetchKind, LaneSelection};
 
@@ -128,6 +128,8 @@ fn command() -> impl Strategy<Value = Command> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(search_size(32, 256)))]
+
     #[test]
     fn client_stays_in_sync_using_only_deltas(entries in vec(vec(command(), 1..6), 1..30)) {
         let selections = [ReadScope::All, ReadScope::Only(vec![AppName::parse(APPS[0]).unwrap()])];

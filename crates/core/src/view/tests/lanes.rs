@@ -11,7 +11,7 @@ use super::java_client::{
 };
 use super::*;
 use crate::command::Command;
-use crate::registry::arbitrary::{START_MS, key_of, plain_instance};
+use crate::registry::arbitrary::{START_MS, key_of, plain_instance, search_size};
 use crate::registry::{LaneName, Registry};
 use crate::view::{FetchKind, LaneLayers, LaneSelection};
 
@@ -85,7 +85,7 @@ pub(super) fn command() -> impl Strategy<Value = Command> {
 
 proptest! {
     // Each case has 18 clients.
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(search_size(6, 32)))]
 
     #[test]
     fn java_client_needs_no_full_fetch_under_lane_churn(

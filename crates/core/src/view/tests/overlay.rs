@@ -10,7 +10,7 @@ use super::lanes::{command, layered};
 use super::*;
 use crate::command::Command;
 use crate::registry::Registry;
-use crate::registry::arbitrary::START_MS;
+use crate::registry::arbitrary::{START_MS, search_size};
 use crate::view::{AppOverlay, FetchKind, LaneSelection, OverlayEntry};
 
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ fn overlay_entry(command: &Command, registry: &Registry) -> Option<(InstanceKey,
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(search_size(6, 32)))]
 
     #[test]
     fn deltas_of_overlays_keep_every_kind_of_reader_in_sync(steps in vec(step(), 1..40)) {

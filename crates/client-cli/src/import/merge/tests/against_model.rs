@@ -7,6 +7,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{DELTA_RETENTION_MS, InstanceKey, Origin, Status};
+use rs_registry_testkit::search_size;
 
 use super::model::{ModelServer, key, register_command};
 use crate::import::merge::{ImportReconciler, STALE_GRACE_PERIOD};
@@ -158,7 +159,7 @@ fn by_key(reading: SourceListing) -> BTreeMap<InstanceKey, std::sync::Arc<Source
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(512))]
+    #![proptest_config(ProptestConfig::with_cases(search_size(64, 512)))]
 
     #[test]
     fn cluster_converges_to_the_source(events in vec(event(), 0..40), has_delta in any::<bool>()) {
