@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use rs_registry_testkit::users::{PASSWORD, bearer, enable_auth, hash_secret};
-use rs_registry_testkit::{Cluster, Document, Request, TestDir, run, run_err, run_ok, until, until_within};
+use rs_registry_testkit::{
+    Cluster, Document, Request, SERVER, TestDir, run, run_err, run_ok, until, until_within,
+};
 use serde_json::{Value, json};
 
 use super::webhooks::{WebhookReceiver, read_request};
@@ -466,11 +468,7 @@ fn alert_actions_are_audited_and_need_no_user_variable() {
     let addr = cluster.addrs()[0];
     let urls = format!("--urls=http://{addr}");
     register(addr, "ORDERS", 1, "DOWN");
-    let ack = Command::new(env!("CARGO_BIN_EXE_rs-registry"))
-        .env_clear()
-        .args(["alert", "ack", "ORDERS", &urls])
-        .output()
-        .unwrap();
+    let ack = Command::new(&*SERVER).env_clear().args(["alert", "ack", "ORDERS", &urls]).output().unwrap();
     assert!(ack.status.success(), "{ack:?}");
     run_ok(&["alert", "unack", "ORDERS", &urls]);
     run_ok(&["alert", "silence", "ORDERS", "--for=1h", "--reason=migration", &urls]);

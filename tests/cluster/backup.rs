@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fs, thread};
 
 use rs_registry_testkit::{
-    Cluster, Document, Node, NodeBinary, NodeSpec, Request, TestDir, applications, free_addr, run_err,
-    run_ok, until,
+    Cluster, Document, Node, NodeBinary, NodeSpec, Request, TestDir, Timers, applications, free_addr,
+    run_err, run_ok, until,
 };
 
 fn path_str(path: &Path) -> &str {
@@ -45,6 +45,7 @@ impl RestoredCluster {
             initial_cluster: initial_cluster.clone(),
             extra_flags: vec!["--cluster-name".to_owned(), "restored".to_owned()],
             environment: Vec::new(),
+            timers: Timers::default(),
             wrapper: Vec::new(),
             binary: NodeBinary::Current,
             credentials: Default::default(),

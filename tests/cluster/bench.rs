@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
-use rs_registry_testkit::{Applications, Cluster, applications, free_addr, until};
+use rs_registry_testkit::{Applications, Cluster, SERVER, applications, free_addr, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -113,7 +113,7 @@ fn errors_are_counted_and_fail_the_run() {
 /// Builds a one-second run with few connections and JSON output. `options` override the defaults.
 fn bench(addrs: &[SocketAddr], workload: &str, options: &[&str]) -> Command {
     let urls: Vec<String> = addrs.iter().map(|addr| format!("http://{addr}/eureka")).collect();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+    let mut command = Command::new(&*SERVER);
     command.args(["bench", workload, "--json", "--urls", &urls.join(",")]);
     let defaults = [
         ("--connections", "6".to_owned()),
@@ -162,7 +162,7 @@ fn paced_clients_use_tls_and_fail_over() {
     let urls = format!("https://{}/eureka,https://{}/eureka", cluster.addrs()[0], free_addr());
     let options = "--connection-per-client --instances 10 --renew-secs 1 --fetch-secs 2 --timeout-secs 30 \
                    --warm-up-secs 0 --duration-secs 8";
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+    let mut command = Command::new(&*SERVER);
     command.args(["bench", "paced", "--json", "--urls", &urls]).args(options.split_whitespace());
     let report = report("paced", &command.arg("--ca-file").arg(ca_file).output().expect("run bench"));
     let count = |name: &str| {

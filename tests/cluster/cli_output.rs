@@ -4,7 +4,7 @@
 use std::io;
 use std::process::{Command, Stdio};
 
-use rs_registry_testkit::{Cluster, Document, Request, run, run_err, run_ok};
+use rs_registry_testkit::{Cluster, Document, Request, SERVER, run, run_err, run_ok};
 use serde_json::{Value, json};
 
 #[test]
@@ -63,7 +63,7 @@ fn broken_pipe_is_not_an_error() {
     {
         let (reader, writer) = io::pipe().expect("create pipe");
         drop(reader);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+        let mut command = Command::new(&*SERVER);
         command.args(["config", "check", "--settings-only"]).args(settings).arg(cluster);
         let output = command.stdout(Stdio::from(writer)).output().expect("run command");
         let stderr = String::from_utf8_lossy(&output.stderr);

@@ -6,13 +6,13 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use rs_registry_testkit::{ChildProcess, free_addr_at, run_ok};
+use rs_registry_testkit::{ChildProcess, SERVER, free_addr_at, run_ok};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/spring");
 const PASSWORD: &str = "hunter2";
 
 fn run(dir: &Path, arguments: &str, variables: &[(&str, &str)]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+    let mut command = Command::new(&*SERVER);
     command.current_dir(dir).env_clear().envs(variables.iter().copied());
     let output = command
         .args(["config", "from-eureka"])
@@ -526,7 +526,7 @@ fn nodes_on_loopback_addresses_form_a_cluster() {
         }
         let file = dir.path().join(format!("{id}.toml"));
         fs::write(&file, text).expect("a written file");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+        let mut command = Command::new(&*SERVER);
         command.args(["serve", "--config"]).arg(&file);
         ChildProcess::spawn(&mut command, file.with_extension("log")).expect("a process")
     });

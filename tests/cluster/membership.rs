@@ -7,7 +7,7 @@ use std::thread::{self, sleep};
 use std::time::Duration;
 
 use rs_registry_testkit::{
-    Cluster, Document, Node, NodeSpec, Request, applications, free_addr, run_err, until,
+    Cluster, Document, Node, NodeSpec, Request, SERVER, applications, free_addr, run_err, until,
 };
 use serde_json::{Value, json};
 
@@ -37,7 +37,7 @@ fn joining_node(cluster: &Cluster, id: u64, flag: &str) -> Node {
 
 /// Runs `rs-registry cluster`. Returns stdout on success and stderr on failure.
 fn cluster_command(contact: &Node, arguments: &[&str]) -> Result<String, String> {
-    let output = Command::new(env!("CARGO_BIN_EXE_rs-registry"))
+    let output = Command::new(&*SERVER)
         .args(["cluster", "--urls", &format!("http://{}", contact.spec.http)])
         .args(arguments)
         .output()
@@ -217,6 +217,12 @@ fn changes_that_would_lose_quorum_are_rejected() {
             other => Err(format!("{other:?}")),
         }
     });
+    // `wait-healthy` also polls the node, so it can know before the leader does.
+    until("the leader counts the node as unresponsive", || {
+        let status = Request::get("/api/cluster").expect(cluster.nodes[leader].spec.http).value();
+        let node = &status["nodes"][&ids[followers[0]]];
+        if node["answers"] == false { Ok(()) } else { Err(node.to_string()) }
+    });
     let rejected = cluster_command(&cluster.nodes[followers[1]], &["remove", &ids[followers[1]]]);
     let rejected = rejected.expect_err("removal would lose the quorum");
     assert!(rejected.contains("1 of 2 voters responding, but a quorum is 2"), "{rejected}");
@@ -277,7 +283,8 @@ fn membership_change_continues_after_client_disconnects() {
 
 #[test]
 fn transfer_to_frozen_node_fails_and_reports_new_leader() {
-    let mut cluster = Cluster::start(3);
+    // The third node must win before the transfer times out.
+    let mut cluster = Cluster::start_with_production_timers(3, &[]);
     // The request goes to the leader first, and then through a follower.
     for offset in [0, 1] {
         // Retry if the leader detects the frozen node first, or is reelected.

@@ -11,7 +11,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 #[test]
 #[ignore = "slow: .ci/run"]
 fn minority_node_serves_reads_and_rejects_writes() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with_production_timers(3, &[]);
     let document = Document::new("ALONE", "i-1");
     let survivor = cluster.follower();
     let addr = cluster.addrs()[survivor];
@@ -58,7 +58,7 @@ fn minority_node_serves_reads_and_rejects_writes() {
 
 #[test]
 fn isolated_leader_rejects_writes_and_later_converges() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with_production_timers(3, &[]);
     let survivor = cluster.leader();
     let addr = cluster.addrs()[survivor];
     let committed = Document::new("ALONE", "kept");

@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 use serde_json::json;
 
+/// For leases that a test waits out. Its writes must fit into this time, also on a busy machine.
+const SHORT_LEASE_SECS: u32 = 6;
+
 fn lease(interval_secs: u32, duration_secs: u32) -> serde_json::Value {
     json!({"renewalIntervalInSecs": interval_secs, "durationInSecs": duration_secs})
 }
@@ -14,16 +17,16 @@ fn lease(interval_secs: u32, duration_secs: u32) -> serde_json::Value {
 fn a_lease_as_short_as_its_interval_is_doubled_and_logged_once() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    let documents = ["a", "b"].map(|id| Document::new("ORDERS", id).set("leaseInfo", lease(2, 2)));
+    let documents = ["a", "b"].map(|id| Document::new("ORDERS", id).set("leaseInfo", lease(3, 3)));
     let before = Instant::now();
     for document in &documents {
-        assert_eq!(document.register().expect(addr).status, 204);
+        assert_eq!(document.register().expect_available(addr).status, 204);
     }
-    assert_eq!(documents[0].read().expect(addr).value()["instance"]["leaseInfo"]["durationInSecs"], 2);
+    assert_eq!(documents[0].read().expect(addr).value()["instance"]["leaseInfo"]["durationInSecs"], 3);
     documents[0].read().expect_eventually(addr, 404);
-    assert!(before.elapsed() >= Duration::from_secs(4), "{:?}", before.elapsed());
+    assert!(before.elapsed() >= Duration::from_secs(6), "{:?}", before.elapsed());
     let log = cluster.nodes[0].log();
-    assert_eq!(log.matches("is too long for a lease duration of 2 s").count(), 1, "{log}");
+    assert_eq!(log.matches("is too long for a lease duration of 3 s").count(), 1, "{log}");
 }
 
 #[test]
@@ -31,19 +34,19 @@ fn dead_instances_expire_after_a_long_stop_of_the_whole_stack() {
     let mut cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     for number in 0..8 {
-        let document = Document::new(&format!("OLD-{number}"), "dead").lease_secs(4);
-        assert_eq!(document.register().expect(addr).status, 204);
+        let document = Document::new(&format!("OLD-{number}"), "dead").lease_secs(SHORT_LEASE_SECS);
+        assert_eq!(document.register().expect_available(addr).status, 204);
     }
     cluster.nodes[0].kill();
     // The stop must outlast the leases.
-    std::thread::sleep(std::time::Duration::from_secs(5));
+    thread::sleep(Duration::from_secs((SHORT_LEASE_SECS + 1).into()));
     cluster.start_nodes();
     until("self-preservation holds the leases while no client gets through", || {
         let scopes =
             Request::get("/api/cluster").expect(addr).value()["self_preservation"]["in_force"].clone();
         if scopes[0]["held"] == 8 { Ok(()) } else { Err(scopes.to_string()) }
     });
-    assert_eq!(Document::new("NEW", "live").register().expect(addr).status, 204);
+    assert_eq!(Document::new("NEW", "live").register().expect_available(addr).status, 204);
     until("only the live instance is left", || match applications(addr).into_keys().collect::<Vec<_>>() {
         names if names == ["NEW"] => Ok(()),
         names => Err(format!("{names:?}")),
@@ -55,21 +58,31 @@ fn a_crashed_instance_expires_while_another_site_is_preserved() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     for number in 0..8 {
-        let document = Document::new(&format!("APP-{number}"), "remote").lease_secs(3);
+        let document = Document::new(&format!("APP-{number}"), "remote").lease_secs(SHORT_LEASE_SECS);
         let request = Request::post(&format!("/eureka/lane-us/apps/{}", document.app)).json(document.json());
-        assert_eq!(request.header("x-netflix-discovery-replication", "true").expect(addr).status, 204);
+        assert_eq!(
+            request.header("x-netflix-discovery-replication", "true").expect_available(addr).status,
+            204
+        );
         let renewal = Request::put(&format!("/eureka/lane-us/apps/{}/remote", document.app));
-        assert_eq!(renewal.header("x-netflix-discovery-replication", "true").expect(addr).status, 200);
+        assert_eq!(
+            renewal.header("x-netflix-discovery-replication", "true").expect_available(addr).status,
+            200
+        );
     }
-    let crashed = Document::new("APP-0", "crashed").lease_secs(4);
-    assert_eq!(crashed.register().expect(addr).status, 204);
-    assert_eq!(crashed.renew().expect(addr).status, 200);
+    let site_is_preserved = || {
+        let scopes =
+            Request::get("/api/cluster").expect(addr).value()["self_preservation"]["in_force"].clone();
+        let summary = json!([scopes[0]["scope"], scopes[0]["site"], scopes[0]["held"], scopes[1]]);
+        if summary == json!(["site", "us", 8, null]) { Ok(()) } else { Err(scopes.to_string()) }
+    };
+    until("the other site's leases are held", site_is_preserved);
+
+    let crashed = Document::new("APP-0", "crashed").lease_secs(SHORT_LEASE_SECS);
+    assert_eq!(crashed.register().expect_available(addr).status, 204);
+    assert_eq!(crashed.renew().expect_available(addr).status, 200);
     crashed.read().expect_eventually(addr, 404);
-    let scopes = Request::get("/api/cluster").expect(addr).value()["self_preservation"]["in_force"].clone();
-    assert_eq!(
-        json!([scopes[0]["scope"], scopes[0]["site"], scopes[0]["held"], scopes[1]]),
-        json!(["site", "us", 8, null])
-    );
+    assert_eq!(site_is_preserved(), Ok(()));
 }
 
 #[test]
@@ -83,11 +96,11 @@ fn a_shared_instance_id_and_an_unresolved_port_are_accepted_and_logged() {
     };
     let unresolved = Document::new("MAIL", "a").set("port", json!({"$": "${PORT}", "@enabled": "true"}));
     for document in [process("10.0.0.1", 1000), process("10.0.0.2", 2000), unresolved] {
-        assert_eq!(document.register().expect(addr).status, 204);
+        assert_eq!(document.register().expect_available(addr).status, 204);
     }
     for started_ms in [1000, 2000].repeat(4) {
         let heartbeat = Request::put(&format!("/eureka/apps/ORDERS/same?lastDirtyTimestamp={started_ms}"));
-        assert_eq!(heartbeat.expect(addr).status, 200);
+        assert_eq!(heartbeat.expect_available(addr).status, 200);
     }
     until("both are logged", || {
         let log = cluster.nodes[0].log();
@@ -108,9 +121,12 @@ fn secrets_in_metadata_appear_only_in_registry_reads() {
             .set("healthCheckUrl", json!(health))
     };
     for (id, secret) in [("a", "hunter1"), ("b", "hunter1"), ("c", "hunter1"), ("a", "hunter2")] {
-        assert_eq!(document(id, secret).register().expect(addr).status, 204);
+        assert_eq!(document(id, secret).register().expect_available(addr).status, 204);
     }
-    assert_eq!(Request::put("/eureka/apps/ORDERS/a/metadata?api-token=hunter3").expect(addr).status, 200);
+    assert_eq!(
+        Request::put("/eureka/apps/ORDERS/a/metadata?api-token=hunter3").expect_available(addr).status,
+        200
+    );
     assert!(Request::get("/eureka/apps/ORDERS/a").expect(addr).text().contains("hunter2"));
     for path in ["/api/changes", "/api/instances/ORDERS/a", "/api/applications/ORDERS"] {
         let body = Request::get(path).expect(addr).text();
@@ -131,12 +147,12 @@ fn an_instance_keeps_its_lease_when_another_registers_its_address() {
             document.set("hostName", json!(host)).set("leaseInfo", lease(1, 90))
         };
         for host in ["machine-a", "machine-b"] {
-            assert_eq!(container(host).register().expect(addr).status, 204);
+            assert_eq!(container(host).register().expect_available(addr).status, 204);
         }
         // Long enough to miss two heartbeats.
         thread::sleep(Duration::from_millis(2500));
         assert!(Request::get("/api/prometheus").expect(addr).text().contains("machine-a"));
-        assert_eq!(container("machine-a").renew().expect(addr).status, 200);
+        assert_eq!(container("machine-a").renew().expect_available(addr).status, 200);
     }
 }
 

@@ -21,7 +21,7 @@ fn the_read_probe_passes_without_a_quorum_if_the_node_has_data() {
     let mut cluster = Cluster::start(2);
     let addr = cluster.addrs()[0];
     let document = Document::new("ORDERS", "o-1");
-    assert_eq!(document.register().expect(addr).status, 204);
+    assert_eq!(document.register().expect_available(addr).status, 204);
     assert_eq!(Request::get(READ_PROBE).expect(addr).status, 200);
 
     cluster.nodes[1].kill();

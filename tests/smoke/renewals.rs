@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use rs_registry_testkit::{Cluster, Document, StopOnDrop, applications, until};
 
-const LEASE_SECS: u32 = 3;
+/// Leaves time for a client timeout and an election on a busy machine.
+const LEASE_SECS: u32 = 8;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 const CLIENTS: usize = 12;
 /// After this timeout, a client fails over to the next node.
-const CLIENT_TIMEOUT: Duration = Duration::from_millis(700);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 const LEADER_KILLS: usize = 2;
 
 #[test]
@@ -25,14 +26,14 @@ fn renewed_lease_survives_failover_and_abandoned_lease_expires() {
         let clients: Vec<_> = (0..CLIENTS)
             .map(|client| {
                 let document = Document::new("RENEWED", &format!("i-{client}")).lease_secs(LEASE_SECS);
-                assert_eq!(document.register().expect(addrs[client % addrs.len()]).status, 204);
+                assert_eq!(document.register().expect_available(addrs[client % addrs.len()]).status, 204);
                 let (addrs, stop) = (&addrs, &stop);
                 scope.spawn(move || renew_until(stop, &document, client, addrs))
             })
             .collect();
         for _ in 0..LEADER_KILLS {
             let leader = cluster.leader();
-            assert_eq!(abandoned.register().expect(addrs[leader]).status, 204);
+            assert_eq!(abandoned.register().expect_available(addrs[leader]).status, 204);
             cluster.nodes[leader].kill();
             assert_expires_on_all_nodes(&mut cluster, &abandoned);
             assert_renewed_instances_present(&mut cluster);

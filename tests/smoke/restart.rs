@@ -87,10 +87,10 @@ fn write_every_command_type(cluster: &Cluster) {
             (200, Request::put(&format!("{}/status?value=OUT_OF_SERVICE", document.path()))),
         ];
         for (status, change) in changes {
-            assert_eq!(change.expect(*addr).status, status, "{change:?}");
+            assert_eq!(change.expect_available(*addr).status, status, "{change:?}");
         }
         if number % 4 == 0 {
-            assert_eq!(document.cancel().expect(*addr).status, 200);
+            assert_eq!(document.cancel().expect_available(*addr).status, 200);
         }
     }
 }
@@ -110,7 +110,7 @@ fn leader_transfers_leadership_before_clean_exit() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
     let document = Document::new("STOP", "i-1");
-    assert_eq!(document.register().expect(cluster.addrs()[leader]).status, 204);
+    assert_eq!(document.register().expect_available(cluster.addrs()[leader]).status, 204);
 
     let status = cluster.nodes[leader].terminate();
     assert_eq!(status.code(), Some(0), "{status}");
@@ -118,7 +118,7 @@ fn leader_transfers_leadership_before_clean_exit() {
     let next = cluster.leader();
     assert_ne!(next, leader);
     let addr = cluster.addrs()[next];
-    assert_eq!(document.renew().expect(addr).status, 200);
+    assert_eq!(document.renew().expect_available(addr).status, 200);
 
     cluster.nodes[leader].start();
     cluster.nodes[leader].wait_ready();

@@ -5,7 +5,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
-use rs_registry_testkit::{Cluster, Document, Request};
+use rs_registry_testkit::{Cluster, Document, Request, Timers};
 
 use super::bare_axum::BareAxum;
 use super::config::{BenchMetric, CompareConfig, MetricGroup, Read, WRITE_WORKLOADS};
@@ -76,6 +76,7 @@ fn measure(
 fn start(output: &OutputDir) -> anyhow::Result<(Cluster, f64)> {
     let mut clock = None;
     let cluster = Cluster::start_in(output.data_dir("nodes"), NODES, |specs| {
+        specs.iter_mut().for_each(|spec| spec.timers = Timers::Production);
         clock = Some(StartupTimer::start(specs[0].http, probe_instance().register()));
     });
     let startup_ms = clock.context("cluster has no nodes")?.wait_for_ack()?;

@@ -52,7 +52,7 @@ pub fn run(name: &str) -> Option<()> {
     let load_average = || fs::read_to_string("/proc/loadavg").unwrap_or_default().trim().to_owned();
     println!("{name}, with flags {flags:?}");
     report("load average before", load_average());
-    scenario(&mut Cluster::start_with(3, &flags), &client_runtime());
+    scenario(&mut Cluster::start_with_production_timers(3, &flags), &client_runtime());
     report("load average after", load_average());
     Some(())
 }

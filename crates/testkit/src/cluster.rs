@@ -7,7 +7,7 @@ use std::{fs, thread};
 use tempfile::TempDir;
 
 use crate::http::Credentials;
-use crate::node::{ClusterView, Node, NodeBinary, NodeSpec};
+use crate::node::{ClusterView, Node, NodeBinary, NodeSpec, Timers};
 use crate::process::{free_addr, raise_file_limit, until};
 
 pub struct Cluster {
@@ -26,6 +26,16 @@ impl Cluster {
     pub fn start_with(size: u64, extra_flags: &[&str]) -> Self {
         let flags: Vec<String> = extra_flags.iter().map(|flag| (*flag).to_owned()).collect();
         Self::start_prepared(size, |specs| specs.iter_mut().for_each(|spec| spec.extra_flags = flags.clone()))
+    }
+
+    /// Like [`Cluster::start_with`], for a test or benchmark that is about the server's default timeouts.
+    pub fn start_with_production_timers(size: u64, extra_flags: &[&str]) -> Self {
+        Self::start_prepared(size, |specs| {
+            for spec in specs {
+                spec.timers = Timers::Production;
+                spec.extra_flags = extra_flags.iter().map(|flag| (*flag).to_owned()).collect();
+            }
+        })
     }
 
     /// Like [`Cluster::start`], letting `prepare` modify the node specs first.
@@ -135,6 +145,7 @@ fn specs(dir: &Path, size: u64) -> Vec<NodeSpec> {
             initial_cluster: initial_cluster.clone(),
             extra_flags: Vec::new(),
             environment: Vec::new(),
+            timers: Timers::default(),
             wrapper: Vec::new(),
             binary: NodeBinary::Current,
             credentials: Credentials::default(),

@@ -134,6 +134,15 @@ impl Request {
         self.send(addr).unwrap_or_else(|error| panic!("{} {} at {addr}: {error}", self.method, self.path))
     }
 
+    /// Like [`Request::expect`], but repeats the request while it gets a 503, as clients do. Use it for a write that may
+    /// meet an election.
+    pub fn expect_available(&self, addr: SocketAddr) -> Response {
+        until(&format!("{} {} at {addr} gets no 503", self.method, self.path), || match self.expect(addr) {
+            response if response.status == 503 => Err(response.text()),
+            response => Ok(response),
+        })
+    }
+
     /// Repeats the request until it returns `status`. Panics if an attempt gets no response.
     pub fn expect_eventually(&self, addr: SocketAddr, status: u16) -> Response {
         self.repeat(addr, &[status], || Ok(self.expect(addr)))

@@ -21,11 +21,12 @@ pub mod test_ca;
 pub mod test_issuer;
 pub mod users;
 
+pub use arbitrary::search_size;
 pub use clients::{ClientResponse, FailoverClient, Operation, OperationLoad, ReaderPool, client_runtime};
 pub use cluster::{Cluster, TestDir, copy_dir};
 pub use http::{Connection, Credentials, Request, Response, exchange, gzip, retry_on_eintr};
 pub use http2::{Frame, FrameConnection};
-pub use node::{ClusterView, Node, NodeBinary, NodeSpec, RELEASED, SERVER};
+pub use node::{ClusterView, Node, NodeBinary, NodeSpec, RELEASED, SERVER, Timers};
 pub use process::{
     ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, is_free, repository_root,
     resident_kib, run, run_err, run_ok, until, until_within, wait_for_loopback,

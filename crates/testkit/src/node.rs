@@ -34,6 +34,40 @@ pub enum NodeBinary {
     Next,
 }
 
+/// The Raft and write timeouts of a test node. Its flags and environment take precedence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Timers {
+    /// Long enough that a busy machine neither deposes a leader nor fails a write.
+    Generous,
+    /// The server's defaults, for a test that is about them.
+    Production,
+}
+
+impl Default for Timers {
+    /// Generous, unless `TEST_TIMERS=production` is set, as it is for the suites that inject faults or run real clients.
+    fn default() -> Self {
+        match env::var("TEST_TIMERS").as_deref() {
+            Ok("production") => Self::Production,
+            Ok("generous") | Err(_) => Self::Generous,
+            Ok(other) => panic!("invalid TEST_TIMERS={other}: use generous or production"),
+        }
+    }
+}
+
+impl Timers {
+    fn variables(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Generous => &[
+                ("RS_REGISTRY_HEARTBEAT_INTERVAL_MS", "200"),
+                ("RS_REGISTRY_ELECTION_TIMEOUT_MIN_MS", "1000"),
+                ("RS_REGISTRY_ELECTION_TIMEOUT_MAX_MS", "2000"),
+                ("RS_REGISTRY_WRITE_TIMEOUT_MS", "5000"),
+            ],
+            Self::Production => &[],
+        }
+    }
+}
+
 /// A node's configuration, reused across restarts.
 #[derive(Debug, Clone)]
 pub struct NodeSpec {
@@ -46,6 +80,7 @@ pub struct NodeSpec {
     pub initial_cluster: String,
     pub extra_flags: Vec<String>,
     pub environment: Vec<(String, String)>,
+    pub timers: Timers,
     /// A command prefix that execs the server, such as `ip netns exec NAME`.
     pub wrapper: Vec<String>,
     pub binary: NodeBinary,
@@ -82,6 +117,7 @@ impl NodeSpec {
         }
         // A debug build under load can exceed the default timeout, which is tuned to Eureka's short one.
         command.env("RS_REGISTRY_REPLICATION_TIMEOUT_MS", "15000");
+        command.envs(self.timers.variables().iter().copied());
         command.envs(self.environment.iter().map(|(name, value)| (name, value))).stdin(Stdio::null());
         command
     }

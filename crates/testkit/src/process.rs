@@ -15,6 +15,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::TcpSocket;
 
 use crate::http::Request;
+use crate::node::SERVER;
 
 /// Returns the user and system CPU time of all threads of a process. Linux only.
 /// Panics if there is no such process.
@@ -85,7 +86,7 @@ pub fn run_err(arguments: &[impl AsRef<OsStr> + Debug]) -> String {
 
 /// Runs a command with all `RS_REGISTRY_*` variables removed from its environment.
 pub fn run(arguments: &[impl AsRef<OsStr>]) -> Output {
-    let mut command = Command::new(server_binary());
+    let mut command = Command::new(&*SERVER);
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("RS_REGISTRY_")) {
         command.env_remove(name);
     }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use rs_registry_testkit::{Cluster, MetricSamples, Request, applications, until};
+use rs_registry_testkit::{Cluster, MetricSamples, Request, SERVER, applications, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -25,7 +25,7 @@ impl ImportProcess {
         let dir = tempfile::tempdir().expect("create temp dir");
         let log = dir.path().join("log");
         let log_file = File::create(&log).expect("create log file");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+        let mut command = Command::new(&*SERVER);
         command.args(["import", "--from", from, "--to", &format!("http://{to}")]);
         command.args(["--follow", "--interval-secs", "1"]).stdin(Stdio::null());
         command.stdout(log_file.try_clone().expect("clone file handle")).stderr(log_file);

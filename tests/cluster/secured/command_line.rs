@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::{Command, Output};
 
-use rs_registry_testkit::Document;
 use rs_registry_testkit::users::{PASSWORD, start_node_with_auth};
+use rs_registry_testkit::{Document, SERVER};
 
 /// A quick invocation of each subcommand that connects to a node.
 const COMMANDS: [&str; 7] = [
@@ -19,7 +19,7 @@ const COMMANDS: [&str; 7] = [
 
 fn run(command: &str, url: &str, options: &[(&str, &str)], env_vars: &[(&str, &str)]) -> Output {
     let urls = if command.starts_with("import") { "--to" } else { "--urls" };
-    let mut process = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+    let mut process = Command::new(&*SERVER);
     process.args(command.split(' ')).args([urls, url]);
     process.args(options.iter().flat_map(|(option, value)| [option, value]));
     process.envs(env_vars.iter().copied()).output().expect("run command")

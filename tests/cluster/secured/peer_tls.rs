@@ -96,13 +96,13 @@ fn node_with_wrong_ca_or_no_tls_cannot_join() {
             NodeSpec { http: free_addr(), extra_flags, log_file: cluster.scratch("log"), ..real.clone() };
         let before = rejection_count(&cluster);
         let mut intruder = Node::spawn(spec);
-        until("the members reject the node", || {
+        // Its data names the leader, until its first election timeout.
+        until("the members reject the node, and it has no leader", || {
             match (intruder.view(), rejection_count(&cluster) - before) {
-                (Ok(_), rejected) if rejected > 2 => Ok(()),
+                (Ok(view), rejected) if rejected > 2 && view.leader_id.is_none() => Ok(()),
                 other => Err(format!("{other:?}")),
             }
         });
-        assert_eq!(intruder.view().expect("cluster view").leader_id, None);
         intruder.kill();
     }
     assert_eq!(cluster.wait_converged()[0].term, term, "intruder triggered an election");
