@@ -90,7 +90,12 @@ supervise() {
     if [[ $result == ok && -n ${step_runs_tests[$name]} ]] && ! grep -aqE '^test result: ok\. [1-9]' "$log"; then
         result="FAILED: no test ran"
     fi
-    echo "$result ($((SECONDS - started)) s)" >"$log_dir/$name.result"
+    # A step that was killed may leave no CPU time, or a message from bash in its place.
+    local times="$((SECONDS - started)) s"
+    if [[ -s $log_dir/$name.cpu && $(<"$log_dir/$name.cpu") =~ ^([0-9]+)\ ([0-9]+)$ ]]; then
+        times+=", CPU $((BASH_REMATCH[1] + BASH_REMATCH[2])) s"
+    fi
+    echo "$result ($times)" >"$log_dir/$name.result"
 }
 
 # Prints the outcome of a step. A step that left no result never counts as passed.
@@ -125,7 +130,11 @@ collect_all() {
     done
 }
 
-# The EXIT trap: cancels running steps, prints the summary, and exits with 0 only if every selected step passed.
+cpu_model() {
+    LC_ALL=C lscpu | sed -n 's/^Model name: *//p' | head -n 1
+}
+
+# The EXIT trap: cancels running steps, records the summary, and exits with 0 only if every selected step passed.
 finish_run() {
     local status=$? name result
     trap - EXIT
@@ -134,12 +143,15 @@ finish_run() {
         wait "${supervisors[$name]}" || true
         [ ! -s "$log_dir/$name.pid" ] || kill_session "$(<"$log_dir/$name.pid")"
     done
-    printf '\nSummary after %d s (logs are in %s):\n' "$SECONDS" "$log_dir"
-    for name in "${selected_steps[@]}"; do
-        result=$(result_of "$name")
-        printf '  %-20s %s\n' "$name" "$result"
-        [[ $result == ok* ]] || status=1
-    done
+    {
+        printf '\nSummary after %d s on %d cores of %s (logs are in %s):\n' "$SECONDS" "$(nproc)" "$(cpu_model)" "$log_dir"
+        for name in "${selected_steps[@]}"; do
+            result=$(result_of "$name")
+            printf '  %-20s %s\n' "$name" "$result"
+            [[ $result == ok* ]] || status=1
+        done
+    } >"$log_dir/summary.txt"
+    cat "$log_dir/summary.txt"
     exit "$status"
 }
 
@@ -149,7 +161,10 @@ run_steps() {
     keep_going=
     case ${1:-} in
         --exec)
-            eval "${step_command[$2]}"
+            # The elapsed time of a step depends on what runs beside it, so record its CPU time too.
+            TIMEFORMAT='%0U %0S'
+            set +e
+            { time (set -e; eval "${step_command[$2]}" 2>&3 3>&-); } 3>&2 2>"$log_dir/$2.cpu"
             exit
             ;;
         --list)
@@ -172,7 +187,7 @@ run_steps() {
     [ $# -gt 0 ] || selected_steps=("${step_names[@]}")
     mkdir -p "$log_dir"
     for name in "${selected_steps[@]}"; do
-        rm -f "$log_dir/$name".{log,pid,result}
+        rm -f "$log_dir/$name".{cpu,log,pid,result}
     done
     declare -gA supervisors=()
     trap finish_run EXIT
