@@ -5,16 +5,18 @@ ci_dir=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source=.ci/runner.sh
 . "$ci_dir/runner.sh"
 cd "$ci_dir/.." || exit
-. tests/harness/suite.sh
 
 # Variables left over from a debugging session must not change what CI tests.
-unset CARGO_TARGET_DIR NODE_BINARY TEST_PROFILE CLIENTS SEED FAULTS
+unset CARGO_TARGET_DIR NODE_BINARY RUSTFLAGS TEST_PROFILE TEST_TIMERS CLIENTS SEED FAULTS
 unset "${!SIM_@}" "${!CHAOS_@}" "${!POWER_CUT_@}" "${!EUREKA_TEST_@}"
 # Panic messages include their line even without debug info.
-export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
-# Only the simulation needs this flag. Setting it everywhere lets all builds share their dependencies.
-export RUSTFLAGS="--cfg tokio_unstable"
-export CARGO_TERM_COLOR=never PATH="$PATH:/usr/sbin"
+export CARGO_PROFILE_DEV_DEBUG=false CARGO_TERM_COLOR=never LONG_SEARCHES=1 PATH="$PATH:/usr/sbin"
+# A CI job compiles once. Elsewhere, share the debug build with `cargo test`.
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0
+. tests/harness/suite.sh
+
+# Every package and feature but the injected faults. Selecting the same ones each time lets Cargo reuse dependencies.
+whole_workspace=(--workspace --features rs-registry-api/openapi)
 
 # install_tools [COMMAND=PACKAGE]...: installs the Debian packages that both tiers need, and those given, if missing.
 install_tools() {
@@ -33,6 +35,12 @@ install_tools() {
     # Installs the toolchain and components of rust-toolchain.toml. Needs no network if they are present.
     ! command -v rustup >/dev/null || rustup toolchain install --no-self-update
     cargo fetch --locked
+}
+
+# Large downloads that no build needs.
+install_test_tools() {
+    install_tools chromium=chromium faketime=faketime
+    tests/containers/engine.sh --install
 }
 
 # The cache holds compiled third-party crates only, for checkouts without a target directory. Cargo checks their
@@ -75,22 +83,26 @@ deny() {
 
 build_debug() {
     cargo test --no-run
-    cargo test --no-run -p rs-registry-suites --test cluster
+    cargo test --no-run -p rs-registry-suites --test cluster --test power_cut --test upgrade
 }
 
 check_rustdoc() {
-    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features rs-registry-api/openapi --no-deps --lib
+    RUSTDOCFLAGS="-D warnings" cargo doc "${whole_workspace[@]}" --no-deps --lib
 }
 
+# clippy [CARGO_ARG...]
 clippy() {
-    cargo clippy --workspace --features rs-registry-api/openapi --all-targets -- -D warnings
-    cargo clippy --workspace --features rs-registry-suites/injected-bugs --lib --test sim -- -D warnings
+    cargo clippy "${whole_workspace[@]}" "$@" --all-targets -- -D warnings
 }
 
-# simulate FIRST_SEED SEEDS: all tests of the simulation.
+# The tests that compare the manual, the generated code and the OpenAPI document with their sources.
+source_tests() {
+    cargo test "${whole_workspace[@]}" --test docs --test codegen --test openapi
+}
+
+# simulate FIRST_SEED SEEDS [FILTER | LIBTEST_OPTION]...
 simulate() {
-    # The empty filter selects everything; the other one fails the step if the mutation tests are not in the build.
-    SIM_FIRST_SEED=$1 SIM_SEEDS=$2 tests/sim/run.sh '' mutations::
+    SIM_FIRST_SEED=$1 SIM_SEEDS=$2 tests/sim/run.sh "${@:3}"
 }
 
 # The tests in tests/system.rs that need no external tools, such as those of the linearizability checker.
@@ -98,24 +110,28 @@ system_unit_tests() {
     cargo test "${optimized_build[@]}" --test system
 }
 
-# slow_cluster_tests [LIBTEST_ARG...]: the ignored tests of tests/cluster. Some generate more load than a debug build
-# of the server can handle.
-slow_cluster_tests() {
+# with_optimized_server COMMAND...: runs debug builds of tests against the optimized server.
+with_optimized_server() {
     # Points target/quick/rs-registry at this tier's build; the simulation writes the same path.
     build_system_tests
+    NODE_BINARY=$PWD/target/quick/rs-registry "$@"
+}
+
+# optimized_cluster_tests [LIBTEST_ARG...]: some of the ignored tests generate more load than a debug build can handle.
+optimized_cluster_tests() {
     # The two skipped functions are entry points of subprocesses, not tests.
-    NODE_BINARY=$PWD/target/quick/rs-registry run_tests '' -p rs-registry-suites --test cluster -- --ignored \
+    with_optimized_server run_tests '' -p rs-registry-suites --test cluster -- \
         --skip upgrade::next_version_entry_point --skip run::service_entry_point "$@"
 }
 
-# power_cuts LOG_SEEDS NODE_CUTS NODE_SEED
+# power_cuts LOG_SEEDS NODE_CUTS NODE_SEED [FILTER...]
 power_cuts() {
     # The skipped function is the entry point of a subprocess, not a test.
-    POWER_CUT_SEEDS=$1 POWER_CUT_NODE_CUTS=$2 POWER_CUT_SEED=$3 \
-        run_tests '' -p rs-registry-suites --test power_cut -- --include-ignored --nocapture --skip log::log_writer_entry_point
+    POWER_CUT_SEEDS=$1 POWER_CUT_NODE_CUTS=$2 POWER_CUT_SEED=$3 run_tests '' -p rs-registry-suites --test power_cut -- \
+        --include-ignored --nocapture --skip log::log_writer_entry_point "${@:4}"
 }
 
-# The first steps of both tiers. They are quick, so that simple mistakes are reported before anything is compiled.
+# These are quick, so both tiers run them first and report simple mistakes early.
 declare_static_checks() {
     step self-test 10m .ci/self-test
     step fmt 5m cargo fmt --all --check
@@ -123,5 +139,4 @@ declare_static_checks() {
     # The timeout allows for compiling cargo-deny on a machine without micromamba.
     step deny 30m deny
     step features 5m .ci/check-features
-    step restore-cache 10m restore_cache
 }

@@ -14,7 +14,7 @@ use rs_registry_core::registry::{
 
 use crate::state_machine::StateMachine;
 
-#[cfg(not(tokio_unstable))]
+#[cfg(not(any(tokio_unstable, clippy)))]
 compile_error!("the injected-bugs feature is only for the simulation; build it with tests/sim/run.sh");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

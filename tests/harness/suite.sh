@@ -1,8 +1,13 @@
 # shellcheck shell=bash
 # Shared by the suites' run.sh scripts and by CI. Source it with the repository root as the working directory.
 
+# Lets the simulation seed Tokio's scheduler. Changing it recompiles every dependency, so all optimized test builds have
+# it, and debug builds do not.
+seeded_scheduler=(--config 'target."cfg(all())".rustflags=["--cfg", "tokio_unstable"]')
+
 # Cargo arguments for optimized test builds. TEST_PROFILE and TEST_FEATURES let a caller reuse a build it already has.
 optimized_build=(-p rs-registry-suites --profile "${TEST_PROFILE:-quick}" --features "${TEST_FEATURES:-}")
+[ "${TEST_PROFILE:-}" = dev ] || optimized_build+=("${seeded_scheduler[@]}")
 
 # run_tests PREFIX CARGO_ARG... -- [FILTER | LIBTEST_OPTION]...
 #
@@ -57,10 +62,11 @@ build_system_tests() {
 }
 
 # run_suite SUITE [FILTER | LIBTEST_OPTION]...: runs one module of tests/system.rs, including its ignored tests.
+# These suites are about faults and real clients, so their servers have production timers.
 run_suite() {
     local suite=$1
     shift
-    run_tests "$suite::" "${optimized_build[@]}" --test system -- --include-ignored --nocapture "$@"
+    TEST_TIMERS=production run_tests "$suite::" "${optimized_build[@]}" --test system -- --include-ignored --nocapture "$@"
 }
 
 # Like run_suite, in new network and mount namespaces. Non-root users also get a user namespace.

@@ -9,10 +9,11 @@ cd "$(dirname "$0")/../.."
 
 # Only with tokio_unstable can a seed determine the order in which Tokio wakes tasks. Releases are built without it and
 # without the injected bugs.
-[[ "${RUSTFLAGS:-}" == *tokio_unstable* ]] || export RUSTFLAGS="${RUSTFLAGS:-} --cfg tokio_unstable"
+# RUSTFLAGS would override the flags in Cargo's configuration.
+[ -z "${RUSTFLAGS+set}" ] || export RUSTFLAGS="$RUSTFLAGS --cfg tokio_unstable"
 export SIM_SEEDS="${SIM_SEEDS:-100}"
 # The target directory is shared with the other suites, so that dependencies are compiled once.
-build=(-p rs-registry-suites --profile "${TEST_PROFILE:-quick}" --features injected-bugs --test sim)
+build=(-p rs-registry-suites --profile "${TEST_PROFILE:-quick}" --features injected-bugs "${seeded_scheduler[@]}" --test sim)
 [ "${1:-}" != --no-run ] || exec cargo test "${build[@]}" --no-run
 [ -z "${SEED:-}" ] || set -- invariants_hold_under_faults "$@"
 run_tests "" "${build[@]}" -- --nocapture "$@"

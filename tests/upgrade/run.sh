@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Runs tests/upgrade against each given release, or against all of them. Releases are built once and then cached.
 #
-# Usage: tests/upgrade/run.sh [--no-run] [COMMIT...]
+# Usage: tests/upgrade/run.sh [--no-run] [COMMIT...] [MODULE::FILTER...]
 #   --no-run  Only build the releases and the tests.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. tests/harness/suite.sh
 
 # Oldest first. Add the commit of each new release.
 all_releases=(d99bf53 3156618 40fcfd8 6c06c7b 4d66404 3044791 75e5283)
@@ -12,13 +13,15 @@ cache="${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/releases"
 
 run=true
 releases=()
+filters=()
 for argument in "$@"; do
     case "$argument" in
     --no-run) run=false ;;
     -* | "")
-        echo "invalid argument \"$argument\"; usage: $0 [--no-run] [COMMIT...]" >&2
+        echo "invalid argument \"$argument\"; usage: $0 [--no-run] [COMMIT...] [MODULE::FILTER...]" >&2
         exit 2
         ;;
+    *::*) filters+=("$argument") ;;
     *) releases+=("$argument") ;;
     esac
 done
@@ -65,5 +68,6 @@ $run || exit 0
 
 for release in "${releases[@]}"; do
     echo "upgrade: testing from $release"
-    RELEASED_BINARY="$cache/$release/rs-registry" cargo test -p rs-registry-suites --test upgrade -- --include-ignored --nocapture --test-threads=1
+    TEST_TIMERS=production RELEASED_BINARY="$cache/$release/rs-registry" \
+        run_tests "" -p rs-registry-suites --test upgrade -- --include-ignored --nocapture --test-threads=1 "${filters[@]}"
 done
