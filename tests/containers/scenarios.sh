@@ -209,7 +209,6 @@ print_container_logs() {
     done
 }
 
-# engine.sh has checked that the engine had no containers or volumes before.
 reset_engine() {
     docker ps --all --quiet | xargs -r docker rm --force
     docker volume ls --quiet | xargs -r docker volume rm
@@ -221,6 +220,9 @@ reset_engine() {
 for scenario in "$@"; do
     [[ " ${all_scenarios[*]} " == *" $scenario "* ]] || fail "unknown scenario \"$scenario\"; choose from: ${all_scenarios[*]}"
 done
+# reset_engine deletes everything, so check here too: this script can be run without engine.sh.
+contents=$(docker ps --all --quiet && docker volume ls --quiet) || fail "cannot query the engine"
+[ -z "$contents" ] || fail "the engine has containers or volumes, which the scenarios would delete; use tests/containers/run.sh"
 docker load --quiet --input "$CONTAINERS_DIR/image.tar"
 mkdir -p "$bin"
 docker cp "$(docker create rs-registry-tested):/rs-registry" "$bin/"
