@@ -169,9 +169,7 @@ fn record_writes(now_ms: u64, entry: &Entry, checker: &InvariantChecker) {
         if let Command::Register { key, last_dirty_ms: Some(since_ms), .. } = command {
             checker.check_committed_registration(key.id.as_str(), *since_ms);
         }
-        if let Command::Expire { leases } = command {
-            checker.record_expirations(leases);
-        }
+        checker.record_command(command);
         if let Some((key, write)) = client_write(command) {
             checker.record_commit(key.id.as_str(), write, now_ms);
         }

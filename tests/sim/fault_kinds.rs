@@ -12,6 +12,10 @@ pub enum FaultKind {
     Pause(TargetNodes),
     /// Pauses the process while clients send it updates. They time out and send newer ones to the next node.
     PauseWithRequests(TargetNodes),
+    /// Pauses a follower shortly after a leader change.
+    PauseAfterElection,
+    /// Pauses a follower shortly after all disks have stalled for two seconds.
+    PauseAfterStall,
     Starve(TargetNodes),
     Restart(TargetNodes),
     Isolate(TargetNodes),
@@ -102,6 +106,8 @@ pub enum TargetNodes {
     Leader,
     Follower,
     BothFollowers,
+    /// The leader, and just enough followers to lose the quorum.
+    Majority,
     All,
     Node(NodeId),
 }
@@ -195,6 +201,9 @@ pub const SLOW_STORAGE: &[FaultKind] = &[
 pub const PATH_FAULTS: &[FaultKind] = &[
     FaultKind::Pause(TargetNodes::Follower),
     FaultKind::Pause(TargetNodes::Leader),
+    FaultKind::PauseAfterElection,
+    FaultKind::PauseAfterStall,
+    FaultKind::CutPower(TargetNodes::Majority),
     FaultKind::Kill(TargetNodes::Follower),
     FaultKind::Overload(TargetNodes::Follower),
     FaultKind::Overload(TargetNodes::Leader),

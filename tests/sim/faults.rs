@@ -255,6 +255,8 @@ impl FaultInjector {
             | FaultKind::StaggeredReturn
             | FaultKind::AbandonedMemberChange
             | FaultKind::RollingRestart
+            | FaultKind::PauseAfterElection
+            | FaultKind::PauseAfterStall
             | FaultKind::CutOff(_)
             | FaultKind::Proxy
             | FaultKind::FailoverOnSlowStorage { .. }
@@ -368,6 +370,8 @@ impl FaultInjector {
             | FaultKind::StaggeredReturn
             | FaultKind::AbandonedMemberChange
             | FaultKind::RollingRestart
+            | FaultKind::PauseAfterElection
+            | FaultKind::PauseAfterStall
             | FaultKind::TransferLeadership
             | FaultKind::ReplaceMember
             | FaultKind::CutOff(_)
@@ -461,6 +465,17 @@ fn schedule_routines(routines: &[FaultKind], run_ms: u64, rng: &mut StdRng) -> V
     faults
 }
 
+/// A brief `interruption`, and then the pause of a follower if the fault lasts long enough.
+fn pause_after(interruption: FaultKind, begin_ms: u64, end_ms: u64) -> Vec<ScheduledFault> {
+    const INTERRUPTION_MS: u64 = 2000;
+    const PAUSE_DELAY_MS: u64 = 2500;
+    let mut faults = vec![fault(interruption, begin_ms, end_ms.min(begin_ms + INTERRUPTION_MS))];
+    if begin_ms + PAUSE_DELAY_MS < end_ms {
+        faults.push(fault(FaultKind::Pause(TargetNodes::Follower), begin_ms + PAUSE_DELAY_MS, end_ms));
+    }
+    faults
+}
+
 /// Expands a compound fault into its individual faults.
 fn expand(kind: FaultKind, begin_ms: u64, end_ms: u64) -> Vec<ScheduledFault> {
     let loss = match kind {
@@ -480,6 +495,10 @@ fn expand(kind: FaultKind, begin_ms: u64, end_ms: u64) -> Vec<ScheduledFault> {
                 fault(FaultKind::SlowSharedStorage(sync_ms), begin_ms, end_ms),
                 fault(failure(TargetNodes::Leader), begin_ms + (end_ms - begin_ms) / 10, end_ms),
             ];
+        }
+        FaultKind::PauseAfterElection => return pause_after(FaultKind::TransferLeadership, begin_ms, end_ms),
+        FaultKind::PauseAfterStall => {
+            return pause_after(FaultKind::StallDisk(TargetNodes::All), begin_ms, end_ms);
         }
         FaultKind::RollingRestart => {
             let restart = |(step, node): (u64, NodeId)| {
@@ -562,6 +581,8 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
         | FaultKind::IssuerOutage
         | FaultKind::StaggeredReturn
         | FaultKind::RollingRestart
+        | FaultKind::PauseAfterElection
+        | FaultKind::PauseAfterStall
         | FaultKind::ReplaceMember
         | FaultKind::CutOff(_)
         | FaultKind::Proxy
@@ -579,6 +600,10 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
         TargetNodes::Leader => healthy().filter(is_leader).map(|host| host.id).take(1).collect(),
         TargetNodes::Follower => followers().take(1).collect(),
         TargetNodes::BothFollowers => followers().take(max_targets).collect(),
+        TargetNodes::Majority => {
+            let leader = healthy().filter(is_leader).map(|host| host.id);
+            leader.chain(followers()).take(healthy().count() / 2 + 1).collect()
+        }
         TargetNodes::Node(node) => healthy().map(|host| host.id).filter(|id| *id == node).collect(),
         TargetNodes::All => healthy().map(|host| host.id).take(max_targets).collect(),
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rs_registry::raft::Role;
+use rs_registry_core::command::Command;
 use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, Registry};
 
 use super::client::APP;
@@ -224,8 +225,8 @@ impl InvariantChecker {
         self.observations().commit_times.insert((id.to_owned(), write), now_ms);
     }
 
-    pub fn record_expirations(&self, leases: &[(InstanceKey, u64)]) {
-        self.observations().lease_model.record_expirations(leases);
+    pub fn record_command(&self, command: &Command) {
+        self.observations().lease_model.record_command(command);
     }
 
     /// Checks that an acknowledged write was committed after it was sent.

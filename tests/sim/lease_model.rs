@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rs_registry_core::command::Command;
 use rs_registry_core::registry::{InstanceKey, Registry, Status};
 
 use super::fleet::{LAPTOP_LANE, SITE_LANE};
@@ -58,13 +59,22 @@ enum LongStop {
     Certain,
 }
 
+/// What an instance has sent since it was last absent from the registry.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LifeSigns {
+    OneRegistration,
+    /// Registrations and status calls, which count as renewals only if they are on time and alike.
+    Repetitions,
+    Renewal,
+}
+
 struct ModelLease {
     app: String,
     /// The cluster or site, and the application. Empty for a laptop, which is neither counted nor held.
     scopes: Vec<Scope>,
     is_registered: bool,
     is_up: bool,
-    has_renewed: bool,
+    life_signs: LifeSigns,
     renew_seq: u64,
     duration_ms: u64,
     renewed_ms: u64,
@@ -89,12 +99,12 @@ impl ModelLease {
     }
 
     fn is_certainly_counted(&self) -> bool {
-        self.is_up && self.has_renewed && self.long_stop == LongStop::No
+        self.is_up && self.life_signs == LifeSigns::Renewal && self.long_stop == LongStop::No
     }
 
     /// A restored lease counts as renewed.
     fn may_be_counted(&self) -> bool {
-        self.is_up && (self.has_renewed || self.long_stop != LongStop::No)
+        self.is_up && (self.life_signs != LifeSigns::OneRegistration || self.long_stop != LongStop::No)
     }
 
     fn is_from_site(&self) -> bool {
@@ -110,6 +120,10 @@ pub struct LeaseModel {
     /// Includes removed instances.
     leases: BTreeMap<InstanceKey, ModelLease>,
     expirations: BTreeSet<(InstanceKey, u64)>,
+    /// The registered instances, according to the committed commands alone.
+    life_signs: BTreeMap<InstanceKey, LifeSigns>,
+    /// The leases that were renewed after the last observed state, so that no pending expiry can apply to them.
+    just_renewed: BTreeSet<InstanceKey>,
     may_be_active_until_ms: BTreeMap<Scope, u64>,
     /// The first renewal since the cluster became stable, by whether it came from the site.
     first_contact_ms: BTreeMap<bool, u64>,
@@ -124,9 +138,42 @@ impl LeaseModel {
         Self { max_hold_ms: limits.self_preservation_ms, max_path_hold_ms: limits.path_ms, ..Self::default() }
     }
 
-    /// Records the leases of a committed expiry command.
-    pub fn record_expirations(&mut self, leases: &[(InstanceKey, u64)]) {
-        self.expirations.extend(leases.iter().cloned());
+    /// Call this for each committed command, in order.
+    pub fn record_command(&mut self, command: &Command) {
+        match command {
+            Command::Register { key, .. } if !self.life_signs.contains_key(key) => {
+                self.life_signs.insert(key.clone(), LifeSigns::OneRegistration);
+                self.record_renewal(key, LifeSigns::OneRegistration);
+            }
+            Command::Register { key, .. }
+            | Command::SetStatus { key, .. }
+            | Command::RemoveStatus { key, .. } => {
+                self.record_renewal(key, LifeSigns::Repetitions);
+            }
+            Command::Renew { key, .. } => self.record_renewal(key, LifeSigns::Renewal),
+            Command::PutMetadata { key, .. } => self.record_renewal(key, LifeSigns::OneRegistration),
+            Command::Cancel { key, .. } => drop(self.life_signs.remove_entry(key)),
+            Command::CancelUnrenewed { key, renew_seq } => self.record_conditional_removal(key, *renew_seq),
+            Command::Expire { leases } => {
+                self.expirations.extend(leases.iter().cloned());
+                leases.iter().for_each(|(key, renew_seq)| self.record_conditional_removal(key, *renew_seq));
+            }
+            _ => {}
+        }
+    }
+
+    fn record_renewal(&mut self, key: &InstanceKey, at_least: LifeSigns) {
+        if let Some(life_signs) = self.life_signs.get_mut(key) {
+            *life_signs = at_least.max(*life_signs);
+            self.just_renewed.insert(key.clone());
+        }
+    }
+
+    fn record_conditional_removal(&mut self, key: &InstanceKey, renew_seq: u64) {
+        let is_current = self.leases.get(key).is_some_and(|lease| lease.renew_seq == renew_seq);
+        if is_current && !self.just_renewed.contains(key) {
+            self.life_signs.remove(key);
+        }
     }
 
     /// Updates the model from a newer state. Returns a violation for each lease that had to be held.
@@ -141,6 +188,7 @@ impl LeaseModel {
                 Some(format!("{key} expired but must be held: {}", self.reason_to_hold(lease, now_ms)?))
             })
             .collect();
+        self.just_renewed.clear();
         for (key, lease) in &mut self.leases {
             let registration = registry.get(key);
             lease.is_registered = registration.is_some();
@@ -151,6 +199,8 @@ impl LeaseModel {
             if previous.is_some_and(|previous| previous.renew_seq == lease.renew_seq) {
                 continue;
             }
+            // Another node may already have applied the instance's removal.
+            let life_signs = self.life_signs.get(&key).copied().unwrap_or(LifeSigns::Repetitions);
             // An instance that was never `UP` replaces none, but any other can replace it.
             let up_ms = lease.service_up_ms;
             // A renewal that commits right after a stop may have been sent before it.
@@ -160,7 +210,7 @@ impl LeaseModel {
                 scopes: scopes_of(key.app.as_str()),
                 is_registered: true,
                 is_up: registration.status == Status::Up,
-                has_renewed: lease.has_renewed(),
+                life_signs,
                 renew_seq: lease.renew_seq,
                 duration_ms: lease.duration_ms,
                 renewed_ms: now_ms,
@@ -307,7 +357,10 @@ impl LeaseModel {
             let is_overdue = |lease: &&&ModelLease| lease.may_be_older_than(lease.overdue_after_ms(), now_ms);
             let overdue = leases.iter().filter(is_overdue).count();
             let apps: BTreeSet<&String> = leases.iter().filter(is_overdue).map(|lease| &lease.app).collect();
-            let min_leases = leases.iter().filter(|lease| lease.has_renewed || is_overdue(lease)).count();
+            let min_leases = leases
+                .iter()
+                .filter(|lease| lease.life_signs == LifeSigns::Renewal || is_overdue(lease))
+                .count();
             let may_start = leases.iter().any(|lease| lease.may_be_older_than(lease.duration_ms, now_ms))
                 && meets_minimums(scope, leases.len(), overdue, apps.len())
                 && exceeds_threshold(overdue, min_leases);

@@ -33,6 +33,7 @@ mod network;
 mod path_model;
 mod provisional_limit;
 mod spring_client;
+mod sticky_client;
 mod world;
 
 use std::num::NonZero;

@@ -80,7 +80,7 @@ fn path_model_detects_bugs_in_both_directions_for_each_cause() {
     for cause in causes {
         for (bug, expected) in [
             (InjectedBug::IgnoresPathFaults, "expired on the broken path"),
-            (InjectedBug::HoldsEveryPath, "is held on the healthy path"),
+            (InjectedBug::HoldsEveryPath, "on the healthy path"),
         ] {
             let is_detected = |seed: &u64| {
                 let run = world::run_with(*seed, BugInjection::AllNodes(bug), &[cause]);

@@ -151,6 +151,10 @@ impl SimNetwork {
         }
     }
 
+    pub fn is_powered_off(&self, node: NodeId) -> bool {
+        self.state().powered_off.contains(&node)
+    }
+
     pub fn power_on(&self, node: NodeId) {
         let mut state = self.state();
         state.powered_off.remove(&node);

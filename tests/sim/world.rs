@@ -24,7 +24,7 @@ use super::lease_model::HoldLimits;
 use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 use super::path_model::PathModel;
 use super::provisional_limit::{self, ProvisionalLimitCheck};
-use super::{fleet, paused_runtime};
+use super::{fleet, paused_runtime, sticky_client};
 
 const THREE_NODES: &[NodeId] = &[1, 2, 3];
 const FIVE_NODES: &[NodeId] = &[1, 2, 3, 4, 5];
@@ -91,6 +91,8 @@ struct ClientNetwork {
     in_transit: BTreeMap<(u64, u64), ClientMessage>,
     next_seq: u64,
     in_flight: Vec<InFlightRequest>,
+    /// Requests to hosts without power. Each hangs until its client gives up, or the host boots and resets it.
+    hanging: Vec<(NodeId, oneshot::Sender<SimResponse>)>,
 }
 
 struct InFlightRequest {
@@ -180,6 +182,8 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
             ..context.clone()
         };
         clients.spawn(SimClient::new("neighbour", &context, rng.random()).renew_forever());
+        // The check of log time needs entries more often than one client renews.
+        clients.spawn(SimClient::new("neighbor-counter", &context, seed).increment_counter());
     }
     if grows {
         cluster.hosts.iter_mut().for_each(|host| host.configure_growth(nodes));
@@ -211,10 +215,18 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         clients.spawn(SimClient::new("reader", &context, rng.random()).read_all_instances());
     }
     fleet::spawn(&clients, &context, rng.random(), RUN_MS, kinds);
-    let paths = lease_holds.then(|| PathModel::spawn(&clients, &context, rng.random(), MAX_HOLD_MS));
+    let paths = lease_holds.then(|| PathModel::new(MAX_HOLD_MS));
+    if let Some(model) = &paths {
+        sticky_client::spawn(&clients, &context, model, rng.random());
+    }
     let callers = CallerModel::spawn(&clients, &context, rng.random(), limits.path_ms);
-    let client_network =
-        ClientNetwork { outbox: received, in_transit: BTreeMap::new(), next_seq: 0, in_flight: Vec::new() };
+    let client_network = ClientNetwork {
+        outbox: received,
+        in_transit: BTreeMap::new(),
+        next_seq: 0,
+        in_flight: Vec::new(),
+        hanging: Vec::new(),
+    };
     let mut world =
         World { now_ms, network, cluster, neighbor, clients, client_network, faults, paths, callers };
     world.run();
@@ -308,7 +320,7 @@ impl World {
                     cluster.checker.check(now_ms, &cluster.hosts);
                 }
                 provisional_limit.check(now_ms, &self.cluster.hosts, &self.cluster.checker);
-                self.callers.check(now_ms, &self.cluster.hosts, &self.cluster.checker);
+                self.callers.check(now_ms, &self.cluster.hosts, &self.network, &self.cluster.checker);
                 if let Some(paths) = &self.paths {
                     paths.check(now_ms, &self.cluster.hosts, &self.faults, &self.cluster.checker);
                 }
@@ -345,9 +357,10 @@ impl World {
         self.faults.step(now_ms, &mut self.cluster.hosts);
         let calm_since_ms = self.faults.fault_free_since_ms();
         self.network.deliver(now_ms);
-        let Self { client_network, cluster, neighbor, .. } = self;
-        client_network
-            .deliver(now_ms, || cluster.hosts.iter().chain(neighbor.iter().flat_map(|it| &it.hosts)));
+        let Self { client_network, cluster, neighbor, network, .. } = self;
+        client_network.deliver(now_ms, network, || {
+            cluster.hosts.iter().chain(neighbor.iter().flat_map(|it| &it.hosts))
+        });
         for cluster in self.clusters() {
             cluster.checker.set_time(now_ms, calm_since_ms);
             cluster.step(now_ms);
@@ -370,7 +383,13 @@ impl SimCluster {
 }
 
 impl ClientNetwork {
-    fn deliver<'h, I: Iterator<Item = &'h SimHost>>(&mut self, now_ms: u64, hosts: impl Fn() -> I) {
+    fn deliver<'h, I: Iterator<Item = &'h SimHost>>(
+        &mut self,
+        now_ms: u64,
+        network: &SimNetwork,
+        hosts: impl Fn() -> I,
+    ) {
+        self.hanging.retain(|(to, reply)| network.is_powered_off(*to) && !reply.is_closed());
         while let Some(due) = self.in_transit.first_entry().filter(|first| first.key().0 <= now_ms) {
             match due.remove() {
                 ClientMessage::Response(response, reply) => drop(reply.send(response)),
@@ -380,6 +399,10 @@ impl ClientNetwork {
                     // clients could be cut off from a healthy leader, and their leases would rightly expire.
                     let is_replaced = hosts().any(|host| host.id == to && host.is_retired());
                     let to = if is_replaced { REPLACEMENT_NODE } else { to };
+                    if network.is_powered_off(to) {
+                        self.hanging.push((to, reply));
+                        continue;
+                    }
                     let Some(host) = hosts().find(|host| host.id == to) else {
                         continue;
                     };
