@@ -107,7 +107,7 @@ fn lease(registration: &Registration, owner: Option<LeaseOwner>) -> LeaseDetail 
         LeaseOwner::Client | LeaseOwner::MigratedClient => Some("client"),
         LeaseOwner::Peer => Some("eureka_server"),
         LeaseOwner::Import => Some("import"),
-        LeaseOwner::Unowned => None,
+        LeaseOwner::Expired => None,
     });
     LeaseDetail {
         owner: owner.map(Cow::Borrowed),

@@ -44,7 +44,7 @@ impl DrainTracker {
         let mut tracker = Self::default();
         for (_, entry) in registry.delta().entries() {
             if let Some(last) = &entry.deleted
-                && last.lease.owner == LeaseOwner::Unowned
+                && last.lease.owner == LeaseOwner::Expired
             {
                 tracker.track(&entry.key, last);
             }

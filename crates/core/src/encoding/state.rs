@@ -285,7 +285,7 @@ fn lease_owner_to_message(lease_owner: LeaseOwner) -> i32 {
         LeaseOwner::Client => message::LeaseOwner::Client,
         LeaseOwner::Peer => message::LeaseOwner::Peer,
         LeaseOwner::Import => message::LeaseOwner::Import,
-        LeaseOwner::Unowned => message::LeaseOwner::Unowned,
+        LeaseOwner::Expired => message::LeaseOwner::Unowned,
         LeaseOwner::MigratedClient => message::LeaseOwner::MovedClient,
     };
     message as i32
@@ -296,7 +296,7 @@ fn lease_owner(value: i32) -> Result<LeaseOwner, DecodeError> {
         Ok(message::LeaseOwner::Client) => Ok(LeaseOwner::Client),
         Ok(message::LeaseOwner::Peer) => Ok(LeaseOwner::Peer),
         Ok(message::LeaseOwner::Import) => Ok(LeaseOwner::Import),
-        Ok(message::LeaseOwner::Unowned) => Ok(LeaseOwner::Unowned),
+        Ok(message::LeaseOwner::Unowned) => Ok(LeaseOwner::Expired),
         Ok(message::LeaseOwner::MovedClient) => Ok(LeaseOwner::MigratedClient),
         Err(_) => Err(DecodeError::UnknownEnumValue { what: "lease owner", value }),
     }

@@ -26,9 +26,9 @@ pub enum LeaseOwner {
     /// Another Eureka server, on behalf of its client.
     Peer,
     Import,
-    /// The lease expired. Appears only on removed instances in the delta. A canceled lease is owned by the
-    /// origin of the cancellation instead.
-    Unowned,
+    /// Appears only on removed instances in the delta. A canceled lease is owned by the origin of the cancellation
+    /// instead.
+    Expired,
 }
 
 impl LeaseOwner {
@@ -48,8 +48,8 @@ impl From<Origin> for LeaseOwner {
     }
 }
 
-/// Timestamps are log time in epoch milliseconds and are only for display. The lessor tracks the actual
-/// deadlines on its own clock.
+/// Timestamps are log time in epoch milliseconds. They decide which faults and cluster stops apply to the lease, and
+/// which instances replace each other. The time until its expiry is measured on the lessor's own clock instead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Lease {
     pub duration_ms: u64,

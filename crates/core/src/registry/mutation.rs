@@ -226,7 +226,7 @@ impl Registry {
                 LeaseOwner::MigratedClient
             }
             ChangeCause::Cancelled(origin) => origin.into(),
-            _ => LeaseOwner::Unowned,
+            _ => LeaseOwner::Expired,
         };
         let previous = std::mem::replace(&mut entry.registration, Arc::new(last));
         self.record_departure(key, &previous, cause, changes);

@@ -51,7 +51,7 @@ pub(super) fn registration_hash(document: u64, registration: &Registration) -> u
         LeaseOwner::Client => 0,
         LeaseOwner::Peer => 1,
         LeaseOwner::Import => 2,
-        LeaseOwner::Unowned => 3,
+        LeaseOwner::Expired => 3,
         LeaseOwner::MigratedClient => 4,
     };
     let reported = registration.reported.map_or(0, |status| status as u64 + 1);

@@ -148,7 +148,7 @@ pub fn registration() -> impl Strategy<Value = Registration> {
         LeaseOwner::Client,
         LeaseOwner::Peer,
         LeaseOwner::Import,
-        LeaseOwner::Unowned,
+        LeaseOwner::Expired,
         LeaseOwner::MigratedClient,
     ]);
     let times = (any::<i64>(), any::<i64>(), any::<i64>(), any::<i64>(), any::<i64>());

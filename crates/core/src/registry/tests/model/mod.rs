@@ -174,7 +174,7 @@ impl RegistryModel {
                 let mut expired = 0;
                 for (key, renew_seq_seen) in leases {
                     if self.leases.get(key).is_some_and(|record| record.renew_seq == *renew_seq_seen) {
-                        self.cancel(key, LeaseOwner::Unowned);
+                        self.cancel(key, LeaseOwner::Expired);
                         expired += 1;
                     }
                 }
