@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use rs_registry_api::instances::{HoldCause, LeaseHold};
 use rs_registry_core::registry::{
     AppName, ApplicationHealth, ClusterOutage, DeadlineReason, ExpiryPolicy, HoldConditions, InstanceKey,
-    LeaseFacts, LogTime, PathFaultCause, PreservationScope, PreservationState, Registration, Registry,
-    Status, TimedFault, Timestamp,
+    LeaseFacts, LeaseProfile, LogTime, PathFaultCause, PreservationScope, PreservationState, Registration,
+    Registry, Status, TimedFault, Timestamp,
 };
 
 use super::scan::{HealthClock, ScannedInstance};
@@ -80,7 +80,7 @@ impl HoldEstimator {
                 continue;
             }
             for (id, registration) in instances {
-                if self.past_expiry(registration).is_some_and(|lease| lease.is_preservable())
+                if self.past_expiry(app, registration).is_some_and(|lease| lease.is_preservable())
                     && scope.contains(app, registration)
                 {
                     keys.push(InstanceKey::new(app.clone(), id.clone()));
@@ -93,7 +93,7 @@ impl HoldEstimator {
     /// When self-preservation releases an instance, if it holds it or is about to.
     pub(super) fn preserved_until(&self, scanned: &ScannedInstance<'_>) -> Option<LogTime> {
         let (preservation, _) = self.preservation(scanned.app, scanned.registration())?;
-        let registered = self.facts(scanned.registration());
+        let registered = self.facts(scanned.app, scanned.registration());
         // A view's registration does not reflect renewals.
         let lease = LeaseFacts {
             started: self.clock.restarted(scanned.instance.renewed_ms()),
@@ -120,7 +120,7 @@ impl HoldEstimator {
         }
         for (app, instances) in registry.applications() {
             for (id, registration) in instances.filter(|(_, registration)| registration.lease.is_overdue()) {
-                if self.may_be_blocked(self.facts(registration), &faults) {
+                if self.may_be_blocked(self.facts(app, registration), &faults) {
                     keys.insert(InstanceKey::new(app.clone(), id.clone()));
                 }
             }
@@ -136,7 +136,7 @@ impl HoldEstimator {
         }
         for (app, instances) in registry.applications() {
             for (id, registration) in instances.filter(|(_, registration)| registration.lease.is_overdue()) {
-                if let Some(client) = self.trapped_client(registration) {
+                if let Some(client) = self.trapped_client(app, registration) {
                     trapped.insert(InstanceKey::new(app.clone(), id.clone()), client);
                 }
             }
@@ -144,9 +144,9 @@ impl HoldEstimator {
         trapped
     }
 
-    fn trapped_client(&self, registration: &Registration) -> Option<TrappedClient> {
+    fn trapped_client(&self, app: &AppName, registration: &Registration) -> Option<TrappedClient> {
         let policy = self.clock.policy;
-        let lease = self.facts(registration);
+        let lease = self.facts(app, registration);
         let conditions = HoldConditions {
             faults: &self.faults,
             application: Some(ApplicationHealth { up: 1, healthy: 0 }),
@@ -181,7 +181,7 @@ impl HoldEstimator {
     }
 
     fn hold(&mut self, registry: &Registry, app: &AppName, registration: &Registration) -> Option<LeaseHold> {
-        let lease = self.past_expiry(registration)?;
+        let lease = self.past_expiry(app, registration)?;
         let (preservation, scope) = self.preservation(app, registration).unzip();
         let application =
             *self.applications.entry(app.clone()).or_insert_with(|| application_health(registry, app));
@@ -220,29 +220,22 @@ impl HoldEstimator {
     }
 
     /// Returns the lease if its last renewal is older than its lifetime.
-    fn past_expiry(&self, registration: &Registration) -> Option<LeaseFacts<LogTime>> {
+    fn past_expiry(&self, app: &AppName, registration: &Registration) -> Option<LeaseFacts<LogTime>> {
         let renewed = LogTime(registration.lease.renewed_ms);
         // The stored duration is a lower bound, and needs no decoding.
         if renewed.plus_ms(registration.lease.duration_ms) >= self.now() {
             return None;
         }
-        let lease = self.facts(registration);
+        let lease = self.facts(app, registration);
         let expiry = renewed.plus_ms(self.clock.policy.lifetime_ms(lease.terms, lease.has_renewed));
         (expiry < self.now()).then_some(lease)
     }
 
-    fn facts(&self, registration: &Registration) -> LeaseFacts<LogTime> {
+    fn facts(&self, app: &AppName, registration: &Registration) -> LeaseFacts<LogTime> {
         let lease = &registration.lease;
-        let terms = registration.lease_terms();
-        let is_restored = self.outages.iter().any(|outage| outage.outlasted(lease, terms.effective_ms()));
-        LeaseFacts {
-            started: self.clock.restarted(lease.renewed_ms),
-            terms,
-            heartbeat: lease.heartbeat,
-            renewed: LogTime(lease.renewed_ms),
-            is_up: registration.status == Status::Up,
-            has_renewed: lease.has_renewed() || is_restored,
-        }
+        let profile = LeaseProfile::of(app, registration);
+        let is_restored = profile.is_restored(lease, &self.outages);
+        LeaseFacts::new(lease, profile, is_restored, self.clock.restarted(lease.renewed_ms))
     }
 
     fn now(&self) -> LogTime {
@@ -284,6 +277,7 @@ mod tests {
             terms: LeaseTerms::from_secs(30, 90),
             heartbeat: None,
             renewed: LogTime(0),
+            up_since: LogTime(0),
             is_up: true,
             has_renewed: true,
         };

@@ -36,7 +36,7 @@ impl HealthByApplication {
 
 fn contribution(lease: Option<&TrackedLease>) -> ApplicationHealth {
     match lease {
-        Some(lease) if lease.profile.is_up => {
+        Some(lease) if lease.facts.is_up => {
             ApplicationHealth { up: 1, healthy: u32::from(!lease.is_overdue) }
         }
         _ => ApplicationHealth::default(),

@@ -8,17 +8,15 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 use rs_registry_core::registry::{
-    AppName, ExpiryPolicy, HoldConditions, InstanceKey, Lease, LeaseTime, PathFault, PreservationScope,
-    PreservationState, TimedFault, Timestamp,
+    AppName, ExpiryPolicy, HoldConditions, InstanceKey, Lease, LeaseFacts, LeaseProfile, LeaseTime,
+    PathFault, PreservationScope, PreservationState, TimedFault, Timestamp,
 };
 use rs_registry_support::runtime::millis;
 
 use super::application_health::HealthByApplication;
 use super::counts::{CountsByScope, LeaseState};
 use super::token_need::TokenNeed;
-use super::tracked_lease::{
-    Exemption, LeaseDiscovery, LeaseProfile, Provenance, RenewalSource, TrackedLease,
-};
+use super::tracked_lease::{Exemption, LeaseDiscovery, Provenance, RenewalSource, TrackedLease};
 
 /// An expired lease is reported again after this delay, in case its expiration was not committed or the floor has
 /// released it.
@@ -182,7 +180,7 @@ impl Deadlines {
 
     /// Replaces the cached profile after an update that did not renew the lease.
     pub(crate) fn set_profile(&mut self, key: &InstanceKey, profile: LeaseProfile, now: LeaseTime) {
-        self.modify(key, |lease| lease.profile = profile);
+        self.modify(key, |lease| lease.set_profile(profile));
         if !profile.is_up && self.leases.get(key).is_some_and(|lease| lease.state.is_expiring()) {
             self.reschedule(key, now, LeaseState::Expiring);
         }
@@ -197,9 +195,9 @@ impl Deadlines {
         now: LeaseTime,
     ) {
         let previous = self.leases.get(key).copied();
-        let profile = new_profile.or(previous.map(|previous| previous.profile)).unwrap_or_default();
+        let profile = new_profile.or(previous.as_ref().map(TrackedLease::profile)).unwrap_or_default();
         let mut renewed = TrackedLease::new(lease, profile, discovery, now);
-        self.shortest_ms = self.shortest_ms.min(renewed.terms().effective_ms());
+        self.shortest_ms = self.shortest_ms.min(renewed.facts.terms.effective_ms());
         renewed.bucket = self.bucket(self.overdue_at(&renewed).min(now.plus_ms(MAX_CHECK_INTERVAL_MS)));
         match previous {
             Some(previous) if previous.bucket <= renewed.bucket => renewed.bucket = previous.bucket,
@@ -240,7 +238,7 @@ impl Deadlines {
             return restored;
         };
         let abandoned = TrackedLease {
-            started: restored.started.max(*contact),
+            facts: LeaseFacts { started: restored.facts.started.max(*contact), ..restored.facts },
             state: LeaseState::Inherited,
             provenance: Provenance::Abandoned,
             ..restored
@@ -253,9 +251,8 @@ impl Deadlines {
         if let Some(previous) = self.leases.remove(key) {
             // Count the lease as expiring first, to consume its replacement so that it cannot match another lease.
             // That also applies to an instance that was drained.
-            let profile = LeaseProfile { is_up: true, ..previous.profile };
-            let stopped =
-                TrackedLease { state: LeaseState::Expiring, profile, has_renewed: true, ..previous };
+            let facts = LeaseFacts { is_up: true, has_renewed: true, ..previous.facts };
+            let stopped = TrackedLease { state: LeaseState::Expiring, facts, ..previous };
             self.update_counts(key, Some(&previous), Some(&stopped));
             self.update_counts(key, Some(&stopped), None);
         }
@@ -354,7 +351,7 @@ impl Deadlines {
             self.modify(&key, |lease| lease.is_overdue = true);
             self.has_newly_overdue = true;
         }
-        self.token_needs.extend(TokenNeed::of(&lease.facts(), now));
+        self.token_needs.extend(TokenNeed::of(&lease.facts, now));
 
         let expiry = self.deadline(&lease, HoldConditions::default());
         let deadline = self.path_deadline(&lease, &self.faults);
@@ -396,7 +393,7 @@ impl Deadlines {
     }
 
     fn deadline(&self, lease: &TrackedLease, conditions: HoldConditions<'_, LeaseTime>) -> LeaseTime {
-        let facts = lease.facts();
+        let facts = lease.facts;
         #[cfg(feature = "injected-bugs")]
         let facts = crate::injected_bugs::mutate_path(facts, conditions.faults);
         self.policy.deadline(&facts, conditions).at
@@ -405,14 +402,14 @@ impl Deadlines {
     /// When a lease becomes overdue. One that expires between heartbeats is overdue as soon as it is expiring.
     fn overdue_at(&self, lease: &TrackedLease) -> LeaseTime {
         let expiring_after_ms =
-            self.policy.lifetime_ms(lease.terms(), lease.has_renewed) - self.window_ms(lease);
-        lease.started.plus_ms(lease.terms().overdue_after_ms().min(expiring_after_ms))
+            self.policy.lifetime_ms(lease.facts.terms, lease.facts.has_renewed) - self.window_ms(lease);
+        lease.facts.started.plus_ms(lease.facts.terms.overdue_after_ms().min(expiring_after_ms))
     }
 
     /// How long before its deadline a lease is expiring.
     fn window_ms(&self, lease: &TrackedLease) -> u64 {
-        let effective_ms = lease.terms().effective_ms();
-        let after_missed_heartbeat_ms = effective_ms - lease.terms().missed_heartbeat_ms().unwrap_or(0);
+        let effective_ms = lease.facts.terms.effective_ms();
+        let after_missed_heartbeat_ms = effective_ms - lease.facts.terms.missed_heartbeat_ms().unwrap_or(0);
         self.window_ms.min(effective_ms / 3).min(after_missed_heartbeat_ms)
     }
 

@@ -24,14 +24,14 @@ use foldhash::HashSet;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    Change, ChangeCause, ClusterOutage, CommandOutcome, ExpiryPolicy, InstanceKey, Lease, LeaseTerms,
+    Change, ChangeCause, ClusterOutage, CommandOutcome, ExpiryPolicy, InstanceKey, Lease, LeaseProfile,
     LeaseTime, OverdueStats, PathFault, PreservationScope, Registration, Registry, Timestamp,
 };
 use rs_registry_support::runtime::lock;
 use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
 pub use token_need::TokenNeed;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
-use tracked_lease::{LeaseDiscovery, LeaseProfile};
+use tracked_lease::LeaseDiscovery;
 
 use crate::config::SelfPreservationSettings;
 use crate::raft::propose::{Proposer, RenewalBlocker, Submission};
@@ -255,10 +255,7 @@ impl LessorState {
 
     /// Returns `Restored` if the whole cluster was stopped for longer than the lease since its last renewal.
     fn classify(&self, lease: &Lease, profile: LeaseProfile, fallback: LeaseDiscovery) -> LeaseDiscovery {
-        let effective_ms =
-            LeaseTerms { interval_ms: profile.interval_ms, duration_ms: lease.duration_ms }.effective_ms();
-        let is_restored = self.outages.iter().any(|outage| outage.outlasted(lease, effective_ms));
-        if is_restored { LeaseDiscovery::Restored } else { fallback }
+        if profile.is_restored(lease, &self.outages) { LeaseDiscovery::Restored } else { fallback }
     }
 
     fn reset(&mut self, registry: &Registry) {

@@ -1,8 +1,7 @@
 //! What the leader retains about each lease.
 
 use rs_registry_core::registry::{
-    AppName, Heartbeat, LaneApp, Lease, LeaseFacts, LeaseTerms, LeaseTime, LogTime, PreservationScope,
-    Registration, Status,
+    AppName, LaneApp, Lease, LeaseFacts, LeaseProfile, LeaseTime, PreservationScope,
 };
 
 use super::counts::{CountedLease, LeaseState};
@@ -14,31 +13,6 @@ pub(super) enum RenewalSource {
     Clients,
     /// Eureka peers and imports for [`PreservationScope::Cluster`], or another site.
     Replication(PreservationScope),
-}
-
-/// The instance fields that the lessor needs, cached so that a renewal does not decode the instance.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct LeaseProfile {
-    pub interval_ms: u64,
-    pub is_in_lane: bool,
-    pub is_up: bool,
-}
-
-impl Default for LeaseProfile {
-    fn default() -> Self {
-        Self { interval_ms: 0, is_in_lane: false, is_up: true }
-    }
-}
-
-impl LeaseProfile {
-    pub(crate) fn of(app: &AppName, registration: &Registration) -> Self {
-        let is_in_lane = LaneApp::from_instance(app, &registration.instance).is_some();
-        Self {
-            interval_ms: registration.lease_terms().interval_ms,
-            is_in_lane,
-            is_up: registration.status == Status::Up,
-        }
-    }
 }
 
 /// How this leader learned of a lease.
@@ -73,24 +47,16 @@ pub(crate) enum Exemption {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TrackedLease {
-    /// See [`LeaseFacts::started`].
-    pub started: LeaseTime,
-    /// As declared by the client.
-    pub duration_ms: u64,
+    pub facts: LeaseFacts<LeaseTime>,
     pub renew_seq: u64,
     /// A key can appear in several buckets; only the entry in this one is valid.
     pub bucket: u64,
     pub state: LeaseState,
-    pub profile: LeaseProfile,
+    pub is_in_lane: bool,
     pub is_client_owned: bool,
     pub provenance: Provenance,
     /// Anticipates the replicated mark, which can commit too late for a short lease.
     pub is_overdue: bool,
-    /// See [`LeaseFacts::has_renewed`].
-    pub has_renewed: bool,
-    pub up_since: LogTime,
-    pub renewed: LogTime,
-    pub heartbeat: Option<Heartbeat>,
 }
 
 impl TrackedLease {
@@ -107,35 +73,29 @@ impl TrackedLease {
             LeaseDiscovery::Restored => (LeaseState::Inherited, Provenance::Restored),
         };
         Self {
-            started: now,
-            duration_ms: lease.duration_ms,
+            facts: LeaseFacts::new(lease, profile, discovery == LeaseDiscovery::Restored, now),
             renew_seq: lease.renew_seq,
             bucket: 0,
             state,
-            profile,
+            is_in_lane: profile.is_in_lane,
             is_client_owned: lease.owner.is_client(),
             provenance,
             is_overdue: lease.is_overdue(),
-            has_renewed: lease.has_renewed() || discovery == LeaseDiscovery::Restored,
-            up_since: LogTime(lease.service_up_ms),
-            renewed: LogTime(lease.renewed_ms),
-            heartbeat: lease.heartbeat,
         }
     }
 
-    pub(super) fn terms(&self) -> LeaseTerms {
-        LeaseTerms { interval_ms: self.profile.interval_ms, duration_ms: self.duration_ms }
+    pub(super) fn profile(&self) -> LeaseProfile {
+        LeaseProfile {
+            interval_ms: self.facts.terms.interval_ms,
+            is_in_lane: self.is_in_lane,
+            is_up: self.facts.is_up,
+        }
     }
 
-    pub(super) fn facts(&self) -> LeaseFacts<LeaseTime> {
-        LeaseFacts {
-            started: self.started,
-            terms: self.terms(),
-            heartbeat: self.heartbeat,
-            renewed: self.renewed,
-            is_up: self.profile.is_up,
-            has_renewed: self.has_renewed,
-        }
+    pub(super) fn set_profile(&mut self, profile: LeaseProfile) {
+        self.facts.terms.interval_ms = profile.interval_ms;
+        self.facts.is_up = profile.is_up;
+        self.is_in_lane = profile.is_in_lane;
     }
 
     /// Must match [`PreservationScope::enclosing`], but does not need the decoded instance.
@@ -143,20 +103,20 @@ impl TrackedLease {
         if self.is_client_owned {
             return RenewalSource::Clients;
         }
-        let site = self.profile.is_in_lane.then(|| LaneApp::from_qualified_name(app)).flatten();
+        let site = self.is_in_lane.then(|| LaneApp::from_qualified_name(app)).flatten();
         RenewalSource::Replication(
             site.map_or(PreservationScope::Cluster, |named| PreservationScope::Site(named.lane)),
         )
     }
 
     pub(super) fn exemption(&self) -> Option<Exemption> {
-        if self.profile.is_in_lane && self.is_client_owned {
+        if self.is_in_lane && self.is_client_owned {
             return Some(Exemption::Lane);
         }
         if self.provenance == Provenance::Abandoned {
             return Some(Exemption::Abandoned);
         }
-        (!self.facts().is_preservable()).then_some(Exemption::NotServing)
+        (!self.facts.is_preservable()).then_some(Exemption::NotServing)
     }
 
     /// Returns `None` if the lease does not affect self-preservation.
@@ -169,12 +129,13 @@ impl TrackedLease {
         };
         let role = match self.state {
             LeaseState::Inherited => ReplacementRole::None,
-            LeaseState::Renewed => ReplacementRole::renewed(self.up_since.0),
+            LeaseState::Renewed => ReplacementRole::renewed(self.facts.up_since.0),
             LeaseState::Expiring | LeaseState::Held => {
-                let heartbeat_ms = self.heartbeat.map_or(self.renewed.0, |heartbeat| heartbeat.at_ms);
-                ReplacementRole::expiring(self.up_since.0, heartbeat_ms, self.profile.interval_ms)
+                let heartbeat_ms =
+                    self.facts.heartbeat.map_or(self.facts.renewed.0, |heartbeat| heartbeat.at_ms);
+                ReplacementRole::expiring(self.facts.up_since.0, heartbeat_ms, self.facts.terms.interval_ms)
             }
         };
-        Some(CountedLease { state, role, is_from_site: self.profile.is_in_lane })
+        Some(CountedLease { state, role, is_from_site: self.is_in_lane })
     }
 }

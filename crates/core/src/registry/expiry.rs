@@ -4,11 +4,11 @@
 //! longest hold. Every hold's limit counts from the expiry, so holds never add up.
 //!
 //! [`ExpiryPolicy::deadline`] is the only calculation of a deadline. The lessor calls it in [`super::LeaseTime`] and
-//! acts on the result. The API and the alerts call it in [`LogTime`], which gives an estimate. Applying the log never
+//! acts on the result. The API and the alerts call it in [`super::LogTime`], which gives an estimate. Applying the log never
 //! calls it, so a rule can change without a new storage format. A new hold needs its input in [`HoldConditions`]
 //! and a [`DeadlineReason`].
 
-use super::{Heartbeat, LeaseTerms, LogTime, PathFault, Timestamp};
+use super::{LeaseFacts, LeaseTerms, PathFault, Timestamp};
 
 /// The settings that determine deadlines. Each path fault carries its own limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -17,18 +17,6 @@ pub struct ExpiryPolicy {
     pub self_preservation_limit_ms: u64,
     /// 0 disables the floor.
     pub floor_limit_ms: u64,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub struct LeaseFacts<T> {
-    /// The last renewal, or the later time at which a new leader restarted the lease.
-    pub started: T,
-    pub terms: LeaseTerms,
-    pub heartbeat: Option<Heartbeat>,
-    pub renewed: LogTime,
-    pub is_up: bool,
-    /// Whether the instance got further than its registration. Assumed for imported and restored leases.
-    pub has_renewed: bool,
 }
 
 /// A path fault on the caller's clock.
@@ -149,21 +137,6 @@ impl<'f, T: Timestamp> Deadline<'f, T> {
         if at > self.at {
             *self = Self { at, reason };
         }
-    }
-}
-
-impl<T> LeaseFacts<T> {
-    /// Whether self-preservation may count and hold the lease. Callers do not use an instance that is not `UP`, and
-    /// one that never renewed is no evidence of a network fault.
-    pub fn is_preservable(&self) -> bool {
-        self.is_up && self.has_renewed
-    }
-
-    /// When the instance last showed that it is alive. The last renewal stands in for a heartbeat that an older
-    /// format did not record, and for the latest of several registrations.
-    pub fn silent_since(&self) -> LogTime {
-        let proof = self.heartbeat.filter(|heartbeat| heartbeat.kind.is_proof_of_life());
-        proof.map_or(self.renewed, |heartbeat| LogTime(heartbeat.at_ms))
     }
 }
 

@@ -23,6 +23,7 @@ pub mod instance_message;
 mod instances;
 mod lane;
 mod lease;
+mod lease_facts;
 mod load;
 mod misconfiguration;
 mod mutation;
@@ -56,8 +57,7 @@ pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
 pub use encoded_instance::{DeclaredStatus, EncodedInstance, InstanceSummary, VipAddresses};
 pub use endpoint::{Endpoint, Host, scoped_ipv6};
 pub use expiry::{
-    ApplicationHealth, Deadline, DeadlineReason, ExpiryPolicy, HoldConditions, LeaseFacts, PreservationState,
-    TimedFault,
+    ApplicationHealth, Deadline, DeadlineReason, ExpiryPolicy, HoldConditions, PreservationState, TimedFault,
 };
 use format_6::LegacyAlerts;
 pub use format_6::{LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES};
@@ -69,6 +69,7 @@ pub use instance_message::DecodeError;
 use instances::InstanceMap;
 pub use lane::{LaneApp, LaneName, LaneNameError};
 pub use lease::{Action, Lease, LeaseOwner, LeaseTerms, Registration};
+pub use lease_facts::{LeaseFacts, LeaseProfile};
 pub use load::{RegistryLoadError, RegistrySnapshot};
 pub use misconfiguration::{Misconfiguration, duplicate_addresses};
 pub use mutation::{Change, ChangeCause};

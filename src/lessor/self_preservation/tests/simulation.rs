@@ -5,14 +5,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rs_registry_core::registry::{
-    ExpiryPolicy, Heartbeat, HeartbeatKind, InstanceKey, Lease, LeaseOwner, LeaseTime,
+    ExpiryPolicy, Heartbeat, HeartbeatKind, InstanceKey, Lease, LeaseOwner, LeaseProfile, LeaseTime,
 };
 use rs_registry_testkit::arbitrary::key_of;
 
 use crate::config::SelfPreservationSettings;
 use crate::lessor::deadlines::Deadlines;
 use crate::lessor::self_preservation::{LessorDecisions, SelfPreservation};
-use crate::lessor::tracked_lease::{LeaseDiscovery, LeaseProfile};
+use crate::lessor::tracked_lease::LeaseDiscovery;
 
 pub(crate) const TICK_MS: u64 = 250;
 pub(crate) const DURATION_MS: u64 = 90_000;

@@ -1,7 +1,7 @@
 //! Deadlines of a default client, whose lease lasts 90 s. All times are in seconds.
 
 use super::*;
-use crate::registry::{HeartbeatKind, IssuerId, PathFaultCause};
+use crate::registry::{Heartbeat, HeartbeatKind, IssuerId, LogTime, PathFaultCause};
 
 const POLICY: ExpiryPolicy =
     ExpiryPolicy { double_leases: false, self_preservation_limit_ms: 600_000, floor_limit_ms: 1_800_000 };
@@ -22,6 +22,7 @@ fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {
         terms: LeaseTerms::from_secs(30, 90),
         heartbeat: Some(heartbeat),
         renewed,
+        up_since: LogTime(0),
         is_up: true,
         has_renewed: true,
     }
