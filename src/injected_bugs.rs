@@ -57,6 +57,8 @@ pub enum InjectedBug {
     HoldsEveryPath,
     /// An unreachable node holds only the leases that were last renewed there.
     IgnoresFloor,
+    /// Replaced instances count as unhealthy ones of their application.
+    CountsReplacedInstances,
     /// A client that has missed deltas is not made to fetch the full registry.
     IgnoresDeltaGaps,
     /// Provisional changes have no limit after the quorum returns.

@@ -6,12 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rs_registry_api::instances::{HoldCause, LeaseHold};
 use rs_registry_core::registry::{
-    AppName, ApplicationHealth, ClusterOutage, DeadlineReason, ExpiryPolicy, HoldConditions, InstanceKey,
-    LeaseFacts, LeaseProfile, LogTime, PathFaultCause, PreservationScope, PreservationState, Registration,
-    Registry, Status, TimedFault, Timestamp,
+    AppName, ApplicationHealth, ClusterOutage, DeadlineReason, ExpiryPolicy, HealthContribution,
+    HealthCounter, HoldConditions, InstanceKey, LeaseFacts, LeaseProfile, Liveness, LogTime, PathFaultCause,
+    PreservationScope, PreservationState, Registration, Registry, TimedFault, Timestamp,
 };
 
 use super::scan::{HealthClock, ScannedInstance};
+
+/// The time that the leader may take to remove an instance that nothing holds.
+const MAX_REMOVAL_LAG_MS: u64 = 2000;
 
 /// An overdue instance whose client may hang on an unreachable node.
 #[derive(Debug, Clone, Copy)]
@@ -149,7 +152,7 @@ impl HoldEstimator {
         let lease = self.facts(app, registration);
         let conditions = HoldConditions {
             faults: &self.faults,
-            application: Some(ApplicationHealth { up: 1, healthy: 0 }),
+            application: Some(ApplicationHealth::DOWN),
             ..HoldConditions::default()
         };
         let deadline = policy.deadline(&lease, conditions);
@@ -173,7 +176,7 @@ impl HoldEstimator {
         let floor_limit_ms = policy.floor_limit_ms.min(lease.terms.interval_ms);
         let on_any_node = ExpiryPolicy { floor_limit_ms, ..policy }.deadline(
             &LeaseFacts { started: lease.renewed, ..lease },
-            HoldConditions { application: Some(ApplicationHealth { up: 1, healthy: 0 }), ..conditions },
+            HoldConditions { application: Some(ApplicationHealth::DOWN), ..conditions },
         );
         [on_own_path, on_any_node]
             .iter()
@@ -183,14 +186,19 @@ impl HoldEstimator {
     fn hold(&mut self, registry: &Registry, app: &AppName, registration: &Registration) -> Option<LeaseHold> {
         let lease = self.past_expiry(app, registration)?;
         let (preservation, scope) = self.preservation(app, registration).unzip();
-        let application =
-            *self.applications.entry(app.clone()).or_insert_with(|| application_health(registry, app));
+        let application = self.application_health(registry, app);
         let conditions = HoldConditions {
             faults: &self.faults,
             preservation: preservation.unwrap_or_default(),
             application: Some(application),
         };
-        let deadline = self.clock.policy.deadline(&lease, conditions);
+        let mut deadline = self.clock.policy.deadline(&lease, conditions);
+        // Only the leader knows which new instances have already replaced a removed one. If the lease is still
+        // listed, it has found the application to be below the floor.
+        if deadline.at.plus_ms(MAX_REMOVAL_LAG_MS) < self.now() {
+            let conditions = HoldConditions { application: Some(ApplicationHealth::DOWN), ..conditions };
+            deadline = self.clock.policy.deadline(&lease, conditions);
+        }
         let (cause, reason) = match deadline.reason {
             DeadlineReason::Expiry => return None,
             DeadlineReason::BrokenPath(fault) => (hold_cause(&fault.cause), fault.cause.to_string()),
@@ -202,6 +210,20 @@ impl HoldEstimator {
             }
         };
         (deadline.at > self.now()).then_some(LeaseHold { cause, reason, until_ms: deadline.at.0 })
+    }
+
+    fn application_health(&mut self, registry: &Registry, app: &AppName) -> ApplicationHealth {
+        if let Some(health) = self.applications.get(app) {
+            return *health;
+        }
+        let contributions = registry.instances_of(app).map(|(_, registration)| {
+            let lease = &registration.lease;
+            let liveness = if lease.has_timed_out() { Liveness::Expiring } else { Liveness::Renewing };
+            HealthContribution::of(&self.facts(app, registration), liveness, lease.is_overdue())
+        });
+        let health = contributions.collect::<HealthCounter>().health();
+        self.applications.insert(app.clone(), health);
+        health
     }
 
     /// The state and the scope that hold a lease for longest. Of equal ones, the wider scope is named.
@@ -241,15 +263,6 @@ impl HoldEstimator {
     fn now(&self) -> LogTime {
         LogTime(self.clock.now_ms)
     }
-}
-
-fn application_health(registry: &Registry, app: &AppName) -> ApplicationHealth {
-    let mut health = ApplicationHealth::default();
-    for (_, registration) in registry.instances_of(app) {
-        health.up += u32::from(registration.status == Status::Up);
-        health.healthy += u32::from(registration.is_healthy());
-    }
-    health
 }
 
 fn hold_cause(cause: &PathFaultCause) -> HoldCause {

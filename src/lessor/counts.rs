@@ -1,10 +1,10 @@
-//! Total and expiring lease counts for the cluster, each site and each application. The counts are maintained
-//! incrementally, so reading them never requires a scan.
+//! Total and expiring lease counts for the cluster, each site and each application, and the health of each
+//! application. The counts are maintained incrementally, so reading them never requires a scan.
 
 use foldhash::HashMap;
-use rs_registry_core::registry::{AppName, LaneApp, PreservationScope};
-
-use super::replacements::{ReplacementRole, ReplacementTracker};
+use rs_registry_core::registry::{
+    AppName, ApplicationHealth, HealthContribution, HealthCounter, LaneApp, PreservationScope,
+};
 
 /// The state of a lease as tracked by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,9 +27,9 @@ impl LeaseState {
 /// The attributes that determine how a lease is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CountedLease {
-    /// `None` if the lease is used only for replacement matching.
+    /// `None` if the lease is exempt from self-preservation.
     pub state: Option<LeaseState>,
-    pub role: ReplacementRole,
+    pub health: HealthContribution,
     pub is_from_site: bool,
 }
 
@@ -61,8 +61,7 @@ struct ApplicationCounts {
     enclosing: PreservationScope,
     /// Counts including replaced leases.
     all: LeaseCounts,
-    replacements: ReplacementTracker,
-    replaced: u32,
+    health: HealthCounter,
 }
 
 impl CountsByScope {
@@ -73,6 +72,16 @@ impl CountsByScope {
                 self.applications.get(app).map(ApplicationCounts::counts).unwrap_or_default()
             }
         }
+    }
+
+    pub(crate) fn health(&self, app: &AppName) -> ApplicationHealth {
+        let Some(application) = self.applications.get(app) else { return ApplicationHealth::default() };
+        let health = application.health.health();
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::CountsReplacedInstances) {
+            return ApplicationHealth { up: health.up + application.health.replaced(), ..health };
+        }
+        health
     }
 
     /// Returns the number of applications with expiring leases in the cluster or a site.
@@ -114,7 +123,7 @@ impl CountsByScope {
         if totals.counts.leases == 0 {
             self.totals.remove(&application.enclosing);
         }
-        if application.all.leases == 0 && application.replacements.is_empty() {
+        if application.all.leases == 0 && application.health.is_empty() {
             self.applications.remove(app);
         }
     }
@@ -124,26 +133,19 @@ impl ApplicationCounts {
     fn new(app: &AppName, is_from_site: bool) -> Self {
         let site = is_from_site.then(|| LaneApp::from_qualified_name(app)).flatten();
         let enclosing = site.map_or(PreservationScope::Cluster, |named| PreservationScope::Site(named.lane));
-        Self {
-            enclosing,
-            all: LeaseCounts::default(),
-            replacements: ReplacementTracker::default(),
-            replaced: 0,
-        }
+        Self { enclosing, all: LeaseCounts::default(), health: HealthCounter::default() }
     }
 
     fn counts(&self) -> LeaseCounts {
         let LeaseCounts { leases, inherited, expiring } = self.all;
-        LeaseCounts { leases: leases - self.replaced, inherited, expiring: expiring - self.replaced }
+        // Exempt leases can be replaced too.
+        let replaced = self.health.replaced().min(expiring);
+        LeaseCounts { leases: leases - replaced, inherited, expiring: expiring - replaced }
     }
 
     fn update(&mut self, before: Option<CountedLease>, after: Option<CountedLease>) {
         self.all.update(before.and_then(|lease| lease.state), after.and_then(|lease| lease.state));
-        let (before, after) = (before.map(|lease| lease.role), after.map(|lease| lease.role));
-        if before != after {
-            self.replacements.update(before, after);
-            self.replaced = self.replacements.count();
-        }
+        self.health.update(before.map(|lease| lease.health), after.map(|lease| lease.health));
     }
 }
 
@@ -174,49 +176,43 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
     use proptest::sample::select;
+    use rs_registry_core::registry::{Lease, LeaseFacts, LeaseProfile, LeaseTime, Liveness};
 
     use super::*;
 
-    /// `LEASES[2]` started after `LEASES[4]` stopped, so it counts as a replacement for that lease.
-    const LEASES: [CountedLease; 5] = [
-        CountedLease { state: Some(LeaseState::Inherited), role: ReplacementRole::None, is_from_site: false },
-        CountedLease {
-            state: Some(LeaseState::Renewed),
-            role: ReplacementRole::Started(5),
-            is_from_site: false,
-        },
-        CountedLease {
-            state: Some(LeaseState::Renewed),
-            role: ReplacementRole::Started(20),
-            is_from_site: false,
-        },
-        CountedLease {
-            state: Some(LeaseState::Expiring),
-            role: ReplacementRole::Stopped(30),
-            is_from_site: false,
-        },
-        CountedLease {
-            state: Some(LeaseState::Held),
-            role: ReplacementRole::Stopped(10),
-            is_from_site: false,
-        },
-    ];
+    /// The third is new enough to replace the last, but not the fourth.
+    fn lease_kinds() -> [CountedLease; 5] {
+        let kinds = [
+            (LeaseState::Inherited, Liveness::Unconfirmed, 5),
+            (LeaseState::Renewed, Liveness::Renewing, 5),
+            (LeaseState::Renewed, Liveness::Renewing, 50),
+            (LeaseState::Expiring, Liveness::Expiring, 30),
+            (LeaseState::Held, Liveness::Expiring, 10),
+        ];
+        kinds.map(|(state, liveness, up_secs)| {
+            let lease = Lease { service_up_ms: up_secs * 1000, ..Lease::default() };
+            let facts = LeaseFacts::new(&lease, LeaseProfile::default(), false, LeaseTime(0));
+            let health = HealthContribution::of(&facts, liveness, state.is_expiring());
+            CountedLease { state: Some(state), health, is_from_site: false }
+        })
+    }
 
     fn expected_counts(leases: &[CountedLease]) -> LeaseCounts {
+        let kinds = lease_kinds();
         let count =
             |kinds: &[CountedLease]| leases.iter().filter(|lease| kinds.contains(lease)).count() as u32;
-        let replaced = count(&LEASES[2..3]).min(count(&LEASES[4..]));
+        let replaced = count(&kinds[2..3]).min(count(&kinds[4..]));
         LeaseCounts {
             leases: leases.len() as u32 - replaced,
-            inherited: count(&LEASES[..1]),
-            expiring: count(&LEASES[3..]) - replaced,
+            inherited: count(&kinds[..1]),
+            expiring: count(&kinds[3..]) - replaced,
         }
     }
 
     proptest! {
         #[test]
         fn incremental_counts_match_a_full_scan(
-            changes in vec((0..3_usize, 0..4_usize, select(LEASES.to_vec())), 0..60)
+            changes in vec((0..3_usize, 0..4_usize, select(lease_kinds().to_vec())), 0..60)
         ) {
             let apps = ["A", "B", "C"].map(|app| AppName::parse(app).unwrap());
             let mut counts = CountsByScope::default();
@@ -241,7 +237,7 @@ mod tests {
             }
             // Remove renewed leases first so that they do not become replacements for the remaining ones.
             let mut remaining: Vec<_> = tracked.clone().into_iter().collect();
-            remaining.sort_by_key(|(_, lease)| matches!(lease.role, ReplacementRole::Stopped(_)));
+            remaining.sort_by_key(|(_, lease)| lease.state.is_some_and(LeaseState::is_expiring));
             for (index, lease) in remaining {
                 tracked.remove(&index);
                 counts.update(&apps[index.0], Some(lease), None);

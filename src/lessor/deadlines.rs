@@ -13,7 +13,6 @@ use rs_registry_core::registry::{
 };
 use rs_registry_support::runtime::millis;
 
-use super::application_health::HealthByApplication;
 use super::counts::{CountsByScope, LeaseState};
 use super::token_need::TokenNeed;
 use super::tracked_lease::{Exemption, LeaseDiscovery, Provenance, RenewalSource, TrackedLease};
@@ -41,7 +40,6 @@ pub(crate) struct Deadlines {
     buckets: BTreeMap<u64, Vec<InstanceKey>>,
     leases: HashMap<InstanceKey, TrackedLease>,
     counts: CountsByScope,
-    health: HealthByApplication,
     held: BTreeMap<AppName, BTreeSet<InstanceKey>>,
     /// When this leader first saw a renewal from each source.
     first_contacts: BTreeMap<RenewalSource, LeaseTime>,
@@ -75,7 +73,6 @@ impl Deadlines {
             buckets: BTreeMap::new(),
             leases: HashMap::default(),
             counts: CountsByScope::default(),
-            health: HealthByApplication::default(),
             held: BTreeMap::new(),
             first_contacts: BTreeMap::new(),
             shortest_ms: u64::MAX,
@@ -291,7 +288,7 @@ impl Deadlines {
             return false;
         }
         let Some(lease) = self.leases.get(key) else { return false };
-        let application = Some(self.health.get(&key.app));
+        let application = Some(self.counts.health(&key.app));
         now < self.deadline(
             lease,
             HoldConditions { faults: &self.faults, application, ..HoldConditions::default() },
@@ -439,10 +436,9 @@ impl Deadlines {
     ) {
         self.counts.update(
             &key.app,
-            before.and_then(TrackedLease::as_counted),
-            after.and_then(TrackedLease::as_counted),
+            before.map(TrackedLease::as_counted),
+            after.map(TrackedLease::as_counted),
         );
-        self.health.update(&key.app, before, after);
         let was_held = before.is_some_and(|lease| lease.state == LeaseState::Held);
         let is_held = after.is_some_and(|lease| lease.state == LeaseState::Held);
         if was_held == is_held {

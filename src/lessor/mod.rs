@@ -4,11 +4,9 @@
 //! a path fault or self-preservation holds them. The state machine makes the final decision, because a renewal may be
 //! committed first.
 
-mod application_health;
 mod clock;
 mod counts;
 mod deadlines;
-mod replacements;
 mod self_preservation;
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,11 @@
 //! What the leader retains about each lease.
 
 use rs_registry_core::registry::{
-    AppName, LaneApp, Lease, LeaseFacts, LeaseProfile, LeaseTime, PreservationScope,
+    AppName, HealthContribution, LaneApp, Lease, LeaseFacts, LeaseProfile, LeaseTime, Liveness,
+    PreservationScope,
 };
 
 use super::counts::{CountedLease, LeaseState};
-use super::replacements::ReplacementRole;
 
 /// The path over which renewals arrive. Each path can fail independently.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,23 +119,16 @@ impl TrackedLease {
         (!self.facts.is_preservable()).then_some(Exemption::NotServing)
     }
 
-    /// Returns `None` if the lease does not affect self-preservation.
-    pub(super) fn as_counted(&self) -> Option<CountedLease> {
-        let state = match (self.exemption(), self.state) {
-            (None, state) => Some(state),
-            // A new instance replaces an old one even before its first renewal.
-            (Some(Exemption::NotServing), LeaseState::Renewed) => None,
-            (Some(_), _) => return None,
+    pub(super) fn as_counted(&self) -> CountedLease {
+        let liveness = match self.state {
+            LeaseState::Inherited => Liveness::Unconfirmed,
+            LeaseState::Renewed => Liveness::Renewing,
+            LeaseState::Expiring | LeaseState::Held => Liveness::Expiring,
         };
-        let role = match self.state {
-            LeaseState::Inherited => ReplacementRole::None,
-            LeaseState::Renewed => ReplacementRole::renewed(self.facts.up_since.0),
-            LeaseState::Expiring | LeaseState::Held => {
-                let heartbeat_ms =
-                    self.facts.heartbeat.map_or(self.facts.renewed.0, |heartbeat| heartbeat.at_ms);
-                ReplacementRole::expiring(self.facts.up_since.0, heartbeat_ms, self.facts.terms.interval_ms)
-            }
-        };
-        Some(CountedLease { state, role, is_from_site: self.is_in_lane })
+        CountedLease {
+            state: self.exemption().is_none().then_some(self.state),
+            health: HealthContribution::of(&self.facts, liveness, self.is_overdue),
+            is_from_site: self.is_in_lane,
+        }
     }
 }

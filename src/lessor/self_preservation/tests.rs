@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use rs_registry_core::registry::{LeaseOwner, PathFault, PathFaultCause};
+use rs_registry_core::registry::LeaseOwner;
 use rs_registry_testkit::arbitrary::key_of;
 use rs_registry_testkit::search_size;
 use simulation::{DURATION_MS, HOLD_MS, INTERVAL_MS, SLACK_MS, Simulation, TICK_MS, settings};
@@ -282,9 +282,7 @@ fn leader_change_during_partial_network_fault_expires_nothing() {
 #[test]
 fn floor_holds_only_applications_below_it_and_only_up_to_its_limit() {
     let mut sim = Simulation::new(settings(), &[1, 1, 2, 40]);
-    let cause = PathFaultCause::NodeUnreachable(3);
-    let fault = PathFault { cause, worked_ms: 0..0, since_ms: 0, ended_ms: None, max_hold_ms: HOLD_MS };
-    sim.deadlines.set_path_faults(&[fault], LeaseTime(sim.now_ms));
+    sim.freeze_unused_node();
     sim.disconnect(0..3);
     sim.advance(2 * DURATION_MS);
     sim.assert_expired(2..3, ON_TIME);
@@ -296,6 +294,24 @@ fn floor_holds_only_applications_below_it_and_only_up_to_its_limit() {
     sim.advance(3 * HOLD_MS);
     let limit_ms = DURATION_MS + 3 * HOLD_MS;
     sim.assert_expired(1..2, limit_ms..limit_ms + 1000 + SLACK_MS);
+}
+
+#[test]
+fn floor_does_not_count_replaced_instances() {
+    for is_in_lane in [false, true] {
+        for (new, expired) in [(1, 0), (2, 3), (3, 3)] {
+            let mut sim = Simulation::new(settings(), &[3]);
+            sim.freeze_unused_node();
+            sim.start(&[new]);
+            if is_in_lane {
+                sim.move_to_lane(0..3 + new, "dev", LeaseOwner::Client);
+            }
+            sim.disconnect(0..3);
+            sim.advance(2 * DURATION_MS);
+            assert_eq!(sim.expired.len(), expired, "{new} new instances, in a lane: {is_in_lane}");
+            sim.assert_expired(0..expired, ON_TIME);
+        }
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //! calls it, so a rule can change without a new storage format. A new hold needs its input in [`HoldConditions`]
 //! and a [`DeadlineReason`].
 
-use super::{LeaseFacts, LeaseTerms, PathFault, Timestamp};
+use super::{ApplicationHealth, LeaseFacts, LeaseTerms, PathFault, Timestamp};
 
 /// The settings that determine deadlines. Each path fault carries its own limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -34,22 +34,6 @@ pub enum PreservationState<T> {
     Inactive,
     Ended(T),
     Active,
-}
-
-/// The `UP` instances of an application, and how many of them are not overdue.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ApplicationHealth {
-    pub up: u32,
-    pub healthy: u32,
-}
-
-impl ApplicationHealth {
-    /// Whether the application is too unhealthy to lose this lease, as in Envoy's panic mode. An instance that never
-    /// renewed is more likely to have crashed, so it is needed only if callers have no other.
-    fn needs<T>(self, lease: &LeaseFacts<T>) -> bool {
-        let is_below_floor = if lease.has_renewed { self.healthy * 2 < self.up } else { self.healthy == 0 };
-        lease.is_up && is_below_floor
-    }
 }
 
 /// What may hold a lease. The default holds nothing.

@@ -5,6 +5,7 @@
 mod address;
 mod alert_record;
 mod app_history;
+mod application_health;
 mod apply;
 #[cfg(test)]
 pub mod arbitrary;
@@ -34,6 +35,7 @@ mod path_fault;
 mod preview;
 mod raw_fields;
 mod register;
+mod replacements;
 mod secrets;
 mod self_preservation;
 mod state_hash;
@@ -51,14 +53,13 @@ pub use alert_record::{
     AlertTransition, AlertUpdate, Notification, Severity,
 };
 pub use app_history::{AppHistory, ExpiredInstance, MIN_INSTANCES_KEY, RECENT_WINDOW_MS, STARTUP_GRACE_MS};
+pub use application_health::{ApplicationHealth, HealthContribution, HealthCounter, Liveness};
 pub use apply::{CommandOutcome, MAX_CONFLICT_BYTES, limit_conflict_documents};
 pub use churn::{InstanceChurn, LostInstance};
 pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
 pub use encoded_instance::{DeclaredStatus, EncodedInstance, InstanceSummary, VipAddresses};
 pub use endpoint::{Endpoint, Host, scoped_ipv6};
-pub use expiry::{
-    ApplicationHealth, Deadline, DeadlineReason, ExpiryPolicy, HoldConditions, PreservationState, TimedFault,
-};
+pub use expiry::{Deadline, DeadlineReason, ExpiryPolicy, HoldConditions, PreservationState, TimedFault};
 use format_6::LegacyAlerts;
 pub use format_6::{LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES};
 pub use health_state::{HealthKey, HealthRecord, HealthState, MAX_ALERT_RECORDS};

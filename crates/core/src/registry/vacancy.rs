@@ -14,7 +14,7 @@ const MAX_OVERLAP_MS: i64 = 90_000;
 /// In a crash loop, the next attempt starts at least this fraction of a renewal interval later.
 const MIN_RESTART_DIVISOR: u64 = 6;
 
-/// Defines "replaced" for alerts and self-preservation: an instance that first becomes `UP` at the returned time or
+/// Defines "replaced" for alerts and holds: an instance that first becomes `UP` at the returned time or
 /// later replaces one that became `UP` at `up_ms`. Instances that started within `min_gap_ms` do not replace each other.
 pub fn replaceable_from_ms(up_ms: i64, last_heartbeat_ms: i64, min_gap_ms: u64) -> i64 {
     let next_wave_ms = up_ms.saturating_add_unsigned(min_gap_ms);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rs_registry_core::registry::{
     ExpiryPolicy, Heartbeat, HeartbeatKind, InstanceKey, Lease, LeaseOwner, LeaseProfile, LeaseTime,
+    PathFault, PathFaultCause,
 };
 use rs_registry_testkit::arbitrary::key_of;
 
@@ -207,6 +208,13 @@ impl Simulation {
         self.clients = clients;
         self.self_preservation = SelfPreservation::new(self.settings);
         self.self_preservation.reset(active_scopes.into_iter());
+    }
+
+    /// Makes a node unreachable at which no lease was renewed, so that only the floor applies.
+    pub(crate) fn freeze_unused_node(&mut self) {
+        let cause = PathFaultCause::NodeUnreachable(3);
+        let fault = PathFault { cause, worked_ms: 0..0, since_ms: 0, ended_ms: None, max_hold_ms: HOLD_MS };
+        self.deadlines.set_path_faults(&[fault], LeaseTime(self.now_ms));
     }
 
     pub(crate) fn disconnect(&mut self, indexes: Range<usize>) {

@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use rs_registry_core::registry::replaceable_from_ms;
+use super::replaceable_from_ms;
 
 /// A fleet can take longer to start than a short renewal interval. Mistaking that for a deployment would expire live leases.
 const MIN_START_GAP_MS: u64 = 30_000;
 
 /// A lease's role in replacement matching. Timestamps are in seconds of log time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ReplacementRole {
-    /// Excluded from matching: the leader has not yet seen whether it is being renewed, or it was never `UP`.
+pub(super) enum ReplacementRole {
+    /// Excluded from matching: it is not `UP`, or not known to be either renewed or expiring.
     None,
     /// Renewed, and `UP` since this time.
     Started(i64),
@@ -22,11 +22,11 @@ pub(crate) enum ReplacementRole {
 
 impl ReplacementRole {
     /// Returns the role of a renewed lease. `up_ms` is 0 if the instance was never `UP`.
-    pub(crate) fn renewed(up_ms: i64) -> Self {
+    pub(super) fn renewed(up_ms: i64) -> Self {
         if up_ms == 0 { Self::None } else { Self::Started(up_ms.div_euclid(1000)) }
     }
 
-    pub(crate) fn expiring(up_ms: i64, heartbeat_ms: i64, interval_ms: u64) -> Self {
+    pub(super) fn expiring(up_ms: i64, heartbeat_ms: i64, interval_ms: u64) -> Self {
         let min_gap_ms = interval_ms.max(MIN_START_GAP_MS);
         Self::Stopped(replaceable_from_ms(up_ms, heartbeat_ms, min_gap_ms).div_euclid(1000))
     }
@@ -34,7 +34,7 @@ impl ReplacementRole {
 
 /// The leases of one application, indexed by [`ReplacementRole`].
 #[derive(Debug, Default)]
-pub(crate) struct ReplacementTracker {
+pub(super) struct ReplacementTracker {
     started: BTreeMap<i64, Started>,
     stopped: BTreeMap<i64, u32>,
 }
@@ -49,7 +49,7 @@ struct Started {
 
 impl ReplacementTracker {
     /// Records that a lease was added (`before` is `None`), removed (`after` is `None`) or changed its role.
-    pub(crate) fn update(&mut self, before: Option<ReplacementRole>, after: Option<ReplacementRole>) {
+    pub(super) fn update(&mut self, before: Option<ReplacementRole>, after: Option<ReplacementRole>) {
         match before {
             Some(ReplacementRole::Started(at)) => self.remove_started(at),
             Some(ReplacementRole::Stopped(at)) => self.remove_stopped(at),
@@ -63,12 +63,12 @@ impl ReplacementTracker {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.started.is_empty() && self.stopped.is_empty()
     }
 
     /// Returns the number of expiring leases that can each be matched to a distinct replacement.
-    pub(crate) fn count(&self) -> u32 {
+    pub(super) fn count(&self) -> u32 {
         let Some((first, _)) = self.stopped.first_key_value() else {
             return 0;
         };
