@@ -43,6 +43,8 @@ pub enum InjectedBug {
     IgnoresOutages,
     /// Self-preservation holds leases although too few are overdue.
     HoldsBelowThreshold,
+    /// Self-preservation holds the leases of an application although half of it is healthy.
+    PreservesAboveFloor,
     /// A leader without a quorum keeps sending heartbeats.
     HeartbeatsWithoutQuorum,
     /// A leader withholds heartbeats as soon as one acknowledgment is late.

@@ -103,6 +103,8 @@ pub struct SelfPreservationSettings {
     pub enabled: bool,
     /// Self-preservation activates when more than this percentage of leases is expiring.
     pub threshold_percent: u32,
+    /// Whether the threshold alone decides for one application, even if half of its instances are healthy.
+    pub above_floor: bool,
     /// A lease counts as expiring this long before it expires. Capped at a third of the lease duration.
     pub window: Duration,
 }
@@ -137,6 +139,7 @@ impl Config {
         SelfPreservationSettings {
             enabled: self.self_preservation,
             threshold_percent: self.self_preservation_threshold_percent,
+            above_floor: self.self_preservation_above_floor,
             window: Duration::from_millis(self.self_preservation_window_ms),
         }
     }

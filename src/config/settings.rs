@@ -289,6 +289,10 @@ pub struct Config {
     #[arg(long, help_heading = LEASES, value_name = "PERCENT", default_value_t = 15)]
     pub self_preservation_threshold_percent: u32,
 
+    /// Let self-preservation of one application hold its leases even while half of its instances are healthy
+    #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]
+    pub self_preservation_above_floor: bool,
+
     /// Count a lease as expiring this many milliseconds before its expiry; capped at a third of its duration
     #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 30_000)]
     pub self_preservation_window_ms: u64,

@@ -195,7 +195,7 @@ impl Deadlines {
         let profile = new_profile.or(previous.as_ref().map(TrackedLease::profile)).unwrap_or_default();
         let mut renewed = TrackedLease::new(lease, profile, discovery, now);
         self.shortest_ms = self.shortest_ms.min(renewed.facts.terms.effective_ms());
-        renewed.bucket = self.bucket(self.overdue_at(&renewed).min(now.plus_ms(MAX_CHECK_INTERVAL_MS)));
+        renewed.bucket = self.bucket(self.unhealthy_at(&renewed).min(now.plus_ms(MAX_CHECK_INTERVAL_MS)));
         match previous {
             Some(previous) if previous.bucket <= renewed.bucket => renewed.bucket = previous.bucket,
             _ => self.buckets.entry(renewed.bucket).or_default().push(key.clone()),
@@ -339,14 +339,19 @@ impl Deadlines {
             lease = self.abandon_if_reachable(&key, lease);
         }
         let latest_check = now.plus_ms(MAX_CHECK_INTERVAL_MS);
+        let unhealthy_at = self.unhealthy_at(&lease);
+        if now < unhealthy_at {
+            self.reschedule(&key, unhealthy_at.min(latest_check), lease.state);
+            return None;
+        }
+        if !lease.is_unhealthy {
+            self.modify(&key, |lease| lease.is_unhealthy = true);
+            self.has_newly_overdue = true;
+        }
         let overdue_at = self.overdue_at(&lease);
         if now < overdue_at {
             self.reschedule(&key, overdue_at.min(latest_check), lease.state);
             return None;
-        }
-        if !lease.is_overdue {
-            self.modify(&key, |lease| lease.is_overdue = true);
-            self.has_newly_overdue = true;
         }
         self.token_needs.extend(TokenNeed::of(&lease.facts, now));
 
@@ -401,6 +406,14 @@ impl Deadlines {
         let expiring_after_ms =
             self.policy.lifetime_ms(lease.facts.terms, lease.facts.has_renewed) - self.window_ms(lease);
         lease.facts.started.plus_ms(lease.facts.terms.overdue_after_ms().min(expiring_after_ms))
+    }
+
+    /// When a lease stops counting as healthy: once it is overdue, or one interval before its expiry if that is
+    /// earlier. When a fault expires its first lease, all others that it affects are then unhealthy too.
+    fn unhealthy_at(&self, lease: &TrackedLease) -> LeaseTime {
+        let LeaseFacts { started, terms, has_renewed, .. } = lease.facts;
+        let last_interval_ms = self.policy.lifetime_ms(terms, has_renewed).saturating_sub(terms.interval_ms);
+        self.overdue_at(lease).min(started.plus_ms(last_interval_ms.max(terms.heartbeat_due_ms())))
     }
 
     /// How long before its deadline a lease is expiring.

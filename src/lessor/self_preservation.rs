@@ -3,8 +3,9 @@
 //! A network failure between clients and the cluster makes many leases expire together, whereas a crash
 //! affects only a few. Self-preservation activates for an application, a site or the cluster when a lease in
 //! that scope expires while the expiring ratio is above the threshold, and deactivates once it no longer is.
-//! No lease is held for longer than the maximum hold time. An instance is neither counted nor held if a
-//! deployment has replaced it, or if it has an [`Exemption`].
+//! An application must also be below the floor: while half of it is healthy, its callers are better off without the
+//! silent instances. No lease is held for longer than the maximum hold time. An instance is neither counted nor held
+//! if a deployment has replaced it, or if it has an [`Exemption`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,7 @@ use rs_registry_core::registry::{
     InstanceKey, LeaseTime, OverdueStats, PreservationScope, PreservationState, Timestamp,
 };
 
-use super::counts::LeaseCounts;
+use super::counts::{CountsByScope, LeaseCounts};
 use super::deadlines::{Deadlines, ExpiredLease};
 use super::tracked_lease::Exemption;
 use crate::config::SelfPreservationSettings;
@@ -118,7 +119,7 @@ impl SelfPreservation {
         let reason = |(scope, _): (&PreservationScope, &OverdueStats)| {
             if !self.settings.enabled {
                 Some((scope.clone(), DeactivationReason::Disabled))
-            } else if self.should_stay_active(deadlines.counts().get(scope)) {
+            } else if self.should_stay_active(scope, deadlines.counts()) {
                 None
             } else {
                 Some((scope.clone(), DeactivationReason::BelowThreshold))
@@ -210,13 +211,27 @@ impl SelfPreservation {
             _ if counts.expiring_applications(scope) < MIN_EXPIRING_APPLICATIONS => return false,
             PreservationScope::Cluster | PreservationScope::Site(_) => MIN_EXPIRING_PER_CLUSTER,
         };
-        leases >= MIN_LEASES && expiring >= min_expiring && self.exceeds_threshold(expiring, leases)
+        leases >= MIN_LEASES
+            && expiring >= min_expiring
+            && self.exceeds_threshold(expiring, leases)
+            && !self.is_healthy_application(scope, counts)
     }
 
     /// Inherited leases count as expiring here, because a new leader does not yet know whether they are being
     /// renewed.
-    fn should_stay_active(&self, counts: LeaseCounts) -> bool {
-        self.exceeds_threshold(counts.expiring + counts.inherited, counts.leases)
+    fn should_stay_active(&self, scope: &PreservationScope, counts: &CountsByScope) -> bool {
+        let LeaseCounts { leases, expiring, inherited } = counts.get(scope);
+        self.exceeds_threshold(expiring + inherited, leases) && !self.is_healthy_application(scope, counts)
+    }
+
+    /// Whether the scope is an application that can do without its expiring leases.
+    fn is_healthy_application(&self, scope: &PreservationScope, counts: &CountsByScope) -> bool {
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::PreservesAboveFloor) {
+            return false;
+        }
+        let Some(app) = scope.application() else { return false };
+        !self.settings.above_floor && !counts.health(app).is_below_floor()
     }
 
     fn exceeds_threshold(&self, expiring: u32, leases: u32) -> bool {

@@ -4,9 +4,6 @@ use std::time::Duration;
 
 use rs_registry_core::registry::{IssuerId, LeaseFacts, LeaseTime, LogTime, Timestamp};
 
-/// A heartbeat can be late by this fraction of its interval.
-const JITTER_DIVISOR: u64 = 10;
-
 /// An overdue lease whose token was running out at its last heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TokenNeed {
@@ -19,8 +16,7 @@ pub struct TokenNeed {
 
 impl TokenNeed {
     pub(super) fn of(lease: &LeaseFacts<LeaseTime>, now: LeaseTime) -> Option<Self> {
-        let interval_ms = lease.terms.interval_ms;
-        let needed_at = lease.started.plus_ms(interval_ms + interval_ms / JITTER_DIVISOR);
+        let needed_at = lease.started.plus_ms(lease.terms.heartbeat_due_ms());
         Some(Self {
             issuer: lease.heartbeat?.issuer?,
             age: Duration::from_millis(now.ms_since(needed_at)),

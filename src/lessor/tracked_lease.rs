@@ -55,8 +55,8 @@ pub(super) struct TrackedLease {
     pub is_in_lane: bool,
     pub is_client_owned: bool,
     pub provenance: Provenance,
-    /// Anticipates the replicated mark, which can commit too late for a short lease.
-    pub is_overdue: bool,
+    /// Anticipates the replicated overdue mark, which comes too late for a short lease.
+    pub is_unhealthy: bool,
 }
 
 impl TrackedLease {
@@ -80,7 +80,7 @@ impl TrackedLease {
             is_in_lane: profile.is_in_lane,
             is_client_owned: lease.owner.is_client(),
             provenance,
-            is_overdue: lease.is_overdue(),
+            is_unhealthy: lease.is_overdue(),
         }
     }
 
@@ -127,7 +127,7 @@ impl TrackedLease {
         };
         CountedLease {
             state: self.exemption().is_none().then_some(self.state),
-            health: HealthContribution::of(&self.facts, liveness, self.is_overdue),
+            health: HealthContribution::of(&self.facts, liveness, self.is_unhealthy),
             is_from_site: self.is_in_lane,
         }
     }

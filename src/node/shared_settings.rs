@@ -124,6 +124,7 @@ fn digests(config: &Config) -> Digests {
         ("issuer_max_hold_ms", config.issuer_max_hold_ms.to_string()),
         ("self_preservation", config.self_preservation.to_string()),
         ("self_preservation_threshold_percent", config.self_preservation_threshold_percent.to_string()),
+        ("self_preservation_above_floor", config.self_preservation_above_floor.to_string()),
         ("self_preservation_window_ms", config.self_preservation_window_ms.to_string()),
         ("self_preservation_longest_hold_ms", config.self_preservation_longest_hold_ms.to_string()),
     ];

@@ -110,8 +110,9 @@ fn instance_ids(addr: SocketAddr, app: &str) -> BTreeSet<String> {
 
 #[test]
 #[ignore = "slow: .ci/full"]
-fn crashed_fifth_of_application_is_held_then_expires() {
-    let mut cluster = Cluster::start_with(3, &["--self-preservation-longest-hold-ms", "8000"]);
+fn crashed_fifth_of_application_is_held_on_request_then_expires() {
+    let flags = ["--self-preservation-above-floor", "true", "--self-preservation-longest-hold-ms", "8000"];
+    let mut cluster = Cluster::start_with(3, &flags);
     let addrs = cluster.addrs();
     let orders = RenewingClients::register("ORDERS", 20, &addrs);
     with_clients(&mut cluster, &[&orders], |_| {
@@ -259,6 +260,22 @@ fn brief_restart_after_a_long_total_cut_off_does_not_evict() {
     orders.set_muted(2..10, true);
     with_clients(&mut cluster, &[&orders], |_| thread::sleep(restart_lease() + Duration::from_secs(3)));
     assert_eq!(instance_ids(addrs[0], "ORDERS").len(), 10);
+}
+
+#[test]
+fn application_is_preserved_only_while_fewer_than_half_are_healthy() {
+    let mut cluster = Cluster::start(1);
+    let addrs = cluster.addrs();
+    let orders = RenewingClients::register("ORDERS", 9, &addrs);
+    with_clients(&mut cluster, &[&orders], |_| {
+        orders.set_muted(0..3, true);
+        until("the crashed third has expired", || match instance_ids(addrs[0], "ORDERS") {
+            listed if listed.len() == 6 => Ok(()),
+            listed => Err(format!("{listed:?}")),
+        });
+        orders.set_muted(3..7, true);
+        wait_until_active(addrs[0], "application", 4);
+    });
 }
 
 #[test]

@@ -195,7 +195,7 @@ fn older_changes_load_without_gaps() {
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn instances_held_by_self_preservation_are_shown_as_overdue() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::start_with(1, &["--self-preservation-above-floor", "true"]);
     let addr = cluster.addrs()[0];
     for number in 1..=8 {
         // Each instance sends only one heartbeat, so the two short leases become overdue.

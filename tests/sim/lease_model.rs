@@ -322,6 +322,7 @@ impl LeaseModel {
             overdue_by_app.contains_key(&lease.app)
                 && meets_minimums(scope, leases, overdue, overdue_by_app.len())
                 && exceeds_threshold(overdue, in_scope().count())
+                && meets_floor_rule(scope, overdue, in_scope().count())
         });
         scopes.collect()
     }
@@ -363,12 +364,14 @@ impl LeaseModel {
                 .count();
             let may_start = leases.iter().any(|lease| lease.may_be_older_than(lease.duration_ms, now_ms))
                 && meets_minimums(scope, leases.len(), overdue, apps.len())
-                && exceeds_threshold(overdue, min_leases);
+                && exceeds_threshold(overdue, min_leases)
+                && self.may_meet_floor_rule(scope, now_ms);
             // A new leader does not end self-preservation before it has seen the leases being renewed.
             let may_continue = stable_since_ms.is_none_or(|since_ms| {
                 let is_unconfirmed =
                     |lease: &&&ModelLease| is_overdue(lease) || lease.renewed_ms < since_ms + TOLERANCE_MS;
                 exceeds_threshold(leases.iter().filter(is_unconfirmed).count(), min_leases)
+                    && self.may_meet_floor_rule(scope, now_ms)
             });
             let until_ms = self.may_be_active_until_ms.entry(scope.clone()).or_default();
             if may_start || (now_ms <= *until_ms && may_continue) {
@@ -382,6 +385,13 @@ impl LeaseModel {
                 lease.may_be_held_until_ms = now_ms + lease.duration_ms;
             }
         }
+    }
+
+    /// An instance that never renewed counts here, until it is expiring.
+    fn may_meet_floor_rule(&self, scope: &Scope, now_ms: u64) -> bool {
+        let up = || self.leases.values().filter(|lease| lease.is_up && lease.scopes.contains(scope));
+        let unhealthy = up().filter(|lease| lease.may_be_older_than(lease.overdue_after_ms(), now_ms));
+        meets_floor_rule(scope, unhealthy.count(), up().count())
     }
 
     /// A lease that self-preservation certainly holds now gets at least one more duration.
@@ -429,6 +439,11 @@ fn meets_minimums(scope: &Scope, leases: usize, overdue: usize, overdue_apps: us
             Scope::Application(_) => overdue >= 2,
             Scope::Cluster | Scope::Site => overdue >= 5 && overdue_apps >= 2,
         }
+}
+
+/// An application is preserved only while fewer than half of its instances are healthy.
+fn meets_floor_rule(scope: &Scope, unhealthy: usize, leases: usize) -> bool {
+    !matches!(scope, Scope::Application(_)) || unhealthy * 2 > leases
 }
 
 fn exceeds_threshold(overdue: usize, leases: usize) -> bool {

@@ -210,7 +210,9 @@ impl Fleet {
         if self.is_cut_off && all.overdue >= 5 {
             desired.insert(PreservationScope::Cluster, all);
         }
-        for (app, stats) in by_app.into_iter().filter(|(_, stats)| stats.leases >= 6 && stats.overdue >= 2) {
+        for (app, stats) in
+            by_app.into_iter().filter(|(_, stats)| stats.leases >= 6 && stats.overdue * 2 > stats.leases)
+        {
             desired.insert(PreservationScope::Application(app), stats);
         }
         let active: BTreeSet<_> = registry.self_preservation().map(|(scope, _)| scope.clone()).collect();

@@ -297,7 +297,7 @@ const ROUTINE_WORK: &[Situation] = &[
         messages: &[], open: &[],
     },
     Situation {
-        name: "blue/green without deregistration, which self-preservation holds",
+        name: "blue/green without deregistration",
         applications: &[("A", "abc")],
         events: |f| { f.start("A", "xyz"); f.wait(3 * MINUTE); f.kill("A", "abc"); f.wait(13 * MINUTE); },
         messages: &[], open: &[],
@@ -355,10 +355,10 @@ fn incidents_are_announced_and_routine_work_is_quiet() {
 #[test]
 fn self_preservation_is_listed_unless_the_application_is_down() {
     let mut fleet = Fleet::new(&[("A", "abcdef")]);
-    fleet.kill("A", "abc");
+    fleet.kill("A", "abcd");
     fleet.wait(2 * MINUTE);
-    assert_eq!(fleet.world.alerts(), ["info degraded A", "info self_preservation A"]);
-    fleet.kill("A", "def");
+    assert_eq!(fleet.world.alerts(), ["warning degraded A", "info self_preservation A"]);
+    fleet.kill("A", "ef");
     fleet.wait(2 * MINUTE);
     assert_eq!(fleet.world.alerts(), ["critical outage A"]);
 }

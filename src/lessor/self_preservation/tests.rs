@@ -47,17 +47,70 @@ fn leases_expire_on_time_below_the_threshold() {
 }
 
 #[test]
-fn partially_crashed_application_expires_after_max_hold() {
+fn crashed_instances_expire_on_time_while_half_of_their_application_is_healthy() {
+    for (size, crashed) in [(6, 2), (6, 3), (20, 4), (20, 10)] {
+        let mut sim = Simulation::new(settings(), &[size, 200]);
+        sim.disconnect(0..crashed);
+        sim.advance(DURATION_MS + INTERVAL_MS);
+        sim.assert_expired(0..crashed, ON_TIME);
+        assert_eq!((sim.expired.len(), sim.activations), (crashed, 0), "{crashed} of {size}");
+    }
+}
+
+#[test]
+fn preserved_application_expires_after_max_hold() {
+    for (above_floor, crashed) in [(false, 11), (false, 20), (true, 4)] {
+        let mut sim = Simulation::new(SelfPreservationSettings { above_floor, ..settings() }, &[20, 200]);
+        sim.disconnect(0..crashed);
+        sim.advance(DURATION_MS + INTERVAL_MS);
+        assert_eq!(sim.active_scopes(), ["application APP-0"]);
+        sim.advance(HOLD_MS - 2 * INTERVAL_MS);
+        assert!(sim.expired.is_empty());
+        sim.advance(2 * INTERVAL_MS);
+        sim.assert_expired(0..crashed, DURATION_MS + HOLD_MS..DURATION_MS + HOLD_MS + SLACK_MS + 1);
+        assert_eq!(sim.expired.len(), crashed);
+        sim.advance(TICK_MS);
+        assert!(sim.active_scopes().is_empty(), "{:?}", sim.active_scopes());
+    }
+}
+
+#[test]
+fn application_leaves_self_preservation_once_half_is_healthy() {
     let mut sim = Simulation::new(settings(), &[20, 200]);
-    sim.disconnect(0..4);
+    sim.disconnect(0..20);
     sim.advance(DURATION_MS + INTERVAL_MS);
-    assert_eq!(sim.active_scopes(), ["application APP-0"]);
-    assert!(sim.expired.is_empty());
-    sim.advance(HOLD_MS);
-    sim.assert_expired(0..4, DURATION_MS + HOLD_MS..DURATION_MS + HOLD_MS + SLACK_MS + 1);
-    assert_eq!(sim.expired.len(), 4);
-    sim.advance(TICK_MS);
-    assert!(sim.active_scopes().is_empty(), "{:?}", sim.active_scopes());
+    sim.disconnected = (0..11).collect();
+    sim.change_leader();
+    sim.advance(2 * DURATION_MS);
+    assert_eq!((sim.active_scopes(), sim.expired.len()), (vec!["application APP-0".to_owned()], 0));
+    sim.disconnected = (0..10).collect();
+    sim.advance(INTERVAL_MS + DURATION_MS + SLACK_MS);
+    assert_eq!((sim.active_scopes().len(), sim.expired.len()), (0, 10));
+}
+
+/// With a lease of two intervals, only half of the instances are overdue when the first one expires.
+#[test]
+fn whole_application_with_short_leases_is_held() {
+    for size in 6..=12 {
+        for cut_off_ms in (0..INTERVAL_MS).step_by(2500) {
+            let mut sim = Simulation::new(settings(), &[size]);
+            sim.set_duration(INTERVAL_MS);
+            sim.advance(INTERVAL_MS + cut_off_ms);
+            sim.disconnect(0..size);
+            sim.advance(2 * DURATION_MS);
+            assert!(sim.expired.is_empty(), "{size} instances, cut off at {cut_off_ms}: {:?}", sim.expired);
+        }
+    }
+}
+
+#[test]
+fn cluster_keeps_its_threshold_although_each_application_is_healthy() {
+    let mut sim = Simulation::new(settings(), &[6; 3]);
+    for first in [0, 6, 12] {
+        sim.disconnect(first..first + 2);
+    }
+    sim.advance(2 * DURATION_MS);
+    assert_eq!((sim.active_scopes(), sim.expired.len()), (vec!["the cluster".to_owned()], 0));
 }
 
 #[test]
@@ -118,15 +171,15 @@ fn new_leader_also_detects_a_deployment() {
 }
 
 #[test]
-fn held_leases_expire_only_once_all_are_replaced() {
+fn held_leases_expire_immediately_once_all_are_replaced() {
     let mut sim = Simulation::new(settings(), &[20, 20]);
     sim.disconnect(0..20);
     sim.advance(DURATION_MS + INTERVAL_MS);
     assert_eq!(sim.active_scopes(), ["application APP-0"]);
-    sim.start(&[10]);
-    sim.advance(DURATION_MS);
-    assert!(sim.expired.is_empty(), "the unreplaced half may still be alive behind a partition");
-    sim.start(&[10]);
+    sim.start(&[9]);
+    sim.advance(2 * DURATION_MS);
+    assert!(sim.expired.is_empty(), "the unreplaced majority may still be alive behind a partition");
+    sim.start(&[11]);
     sim.advance(SLACK_MS);
     assert_eq!(sim.expired.keys().copied().collect::<Vec<_>>(), (0..20).collect::<Vec<_>>());
     assert!(sim.active_scopes().is_empty(), "{:?}", sim.active_scopes());
@@ -177,12 +230,12 @@ fn stays_active_under_new_leader_until_enough_leases_are_renewed() {
 #[test]
 fn overdue_count_updates_are_rate_limited() {
     let mut sim = Simulation::new(settings(), &[20, 20]);
-    sim.disconnect(0..10);
+    sim.disconnect(0..12);
     sim.advance(DURATION_MS);
     let scope = PreservationScope::Application(key_of("APP-0", "x").app);
     let committed = sim.self_preservation.active[&scope];
-    assert_eq!(committed, OverdueStats { overdue: 10, leases: 20 });
-    sim.disconnect(10..20);
+    assert_eq!(committed, OverdueStats { overdue: 12, leases: 20 });
+    sim.disconnect(12..20);
     sim.advance(DURATION_MS);
     assert_eq!(sim.self_preservation.active[&scope], OverdueStats { overdue: 20, leases: 20 });
     let decisions = sim.self_preservation.decide(&mut sim.deadlines, LeaseTime(sim.now_ms + 1));
@@ -329,7 +382,7 @@ fn instances_that_never_renewed_or_are_out_of_service_are_neither_counted_nor_he
 #[test]
 fn held_lease_expires_when_it_is_taken_out_of_service() {
     let mut sim = Simulation::new(settings(), &[20]);
-    sim.disconnect(0..10);
+    sim.disconnect(0..15);
     sim.advance(2 * DURATION_MS);
     sim.take_out_of_service(0..1);
     sim.advance(SLACK_MS);

@@ -192,6 +192,11 @@ impl LeaseTerms {
         self.interval_ms >= self.duration_ms
     }
 
+    /// The time from one heartbeat until the next has arrived, allowing for a tenth of jitter.
+    pub fn heartbeat_due_ms(self) -> u64 {
+        self.interval_ms + self.interval_ms / 10
+    }
+
     /// Time after a renewal at which the next heartbeat counts as missed; `None` if the lease expires first.
     pub fn missed_heartbeat_ms(self) -> Option<u64> {
         let slack_ms = self.effective_ms().checked_sub(self.interval_ms).filter(|ms| *ms > 0)?;

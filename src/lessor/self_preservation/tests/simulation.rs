@@ -28,6 +28,7 @@ pub(crate) fn settings() -> SelfPreservationSettings {
     SelfPreservationSettings {
         enabled: true,
         threshold_percent: 15,
+        above_floor: false,
         window: Duration::from_millis(INTERVAL_MS),
     }
 }
@@ -129,6 +130,11 @@ impl Simulation {
             });
             self.renew(index);
         }
+    }
+
+    /// Takes effect with each client's next renewal.
+    pub(crate) fn set_duration(&mut self, duration_ms: u64) {
+        self.clients.iter_mut().for_each(|client| client.lease.duration_ms = duration_ms);
     }
 
     pub(crate) fn take_out_of_service(&mut self, indexes: Range<usize>) {
