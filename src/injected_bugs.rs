@@ -57,6 +57,8 @@ pub enum InjectedBug {
     IgnoresPathFaults,
     /// A path fault holds every lease, whatever its path.
     HoldsEveryPath,
+    /// A node's fault holds leases that were overdue before it began.
+    HoldsOverdueLeases,
     /// An unreachable node holds only the leases that were last renewed there.
     IgnoresFloor,
     /// Replaced instances count as unhealthy ones of their application.

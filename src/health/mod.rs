@@ -26,5 +26,5 @@ mod tests;
 
 pub(crate) use alert::{Alert, AlertKind, MAX_KEY_BYTES, application_silence_key};
 pub(crate) use evaluation::Evaluation;
-pub(crate) use monitor::{HealthMonitor, update_command};
+pub(crate) use monitor::{HealthMonitor, MAX_TOLERATED_STALL_MS, update_command};
 pub(crate) use steady::DigestCache;

@@ -34,12 +34,12 @@ const MAX_AGE_IF_CHANGED: Duration = Duration::from_millis(900);
 const MAX_AGE: Duration = Duration::from_secs(5);
 /// Background scan interval as a multiple of the last scan's duration. Bounds the CPU usage of scans.
 const SCAN_INTERVAL_MULTIPLIER: u32 = 100;
-const TICKS_PER_ROUND: u32 = 2;
+const NOTIFY_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// A node that was paused for longer than this cannot know whether the cluster kept its quorum.
 const MAX_PAUSE_MS: i64 = 3000;
 /// A longer stall of writes interrupts the period in which an instance must renew.
-const MAX_STALL: Duration = Duration::from_secs(3);
+pub(crate) const MAX_TOLERATED_STALL_MS: u64 = 3000;
 
 /// A shorter time without a leader is an election, and not recorded as a quorum loss.
 const MIN_QUORUM_LOSS_MS: i64 = 5000;
@@ -100,7 +100,8 @@ impl HealthMonitor {
     }
 
     pub fn clock(&self) -> HealthClock {
-        let accepts_renewals = self.proposer.renewal_blocker(MAX_STALL).is_none();
+        let accepts_renewals =
+            self.proposer.renewal_blocker(Duration::from_millis(MAX_TOLERATED_STALL_MS)).is_none();
         let leader_term = accepts_renewals.then(|| self.consensus.status().term);
         let (clock, term) = &mut *lock(&self.lease_run);
         let now_ms = self.now_ms();
@@ -252,10 +253,7 @@ impl HealthMonitor {
     async fn notify(self: &Arc<Self>, proposer: &Proposer) {
         let mut notifier = Notifier::default();
         loop {
-            for _ in 0..TICKS_PER_ROUND {
-                sleep(TICK).await;
-                self.mark_overdue(proposer).await;
-            }
+            sleep(NOTIFY_INTERVAL).await;
             let monitor = self.clone();
             let planned = blocking(move || {
                 let evaluation = monitor.evaluate_in_background();
@@ -278,6 +276,18 @@ impl HealthMonitor {
                 }
             }
         }
+    }
+
+    /// Records in the log which instances are overdue, while this node is the leader. Holds depend on these marks.
+    /// Runs until dropped.
+    pub async fn run_overdue_marking(self: Arc<Self>) {
+        let mark = || async {
+            loop {
+                sleep(TICK).await;
+                self.mark_overdue(&self.proposer).await;
+            }
+        };
+        self.consensus.while_leading(mark).await;
     }
 
     async fn mark_overdue(&self, proposer: &Proposer) {

@@ -136,6 +136,8 @@ impl NodeCore {
         };
         let mut supervisor = TaskSupervisor::new(state_machine.metrics().clone());
         background.start_delivery_tasks(&outgoing, &app_state.health, &mut supervisor);
+        let health = app_state.health.clone();
+        supervisor.spawn("overdue", move || health.clone().run_overdue_marking());
         let (report_join_failure, join_failure) = mpsc::channel(1);
         let path_monitor = PathMonitor::new(background.clone(), issuers, wall_clock);
         let mut background = background.start(comparer, initial_source, report_join_failure);

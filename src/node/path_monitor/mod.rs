@@ -3,6 +3,7 @@
 //! The leader passes their faults to its lessor immediately, and then replicates them. A follower observes only
 //! the leader, so that it knows until when that node worked if it has to replace it.
 
+mod overdue;
 mod tracker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,12 +26,14 @@ use crate::raft::propose::Submission;
 use crate::raft::{NodeId, RaftStatus, Role};
 
 const TICK: Duration = Duration::from_millis(200);
-/// A longer gap between ticks, in either clock, or a longer write interrupts the working periods.
+/// A longer gap between ticks, in either clock, or a longer write is a stall, during which no path is known to work.
 const MAX_GAP: Duration = Duration::from_secs(1);
 /// After a pause of this process for this long, clients of any node may have timed out.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 /// How long such a pause counts as a fault afterward. An election may have to finish first.
 const PAUSE_AFTERMATH: Duration = Duration::from_secs(2);
+/// The time that a leader needs to verify a path and replicate its fault, once it can observe that fault.
+const RECORDING_LAG: Duration = Duration::from_secs(1);
 const MIN_VERIFY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct PathMonitor {
@@ -80,6 +83,7 @@ impl PathMonitor {
         // The term in which this node leads, and since when.
         let mut leadership: Option<(u64, Instant)> = None;
         let mut pause = None;
+        let mut stall_ms = 0..0;
         let mut last_tick = Instant::now();
         let mut last_tick_ms = self.now_ms();
         loop {
@@ -93,6 +97,13 @@ impl PathMonitor {
                 pause = Some(last_tick..now + PAUSE_AFTERMATH);
             }
             pause.take_if(|pause| !pause.contains(&now));
+            let is_stalled = !(is_continuous && accepts_renewals);
+            if is_stalled {
+                let is_same_stall = stall_ms.end == last_tick_ms;
+                // A slow write is noticed only after `MAX_GAP`.
+                let earliest_start_ms = last_tick_ms.saturating_sub_unsigned(millis(MAX_GAP));
+                stall_ms = if is_same_stall { stall_ms.start } else { earliest_start_ms }..now_ms;
+            }
             last_tick = now;
             last_tick_ms = now_ms;
 
@@ -105,10 +116,8 @@ impl PathMonitor {
             }
             let paused_at = pause.as_ref().map(|pause| pause.start);
             let mut observations = self.observe_nodes(&status, leadership.map(|(_, since)| since), paused_at);
-            if is_continuous && accepts_renewals {
-                tracker.record_periods(&observations, now_ms);
-            } else {
-                tracker.interrupt();
+            if !is_stalled {
+                tracker.record_working(&observations, now_ms);
             }
             let issuers = self.publish_tokens();
             if let Some((_, leads_since)) = leadership {
@@ -117,13 +126,24 @@ impl PathMonitor {
                     let observation = tracker.observe_issuer(&url, peers.newest_token(&url), &needs, now_ms);
                     observations.insert(Dependency::Issuer(url.as_ref().into()), observation);
                 }
-                tracker.reconcile(&observations, now_ms);
+                tracker.reconcile(&observations, now_ms, |worked_until_ms| {
+                    let worked_until_ms =
+                        worked_until_ms.max(self.verified_by_predecessor_ms(&status)).min(now_ms);
+                    state_machine
+                        .with_registry(|registry| overdue::cutoff_ms(registry, worked_until_ms, &stall_ms))
+                });
                 tracker.record_responsive(self.responsive_members(&status, leads_since));
                 let faults = tracker.faults();
                 lessor.set_path_faults(&faults);
                 self.unreplicated.send_replace((faults != recorded).then_some(faults));
             }
         }
+    }
+
+    /// The previous leader has recorded every fault that began before this time.
+    fn verified_by_predecessor_ms(&self, status: &RaftStatus) -> i64 {
+        let last_entry_ms = self.node.state_machine.log_clock().previous_term_end_ms();
+        last_entry_ms.saturating_sub_unsigned(millis(status.unresponsive_after + RECORDING_LAG))
     }
 
     fn observe_nodes(
@@ -212,15 +232,18 @@ impl PathMonitor {
         }
     }
 
-    /// Checks the paths of overdue leases before they expire. The regular polls are too rare for short leases.
+    /// Checks the paths of overdue leases before they expire, including those that this leader has inherited. The
+    /// regular polls are too rare for short leases.
     async fn verify_suspect_paths(&self) {
+        let mut is_due = true;
         loop {
-            sleep(MIN_VERIFY_INTERVAL).await;
-            if self.node.lessor.take_newly_overdue() {
+            if is_due {
                 let started_at = Instant::now();
                 self.node.peers.poll_all().await;
                 *lock(&self.polled_at) = started_at;
             }
+            sleep(MIN_VERIFY_INTERVAL).await;
+            is_due = self.node.lessor.take_newly_overdue();
         }
     }
 

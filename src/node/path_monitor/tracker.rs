@@ -1,7 +1,6 @@
 //! Turns observations of nodes and issuers into the list of path faults.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::time::Duration;
 
 use rs_registry_core::registry::{IssuerId, MAX_PATH_FAULTS, PathFault, PathFaultCause};
@@ -45,12 +44,6 @@ pub(super) enum Observation {
 }
 
 #[derive(Debug)]
-struct WorkingPeriod {
-    range_ms: Range<i64>,
-    is_interrupted: bool,
-}
-
-#[derive(Debug)]
 struct TrackedFault {
     fault: PathFault,
     /// When the fault was last observed, or inherited.
@@ -62,7 +55,8 @@ struct TrackedFault {
 #[derive(Debug)]
 pub(super) struct FaultTracker {
     limits: PathHoldLimits,
-    periods: BTreeMap<Dependency, WorkingPeriod>,
+    /// When this node last saw each dependency work.
+    worked_until_ms: BTreeMap<Dependency, i64>,
     faults: Vec<TrackedFault>,
     /// See [`Self::record_responsive`].
     responsive: BTreeSet<u64>,
@@ -70,7 +64,7 @@ pub(super) struct FaultTracker {
 
 impl FaultTracker {
     pub(super) fn new(limits: PathHoldLimits) -> Self {
-        Self { limits, periods: BTreeMap::new(), faults: Vec::new(), responsive: BTreeSet::new() }
+        Self { limits, worked_until_ms: BTreeMap::new(), faults: Vec::new(), responsive: BTreeSet::new() }
     }
 
     pub(super) fn faults(&self) -> Vec<PathFault> {
@@ -94,27 +88,16 @@ impl FaultTracker {
         self.responsive = members;
     }
 
-    /// Ends all working periods, because clients may have been unable to renew.
-    pub(super) fn interrupt(&mut self) {
-        self.periods.values_mut().for_each(|period| period.is_interrupted = true);
-    }
-
-    /// Extends the period of each dependency that works, and interrupts the others.
-    pub(super) fn record_periods(&mut self, observations: &BTreeMap<Dependency, Observation>, now_ms: i64) {
-        self.periods.retain(|dependency, _| observations.contains_key(dependency));
+    /// Call this only while the cluster accepts renewals.
+    pub(super) fn record_working(&mut self, observations: &BTreeMap<Dependency, Observation>, now_ms: i64) {
+        self.worked_until_ms.retain(|dependency, _| observations.contains_key(dependency));
         for (dependency, observation) in observations {
             let has_fault = self.faults.iter().any(|tracked| is_open_fault_of(&tracked.fault, dependency));
-            let new_period = || WorkingPeriod { range_ms: now_ms..now_ms, is_interrupted: false };
-            let period = self.periods.entry(dependency.clone()).or_insert_with(new_period);
-            match observation {
-                Observation::Working { age } if !has_fault => {
-                    if period.is_interrupted {
-                        *period = new_period();
-                    }
-                    period.range_ms.end =
-                        period.range_ms.end.max(now_ms.saturating_sub_unsigned(millis(*age)));
-                }
-                _ => period.is_interrupted = true,
+            if let Observation::Working { age } = observation
+                && !has_fault
+            {
+                let until_ms = self.worked_until_ms.entry(dependency.clone()).or_default();
+                *until_ms = now_ms.saturating_sub_unsigned(millis(*age)).max(*until_ms);
             }
         }
     }
@@ -133,7 +116,7 @@ impl FaultTracker {
         let unmet = needs.iter().filter(|need| need.issuer == issuer && newest_token <= Some(ago(need.age)));
         let earliest = unmet.min_by_key(|need| need.overdue_at);
         if let Some(need) = earliest {
-            self.open(&dependency, &PathFaultCause::IssuerUnreachable(url.into()), need.age, now_ms);
+            self.open(&dependency, &PathFaultCause::IssuerUnreachable(url.into()), need.age, now_ms, || 0);
         }
         let open = self.faults.iter_mut().find(|tracked| is_open_fault_of(&tracked.fault, &dependency));
         let Some(TrackedFault { fault, since, .. }) = open else { return Observation::Unknown };
@@ -148,8 +131,14 @@ impl FaultTracker {
         }
     }
 
-    /// Opens and ends faults until they match the leader's observations.
-    pub(super) fn reconcile(&mut self, observations: &BTreeMap<Dependency, Observation>, now_ms: i64) {
+    /// Opens and ends faults until they match the leader's observations. `cutoff_ms` gives a new fault its
+    /// [cutoff](super::overdue), from the time until which this node saw its dependency work.
+    pub(super) fn reconcile(
+        &mut self,
+        observations: &BTreeMap<Dependency, Observation>,
+        now_ms: i64,
+        cutoff_ms: impl Fn(i64) -> i64,
+    ) {
         for TrackedFault { fault, observed_at, .. } in &mut self.faults {
             if fault.ended_ms.is_some() {
                 continue;
@@ -171,7 +160,8 @@ impl FaultTracker {
         }
         for (dependency, observation) in observations {
             if let Observation::Broken { cause, age } = observation {
-                self.open(dependency, cause, *age, now_ms);
+                let worked_until_ms = self.worked_until_ms.get(dependency).copied().unwrap_or(0);
+                self.open(dependency, cause, *age, now_ms, || cutoff_ms(worked_until_ms));
             }
         }
         self.prune();
@@ -184,7 +174,14 @@ impl FaultTracker {
         }
     }
 
-    fn open(&mut self, dependency: &Dependency, cause: &PathFaultCause, age: Duration, now_ms: i64) {
+    fn open(
+        &mut self,
+        dependency: &Dependency,
+        cause: &PathFaultCause,
+        age: Duration,
+        now_ms: i64,
+        cutoff_ms: impl FnOnce() -> i64,
+    ) {
         if let Some(open) =
             self.faults.iter_mut().find(|tracked| is_open_fault_of(&tracked.fault, dependency))
         {
@@ -192,7 +189,7 @@ impl FaultTracker {
             return;
         }
         tracing::info!(%cause, "renewal path is broken");
-        let worked_ms = self.periods.get(dependency).map_or(0..0, |period| period.range_ms.clone());
+        let worked_ms = 0..cutoff_ms();
         let since_ms = now_ms.saturating_sub_unsigned(millis(age));
         let fault = PathFault { cause: cause.clone(), worked_ms, since_ms, ended_ms: None, max_hold_ms: 0 };
         self.faults.push(TrackedFault { fault, observed_at: Instant::now(), since: ago(age) });
@@ -219,6 +216,8 @@ fn is_open_fault_of(fault: &PathFault, dependency: &Dependency) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::identity;
+
     use rs_registry_core::registry::LogTime;
 
     use super::*;
@@ -233,15 +232,13 @@ mod tests {
 
     fn observe(tracker: &mut FaultTracker, observation: Observation, now_ms: i64) {
         let observations = BTreeMap::from([(Dependency::Node(2), observation)]);
-        tracker.record_periods(&observations, now_ms);
-        tracker.reconcile(&observations, now_ms);
+        tracker.record_working(&observations, now_ms);
+        tracker.reconcile(&observations, now_ms, identity);
     }
 
     #[test]
-    fn fault_records_the_last_uninterrupted_working_period() {
+    fn fault_records_until_when_its_path_worked() {
         let mut tracker = tracker();
-        observe(&mut tracker, WORKING, 0);
-        tracker.interrupt();
         let observations =
             [WORKING, WORKING, Observation::Unknown, FROZEN, Observation::Unknown, FROZEN, WORKING];
         for (now_ms, observation) in (1..).zip(observations) {
@@ -249,7 +246,7 @@ mod tests {
         }
         let cause = PathFaultCause::NodeUnreachable(2);
         let expected =
-            PathFault { cause, worked_ms: 1..2, since_ms: 4, ended_ms: Some(7), max_hold_ms: 600_000 };
+            PathFault { cause, worked_ms: 0..2, since_ms: 4, ended_ms: Some(7), max_hold_ms: 600_000 };
         assert_eq!(tracker.faults(), [expected]);
     }
 
@@ -274,7 +271,11 @@ mod tests {
         for (token_age_secs, needs, expected) in steps {
             let newest_token = Some(ago(Duration::from_secs(token_age_secs)));
             let observation = tracker.observe_issuer("sso", newest_token, needs, 60_000);
-            tracker.reconcile(&BTreeMap::from([(Dependency::Issuer("sso".into()), observation)]), 60_000);
+            tracker.reconcile(
+                &BTreeMap::from([(Dependency::Issuer("sso".into()), observation)]),
+                60_000,
+                identity,
+            );
             assert_eq!(tracker.faults().pop().map(|fault| (fault.worked_ms.end, fault.ended_ms)), expected);
         }
     }
@@ -285,7 +286,7 @@ mod tests {
             let mut tracker = tracker();
             observe(&mut tracker, FROZEN, 0);
             tracker.record_responsive(BTreeSet::from([responsive_id]));
-            tracker.reconcile(&BTreeMap::new(), 1);
+            tracker.reconcile(&BTreeMap::new(), 1, identity);
             assert_eq!(tracker.faults()[0].ended_ms, ended_ms);
         }
     }
@@ -297,12 +298,12 @@ mod tests {
             observe(&mut tracker, WORKING, now_ms);
             observe(&mut tracker, FROZEN, now_ms);
         }
-        tracker.reconcile(&BTreeMap::new(), 100);
+        tracker.reconcile(&BTreeMap::new(), 100, identity);
         assert_eq!(tracker.faults().len(), MAX_PATH_FAULTS);
         assert_eq!(tracker.faults().last().unwrap().ended_ms, None);
         for remaining in [1, 0] {
             tokio::time::advance(RETENTION + Duration::from_secs(1)).await;
-            tracker.reconcile(&BTreeMap::new(), 100);
+            tracker.reconcile(&BTreeMap::new(), 100, identity);
             assert_eq!(tracker.faults().len(), remaining);
         }
     }

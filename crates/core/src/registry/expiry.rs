@@ -39,6 +39,7 @@ pub enum PreservationState<T> {
 /// What may hold a lease. The default holds nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct HoldConditions<'f, T> {
+    /// Oldest first.
     pub faults: &'f [TimedFault<T>],
     pub preservation: PreservationState<T>,
     /// `None` to disregard the floor.
@@ -80,20 +81,25 @@ impl ExpiryPolicy {
         let mut deadline = Deadline { at: expiry, reason: DeadlineReason::Expiry };
 
         let is_needed = conditions.application.is_some_and(|application| application.needs(lease));
+        let mut unblocked = lease.silent_since();
         for TimedFault { fault, ended } in conditions.faults {
-            if !fault.coincides_with_silence(lease) {
+            let is_on_path = fault.cause.affects(lease.heartbeat);
+            let is_floor = is_needed && fault.cause.traps_clients();
+            if !(is_on_path || is_floor) || !fault.coincides_with_silence(lease, unblocked) {
                 continue;
             }
+            // The client's next attempt may run into a later fault, although the lease is overdue by then.
+            unblocked = unblocked.max(fault.backoff_end(lease.terms));
             let grace_end =
                 ended.map(|ended| ended.plus_ms(lifetime_ms).plus_ms(fault.backoff_ms(lease.terms)));
-            if fault.cause.affects(lease.heartbeat) {
+            if is_on_path {
                 deadline.extend(
                     DeadlineReason::BrokenPath(fault),
                     expiry.plus_ms(fault.max_hold_ms),
                     grace_end,
                 );
             }
-            if is_needed && fault.cause.traps_clients() {
+            if is_floor {
                 deadline.extend(DeadlineReason::Floor(fault), expiry.plus_ms(self.floor_limit_ms), grace_end);
             }
         }

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use super::{CommandOutcome, Heartbeat, IssuerId, LeaseFacts, LeaseTerms, LogTime, Registry};
+use super::{CommandOutcome, Heartbeat, IssuerId, LeaseFacts, LeaseTerms, LogTime, Registry, Timestamp};
 
 /// The leader drops the oldest ended faults beyond this number.
 pub const MAX_PATH_FAULTS: usize = 64;
@@ -59,7 +59,8 @@ impl fmt::Display for PathFaultCause {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PathFault {
     pub cause: PathFaultCause,
-    /// The last uninterrupted period in which the path was known to work. Empty if there is none.
+    /// The fault does not hold a lease that was silent for long enough to become overdue within this period. It starts
+    /// at 0 unless an earlier version recorded it.
     pub worked_ms: Range<i64>,
     pub since_ms: i64,
     pub ended_ms: Option<i64>,
@@ -68,11 +69,12 @@ pub struct PathFault {
 }
 
 impl PathFault {
-    /// Whether the timing allows this fault to be the reason why a lease has not been renewed.
-    pub(super) fn coincides_with_silence<T>(&self, lease: &LeaseFacts<T>) -> bool {
+    /// Whether the timing allows this fault to be the reason why a lease has not been renewed. Its client was free to
+    /// renew from `unblocked` on.
+    pub(super) fn coincides_with_silence<T>(&self, lease: &LeaseFacts<T>, unblocked: LogTime) -> bool {
         let LogTime(heartbeat_ms) = lease.silent_since();
         let overdue_ms =
-            heartbeat_ms.max(self.worked_ms.start).saturating_add_unsigned(lease.terms.overdue_after_ms());
+            unblocked.0.max(self.worked_ms.start).saturating_add_unsigned(lease.terms.overdue_after_ms());
         let was_overdue_before = overdue_ms <= self.worked_ms.end;
         let has_returned = self.ended_ms.is_some_and(|ended_ms| {
             heartbeat_ms > ended_ms.saturating_add_unsigned(self.late_heartbeat_ms())
@@ -98,6 +100,11 @@ impl PathFault {
     pub(super) fn backoff_ms(&self, terms: LeaseTerms) -> u64 {
         let max_backoff_ms = terms.interval_ms.saturating_mul(MAX_BACKOFF_INTERVALS.into());
         self.duration_ms().map_or(max_backoff_ms, |duration_ms| duration_ms.min(max_backoff_ms))
+    }
+
+    /// When a client that this fault has blocked tries again, at the latest.
+    pub(super) fn backoff_end(&self, terms: LeaseTerms) -> LogTime {
+        LogTime(self.ended_ms.unwrap_or(i64::MAX)).plus_ms(self.backoff_ms(terms))
     }
 }
 

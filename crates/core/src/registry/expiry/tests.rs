@@ -77,6 +77,20 @@ fn grace_after_a_fault_covers_the_backoff_within_the_limit() {
 }
 
 #[test]
+fn later_fault_continues_a_hold_until_the_client_has_had_its_chance() {
+    let [first] = fault(FROZEN, Some(200));
+    let then_at = |since_secs: i64| {
+        let since_ms = since_secs * 1000;
+        let fault = PathFault { worked_ms: 0..since_ms, since_ms, ended_ms: None, ..first.fault.clone() };
+        [first.clone(), TimedFault { fault, ended: None }]
+    };
+    assert_eq!(deadline_secs(lease(2, 90), &then_at(359)), 90 + 90 + 600);
+    assert_eq!(deadline_secs(lease(2, 90), &then_at(360)), 200 + 90 + 100, "overdue after the backoff");
+    assert_eq!(deadline_secs(lease(2, 40), &then_at(210)), 40 + 90, "overdue before the first fault");
+    assert_eq!(floor_secs(lease(1, 90), &then_at(359), 0, 1), 90 + 90 + 1800);
+}
+
+#[test]
 fn self_preservation_grants_one_more_lifetime_to_the_leases_that_it_held() {
     use PreservationState::*;
     assert_eq!(preserved_secs(lease(1, 0), Inactive), 90);
