@@ -59,6 +59,10 @@ pub enum InjectedBug {
     HoldsEveryPath,
     /// A node's fault holds leases that were overdue before it began.
     HoldsOverdueLeases,
+    /// A quorum loss is no fault of any node.
+    IgnoresQuorumLoss,
+    /// A follower that cannot forward writes has no fault.
+    IgnoresForwardingFailures,
     /// An unreachable node holds only the leases that were last renewed there.
     IgnoresFloor,
     /// Replaced instances count as unhealthy ones of their application.

@@ -13,7 +13,7 @@ use rs_registry_core::registry::{
     PathFaultCause, Registry,
 };
 use rs_registry_support::metrics::{Warning, WarningKind};
-use rs_registry_support::runtime::{WallClock, blocking, lock, millis};
+use rs_registry_support::runtime::{WallClock, blocking, lock};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
@@ -24,7 +24,7 @@ use super::notifier::Notifier;
 use super::scan::HealthClock;
 use super::steady::DigestCache;
 use crate::raft::propose::{Proposer, Submission};
-use crate::raft::{Consensus, Peers, Role, StateComparison, readiness_blockers};
+use crate::raft::{Consensus, Peers, QuorumLossDetector, Role, StateComparison, readiness_blockers};
 use crate::state_machine::StateMachine;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -41,8 +41,6 @@ const MAX_PAUSE_MS: i64 = 3000;
 /// A longer stall of writes interrupts the period in which an instance must renew.
 pub(crate) const MAX_TOLERATED_STALL_MS: u64 = 3000;
 
-/// A shorter time without a leader is an election, and not recorded as a quorum loss.
-const MIN_QUORUM_LOSS_MS: i64 = 5000;
 /// Bounds the size of a log entry.
 const MAX_MARKS_PER_ENTRY: usize = 200;
 
@@ -304,29 +302,21 @@ impl HealthMonitor {
 
     /// If this node is the leader that ends a long period without one, writes that period to the log.
     async fn record_quorum_losses(&self, proposer: &Proposer) {
-        // When this node last knew a leader.
-        let mut last_contact = None;
+        let mut detector = QuorumLossDetector::default();
+        let mut unrecorded_ms = None;
         loop {
             sleep(TICK).await;
-            if !self.consensus.knows_leader() || !self.consensus.caught_up() {
+            let ended_loss_ms = detector.poll(&self.consensus, self.machine.log_clock(), self.now_ms());
+            let Some(lost_ms) = unrecorded_ms.take().or(ended_loss_ms) else { continue };
+            if self.consensus.status().role != Role::Leader
+                || self.machine.format() < StorageFormat::HEARTBEATS
+            {
                 continue;
             }
-            let now_ms = self.now_ms();
-            let status = self.consensus.status();
-            // An earlier leader may have worked while this node was stopped or partitioned.
-            let last_entry_ms = self.machine.log_clock().previous_term_end_ms();
-            let contact_ms =
-                last_contact.map_or(0, |at: Instant| now_ms.saturating_sub_unsigned(millis(at.elapsed())));
-            let lost_ms = last_entry_ms.max(contact_ms);
-            let is_reportable =
-                status.role == Role::Leader && self.machine.format() >= StorageFormat::HEARTBEATS;
-            if is_reportable && lost_ms > 0 && now_ms - lost_ms >= MIN_QUORUM_LOSS_MS {
-                let command = Command::RecordClusterEvent { event: ClusterEvent::QuorumRestored { lost_ms } };
-                if proposer.propose(Submission::Leader(&[command])).await.is_err() {
-                    continue;
-                }
+            let command = Command::RecordClusterEvent { event: ClusterEvent::QuorumRestored { lost_ms } };
+            if proposer.propose(Submission::Leader(&[command])).await.is_err() {
+                unrecorded_ms = Some(lost_ms);
             }
-            last_contact = Some(Instant::now());
         }
     }
 

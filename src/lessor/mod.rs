@@ -136,6 +136,13 @@ impl Lessor {
         state.deadlines.set_path_faults(faults, now);
     }
 
+    /// Whether the whole cluster was stopped at some time after this log time. `None` until this leader knows.
+    pub fn was_cluster_stopped_after(&self, time_ms: i64) -> Option<bool> {
+        let state = self.state();
+        let is_known = state.is_leader && !matches!(state.take_over, TakeoverProgress::NotStarted);
+        is_known.then(|| state.outages.iter().any(|outage| outage.end_ms() > time_ms))
+    }
+
     /// Whether a lease has become overdue or expiring since the last call.
     pub fn take_newly_overdue(&self) -> bool {
         self.state().deadlines.take_newly_overdue()

@@ -20,6 +20,7 @@ mod membership;
 pub mod peer_service;
 mod peers;
 pub mod propose;
+mod quorum_loss;
 mod recovery;
 mod rpc;
 mod runtime;
@@ -49,6 +50,7 @@ pub use peers::{
     ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ForwardError, PeerDescription, PeerPollResult,
     Peers, SharedSettings, handle_readers_request,
 };
+pub use quorum_loss::QuorumLossDetector;
 pub use recovery::{
     CapturedState, Comparer, OfflineStatus, OfflineStorage, SeedError, SeededCluster, StateComparison,
     StateDeviation, compare_with_peers, last_entry_ms, restore, seed,

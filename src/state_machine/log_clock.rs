@@ -50,6 +50,7 @@ struct ClockAnchors {
     /// restart.
     is_current: bool,
     previous_term_end_ms: i64,
+    term_start_ms: Option<i64>,
     /// The anchor for this node's timestamps in the current term. It moves only when another clock overtakes
     /// it: re-anchoring at `applied` for each batch would drop the commit latency every time, which under
     /// load is nearly all of the elapsed time.
@@ -74,6 +75,7 @@ impl LogClock {
             is_current: false,
             stamp_base: None,
             previous_term_end_ms: log_ms,
+            term_start_ms: Some(log_ms),
         }))
     }
 
@@ -84,6 +86,7 @@ impl LogClock {
             is_current: false,
             stamp_base: None,
             previous_term_end_ms: log_ms,
+            term_start_ms: Some(log_ms),
         };
     }
 
@@ -92,6 +95,7 @@ impl LogClock {
         let mut anchors = lock(&self.0);
         anchors.applied = ClockAnchor::new(log_ms);
         anchors.is_current = true;
+        anchors.term_start_ms.get_or_insert(log_ms);
     }
 
     /// Records a new leader's first entry, which has no timestamp. Discards the timestamp anchor, because
@@ -101,11 +105,17 @@ impl LogClock {
         anchors.is_current = false;
         anchors.stamp_base = None;
         anchors.previous_term_end_ms = anchors.applied.log_ms;
+        anchors.term_start_ms = None;
     }
 
     /// The log time of the last entry before the current leader's first, or of the loaded state if that is later.
     pub(crate) fn previous_term_end_ms(&self) -> i64 {
         lock(&self.0).previous_term_end_ms
+    }
+
+    /// The log time of the current leader's first timestamped entry, or of the loaded state if that is later.
+    pub(crate) fn term_start_ms(&self) -> Option<i64> {
+        lock(&self.0).term_start_ms
     }
 
     /// Returns the timestamp for a batch that this node appends as leader.

@@ -19,6 +19,7 @@ pub use checkpoints::{Checkpoint, STATE_HASH_VERSION, StateHashes};
 pub use duplicate_ids::{DuplicateId, DuplicateIds};
 use flush::DirtySet;
 pub use import_gate::ImportGate;
+pub use log_clock::LogClock;
 use rs_registry_core::cluster::{ClusterId, ClusterIds, StorageFormat};
 use rs_registry_core::command::CommandCounter;
 use rs_registry_core::encoding::message::{DeltaMark, StateHeader, StoredMembership};
@@ -34,7 +35,6 @@ use tokio::sync::watch;
 
 use crate::changes::ChangeFeed;
 use crate::history::{AppliedPosition, Capture, History, HistorySettings};
-use crate::state_machine::log_clock::LogClock;
 use crate::state_machine::state::{MachineState, load_if_consistent};
 use crate::storage::{DiskFailures, Provenance, ProvenanceFile, SnapshotDir, StateStore, StoredState};
 

@@ -2,8 +2,12 @@
 //!
 //! The leader passes their faults to its lessor immediately, and then replicates them. A follower observes only
 //! the leader, so that it knows until when that node worked if it has to replace it.
+//!
+//! No fault can be recorded without a quorum, and clients move between the nodes meanwhile. When it returns, the
+//! leader therefore records the whole period as a fault of every node.
 
 mod overdue;
+mod recent_loss;
 mod tracker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use recent_loss::RecentQuorumLoss;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{PathFault, PathFaultCause};
@@ -23,15 +28,11 @@ use tracker::{Dependency, FaultTracker, Observation};
 use super::background::BackgroundTasks;
 use crate::auth::TokenWitness;
 use crate::raft::propose::Submission;
-use crate::raft::{NodeId, RaftStatus, Role};
+use crate::raft::{NodeId, QuorumLossDetector, RaftStatus, Role};
 
 const TICK: Duration = Duration::from_millis(200);
 /// A longer gap between ticks, in either clock, or a longer write is a stall, during which no path is known to work.
 const MAX_GAP: Duration = Duration::from_secs(1);
-/// After a pause of this process for this long, clients of any node may have timed out.
-const LONG_PAUSE: Duration = Duration::from_secs(5);
-/// How long such a pause counts as a fault afterward. An election may have to finish first.
-const PAUSE_AFTERMATH: Duration = Duration::from_secs(2);
 /// The time that a leader needs to verify a path and replicate its fault, once it can observe that fault.
 const RECORDING_LAG: Duration = Duration::from_secs(1);
 const MIN_VERIFY_INTERVAL: Duration = Duration::from_millis(500);
@@ -82,7 +83,8 @@ impl PathMonitor {
         let mut tracker = FaultTracker::new(config.path_hold_limits());
         // The term in which this node leads, and since when.
         let mut leadership: Option<(u64, Instant)> = None;
-        let mut pause = None;
+        let mut loss_detector = QuorumLossDetector::default();
+        let mut recent_loss = RecentQuorumLoss::default();
         let mut stall_ms = 0..0;
         let mut last_tick = Instant::now();
         let mut last_tick_ms = self.now_ms();
@@ -93,10 +95,6 @@ impl PathMonitor {
             let gap = now - last_tick;
             let is_continuous = gap < MAX_GAP && now_ms.abs_diff(last_tick_ms) < millis(MAX_GAP);
             let accepts_renewals = proposer.renewal_blocker(MAX_GAP).is_none();
-            if gap > LONG_PAUSE {
-                pause = Some(last_tick..now + PAUSE_AFTERMATH);
-            }
-            pause.take_if(|pause| !pause.contains(&now));
             let is_stalled = !(is_continuous && accepts_renewals);
             if is_stalled {
                 let is_same_stall = stall_ms.end == last_tick_ms;
@@ -114,13 +112,25 @@ impl PathMonitor {
                 tracker.inherit(&recorded);
                 leadership = is_leader.then_some((status.term, now));
             }
-            let paused_at = pause.as_ref().map(|pause| pause.start);
-            let mut observations = self.observe_nodes(&status, leadership.map(|(_, since)| since), paused_at);
+            recent_loss.update(loss_detector.poll(consensus, state_machine.log_clock(), now_ms), is_stalled);
+            let mut observations = self.observe_nodes(&status, leadership.map(|(_, since)| since));
             if !is_stalled {
                 tracker.record_working(&observations, now_ms);
             }
             let issuers = self.publish_tokens();
             if let Some((_, leads_since)) = leadership {
+                let was_stopped = |lost_ms| lessor.was_cluster_stopped_after(lost_ms);
+                if let Some(lost_ms) = recent_loss.take_unrecorded(status.term, was_stopped) {
+                    let age = Duration::from_millis(u64::try_from(now_ms - lost_ms).unwrap_or(0));
+                    tracing::info!(
+                        duration_ms = millis(age),
+                        "quorum restored; holding leases while clients back off"
+                    );
+                    for id in status.nodes.keys().copied() {
+                        let cause = PathFaultCause::NodeUnreachable(id);
+                        observations.insert(Dependency::Node(id), Observation::Broken { cause, age });
+                    }
+                }
                 let needs = lessor.take_token_needs();
                 for url in issuers {
                     let observation = tracker.observe_issuer(&url, peers.newest_token(&url), &needs, now_ms);
@@ -150,19 +160,13 @@ impl PathMonitor {
         &self,
         status: &RaftStatus,
         leads_since: Option<Instant>,
-        paused_at: Option<Instant>,
     ) -> BTreeMap<Dependency, Observation> {
         let mut observations = BTreeMap::new();
         for id in status.nodes.keys().copied() {
-            let observation = match (leads_since, paused_at) {
-                (_, Some(at)) => {
-                    Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age: at.elapsed() }
-                }
-                (Some(since), None) => self.observe_member(id, status, since),
-                (None, None) if status.leader_id == Some(id) => {
-                    Observation::Working { age: status.last_contact }
-                }
-                (None, None) => Observation::Unknown,
+            let observation = match leads_since {
+                Some(since) => self.observe_member(id, status, since),
+                None if status.leader_id == Some(id) => Observation::Working { age: status.last_contact },
+                None => Observation::Unknown,
             };
             observations.insert(Dependency::Node(id), observation);
         }
@@ -202,7 +206,7 @@ impl PathMonitor {
         let age = [ack_age, refusal_age].into_iter().flatten().min().unwrap_or(Duration::MAX);
         if age < status.unresponsive_after {
             // Such a node keeps each write waiting until it times out, so its clients hang as on a frozen one.
-            if self.node.peers.cannot_forward(id, status.node_id) {
+            if self.cannot_forward(id, status) {
                 return Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age };
             }
             if self.node.peers.warns(id, WarningKind::Overload, RENEWALS_AT_RISK) {
@@ -215,6 +219,14 @@ impl PathMonitor {
             return Observation::Unknown;
         }
         Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age: status.unresponsive_after }
+    }
+
+    fn cannot_forward(&self, id: NodeId, status: &RaftStatus) -> bool {
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresForwardingFailures) {
+            return false;
+        }
+        self.node.peers.cannot_forward(id, status.node_id)
     }
 
     async fn probe_unresponsive_nodes(&self) {

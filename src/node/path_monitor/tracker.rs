@@ -82,8 +82,8 @@ impl FaultTracker {
         self.responsive.clear();
     }
 
-    /// Records the members that respond or refuse connections. After a pause, even these briefly have an open fault,
-    /// which must end if the member is removed before the next [`Self::reconcile`].
+    /// Records the members that respond or refuse connections. After a quorum loss, even these briefly have an open
+    /// fault, which must end if the member is removed before the next [`Self::reconcile`].
     pub(super) fn record_responsive(&mut self, members: BTreeSet<u64>) {
         self.responsive = members;
     }

@@ -20,6 +20,10 @@ impl ClusterOutage {
         lease.renewed_ms <= self.since_ms && self.duration_ms > effective_ms
     }
 
+    pub fn end_ms(&self) -> i64 {
+        self.since_ms.saturating_add_unsigned(self.duration_ms)
+    }
+
     /// Whether this outage outlasted every lease that `other` did.
     fn covers(&self, other: &Self) -> bool {
         self.since_ms >= other.since_ms && self.duration_ms >= other.duration_ms

@@ -1,0 +1,96 @@
+//! Remembers a quorum loss until its faults are safely in the log. Followers do so too, because the first leader after
+//! the loss may not last that long.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A leader that has accepted renewals for this long has also recorded its faults.
+const RETENTION: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+pub(super) struct RecentQuorumLoss(Option<QuorumLoss>);
+
+#[derive(Debug)]
+struct QuorumLoss {
+    /// In log time.
+    lost_ms: i64,
+    /// Since when the cluster has accepted renewals without interruption.
+    stable_since: Instant,
+    /// The term in which this node has recorded the loss.
+    recorded_term: Option<u64>,
+}
+
+impl RecentQuorumLoss {
+    /// `ended_loss_ms` is the start of a loss that has just ended. It continues one that is still remembered.
+    pub(super) fn update(&mut self, ended_loss_ms: Option<i64>, is_stalled: bool) {
+        if let Some(lost_ms) = ended_loss_ms {
+            let lost_ms = self.0.as_ref().map_or(lost_ms, |earlier| earlier.lost_ms);
+            self.0 = Some(QuorumLoss { lost_ms, stable_since: Instant::now(), recorded_term: None });
+        }
+        if let Some(loss) = &mut self.0
+            && is_stalled
+        {
+            loss.stable_since = Instant::now();
+        }
+        self.0.take_if(|loss| loss.stable_since.elapsed() >= RETENTION);
+    }
+
+    /// The start of the loss, once in each term that this node leads. A stop of the whole cluster has its own rule,
+    /// so this waits until `was_stopped` knows that there was none.
+    pub(super) fn take_unrecorded(
+        &mut self,
+        term: u64,
+        was_stopped: impl FnOnce(i64) -> Option<bool>,
+    ) -> Option<i64> {
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresQuorumLoss) {
+            return None;
+        }
+        let loss = self.0.as_mut()?;
+        if loss.recorded_term == Some(term) {
+            return None;
+        }
+        if was_stopped(loss.lost_ms)? {
+            self.0 = None;
+            return None;
+        }
+        loss.recorded_term = Some(term);
+        Some(loss.lost_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn loss_is_recorded_once_per_term_until_the_cluster_is_stable() {
+        let mut recent = RecentQuorumLoss::default();
+        recent.update(Some(100), false);
+        assert_eq!(recent.take_unrecorded(2, |_| None), None);
+        assert_eq!(recent.take_unrecorded(2, |_| Some(false)), Some(100));
+        assert_eq!(recent.take_unrecorded(2, |_| Some(false)), None);
+
+        advance(RETENTION).await;
+        recent.update(None, true);
+        assert_eq!(recent.take_unrecorded(3, |_| Some(false)), Some(100));
+        recent.update(Some(200), false);
+        assert_eq!(recent.take_unrecorded(3, |_| Some(false)), Some(100));
+
+        advance(RETENTION).await;
+        recent.update(None, false);
+        assert_eq!(recent.take_unrecorded(4, |_| Some(false)), None);
+    }
+
+    #[test]
+    fn stop_of_the_whole_cluster_is_not_recorded() {
+        let mut recent = RecentQuorumLoss::default();
+        recent.update(Some(100), false);
+        assert_eq!(recent.take_unrecorded(2, |_| Some(true)), None);
+        recent.update(Some(200), false);
+        assert_eq!(recent.take_unrecorded(2, |_| Some(false)), Some(200));
+    }
+}
