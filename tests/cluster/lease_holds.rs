@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rs_registry_testkit::test_issuer::TestIssuer;
@@ -115,6 +116,57 @@ fn next_leader_holds_the_leases_of_a_frozen_leader_up_to_the_limit() {
     cluster.nodes[frozen].pause();
     stuck.read().expect_eventually(healthy, 404);
     assert!(started_at.elapsed() >= Duration::from_secs(18), "expired after {:?}", started_at.elapsed());
+}
+
+#[test]
+fn quorum_loss_holds_leases_for_the_backoff_and_no_longer() {
+    const LOSS: Duration = Duration::from_secs(8);
+    let mut cluster = start(&[]);
+    let survivor = cluster.follower();
+    let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
+    let addr = cluster.addrs()[survivor];
+    Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(addr, 204);
+    let backing_off = register("backing-off", cluster.addrs()[lost[0]]);
+    backing_off.read().expect_eventually(addr, 200);
+    lost.iter().for_each(|node| cluster.nodes[*node].kill());
+    // The length of the fault, not a wait for a condition.
+    thread::sleep(LOSS);
+    lost.iter().for_each(|node| cluster.nodes[*node].start());
+    let restarted_at = Instant::now();
+
+    until("the hold is explained", || {
+        let holds = Request::get("/api/holds").expect(addr).value();
+        let has_leader = Request::get("/readyz").expect(addr).status == 200;
+        let is_held = holds["holds"][0]["hold"]["cause"] == "node_unreachable";
+        if has_leader && is_held { Ok(()) } else { Err(holds.to_string()) }
+    });
+    backing_off.read().expect_eventually(addr, 404);
+    let lease = Duration::from_secs(LEASE_SECS.into());
+    assert!(restarted_at.elapsed() >= lease + LOSS, "expired after {:?}", restarted_at.elapsed());
+}
+
+#[test]
+fn fault_after_a_leader_change_does_not_hold_an_overdue_lease() {
+    let mut cluster = start(&[]);
+    let frozen = cluster.follower();
+    let successor = 3 - frozen - cluster.leader();
+    let healthy = cluster.addrs()[successor];
+    let dead = Document::new("ORDERS", "dead").lease_secs(15);
+    dead.register().expect_eventually(cluster.addrs()[frozen], 204);
+    until("the instance is overdue", || {
+        let application = Request::get("/api/applications/ORDERS").expect(healthy).value();
+        if application["counts"]["silent"] == 1 { Ok(()) } else { Err(application.to_string()) }
+    });
+    let successor_id = cluster.nodes[successor].spec.id.to_string();
+    run_ok(&["cluster", "transfer-leader", &successor_id, "--urls", &format!("http://{healthy}")]);
+    // By the time that this lease expires, the new leader has seen every node work.
+    let marker = Document::new("MAIL", "marker").lease_secs(1);
+    marker.register().expect_eventually(healthy, 204);
+    marker.read().expect_eventually(healthy, 404);
+
+    cluster.nodes[frozen].pause();
+    assert_eq!(dead.read().expect(healthy).status, 200, "it expired before the fault");
+    dead.read().expect_eventually(healthy, 404);
 }
 
 #[test]
