@@ -147,15 +147,6 @@ fn slow_storage_does_not_depose_the_leader() {
     }
 }
 
-/// When the leader's address leads elsewhere, its followers receive the log, but cannot forward heartbeats.
-#[test]
-#[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
-fn leases_are_held_while_followers_cannot_forward() {
-    let run = world::run(1_229_178, BugInjection::None);
-    assert!(run.trace.iter().any(|line| line.contains("SwapClusters")), "the seed no longer has the fault");
-    assert_eq!(run.violations, Vec::<String>::new());
-}
-
 #[derive(Default)]
 struct SeedResults {
     failed: Vec<u64>,

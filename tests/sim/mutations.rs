@@ -82,16 +82,49 @@ fn path_model_detects_bugs_in_both_directions_for_each_cause() {
             (InjectedBug::IgnoresPathFaults, "expired on the broken path"),
             (InjectedBug::HoldsEveryPath, "on the healthy path"),
         ] {
-            let is_detected = |seed: &u64| {
-                let run = world::run_with(*seed, BugInjection::AllNodes(bug), &[cause]);
-                run.violations.iter().any(|violation| violation.contains(expected))
-            };
-            // Even seeds enable the holds.
-            let seed = (2..=SEEDS).step_by(2).find(is_detected);
-            let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not detected with {cause:?}"));
+            let seed = seed_that_detects(bug, &[cause], expected);
             assert_eq!(world::run_with(seed, BugInjection::None, &[cause]).violations, Vec::<String>::new());
         }
     }
+}
+
+/// The first seed that enables the lease holds and in which `bug` causes the `expected` violation.
+fn seed_that_detects(bug: InjectedBug, kinds: &[FaultKind], expected: &str) -> u64 {
+    let is_detected = |seed: &u64| {
+        let run = world::run_with(*seed, BugInjection::AllNodes(bug), kinds);
+        run.violations.iter().any(|violation| violation.contains(expected))
+    };
+    let seed = (2..=SEEDS).step_by(2).find(is_detected);
+    let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not detected with {kinds:?}"));
+    println!("injected bug {bug:?} is found with seed {seed} and {kinds:?}");
+    seed
+}
+
+#[test]
+fn models_detect_holds_that_are_too_long_or_too_short() {
+    // An issuer's outage leaves the cluster undisturbed, so that leases can become overdue between the other faults.
+    let after_election = [FaultKind::PauseAfterElection, FaultKind::IssuerOutage];
+    let after_stall = [FaultKind::PauseAfterStall, FaultKind::IssuerOutage];
+    let cut_off = [FaultKind::CutOff(ClientGroup::Percent(20)), FaultKind::IssuerOutage];
+    for (bug, kinds, expected) in [
+        (InjectedBug::PreservesAboveFloor, &cut_off[..], "is held but must expire"),
+        (InjectedBug::CountsReplacedInstances, &[FaultKind::Pause(TargetNodes::Follower)], "above the floor"),
+        (InjectedBug::HoldsOverdueLeases, &after_election, "was overdue before"),
+        (InjectedBug::HoldsOverdueLeases, &after_stall, "was overdue before"),
+        (InjectedBug::IgnoresQuorumLoss, &[FaultKind::CutPower(TargetNodes::Majority)], "no listed instance"),
+    ] {
+        let seed = seed_that_detects(bug, kinds, expected);
+        assert_eq!(world::run_with(seed, BugInjection::None, kinds).violations, Vec::<String>::new());
+    }
+}
+
+/// When the leader's address leads elsewhere, its followers receive the log, but cannot forward heartbeats.
+#[test]
+fn caller_model_detects_unheld_leases_of_followers_that_cannot_forward() {
+    // The swapped node must become the leader first.
+    let kinds = [FaultKind::SwapClusters, FaultKind::Kill(TargetNodes::Leader)];
+    let seed = seed_that_detects(InjectedBug::IgnoresForwardingFailures, &kinds, "no listed instance");
+    assert_eq!(world::run_with(seed, BugInjection::None, &kinds).violations, Vec::<String>::new());
 }
 
 #[test]
@@ -104,12 +137,7 @@ fn caller_model_detects_stale_caches_and_empty_applications() {
         ),
         (InjectedBug::IgnoresFloor, FaultKind::Pause(TargetNodes::Follower), "has no listed instance"),
     ] {
-        let is_detected = |seed: &u64| {
-            let run = world::run_with(*seed, BugInjection::AllNodes(bug), &[fault]);
-            run.violations.iter().any(|violation| violation.contains(expected))
-        };
-        let seed = (2..=SEEDS).step_by(2).find(is_detected);
-        let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not detected"));
+        let seed = seed_that_detects(bug, &[fault], expected);
         assert_eq!(world::run_with(seed, BugInjection::None, &[fault]).violations, Vec::<String>::new());
     }
 }
