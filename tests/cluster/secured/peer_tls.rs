@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
-use rs_registry_testkit::{Cluster, Connection, Document, Node, NodeSpec, free_addr, until};
+use rs_registry_testkit::{Cluster, Connection, Document, Node, NodeSpec, Timers, free_addr, until};
 use rustls::ClientConfig;
 
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
@@ -92,17 +92,23 @@ fn node_with_wrong_ca_or_no_tls_cannot_join() {
     let real = cluster.nodes[2].spec.clone();
     let foreign_ca = ca_file(&ca, dir.path(), "foreign-ca.pem");
     for extra_flags in [flags(&other_ca, &foreign_ca, dir.path(), "stranger"), Vec::new()] {
-        let spec =
-            NodeSpec { http: free_addr(), extra_flags, log_file: cluster.scratch("log"), ..real.clone() };
+        // Its data names the leader until its first election timeout, which must pass before the third rejection.
+        let spec = NodeSpec {
+            http: free_addr(),
+            extra_flags,
+            log_file: cluster.scratch("log"),
+            timers: Timers::Production,
+            ..real.clone()
+        };
         let before = rejection_count(&cluster);
         let mut intruder = Node::spawn(spec);
-        // Its data names the leader, until its first election timeout.
-        until("the members reject the node, and it has no leader", || {
+        until("the members reject the node", || {
             match (intruder.view(), rejection_count(&cluster) - before) {
-                (Ok(view), rejected) if rejected > 2 && view.leader_id.is_none() => Ok(()),
+                (Ok(_), rejected) if rejected > 2 => Ok(()),
                 other => Err(format!("{other:?}")),
             }
         });
+        assert_eq!(intruder.view().expect("cluster view").leader_id, None);
         intruder.kill();
     }
     assert_eq!(cluster.wait_converged()[0].term, term, "intruder triggered an election");
