@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -36,6 +37,9 @@ class Fleet:
         # Includes stopped instances.
         self.services: list[Instance] = []
         self.callers: list[Instance] = []
+        # Registered instances that get no calls, and only make the fleet larger.
+        self.bystanders: list[Instance] = []
+        self.callers_register = True
         self._directory = directory
         self._log = log
         self._tasks = tasks
@@ -46,6 +50,14 @@ class Fleet:
     async def start_services(self, host: Host, applications: list[str]) -> None:
         for application in applications:
             self.services.append(await self._start(host, application))
+
+    async def start_bystanders(self, host: Host, count: int) -> None:
+        """Each is the only instance of its application."""
+        for _ in range(count):
+            self.bystanders.append(await self._start(host, f"bystander{len(self.bystanders)}"))
+
+    def registered_count(self) -> int:
+        return len(self.services) + len(self.bystanders) + (len(self.callers) if self.callers_register else 0)
 
     async def start_callers(self, host: Host) -> None:
         """Starts callers of every service, spread over one fetch interval so that their polling phases average out."""
@@ -77,7 +89,8 @@ class Fleet:
             await self._start_jvm(host)
         instance = Instance(application, host, next(self._ports))
         self._instances[instance.id] = instance
-        self._send(host, " ".join(["start", instance.id, application, str(instance.port), *callees]))
+        registers = json.dumps(self.callers_register or not callees)
+        self._send(host, " ".join(["start", instance.id, application, str(instance.port), registers, *callees]))
         await asyncio.wait_for(instance.started.wait(), timeout=600)
         return instance
 

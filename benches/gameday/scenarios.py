@@ -130,6 +130,62 @@ class Crash(Scenario):
         await sleep(RECOVERY_SECS)
 
 
+class CrashInLargeFleet(Scenario):
+    """Too few of the fleet's heartbeats stop for the self-preservation of a whole registry."""
+
+    name = "crash-in-large-fleet"
+    affected_share = 2 / 6
+
+    async def deploy(self) -> None:
+        await self.fleet.start_services(self.spare_host, ["orders"] * 2)
+        await self.fleet.start_services(self.caller_host, ["orders"] * 4)
+        await self.fleet.start_bystanders(self.caller_host, 12)
+
+    async def run(self) -> None:
+        await self.fleet.kill(self.spare_host)
+        await sleep(15 * MINUTE)
+
+
+class ZoneLoss(Scenario):
+    """One host stands for a zone with 12 of the 36 registered instances, and without a registry node."""
+
+    name = "zone-loss"
+    affected_share = 1 / 3
+
+    async def deploy(self) -> None:
+        applications = ["orders", "payments", "stock"] * 2
+        await self.fleet.start_services(self.spare_host, applications)
+        await self.fleet.start_bystanders(self.spare_host, 6)
+        await self.fleet.start_services(self.caller_host, applications * 2)
+
+    async def run(self) -> None:
+        self.network.isolate(self.spare_host)
+        await self.fleet.kill(self.spare_host)
+        await sleep(15 * MINUTE)
+
+
+class MajorityPowerLoss(Scenario):
+    """Only five instances register, which is too few for rs-registry's self-preservation."""
+
+    name = "majority-power-loss"
+    affected_share = 1 / 5
+
+    async def deploy(self) -> None:
+        self.fleet.callers_register = False
+        await self.fleet.start_services(self.caller_host, SINGLE_INSTANCE_APPLICATIONS[:5])
+
+    async def run(self) -> None:
+        majority = self.registry.nodes[:2]
+        for node in majority:
+            self.network.isolate(node)
+            await node.kill_processes()
+        await sleep(5 * MINUTE)
+        for node in majority:
+            self.network.connect(node)
+            await self.registry.start_node(node)
+        await sleep(RECOVERY_SECS)
+
+
 class QuorumLoss(Scenario):
     name = "quorum-loss"
 
@@ -178,10 +234,13 @@ class PartitionWithLocalUrl(PartitionWithAllUrls):
 SCENARIOS: list[type[Scenario]] = [
     PowerLoss,
     HostLoss,
+    ZoneLoss,
+    CrashInLargeFleet,
     CutOffCallers,
     FrozenNode,
     Pause,
     Crash,
+    MajorityPowerLoss,
     QuorumLoss,
     PartitionWithLocalUrl,
     PartitionWithAllUrls,

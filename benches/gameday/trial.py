@@ -62,7 +62,7 @@ class Trial:
     async def _warm_up(self) -> None:
         self._logger.info("warming up")
         await wait_until("a baseline without failed calls", self._has_clean_baseline)
-        await self._registry.prepare_for_fault(len(self._fleet.services) + len(self._fleet.callers))
+        await self._registry.prepare_for_fault(self._fleet.registered_count())
         # A new leader restarts the leases. One more heartbeat makes them expire as they usually would.
         await asyncio.sleep(FETCH_INTERVAL_SECS)
 

@@ -13,5 +13,5 @@ java -Djarmode=tools -jar "$built/clients.jar" extract --destination "$built/app
 # This run exits once the context is set up, before it connects to a registry.
 java -XX:ArchiveClassesAtExit="$archive" -XX:TieredStopAtLevel=1 -Dspring.context.exit=onRefresh \
     -jar "$built/application/clients.jar" 127.0.0.1 http://127.0.0.1/ 1000 \
-    <<<"start archive-1 archive 0" >"$built/archive.log" 2>&1 ||
+    <<<"start archive-1 archive 0 true" >"$built/archive.log" 2>&1 ||
     { cat "$built/archive.log"; exit 1; }

@@ -16,8 +16,8 @@ record Instance(ConfigurableApplicationContext context, HttpServer server) {
     /** All contexts share one logging system, whose initialization is not thread-safe. */
     private static final Semaphore LOGGING_SETUP = new Semaphore(1);
 
-    static Instance start(String id, String application, String address, int port, String defaultZone)
-            throws IOException {
+    static Instance start(String id, String application, String address, int port, String defaultZone,
+            boolean registers) throws IOException {
         HttpServer server = HttpServer.create(new InetSocketAddress(address, port), 0);
         server.createContext("/", exchange -> {
             exchange.getRequestBody().close();
@@ -32,6 +32,7 @@ record Instance(ConfigurableApplicationContext context, HttpServer server) {
                 "server.port", port,
                 "eureka.instance.instance-id", id,
                 "eureka.instance.hostname", address,
+                "eureka.client.register-with-eureka", registers,
                 "eureka.client.service-url.defaultZone", defaultZone));
         LOGGING_SETUP.acquireUninterruptibly();
         spring.addInitializers(context -> LOGGING_SETUP.release());

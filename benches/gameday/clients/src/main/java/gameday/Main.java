@@ -15,7 +15,7 @@ import java.util.concurrent.ConcurrentHashMap;
  * <p>Reads these commands from stdin, and reports {@link Events} on stdout:
  *
  * <pre>
- * start ID APPLICATION PORT [APPLICATION_TO_CALL...]
+ * start ID APPLICATION PORT REGISTERS [APPLICATION_TO_CALL...]
  * stop ID
  * </pre>
  */
@@ -50,7 +50,7 @@ public final class Main {
         try {
             switch (words.get(0)) {
                 case "start" -> start(words.get(1), words.get(2), Integer.parseInt(words.get(3)),
-                        words.subList(4, words.size()));
+                        Boolean.parseBoolean(words.get(4)), words.subList(5, words.size()));
                 case "stop" -> instances.remove(words.get(1)).stop();
                 default -> throw new IllegalArgumentException("unknown command: " + command);
             }
@@ -61,8 +61,9 @@ public final class Main {
         }
     }
 
-    private void start(String id, String application, int port, List<String> callees) throws IOException {
-        Instance instance = Instance.start(id, application, address, port, defaultZone);
+    private void start(String id, String application, int port, boolean registers, List<String> callees)
+            throws IOException {
+        Instance instance = Instance.start(id, application, address, port, defaultZone, registers);
         instances.put(id, instance);
         if (!callees.isEmpty()) {
             new Caller(id, instance.context(), callees).start(callInterval);
