@@ -67,6 +67,10 @@ pub enum InjectedBug {
     IgnoresFloor,
     /// Replaced instances count as unhealthy ones of their application.
     CountsReplacedInstances,
+    /// Failed probes end a lease although the application's other instances fail them too.
+    ProbesWithoutWitnesses,
+    /// The leader probes no silent instance.
+    IgnoresSuspects,
     /// A client that has missed deltas is not made to fetch the full registry.
     IgnoresDeltaGaps,
     /// Provisional changes have no limit after the quorum returns.

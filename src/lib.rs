@@ -33,6 +33,7 @@ pub mod http;
 pub mod lessor;
 pub mod node;
 pub mod outgoing;
+pub mod probes;
 pub mod provisional;
 pub mod raft;
 pub mod readers;

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::{
     AuditLevel, BasePath, CommaList, CorsOrigin, DnsDomain, EurekaPeers, HostPort, InitialCluster, IpNetwork,
-    LinkTemplate, MIB, Webhooks, ZoneNetwork,
+    LinkTemplate, MIB, ProbeNetwork, Webhooks, ZoneNetwork,
 };
 
 // Headings in `--help` and in the configuration reference.
@@ -272,6 +272,14 @@ pub struct Config {
     /// Give a renewed lease twice its duration, as Eureka does: tolerates longer pauses, but removes crashes later
     #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]
     pub double_leases: bool,
+
+    /// Probe silent instances in these networks, and remove those that are dead: private,100.64.0.0/10 [default: none]
+    ///
+    /// A probe is a TCP connection that sends nothing. private stands for 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 and
+    /// fc00::/7.
+    #[arg(long, help_heading = LEASES, value_name = "NETWORK,...")]
+    #[serde(default)]
+    pub probe_networks: CommaList<ProbeNetwork>,
 
     /// Without a quorum, show this node's callers the registrations and deregistrations that it could not commit
     #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]

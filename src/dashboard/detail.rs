@@ -66,6 +66,7 @@ fn base_detail(key: &InstanceKey, registration: &Registration, owner: Option<Lea
         override_reason,
         override_expires_ms: None,
         lease: lease(registration, owner),
+        probe: None,
         updated_ms: registration.last_updated_ms,
         last_dirty_ms: registration.last_dirty_ms,
         facts: facts(&instance, registration.instance.summary()),
@@ -118,6 +119,8 @@ fn lease(registration: &Registration, owner: Option<LeaseOwner>) -> LeaseDetail 
         registered_ms: lease.registered_ms,
         renewed_ms: lease.renewed_ms,
         hold: None,
+        heartbeat: None,
+        removal: None,
         up_since_ms: Some(lease.service_up_ms).filter(|ms| *ms > 0),
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rs_registry_api::instances::{HoldCause, LeaseHold};
+use rs_registry_api::instances::{HoldCause, LeaseHold, LeaseRemoval};
 use rs_registry_core::registry::{
     AppName, ApplicationHealth, ClusterOutage, DeadlineReason, ExpiryPolicy, HealthContribution,
     HealthCounter, HoldConditions, InstanceKey, LeaseFacts, LeaseProfile, Liveness, LogTime, PathFaultCause,
@@ -73,6 +73,28 @@ impl HoldEstimator {
 
     pub(crate) fn get(&mut self, registry: &Registry, key: &InstanceKey) -> Option<LeaseHold> {
         self.hold(registry, &key.app, registry.get(key)?)
+    }
+
+    /// When and why an instance is removed if it sends nothing more, and the conditions stay as they are.
+    pub(crate) fn removal(&mut self, registry: &Registry, key: &InstanceKey) -> Option<LeaseRemoval> {
+        let registration = registry.get(key)?;
+        if self.clock.leases_restarted_ms.is_none() {
+            let reason =
+                "no lease expires without a leader that accepts renewals, and this node knows of none";
+            return Some(LeaseRemoval { at_ms: None, reason: reason.to_owned() });
+        }
+        let lease = self.facts(&key.app, registration);
+        if let Some(hold) = self.longest_hold(registry, &key.app, registration, &lease) {
+            let reason = format!("its lease is held until then because of {}", hold.reason);
+            return Some(LeaseRemoval { at_ms: Some(hold.until_ms), reason });
+        }
+        let expiry = self.clock.policy.deadline(&lease, HoldConditions::default()).at;
+        let reason = if lease.started > lease.renewed {
+            "its lease expires unless it is renewed, counted from the last election or interruption that this node saw"
+        } else {
+            "its lease expires unless it is renewed"
+        };
+        Some(LeaseRemoval { at_ms: Some(expiry.0), reason: reason.to_owned() })
     }
 
     /// The leases that self-preservation holds in an active scope.
@@ -185,6 +207,16 @@ impl HoldEstimator {
 
     fn hold(&mut self, registry: &Registry, app: &AppName, registration: &Registration) -> Option<LeaseHold> {
         let lease = self.past_expiry(app, registration)?;
+        self.longest_hold(registry, app, registration, &lease)
+    }
+
+    fn longest_hold(
+        &mut self,
+        registry: &Registry,
+        app: &AppName,
+        registration: &Registration,
+        lease: &LeaseFacts<LogTime>,
+    ) -> Option<LeaseHold> {
         let (preservation, scope) = self.preservation(app, registration).unzip();
         let application = self.application_health(registry, app);
         let conditions = HoldConditions {
@@ -192,12 +224,12 @@ impl HoldEstimator {
             preservation: preservation.unwrap_or_default(),
             application: Some(application),
         };
-        let mut deadline = self.clock.policy.deadline(&lease, conditions);
+        let mut deadline = self.clock.policy.deadline(lease, conditions);
         // Only the leader knows which new instances have already replaced a removed one. If the lease is still
         // listed, it has found the application to be below the floor.
         if deadline.at.plus_ms(MAX_REMOVAL_LAG_MS) < self.now() {
             let conditions = HoldConditions { application: Some(ApplicationHealth::DOWN), ..conditions };
-            deadline = self.clock.policy.deadline(&lease, conditions);
+            deadline = self.clock.policy.deadline(lease, conditions);
         }
         let (cause, reason) = match deadline.reason {
             DeadlineReason::Expiry => return None,

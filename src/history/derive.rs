@@ -108,7 +108,7 @@ fn change_event(change: &Change, at_ms: i64) -> Option<Event> {
         Change::Put { key, registration, previous: Some(previous), cause } => {
             return update_event(key, previous, registration, *cause);
         }
-        Change::Removed { key, previous, cause: ChangeCause::Expired } => Event {
+        Change::Removed { key, previous, cause: ChangeCause::Expired, .. } => Event {
             last_heartbeat_ms: Some(previous.lease.heartbeat_ms()),
             ..instance_event(EventKind::Expired, key, Some(previous))
         },

@@ -20,6 +20,7 @@ use crate::http::overload::LoadShedder;
 use crate::http::watch::long_poll::LongPolls;
 use crate::http::watch::watchers::snapshot::WatchSnapshots;
 use crate::outgoing::eureka_peers::EurekaPeers;
+use crate::probes::Prober;
 use crate::provisional::ProvisionalChanges;
 use crate::raft::propose::Proposer;
 use crate::raft::{Consensus, Linearizer, Peers, StateComparison};
@@ -68,6 +69,8 @@ pub struct ClusterInfo {
     pub peers: Arc<Peers>,
     pub comparison: watch::Receiver<StateComparison>,
     pub eureka_peers: Arc<EurekaPeers>,
+    /// `None` unless `probe_networks` is set.
+    pub prober: Option<Arc<Prober>>,
 }
 
 /// State for requests that wait for changes.

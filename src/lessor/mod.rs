@@ -32,13 +32,11 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tracked_lease::LeaseDiscovery;
 
 use crate::config::SelfPreservationSettings;
-use crate::raft::propose::{Proposer, RenewalBlocker, Submission};
+use crate::raft::propose::{Proposer, RenewalBlocker, SLOW_WRITE_THRESHOLD, Submission};
 use crate::state_machine::StateObserver;
 
 /// How often the lease clock advances. Pulses that a starved process misses are not counted.
 const PULSE_INTERVAL: Duration = Duration::from_millis(50);
-/// Above this write latency, renewals may time out at the client or on this node.
-const SLOW_WRITE_THRESHOLD: Duration = Duration::from_millis(300);
 /// Leases taken over per batch. Log entries cannot be applied while a batch runs.
 const TAKEOVER_BATCH_SIZE: usize = 2000;
 /// Minimum interval between entries that only advance log time.

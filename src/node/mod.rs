@@ -57,6 +57,7 @@ use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::outgoing::webhooks::Webhooks;
+use crate::probes::TcpInstanceConnector;
 use crate::raft::{PeerConnector, Resolver};
 use crate::serving::ClientKind;
 use crate::{dns, http};
@@ -179,6 +180,7 @@ impl Node {
             issuers,
             outgoing,
             connector,
+            instance_connector: Arc::new(TcpInstanceConnector),
             wall_clock,
             initial_source,
         };

@@ -24,6 +24,7 @@ use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
 use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
+use crate::probes::{InstanceConnector, Prober};
 use crate::provisional::ProvisionalChanges;
 use crate::raft::peer::peer_server::PeerServer;
 use crate::raft::peer_service::{PeerService, RecipientCheck};
@@ -48,6 +49,7 @@ pub struct NodeDependencies<L> {
     pub issuers: Option<Arc<dyn TokenWitness>>,
     pub outgoing: Outgoing,
     pub connector: Arc<dyn PeerConnector>,
+    pub instance_connector: Arc<dyn InstanceConnector>,
     pub wall_clock: WallClock,
     pub initial_source: InitialSource,
 }
@@ -80,6 +82,7 @@ impl NodeCore {
             issuers,
             outgoing,
             connector,
+            instance_connector,
             wall_clock,
             initial_source,
         } = dependencies;
@@ -111,7 +114,18 @@ impl NodeCore {
             timeouts,
         );
         let (comparer, comparison) = Comparer::new(consensus.clone());
+        let prober = (!config.probe_networks.is_empty()).then(|| {
+            Arc::new(Prober::new(
+                config.probe_networks.clone(),
+                instance_connector,
+                consensus.clone(),
+                state_machine.clone(),
+                proposer.clone(),
+                wall_clock.clone(),
+            ))
+        });
         let cluster_info = ClusterInfo {
+            prober: prober.clone(),
             peers: peers.clone(),
             comparison: comparison.clone(),
             eureka_peers: outgoing.eureka_peers.clone(),
@@ -138,6 +152,9 @@ impl NodeCore {
         background.start_delivery_tasks(&outgoing, &app_state.health, &mut supervisor);
         let health = app_state.health.clone();
         supervisor.spawn("overdue", move || health.clone().run_overdue_marking());
+        if let Some(prober) = prober {
+            supervisor.spawn("probes", move || prober.clone().run());
+        }
         let (report_join_failure, join_failure) = mpsc::channel(1);
         let path_monitor = PathMonitor::new(background.clone(), issuers, wall_clock);
         let mut background = background.start(comparer, initial_source, report_join_failure);

@@ -119,6 +119,7 @@ fn digests(config: &Config) -> Digests {
         ("eureka_peer", unordered(config.eureka_peer.iter().map(eureka_peer))),
         ("tls_client_ca_file", config.tls_client_ca_file.is_some().to_string()),
         ("double_leases", config.double_leases.to_string()),
+        ("probe_networks", unordered(config.probe_networks.iter().map(ToString::to_string))),
         ("lease_holds", config.lease_holds.to_string()),
         ("floor_max_hold_ms", config.floor_max_hold_ms.to_string()),
         ("issuer_max_hold_ms", config.issuer_max_hold_ms.to_string()),

@@ -47,6 +47,7 @@ pub async fn single_node_leader(dir: &Path) -> NodeCore {
         lessor,
         outgoing: Outgoing::default(),
         connector: Arc::new(NoPeers),
+        instance_connector: Arc::new(crate::probes::TcpInstanceConnector),
         wall_clock: WallClock::new(|| 1_700_000_000_000),
     };
     let node = NodeCore::start(&config, dependencies).await.unwrap();

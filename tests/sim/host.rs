@@ -224,6 +224,7 @@ impl SimHost {
                 outgoing: Outgoing::default(),
                 issuers: Some(self.newest_token.clone()),
                 connector: Arc::new(SimConnector { network: self.network.clone(), from: self.id }),
+                instance_connector: self.network.probes().connector(self.id),
                 wall_clock: WallClock::new(move || wall_ms.load(Ordering::Relaxed)),
             };
             (dependencies, needs_peers)

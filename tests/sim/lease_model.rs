@@ -12,6 +12,7 @@ use rs_registry_core::registry::{InstanceKey, Registry, Status};
 
 use super::fleet::{LAPTOP_LANE, SITE_LANE};
 use super::path_model::FaultAftermath;
+use super::probe_model;
 
 const THRESHOLD_PERCENT: usize = 15;
 const MIN_LEASES: usize = 6;
@@ -155,7 +156,9 @@ impl LeaseModel {
             Command::Cancel { key, .. } => drop(self.life_signs.remove_entry(key)),
             Command::CancelUnrenewed { key, renew_seq } => self.record_conditional_removal(key, *renew_seq),
             Command::Expire { leases } => {
-                self.expirations.extend(leases.iter().cloned());
+                // Probes end these leases early, whatever holds them.
+                let unprobed = leases.iter().filter(|(key, _)| key.app.as_str() != probe_model::APP);
+                self.expirations.extend(unprobed.cloned());
                 leases.iter().for_each(|(key, renew_seq)| self.record_conditional_removal(key, *renew_seq));
             }
             _ => {}

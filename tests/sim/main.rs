@@ -4,7 +4,8 @@
 //! Each run lasts two simulated minutes and checks the invariants in [`invariants`]: no live lease is lost, dead
 //! leases expire on time, acknowledged writes are durable, linearizable reads are current, each term has at
 //! most one leader, and all nodes have the same state. [`lease_model`] checks self-preservation,
-//! [`path_model`] the other holds, [`caller_model`] what Spring clients experience, and [`fault_kinds`] lists the faults.
+//! [`path_model`] the other holds, [`probe_model`] probes, and [`caller_model`] what Spring clients experience.
+//! [`fault_kinds`] lists the faults.
 //!
 //! Run it with `tests/sim/run.sh`, which makes an optimized, deterministic build:
 //! - `SIM_SEEDS=1000` sets the number of seeds, or `SIM_HOURS=100` the total simulated time.
@@ -31,6 +32,7 @@ mod lease_model;
 mod mutations;
 mod network;
 mod path_model;
+mod probe_model;
 mod provisional_limit;
 mod spring_client;
 mod sticky_client;

@@ -143,6 +143,24 @@ fn caller_model_detects_stale_caches_and_empty_applications() {
 }
 
 #[test]
+fn probe_model_detects_bugs_in_both_directions() {
+    let kinds = [FaultKind::CutOff(ClientGroup::Site)];
+    for (bug, expected) in [
+        (InjectedBug::ProbesWithoutWitnesses, "removed without evidence"),
+        (InjectedBug::IgnoresSuspects, "but is listed"),
+    ] {
+        let is_detected = |seed: &u64| {
+            let run = world::run_with(*seed, BugInjection::AllNodes(bug), &kinds);
+            run.violations.iter().any(|violation| violation.contains(expected))
+        };
+        let seed = (1..=SEEDS).filter(|seed| world::has_probes(*seed)).find(is_detected);
+        let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not detected"));
+        println!("injected bug {bug:?} is found with seed {seed}");
+        assert_eq!(world::run_with(seed, BugInjection::None, &kinds).violations, Vec::<String>::new());
+    }
+}
+
+#[test]
 fn invariants_detect_a_provisional_change_past_its_limit() {
     let bug = BugInjection::AllNodes(InjectedBug::IgnoresProvisionalLimit);
     let kinds = [FaultKind::Kill(TargetNodes::BothFollowers)];

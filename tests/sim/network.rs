@@ -19,6 +19,8 @@ use tokio::sync::mpsc;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Error};
 
+use super::probe_model::ProbeModel;
+
 /// A node's network-wide ID, unique across clusters. See [`id_in_cluster`] for its ID within its cluster.
 pub type NodeId = u64;
 
@@ -36,6 +38,7 @@ struct NetworkState {
     cut: BTreeSet<(NodeId, NodeId)>,
     listeners: Vec<(NodeId, mpsc::UnboundedSender<SimStream>)>,
     powered_off: BTreeSet<NodeId>,
+    probes: ProbeModel,
     /// Pairs of nodes whose addresses are swapped.
     swapped: Vec<(NodeId, NodeId)>,
     pipes: Vec<Arc<Pipe>>,
@@ -74,6 +77,7 @@ impl SimNetwork {
             cut: BTreeSet::new(),
             listeners: Vec::new(),
             powered_off: BTreeSet::new(),
+            probes: ProbeModel::default(),
             swapped: Vec::new(),
             pipes: Vec::new(),
         })))
@@ -149,6 +153,11 @@ impl SimNetwork {
         for pipe in state.pipes.iter().filter(|pipe| pipe.from == node) {
             pipe.state().in_transit.clear();
         }
+    }
+
+    /// The instances that nodes can connect to.
+    pub fn probes(&self) -> ProbeModel {
+        self.state().probes.clone()
     }
 
     pub fn is_powered_off(&self, node: NodeId) -> bool {

@@ -23,6 +23,7 @@ use super::invariants::{InvariantChecker, LATE_DISCONNECT_PREFIX, STEADY_PREFIX}
 use super::lease_model::HoldLimits;
 use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 use super::path_model::PathModel;
+use super::probe_model::{self, ProbeModel};
 use super::provisional_limit::{self, ProvisionalLimitCheck};
 use super::{fleet, paused_runtime, sticky_client};
 
@@ -75,6 +76,7 @@ struct World {
     client_network: ClientNetwork,
     faults: FaultInjector,
     paths: Option<PathModel>,
+    probes: Option<ProbeModel>,
     callers: CallerModel,
 }
 
@@ -165,7 +167,8 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     };
     let short_log =
         faults.includes(|kind| matches!(kind, FaultKind::PauseAcrossPurge(_) | FaultKind::Corrupt(..)));
-    let settings = settings(limits, short_log, has_provisional_changes(seed));
+    let mut settings = settings(limits, short_log, has_provisional_changes(seed));
+    settings.extend(has_probes(seed).then(|| ("probe_networks", probe_model::NETWORK.to_owned())));
     let mut cluster = new_cluster(nodes, &settings, checker.clone());
     let mut neighbor_settings = settings.clone();
     // A new node has no cluster ID yet, so only the name can tell it which cluster is its own.
@@ -220,6 +223,10 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         sticky_client::spawn(&clients, &context, model, rng.random());
     }
     let callers = CallerModel::spawn(&clients, &context, rng.random(), limits.path_ms);
+    let probes = has_probes(seed).then(|| network.probes());
+    if let Some(model) = &probes {
+        model.spawn(&clients, &context, rng.random());
+    }
     let client_network = ClientNetwork {
         outbox: received,
         in_transit: BTreeMap::new(),
@@ -228,7 +235,7 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         hanging: Vec::new(),
     };
     let mut world =
-        World { now_ms, network, cluster, neighbor, clients, client_network, faults, paths, callers };
+        World { now_ms, network, cluster, neighbor, clients, client_network, faults, paths, probes, callers };
     world.run();
     let (mut violations, trace) = checker.report();
     if let Some(neighbor) = &world.neighbor {
@@ -251,6 +258,11 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
 /// Independent of the lease holds, which even seeds enable.
 pub fn has_provisional_changes(seed: u64) -> bool {
     seed % 4 >= 2
+}
+
+/// Independent of both.
+pub fn has_probes(seed: u64) -> bool {
+    seed % 8 >= 4
 }
 
 /// Settings for all nodes, tuned to create and install snapshots often. With `short_log`, nodes snapshot
@@ -323,6 +335,9 @@ impl World {
                 self.callers.check(now_ms, &self.cluster.hosts, &self.network, &self.cluster.checker);
                 if let Some(paths) = &self.paths {
                     paths.check(now_ms, &self.cluster.hosts, &self.faults, &self.cluster.checker);
+                }
+                if let Some(probes) = &self.probes {
+                    probes.check(now_ms, &self.cluster.hosts, &self.faults, &self.cluster.checker);
                 }
                 if self.clusters().any(|cluster| cluster.checker.has_violations()) {
                     return;

@@ -131,6 +131,9 @@ pub struct InstanceDetail {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub override_expires_ms: Option<i64>,
     pub lease: LeaseDetail,
+    /// Omitted unless the responding node may probe the instance, and in watches and webhooks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub probe: Option<ProbeDetail>,
     pub updated_ms: i64,
     /// The client's `lastDirtyTimestamp`.
     pub last_dirty_ms: i64,
@@ -171,6 +174,46 @@ pub struct LeaseDetail {
     /// Omitted unless the lease is held past its expiry, and in watches and webhooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<LeaseHold>,
+    /// Omitted before storage format 9, and in watches and webhooks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub heartbeat: Option<LastHeartbeat>,
+    /// Omitted in watches and webhooks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub removal: Option<LeaseRemoval>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct LastHeartbeat {
+    pub at_ms: i64,
+    /// The node that received it, if that is known.
+    pub node_id: Option<u64>,
+}
+
+/// What happens if the instance sends nothing more.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct LeaseRemoval {
+    /// An estimate; null while the responding node knows of no leader that accepts renewals.
+    pub at_ms: Option<i64>,
+    /// Why it is removed then, in words.
+    pub reason: String,
+}
+
+/// One node's probes of an instance. Every node probes it until it accepts, and after that only the leader does.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct ProbeDetail {
+    pub node_id: u64,
+    pub address: String,
+    /// Whether the instance has accepted a probe of this node. Until then, a failed one is no evidence.
+    pub has_baseline: bool,
+    /// The last probe: `accepted`, `refused`, `timed_out` or `local_error`.
+    pub result: Option<Cow<'static, str>>,
+    pub at_ms: Option<i64>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,9 +9,9 @@ use std::time::Duration;
 use axum::http::{HeaderValue, StatusCode, header};
 use rs_registry_api::InstanceRef;
 use rs_registry_api::applications::{ApplicationList, LaneApplicationSummary, LaneList, LaneSummary};
-use rs_registry_api::instances::{HeldInstance, HoldList, InstanceNotFound};
+use rs_registry_api::instances::{HeldInstance, HoldList, InstanceNotFound, LastHeartbeat, LeaseDetail};
 use rs_registry_api::readers::{Reader, ReaderList, RestartedNode, UnresponsiveNode};
-use rs_registry_core::registry::{AppName, Registry, Status};
+use rs_registry_core::registry::{AppName, InstanceKey, Registry, Status};
 use rs_registry_core::view::View;
 use rs_registry_support::runtime::{blocking, millis};
 use serde::Serialize;
@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout};
 use crate::dashboard::{InstanceQuery, application_detail, detail, list_instances, override_list};
 use crate::drain::DrainCallers;
 use crate::health::holds::HoldEstimator;
+use crate::health::scan::HealthClock;
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary, with_monitor};
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::admin::history;
@@ -129,9 +130,11 @@ pub(crate) async fn get_instance(
         let clock = state.health.clock();
         match detail(&view, &key, owner, clock, history.clone()) {
             Some(mut detail) => {
-                detail.lease.hold = state
+                state
                     .state_machine
-                    .with_registry(|registry| HoldEstimator::new(registry, clock).get(registry, &key));
+                    .with_registry(|registry| explain_lease(&mut detail.lease, registry, &key, clock));
+                detail.probe =
+                    state.cluster.prober.as_ref().and_then(|prober| prober.detail(&key, clock.now_ms));
                 as_json(&detail)
             }
             None => json_response(
@@ -141,6 +144,18 @@ pub(crate) async fn get_instance(
         }
     });
     Ok(response.await)
+}
+
+/// Adds what a view does not know.
+fn explain_lease(lease: &mut LeaseDetail, registry: &Registry, key: &InstanceKey, clock: HealthClock) {
+    let mut holds = HoldEstimator::new(registry, clock);
+    lease.hold = holds.get(registry, key);
+    lease.removal = holds.removal(registry, key);
+    let heartbeat = registry.get(key).and_then(|registration| registration.lease.heartbeat);
+    lease.heartbeat = heartbeat.map(|heartbeat| LastHeartbeat {
+        at_ms: heartbeat.at_ms,
+        node_id: (heartbeat.node_id != 0).then_some(heartbeat.node_id),
+    });
 }
 
 pub(crate) async fn list_applications(

@@ -102,23 +102,39 @@ impl WebhookEvent {
                 }
             });
         }
-        events.extend(outage.map(|remaining| {
-            let app = escape_for_chat(key.app.as_str());
-            let text = match remaining {
-                0 => format!("{app} has no instance left"),
-                1 => format!("{app} has no UP instances (1 registered)"),
-                remaining => format!("{app} has no UP instances ({remaining} registered)"),
-            };
-            let data = json!({"app": key.app.as_str(), "instances_left": remaining});
-            Self::new("outage", &format!("{id}-outage"), at_ms, text, data)
-        }));
+        events.extend(outage.map(|remaining| Self::outage(id, at_ms, key, remaining)));
         events
+    }
+
+    fn removal_on_evidence(id: &str, at_ms: i64, key: &InstanceKey, evidence: &str) -> Self {
+        let text = format!("{} ({})", describe_change(key, None, None), escape_for_chat(evidence));
+        let data = json!({"app": key.app.as_str(), "instance_id": key.id.as_str(), "reason": evidence});
+        Self::new("delete", id, at_ms, text, data)
+    }
+
+    fn outage(change_id: &str, at_ms: i64, key: &InstanceKey, remaining: usize) -> Self {
+        let app = escape_for_chat(key.app.as_str());
+        let text = match remaining {
+            0 => format!("{app} has no instance left"),
+            1 => format!("{app} has no UP instances (1 registered)"),
+            remaining => format!("{app} has no UP instances ({remaining} registered)"),
+        };
+        let data = json!({"app": key.app.as_str(), "instances_left": remaining});
+        Self::new("outage", &format!("{change_id}-outage"), at_ms, text, data)
     }
 
     /// Returns the events for a change that match the subscription.
     pub(crate) fn from_change(recorded: &ChangeRecord, subscription: WebhookSubscription) -> Vec<Self> {
         let (id, at_ms) = (recorded.id().to_string(), recorded.at_ms);
         match &recorded.kind {
+            ChangeKind::Instance { key, evidence: Some(evidence), outage, .. } => {
+                let is_subscribed = subscription.events == WebhookEvents::All;
+                let removal = is_subscribed.then(|| Self::removal_on_evidence(&id, at_ms, key, evidence));
+                removal
+                    .into_iter()
+                    .chain(outage.map(|remaining| Self::outage(&id, at_ms, key, remaining)))
+                    .collect()
+            }
             ChangeKind::Instance { key, before, after, outage, .. } => Self::from_instance_change(
                 &id,
                 at_ms,

@@ -21,7 +21,7 @@ use std::time::Duration;
 pub use batch_queue::Batcher;
 use batch_queue::{BatchQueue, FlushSchedule};
 pub use client_token::ClientToken;
-pub use renewal_blocker::RenewalBlocker;
+pub use renewal_blocker::{RenewalBlocker, SLOW_WRITE_THRESHOLD};
 use route::BatchRouter;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{Command, RetryPolicy};
@@ -74,6 +74,8 @@ pub enum Submission<'a> {
     },
     /// Commands from a leader-only task. They fail if this node is no longer the leader.
     Leader(&'a [Command]),
+    /// The same, with a reason that the history shows.
+    LeaderWithAuthor(&'a [Command], &'a Author),
     /// Commands that import the initial registry. Forwarded to the leader, and never retried.
     InitialImport(&'a [Command]),
     /// From a follower. They fail if this node is not the leader.
@@ -265,6 +267,7 @@ impl Proposer {
         let request = match submission {
             Submission::Client { commands: [], .. }
             | Submission::Leader([])
+            | Submission::LeaderWithAuthor([], _)
             | Submission::InitialImport([]) => {
                 return Ok(CommittedBatch { log_index: 0, term: 0, outcomes: Vec::new() });
             }
@@ -276,12 +279,8 @@ impl Proposer {
                 let request = self.request(commands, ProposalSource::of(first), connection);
                 ProposalRequest { retry, deferrable: mode == WriteMode::Deferrable, ..request }
             }
-            Submission::Leader(commands) => {
-                let (commands, retry) =
-                    self.encode(commands, &Author::default(), ClientPath::default(), WriteMode::Immediate);
-                let request = self.request(commands, ProposalSource::Leader, &ClientConnection::default());
-                ProposalRequest { retry, ..request }
-            }
+            Submission::Leader(commands) => self.leader_request(commands, &Author::default()),
+            Submission::LeaderWithAuthor(commands, author) => self.leader_request(commands, author),
             Submission::InitialImport(commands) => {
                 let commands =
                     encode_all(commands, &Author::default(), ClientPath::default(), self.machine.format());
@@ -294,6 +293,12 @@ impl Proposer {
         };
         let _pending = GaugeGuard::new(&self.metrics.proposals.pending);
         self.enqueue_and_wait(request).await.inspect_err(|error| error.count(&self.metrics.proposals.failed))
+    }
+
+    fn leader_request(&self, commands: &[Command], author: &Author) -> ProposalRequest {
+        let (commands, retry) = self.encode(commands, author, ClientPath::default(), WriteMode::Immediate);
+        let request = self.request(commands, ProposalSource::Leader, &ClientConnection::default());
+        ProposalRequest { retry, ..request }
     }
 
     fn encode(

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use super::Proposer;
 
+/// Above this write latency, renewals may time out at the client or on this node, so no lease may end.
+pub const SLOW_WRITE_THRESHOLD: Duration = Duration::from_millis(300);
+
 /// A condition that can keep renewals from being committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RenewalBlocker {

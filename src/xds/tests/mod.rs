@@ -78,7 +78,12 @@ impl XdsTestInstance {
 
     fn removed(&self) -> Change {
         let previous = Arc::new(self.registration());
-        Change::Removed { key: key_of(self.app, self.id), previous, cause: ChangeCause::Expired }
+        Change::Removed {
+            key: key_of(self.app, self.id),
+            previous,
+            cause: ChangeCause::Expired,
+            evidence: None,
+        }
     }
 }
 

@@ -33,6 +33,7 @@ mod outage;
 mod overrides;
 mod path_fault;
 mod preview;
+mod probe;
 mod raw_fields;
 mod register;
 mod replacements;
@@ -83,6 +84,7 @@ pub use overrides::{
 };
 pub use path_fault::{MAX_BACKOFF_INTERVALS, MAX_PATH_FAULTS, PathFault, PathFaultCause};
 pub use preview::InstanceOverrides;
+pub use probe::{ProbeEvidence, ProbeResult, ProbeStreak, WitnessCount};
 pub use secrets::{REDACTED, redact_text, redact_value};
 pub use self_preservation::{OverdueStats, PreservationScope, SelfPreservation};
 pub use state_hash::StateHash;

@@ -231,7 +231,9 @@ impl Registry {
         let previous = std::mem::replace(&mut entry.registration, Arc::new(last));
         self.record_departure(key, &previous, cause, changes);
         self.track_availability(key, [Some(&previous), None], cause, changes);
-        changes.push(Change::Removed { key: key.clone(), previous, cause });
+        let has_evidence = cause == ChangeCause::Expired && !self.author.reason.is_empty();
+        let evidence = has_evidence.then(|| self.author.reason.clone());
+        changes.push(Change::Removed { key: key.clone(), previous, cause, evidence });
         let hash = entry.hash();
         self.add_to_delta(key.clone(), entry.registration, Some(hash), changes);
         true
@@ -307,7 +309,13 @@ pub enum Change {
         cause: ChangeCause,
     },
     /// The instance was removed. `previous` is its last registration.
-    Removed { key: InstanceKey, previous: Arc<Registration>, cause: ChangeCause },
+    Removed {
+        key: InstanceKey,
+        previous: Arc<Registration>,
+        cause: ChangeCause,
+        /// The leader's reason for ending the lease before its deadline.
+        evidence: Option<Box<str>>,
+    },
     /// An update in which readers see at most a new renewal timestamp. It renewed the lease if `renew_seq` changed.
     Renewed { key: InstanceKey, lease: Lease, cause: ChangeCause },
     /// Emitted after a `Renewed` that set or cleared the overdue mark.

@@ -31,6 +31,7 @@ metric_group! {
         pub overload: OverloadMetrics,
         pub long_polls: LongPollMetrics,
         pub watch: WatchMetrics,
+        pub probes: ProbeMetrics,
         pub xds: Arc<XdsMetrics>,
         pub traces: Traces,
         /// The node's own certificates and the CA that it trusts for peers.
@@ -159,6 +160,30 @@ metric_group! {
 }
 
 metric_group! {
+    pub struct ProbeMetrics {
+        /// Connections that this node opened to probe instances, by result
+        pub results: ProbeResults as "probes",
+        /// Leases that this node ended because of probes; only the leader does
+        pub expirations: Counter as "probe_expirations",
+        /// UP instances that have accepted a probe of this node, so that it can detect their crash
+        pub with_baseline: Gauge as "probe_instances_with_baseline",
+        /// UP instances in probe_networks that have not accepted a probe of this node
+        pub without_baseline: Gauge as "probe_instances_without_baseline",
+        /// UP instances that this node does not probe, such as those outside probe_networks
+        pub excluded: Gauge as "probe_instances_excluded",
+    }
+}
+
+counter_family! {
+    pub struct ProbeResults by "result" {
+        accepted = "accepted",
+        refused = "refused",
+        timed_out = "timed_out",
+        local_error = "local_error",
+    }
+}
+
+metric_group! {
     pub struct XdsMetrics {
         /// Open xDS streams from gRPC clients and Envoy proxies
         pub streams: Gauge as "xds_streams",
@@ -222,6 +247,7 @@ impl Metrics {
         self.long_polls.register(&mut to);
         self.dns.register(&mut to);
         self.watch.register(&mut to);
+        self.probes.register(&mut to);
         self.xds.register(&mut to);
         self.certificates.register(&mut to);
         WebhookCounts::register(&lock(&self.webhooks), &mut to);

@@ -138,7 +138,12 @@ fn put(key: &InstanceKey, registration: Registration) -> Change {
 }
 
 fn removed(key: InstanceKey, previous: Registration) -> Change {
-    Change::Removed { key, previous: Arc::new(previous), cause: ChangeCause::Cancelled(Origin::Client) }
+    Change::Removed {
+        key,
+        previous: Arc::new(previous),
+        cause: ChangeCause::Cancelled(Origin::Client),
+        evidence: None,
+    }
 }
 
 fn renewed(sample: &TestInstance, renewed_ms: i64) -> Change {

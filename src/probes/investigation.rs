@@ -1,0 +1,258 @@
+//! Probes the silent instances of one application on the leader, and ends the leases for which it finds evidence.
+//!
+//! It works in rounds. Once a suspect has failed, each round first probes the application's other instances, the
+//! **witnesses**, and only then the suspects. If too few witnesses accept, the failures so far are discarded, so that
+//! a partition that heals host by host removes nothing.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{
+    AppName, Author, InstanceId, InstanceKey, ProbeEvidence, ProbeResult, ProbeStreak, Registry, Status,
+    WitnessCount,
+};
+use rs_registry_support::runtime::lock;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::Prober;
+use crate::raft::propose::Submission;
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+/// A paused process accepts connections only until its backlog is full, which is 100 in Tomcat. After this many, it is
+/// therefore probed less often.
+const MAX_FREQUENT_ACCEPTS: u32 = 20;
+const SLOW_PROBE_INTERVAL: Duration = Duration::from_secs(10);
+/// The concurrent connections of one round.
+const MIN_ROUND_CONNECTIONS: usize = 2;
+const MAX_ROUND_CONNECTIONS: usize = 64;
+/// Witnesses that accepted longer ago than this say nothing about the network now.
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(10);
+/// How soon a new suspect is noticed while the others are waiting.
+const MAX_IDLE: Duration = Duration::from_secs(1);
+
+/// An instance with a baseline, as of the start of a round.
+struct Candidate {
+    key: InstanceKey,
+    address: SocketAddr,
+    renew_seq: u64,
+    silent_ms: u64,
+    is_suspect: bool,
+}
+
+struct Suspect {
+    /// Any renewal ends the suspicion.
+    renew_seq: u64,
+    streak: ProbeStreak,
+    accepts: u32,
+    next_probe: Instant,
+}
+
+pub(super) struct Investigation<'p> {
+    prober: &'p Prober,
+    app: AppName,
+    suspects: BTreeMap<InstanceId, Suspect>,
+    /// Whether the witnesses were too few when they were last probed.
+    is_cut_off: bool,
+}
+
+impl<'p> Investigation<'p> {
+    pub(super) fn new(prober: &'p Prober, app: AppName) -> Self {
+        Self { prober, app, suspects: BTreeMap::new(), is_cut_off: false }
+    }
+
+    /// Returns the application once it has no suspect, or clients may be unable to renew.
+    pub(super) async fn run(mut self) -> AppName {
+        while self.prober.can_judge() {
+            self.update_suspects();
+            let Some(next_probe) = self.suspects.values().map(|suspect| suspect.next_probe).min() else {
+                break;
+            };
+            if next_probe > Instant::now() {
+                sleep_until(next_probe.min(Instant::now() + MAX_IDLE)).await;
+                continue;
+            }
+            let connections = self.suspects.len().clamp(MIN_ROUND_CONNECTIONS, MAX_ROUND_CONNECTIONS);
+            let permits = self.prober.connections.acquire_many(connections as u32).await;
+            self.run_round(connections).await;
+            drop(permits);
+            if self.is_cut_off {
+                sleep(PROBE_INTERVAL).await;
+            }
+        }
+        self.app
+    }
+
+    /// Returns the instances that may be probed, the most recently renewed first, and [`WitnessCount::total`].
+    fn update_suspects(&mut self) -> (Vec<Candidate>, usize) {
+        let (mut candidates, total) = self.prober.machine.with_registry(|registry| self.candidates(registry));
+        candidates.sort_by_key(|candidate| candidate.silent_ms);
+        let mut previous = std::mem::take(&mut self.suspects);
+        for Candidate { key, renew_seq, .. } in candidates.iter().filter(|candidate| candidate.is_suspect) {
+            let known = previous.remove(&key.id).filter(|known| known.renew_seq == *renew_seq);
+            let suspect = known.unwrap_or_else(|| Suspect {
+                renew_seq: *renew_seq,
+                streak: ProbeStreak::default(),
+                accepts: 0,
+                next_probe: Instant::now(),
+            });
+            self.suspects.insert(key.id.clone(), suspect);
+        }
+        (candidates, total)
+    }
+
+    fn candidates(&self, registry: &Registry) -> (Vec<Candidate>, usize) {
+        let clock = self.prober.silence_clock();
+        let targets = lock(&self.prober.targets);
+        let mut candidates = Vec::new();
+        let mut up = 0;
+        for (id, registration) in registry.instances_of(&self.app) {
+            if registration.status != Status::Up {
+                continue;
+            }
+            up += 1;
+            let lease = &registration.lease;
+            let Some(target) = targets.get(&self.app, id) else { continue };
+            let silent_ms = clock.silent_ms(lease.renewed_ms);
+            let is_suspect = target.is_suspect(silent_ms);
+            // The targets follow the registry with a delay.
+            let has_moved = is_suspect && targets.address_of(&self.app, registration) != Some(target.address);
+            if target.has_baseline && lease.owner.is_client() && !has_moved {
+                let key = InstanceKey::new(self.app.clone(), id.clone());
+                candidates.push(Candidate {
+                    key,
+                    address: target.address,
+                    renew_seq: lease.renew_seq,
+                    silent_ms,
+                    is_suspect,
+                });
+            }
+        }
+        let history = registry.stored_health().applications.get(&self.app);
+        (candidates, WitnessCount::total(up, history.map(AsRef::as_ref), clock.now_ms))
+    }
+
+    async fn run_round(&mut self, connections: usize) {
+        // The wait for the connections may have been long.
+        let (candidates, total) = self.update_suspects();
+        let now = Instant::now();
+        let mut due: Vec<(&Candidate, Instant)> = Vec::new();
+        let mut needs_witnesses = self.is_cut_off;
+        for candidate in &candidates {
+            if let Some(suspect) = self.suspects.get(&candidate.key.id)
+                && suspect.next_probe <= now
+            {
+                due.push((candidate, suspect.next_probe));
+                needs_witnesses |= suspect.streak.failures() > 0;
+            }
+        }
+        due.sort_by_key(|(_, next_probe)| *next_probe);
+        let due: Vec<&Candidate> =
+            due.into_iter().map(|(candidate, _)| candidate).take(connections).collect();
+
+        let mut witnesses = None;
+        if needs_witnesses {
+            let count = self.count_witnesses(&candidates, total, connections).await;
+            self.is_cut_off = !count.is_sufficient();
+            if self.is_cut_off {
+                tracing::debug!(app = %self.app, accepted = count.accepted, total, "too few instances accept probes");
+                self.suspects.values_mut().for_each(|suspect| suspect.streak = ProbeStreak::default());
+                return;
+            }
+            witnesses = Some(count);
+        }
+
+        let started_at = Instant::now();
+        let results = join_all(due.iter().map(|candidate| self.probe(candidate))).await;
+        let mut dead: BTreeMap<ProbeEvidence, Vec<&Candidate>> = BTreeMap::new();
+        for (candidate, result) in due.into_iter().zip(results) {
+            let Some(suspect) = self.suspects.get_mut(&candidate.key.id) else { continue };
+            suspect.record(result, started_at, witnesses.is_some());
+            if let Some(evidence) = suspect.streak.evidence(witnesses) {
+                dead.entry(evidence).or_default().push(candidate);
+            }
+        }
+        for (evidence, candidates) in dead {
+            self.end_leases(evidence, &candidates).await;
+        }
+    }
+
+    /// Stops as soon as the outcome is certain.
+    async fn count_witnesses(
+        &self,
+        candidates: &[Candidate],
+        total: usize,
+        connections: usize,
+    ) -> WitnessCount {
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::ProbesWithoutWitnesses) {
+            return WitnessCount { accepted: total, total };
+        }
+        let has_failed = |candidate: &Candidate| {
+            self.suspects.get(&candidate.key.id).is_some_and(|suspect| suspect.streak.failures() > 0)
+        };
+        let mut probes = Vec::new();
+        for candidate in candidates.iter().filter(|candidate| !has_failed(candidate)) {
+            probes.push(self.probe(candidate));
+        }
+        let mut remaining = probes.len();
+        let mut results = stream::iter(probes).buffer_unordered(connections);
+        let mut count = WitnessCount { accepted: 0, total };
+        let counting = async {
+            while !count.is_sufficient()
+                && (WitnessCount { accepted: count.accepted + remaining, total }).is_sufficient()
+                && let Some(result) = results.next().await
+            {
+                remaining -= 1;
+                count.accepted += usize::from(result == ProbeResult::Accepted);
+            }
+        };
+        // After a timeout, the count is too low.
+        timeout(WITNESS_TIMEOUT, counting).await.ok();
+        count
+    }
+
+    async fn probe(&self, candidate: &Candidate) -> ProbeResult {
+        let result = self.prober.suspicion_connector.probe(candidate.address).await;
+        lock(&self.prober.targets).record(&candidate.key, candidate.address, result);
+        result
+    }
+
+    /// The expiry is conditional, so a renewal or registration since the start of the round wins.
+    async fn end_leases(&self, evidence: ProbeEvidence, candidates: &[&Candidate]) {
+        if !self.prober.can_judge() {
+            return;
+        }
+        let leases =
+            candidates.iter().map(|candidate| (candidate.key.clone(), candidate.renew_seq)).collect();
+        let author = Author { reason: evidence.to_string().into(), ..Author::default() };
+        let submission = Submission::LeaderWithAuthor(&[Command::Expire { leases }], &author);
+        if let Err(error) = self.prober.proposer.propose(submission).await {
+            tracing::warn!(%error, app = %self.app, "failed to end leases after probes; will retry");
+            return;
+        }
+        for Candidate { key, address, silent_ms, .. } in candidates {
+            if self.prober.machine.with_registry(|registry| registry.get(key).is_none()) {
+                self.prober.machine.metrics().probes.expirations.inc();
+                tracing::info!(instance = %key, %address, reason = %evidence, silent_ms, "probe ended a lease");
+            }
+        }
+    }
+}
+
+impl Suspect {
+    fn record(&mut self, result: ProbeResult, started_at: Instant, had_witnesses: bool) {
+        self.streak.record(result);
+        self.accepts += u32::from(result == ProbeResult::Accepted);
+        let delay = match result {
+            // Only the witnesses are missing.
+            ProbeResult::Refused if !had_witnesses => Duration::ZERO,
+            ProbeResult::Accepted if self.accepts > MAX_FREQUENT_ACCEPTS => SLOW_PROBE_INTERVAL,
+            _ => PROBE_INTERVAL,
+        };
+        self.next_probe = started_at + delay;
+    }
+}

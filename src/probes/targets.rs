@@ -1,0 +1,351 @@
+//! The instances that this node may probe, and which of them have accepted its connection before.
+//!
+//! That **baseline** shows that a failure means something: without it, the instance may have registered the wrong
+//! port, or a firewall may be in the way. It is kept only in memory, and ends when the instance's address changes.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use rs_registry_core::registry::{
+    AppName, InstanceId, InstanceKey, ProbeResult, Registration, Status, parse_address,
+};
+use rs_registry_core::view::{AppView, View};
+use tokio::time::Instant;
+
+use crate::config::{CommaList, ProbeNetwork};
+
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(2);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Target {
+    pub address: SocketAddr,
+    pub has_baseline: bool,
+    pub last_probe: Option<(Instant, ProbeResult)>,
+    /// The attempts to get a baseline, each of which doubles the delay until the next.
+    attempts: u8,
+    next_attempt: Instant,
+    /// When the registration last changed. Its document is decoded again only then.
+    version_ms: i64,
+    suspect_after_ms: u64,
+}
+
+impl Target {
+    fn postpone(&mut self) {
+        let delay = MIN_RETRY_DELAY.saturating_mul(2_u32.saturating_pow(self.attempts.into()));
+        self.next_attempt = Instant::now() + delay.min(MAX_RETRY_DELAY);
+        self.attempts = self.attempts.saturating_add(1);
+    }
+
+    /// Whether a heartbeat is late by enough to probe the instance.
+    pub(super) fn is_suspect(&self, silent_ms: u64) -> bool {
+        self.has_baseline && silent_ms > self.suspect_after_ms
+    }
+}
+
+#[derive(Debug, Default)]
+struct ApplicationTargets {
+    /// A change replaces an application's view, so its address identifies the version.
+    version: Weak<AppView>,
+    /// Sorted by ID.
+    targets: Vec<(InstanceId, Target)>,
+    up: usize,
+    baselines: usize,
+    min_suspect_after_ms: u64,
+}
+
+impl ApplicationTargets {
+    fn index_of(&self, id: &InstanceId) -> Option<usize> {
+        self.targets.binary_search_by(|(other, _)| other.cmp(id)).ok()
+    }
+
+    fn get(&self, id: &InstanceId) -> Option<&Target> {
+        Some(&self.targets[self.index_of(id)?].1)
+    }
+}
+
+/// The `UP` instances outside lanes, by what this node knows about them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct TargetCounts {
+    pub with_baseline: usize,
+    pub without_baseline: usize,
+    pub excluded: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Targets {
+    networks: CommaList<ProbeNetwork>,
+    applications: BTreeMap<AppName, ApplicationTargets>,
+}
+
+impl Targets {
+    pub(super) fn new(networks: CommaList<ProbeNetwork>) -> Self {
+        Self { networks, applications: BTreeMap::new() }
+    }
+
+    /// Where an instance is probed, if it may be. Who owns its lease is checked separately, because a renewal can
+    /// change that.
+    pub(super) fn address_of(&self, app: &AppName, registration: &Registration) -> Option<SocketAddr> {
+        // The removals of jobs are not recorded, so the witnesses could not account for them.
+        if registration.status != Status::Up || !registration.is_monitored(app) {
+            return None;
+        }
+        let (ip_addr, port) = registration.instance.ip_addr_and_port();
+        let ip_addr = parse_address(&ip_addr).filter(|address| self.networks.permits(*address))?;
+        Some(SocketAddr::new(ip_addr, port?))
+    }
+
+    pub(super) fn remove_missing_applications(&mut self, view: &View) {
+        self.applications.retain(|name, _| view.application(name).is_some());
+    }
+
+    /// Brings one application up to date. Returns whether it had changed.
+    pub(super) fn refresh(&mut self, app: &Arc<AppView>) -> bool {
+        let known = self.applications.get(app.name());
+        if app.lane().is_some() || known.is_some_and(|known| known.version.as_ptr() == Arc::as_ptr(app)) {
+            return false;
+        }
+        let mut targets = Vec::new();
+        let mut up = 0;
+        for (id, instance) in app.instances() {
+            let registration = instance.registration();
+            up += usize::from(registration.status == Status::Up);
+            let previous = known.and_then(|known| known.get(id));
+            targets.extend(
+                self.target_of(app.name(), registration, previous).map(|target| (id.clone(), target)),
+            );
+        }
+        targets.shrink_to_fit();
+        let refreshed = ApplicationTargets {
+            version: Arc::downgrade(app),
+            up,
+            baselines: targets.iter().filter(|(_, target)| target.has_baseline).count(),
+            min_suspect_after_ms: targets
+                .iter()
+                .map(|(_, target)| target.suspect_after_ms)
+                .min()
+                .unwrap_or(0),
+            targets,
+        };
+        self.applications.insert(app.name().clone(), refreshed);
+        true
+    }
+
+    fn target_of(
+        &self,
+        app: &AppName,
+        registration: &Registration,
+        previous: Option<&Target>,
+    ) -> Option<Target> {
+        let version_ms = registration.last_updated_ms;
+        if previous.is_some_and(|previous| previous.version_ms == version_ms)
+            && registration.status == Status::Up
+        {
+            return previous.copied();
+        }
+        let address = self.address_of(app, registration)?;
+        let suspect_after_ms = registration.lease_terms().suspect_after_ms();
+        Some(match previous {
+            Some(previous) if previous.address == address => {
+                Target { version_ms, suspect_after_ms, ..*previous }
+            }
+            _ => Target {
+                address,
+                has_baseline: false,
+                last_probe: None,
+                attempts: 0,
+                next_attempt: Instant::now(),
+                version_ms,
+                suspect_after_ms,
+            },
+        })
+    }
+
+    pub(super) fn get(&self, app: &AppName, id: &InstanceId) -> Option<Target> {
+        self.applications.get(app)?.get(id).copied()
+    }
+
+    /// Up to `limit` instances whose next attempt at a baseline is due. First attempts go first, so that unreachable
+    /// instances do not hold up the others.
+    pub(super) fn due_for_baseline(&self, now: Instant, limit: usize) -> Vec<(InstanceKey, SocketAddr)> {
+        let mut due = Vec::new();
+        let mut first_attempts = 0;
+        let incomplete = self.applications.iter().filter(|(_, app)| app.baselines < app.targets.len());
+        for (name, app) in incomplete {
+            for (id, target) in &app.targets {
+                if !target.has_baseline && target.next_attempt <= now {
+                    first_attempts += usize::from(target.attempts == 0);
+                    due.push((name, id, target));
+                }
+            }
+            // Nothing later can come before these, so a mass start is not scanned every second.
+            if first_attempts >= limit {
+                break;
+            }
+        }
+        due.sort_by_key(|(.., target)| target.attempts);
+        let keyed = due
+            .into_iter()
+            .map(|(app, id, target)| (InstanceKey::new(app.clone(), id.clone()), target.address));
+        keyed.take(limit).collect()
+    }
+
+    /// Ignores the result if the instance has moved since.
+    pub(super) fn record(&mut self, key: &InstanceKey, address: SocketAddr, result: ProbeResult) {
+        let Some(app) = self.applications.get_mut(&key.app) else { return };
+        let Some(index) = app.index_of(&key.id) else { return };
+        let (_, target) = &mut app.targets[index];
+        if target.address != address {
+            return;
+        }
+        target.last_probe = Some((Instant::now(), result));
+        if !target.has_baseline {
+            target.postpone();
+            target.has_baseline = result == ProbeResult::Accepted;
+            app.baselines += usize::from(target.has_baseline);
+        }
+    }
+
+    /// Skips an attempt at a baseline.
+    pub(super) fn postpone(&mut self, key: &InstanceKey) {
+        if let Some(app) = self.applications.get_mut(&key.app)
+            && let Some(index) = app.index_of(&key.id)
+        {
+            app.targets[index].1.postpone();
+        }
+    }
+
+    /// `silent_ms` gives the time since a renewal.
+    pub(super) fn has_suspects(&self, app: &AppView, silent_ms: impl Fn(i64) -> u64) -> bool {
+        let Some(known) = self.applications.get(app.name()).filter(|known| known.baselines > 0) else {
+            return false;
+        };
+        app.instances().any(|(id, instance)| {
+            let silent_ms = silent_ms(instance.renewed_ms());
+            silent_ms > known.min_suspect_after_ms
+                && known.get(id).is_some_and(|target| target.is_suspect(silent_ms))
+        })
+    }
+
+    pub(super) fn counts(&self) -> TargetCounts {
+        let mut counts = TargetCounts::default();
+        for app in self.applications.values() {
+            counts.with_baseline += app.baselines;
+            counts.without_baseline += app.targets.len() - app.baselines;
+            counts.excluded += app.up - app.targets.len();
+        }
+        counts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rs_registry_core::registry::{Instance, Metadata, Origin, Port, Registry};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance};
+    use tokio::time::advance;
+
+    use super::*;
+
+    fn register(registry: &mut Registry, app: &str, edit: impl FnOnce(&mut Instance)) {
+        let key = key_of(app, "a");
+        let mut instance = plain_instance(&key);
+        instance.ip_addr = "10.0.0.1".into();
+        instance.port = Port { number: 8080, enabled: true };
+        instance.secure_port = Port { number: 8443, enabled: false };
+        edit(&mut instance);
+        registry.advance_time(registry.now_ms() + 1, &mut Vec::new());
+        registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
+    }
+
+    fn due(targets: &mut Targets, registry: &Registry) -> Vec<String> {
+        for app in View::from_registry(registry, 1).shared_applications() {
+            targets.refresh(app);
+        }
+        targets.due_for_baseline(Instant::now(), 10).iter().map(|(_, address)| address.to_string()).collect()
+    }
+
+    fn private_targets() -> Targets {
+        Targets::new("private".parse().unwrap())
+    }
+
+    #[test]
+    fn only_a_literal_permitted_address_of_a_serving_instance_is_probed() {
+        type Edit = fn(&mut Instance);
+        let cases: [(&str, Edit, Option<&str>); 11] = [
+            ("A", |_| {}, Some("10.0.0.1:8080")),
+            ("A", |instance| instance.ip_addr = " [::ffff:10.0.0.2] ".into(), Some("10.0.0.2:8080")),
+            ("A", |instance| instance.ip_addr = "fd00::1".into(), Some("[fd00::1]:8080")),
+            (
+                "A",
+                |instance| (instance.port.enabled, instance.secure_port.enabled) = (false, true),
+                Some("10.0.0.1:8443"),
+            ),
+            ("A", |instance| instance.port.enabled = false, None),
+            ("A", |instance| instance.ip_addr = "192.0.2.1".into(), None),
+            ("A", |instance| instance.ip_addr = "012.0.0.1".into(), None),
+            (
+                "A",
+                |instance| (instance.ip_addr, instance.host_name) = ("orders".into(), "10.0.0.1".into()),
+                None,
+            ),
+            ("A", |instance| instance.status = Status::Starting, None),
+            ("A", |instance| instance.metadata = Metadata::from_pairs([("min-instances", "0")]), None),
+            (
+                "A-LANE-DEV",
+                |instance| instance.metadata = Metadata::from_pairs([("lane", "dev"), ("lane-of", "A")]),
+                None,
+            ),
+        ];
+        for (number, (app, edit, expected)) in cases.into_iter().enumerate() {
+            let mut registry = Registry::default();
+            register(&mut registry, app, edit);
+            assert_eq!(due(&mut private_targets(), &registry).pop().as_deref(), expected, "case {number}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn first_attempts_precede_retries() {
+        let mut registry = Registry::default();
+        let mut targets = private_targets();
+        for app in ["A", "B", "C"] {
+            register(&mut registry, app, |_| {});
+        }
+        assert_eq!(due(&mut targets, &registry).len(), 3);
+        targets.record(&key_of("A", "a"), "10.0.0.1:8080".parse().unwrap(), ProbeResult::TimedOut);
+        advance(MIN_RETRY_DELAY).await;
+        for (limit, expected) in [(1, "B"), (2, "BC"), (3, "BCA")] {
+            let due = targets.due_for_baseline(Instant::now(), limit);
+            assert_eq!(due.iter().map(|(key, _)| key.app.as_str()).collect::<String>(), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn baseline_is_retried_slowly_and_ends_when_the_address_changes() {
+        let mut registry = Registry::default();
+        let mut targets = private_targets();
+        let key = key_of("A", "a");
+        let address = "10.0.0.1:8080".parse().unwrap();
+        register(&mut registry, "A", |_| {});
+        for delay_secs in [2, 4, 8, 16, 32, 64, 128, 256, 300, 300] {
+            assert_eq!(due(&mut targets, &registry).len(), 1);
+            targets.record(&key, address, ProbeResult::Refused);
+            advance(Duration::from_secs(delay_secs - 1)).await;
+            assert_eq!(due(&mut targets, &registry).len(), 0);
+            advance(Duration::from_secs(1)).await;
+        }
+        assert!(!targets.get(&key.app, &key.id).unwrap().is_suspect(u64::MAX));
+
+        targets.record(&key, address, ProbeResult::Accepted);
+        register(&mut registry, "A", |instance| instance.host_name = "renamed".into());
+        assert_eq!(due(&mut targets, &registry).len(), 0);
+        let target = targets.get(&key.app, &key.id).unwrap();
+        assert_eq!((target.is_suspect(33_000), target.is_suspect(33_001)), (false, true));
+
+        register(&mut registry, "A", |instance| instance.port.number = 8081);
+        assert_eq!(due(&mut targets, &registry), ["10.0.0.1:8081"]);
+        targets.record(&key, address, ProbeResult::Accepted);
+        assert_eq!(targets.counts(), TargetCounts { with_baseline: 0, without_baseline: 1, excluded: 0 });
+    }
+}
