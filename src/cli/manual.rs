@@ -87,7 +87,7 @@ fn examples(examples: &[Example]) -> Roff {
 /// A description and a command line.
 pub(crate) type Example = (&'static str, &'static str);
 
-const EXAMPLES: [(&str, &[Example]); 43] = [
+const EXAMPLES: [(&str, &[Example]); 44] = [
     (
         "",
         &[
@@ -257,6 +257,7 @@ const EXAMPLES: [(&str, &[Example]); 43] = [
             ("list recent changes and who made them", "rs-registry get changes"),
         ],
     ),
+    ("describe", &[("show when and why orders-1 is or was removed", "rs-registry describe ORDERS orders-1")]),
     (
         "put-status",
         &[

@@ -35,7 +35,6 @@ const COMMAND_SUGGESTIONS: [(&str, &[Suggestion]); 5] = [
                     "list",
                     "ls",
                     "show",
-                    "describe",
                     "apps",
                     "applications",
                     "instances",

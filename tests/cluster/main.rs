@@ -37,6 +37,7 @@ mod membership;
 mod metrics;
 mod no_quorum;
 mod overload;
+mod probes;
 mod provisional;
 mod read_your_writes;
 mod readers;

@@ -19,6 +19,8 @@ await browse(async (page) => {
   await openInstance(page, "quiet-1");
   await seen(page, "#detail .standing", "Missing heartbeats for ");
   await seen(page, "#detail .standing", "s, retained until ");
+  await seen(page, "#detail dd", "node 1");
+  await seen(page, "#detail dd", ": its lease is held until then because of self-preservation in application QUIET");
   await accessible(page);
   await picture(page, "silent");
   await page.evaluate(() => document.querySelector("#detail .actions button").click());

@@ -1,12 +1,14 @@
-//! `get`, `put-status` and `delete`: list and modify instances through the Eureka API.
+//! `get`, `describe`, `put-status` and `delete`: list and modify instances.
 
 mod changes;
+mod describe;
 pub(super) mod listing;
 mod provisional;
 mod tables;
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
+pub use describe::{DescribeArgs, describe};
 use hyper::{Method, StatusCode};
 use listing::ListedInstance;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};

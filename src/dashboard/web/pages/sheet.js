@@ -98,7 +98,7 @@ export class Sheet {
   /** Updates the lease, and what it says about the status, to `now`. */
   showLease(now, node) {
     if (this.#isGone || !this.#shown) return;
-    const { app, updated_ms: updated, lease } = this.#shown;
+    const { app, updated_ms: updated, lease, probe } = this.#shown;
     const state = leaseState({ ...lease, app }, now, node);
     showStanding(this.#status, shownState({ ...lease, app, standing: this.#shown.standing }, node));
     setText(this.#why, reasonFor(this.#shown, now, state));
@@ -108,8 +108,11 @@ export class Sheet {
     const holder = lease.hold && lease.hold.cause !== "self_preservation" ? `a hold for the ${lease.hold.reason}` : "self-preservation";
     this.#leasePairs = [
       ["Last heartbeat", this.#meter.element],
+      ...(lease.heartbeat?.node_id ? [["Received by", `node ${lease.heartbeat.node_id}`]] : []),
       ["Renewed by", state.keptUntil === null ? keeper : `${holder}, which releases it by ${state.keptUntil}`],
       ["Expires after", `${span(duration)} without a heartbeat; one is due every ${span(interval)}`],
+      ...(lease.removal ? [["Removal", describeRemoval(lease.removal, now)]] : []),
+      ...(probe ? [["Last probe", describeProbe(probe, now)]] : []),
       ["Registered", moment(registered)],
       ["First UP", up === null ? "never" : moment(up)],
       ["Updated", moment(updated)],
@@ -233,6 +236,23 @@ class Document {
 }
 
 const SECTIONS = { Links, Metadata, "Recent events": History, Document };
+
+/**
+ * @param {{at_ms: number | null, reason: string}} removal
+ * @param {number} now
+ */
+function describeRemoval({ at_ms: at, reason }, now) {
+  return `${at === null ? "unknown" : momentNear(now, at)}: ${reason}`;
+}
+
+/**
+ * @param {{node_id: number, address: string, has_baseline: boolean, result: string | null, at_ms: number | null}} probe
+ * @param {number} now
+ */
+function describeProbe({ node_id: node, address, has_baseline: hasBaseline, result, at_ms: at }, now) {
+  const last = result === null || at === null ? "none" : `${result.replace("_", " ")}, ${span(Math.max(0, now - at))} ago,`;
+  return `${last} from node ${node} to ${address}${hasBaseline ? "" : "; until one is accepted, probes cannot remove it"}`;
+}
 
 /** What a link to another tool may need of an instance. */
 function valuesOf({ app, id, facts = [], metadata = [] }) {

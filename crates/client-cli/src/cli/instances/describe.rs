@@ -1,0 +1,206 @@
+//! `describe`: explains why one instance is listed or missing.
+
+use anyhow::bail;
+use clap::Args;
+use hyper::{Method, StatusCode};
+use rs_registry_api::changes::{InstanceEvent, InstanceHistory};
+use rs_registry_api::instances::{InstanceDetail, InstanceHealth, InstanceNotFound, ProbeDetail};
+use rs_registry_support::input::format_time;
+use serde_json::Value;
+
+use super::tables::{describe_author, format_duration};
+use super::{encode_segment, not_found_message};
+use crate::cli::admin_client::{AdminClient, parse};
+use crate::cli::nodes::NodesArgs;
+use crate::cli::output::OutputArgs;
+use crate::cli::{plain, runtime, table};
+
+/// Explain an instance: its status, its last heartbeat, when it will be removed, and its recent events
+///
+/// For an instance that is no longer registered, shows how it left.
+#[derive(Debug, Args)]
+pub struct DescribeArgs {
+    #[command(flatten)]
+    nodes: NodesArgs,
+
+    /// Application name
+    app: String,
+
+    /// Instance ID
+    instance: String,
+
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub fn describe(args: DescribeArgs) -> anyhow::Result<()> {
+    let client = args.nodes.client()?;
+    let (text, json) = runtime()?.block_on(fetch(&client, &args))?;
+    args.output.print(&text, &json)
+}
+
+async fn fetch(client: &AdminClient, args: &DescribeArgs) -> anyhow::Result<(String, Value)> {
+    let path = format!("/api/instances/{}/{}", encode_segment(&args.app), encode_segment(&args.instance));
+    let response = client.request(Method::GET, &path, None).await?;
+    if response.status == StatusCode::NOT_FOUND {
+        let history = parse::<InstanceNotFound>(&response.body).unwrap_or_default().history;
+        if history.events.is_empty() {
+            bail!(not_found_message(client, &args.app, Some(&args.instance)).await);
+        }
+        let name = format!("{}/{}", args.app.to_uppercase(), args.instance);
+        return Ok((describe_removed(&name, &history), response.body));
+    }
+    let mut body = response.into_body()?;
+    let detail: InstanceDetail = parse(&body)?;
+    // Only the leader probes a late instance, and it may not be the node that responded.
+    if detail.probe.is_some() && is_late(&detail) {
+        for (_, response) in client.get_from_all(&path).await {
+            let probe = response.map(|mut response| response.body.get_mut("probe").map(Value::take));
+            if let Ok(Some(probe)) = probe
+                && probe["at_ms"].as_i64() > body["probe"]["at_ms"].as_i64()
+            {
+                body["probe"] = probe;
+            }
+        }
+    }
+    Ok((describe_registered(&parse(&body)?), body))
+}
+
+fn is_late(detail: &InstanceDetail) -> bool {
+    detail.now_ms > Some(detail.lease.renewed_ms.saturating_add_unsigned(detail.lease.renewal_interval_ms))
+}
+
+fn describe_removed(name: &str, history: &InstanceHistory) -> String {
+    let mut rows = vec![row("Instance", name), row("Status", "not registered")];
+    let removal = history.events.iter().find(|event| matches!(event.what.as_str(), "expired" | "cancelled"));
+    rows.extend(
+        removal
+            .map(|event| row("Removed", &format!("{}: {}", format_time(event.at_ms), describe_event(event)))),
+    );
+    table(&rows, "") + &event_table(history)
+}
+
+fn describe_registered(detail: &InstanceDetail) -> String {
+    let lease = &detail.lease;
+    let now_ms = detail.now_ms.unwrap_or(lease.renewed_ms);
+    let mut rows = vec![row("Instance", &format!("{}/{}", detail.app, detail.id))];
+    let addresses =
+        detail.facts.iter().filter(|(name, _)| ["Address", "Port", "Secure port", "Zone"].contains(&&**name));
+    rows.extend(addresses.map(|(name, value)| row(name, value)));
+    rows.push(row("Status", &describe_status(detail, now_ms)));
+    rows.push(row("Registered", &ago(lease.registered_ms, now_ms)));
+    rows.push(row("Last heartbeat", &describe_heartbeat(detail, now_ms)));
+    // An older node does not report the removal.
+    if let Some(removal) = &lease.removal {
+        let when = match removal.at_ms {
+            Some(at_ms) if at_ms > now_ms => format!("in {}", format_duration(at_ms - now_ms)),
+            Some(_) => "now".to_owned(),
+            None => "unknown".to_owned(),
+        };
+        rows.push(row("Removal", &format!("{when}: {}", removal.reason)));
+    }
+    rows.push(row("Last probe", &describe_probe(detail.probe.as_ref(), now_ms)));
+    table(&rows, "") + &detail.history.as_ref().map(event_table).unwrap_or_default()
+}
+
+fn row(name: &str, value: &str) -> [String; 2] {
+    [format!("{name}:"), plain(value)]
+}
+
+fn ago(at_ms: i64, now_ms: i64) -> String {
+    format!("{} ago", format_duration(now_ms.saturating_sub(at_ms)))
+}
+
+fn describe_status(detail: &InstanceDetail, now_ms: i64) -> String {
+    let mut text = detail.status.to_string();
+    match &detail.overridden {
+        None => text += ", reported by its client",
+        Some(overridden) if *overridden == detail.status => {
+            text += &format!(", {}", describe_override(detail, now_ms))
+        }
+        Some(overridden) => {
+            text += &format!(
+                ", reported by its client; this hides {overridden}, {}",
+                describe_override(detail, now_ms)
+            );
+        }
+    }
+    if detail.health == Some(InstanceHealth::Overdue) {
+        text += "; not healthy until its next heartbeat, but callers still use it";
+    }
+    text
+}
+
+fn describe_override(detail: &InstanceDetail, now_ms: i64) -> String {
+    let mut text = format!("set by {}", detail.overridden_by.as_deref().unwrap_or("an override"));
+    if let Some(since_ms) = detail.overridden_since_ms {
+        text += &format!(" {}", ago(since_ms, now_ms));
+    }
+    if let Some(expires_ms) = detail.override_expires_ms {
+        text += &format!(", for another {}", format_duration(expires_ms - now_ms));
+    }
+    if let Some(reason) = &detail.override_reason {
+        text += &format!(" ({reason})");
+    }
+    text
+}
+
+fn describe_heartbeat(detail: &InstanceDetail, now_ms: i64) -> String {
+    let lease = &detail.lease;
+    let mut text = ago(lease.heartbeat.map_or(lease.renewed_ms, |heartbeat| heartbeat.at_ms), now_ms);
+    if let Some(node_id) = lease.heartbeat.and_then(|heartbeat| heartbeat.node_id) {
+        text += &format!(", at node {node_id}");
+    }
+    match lease.owner.as_deref() {
+        Some("eureka_server") => text += ", from a Eureka peer or another site",
+        Some("import") => text += ", from an import",
+        _ => {}
+    }
+    let interval_ms = i64::try_from(lease.renewal_interval_ms).unwrap_or(i64::MAX);
+    format!("{text}; one is due every {}", format_duration(interval_ms))
+}
+
+fn describe_probe(probe: Option<&ProbeDetail>, now_ms: i64) -> String {
+    let Some(ProbeDetail { node_id, address, has_baseline, result, at_ms }) = probe else {
+        return "none; only UP instances in probe_networks are probed".to_owned();
+    };
+    let mut text = match result.as_deref().zip(*at_ms) {
+        Some((result, at_ms)) => {
+            format!("{}, {}, from node {node_id} to {address}", result.replace('_', " "), ago(at_ms, now_ms))
+        }
+        None => format!("none from node {node_id} to {address}"),
+    };
+    if !has_baseline {
+        text += "; until one is accepted, probes cannot remove it";
+    }
+    text
+}
+
+fn event_table(history: &InstanceHistory) -> String {
+    if history.events.is_empty() {
+        return String::new();
+    }
+    let rows: Vec<[String; 2]> = history
+        .events
+        .iter()
+        .map(|event| [format_time(event.at_ms), plain(&describe_event(event))])
+        .collect();
+    let more = if history.more > 0 { format!("  and {} more\n", history.more) } else { String::new() };
+    format!("\nRecent events:\n{}{more}", table(&rows, "  "))
+}
+
+fn describe_event(event: &InstanceEvent) -> String {
+    let diff = &event.diff;
+    let what = match (event.what.as_str(), &diff.status, &diff.overridden) {
+        ("expired", ..) => "lease expired".to_owned(),
+        ("cancelled", ..) => "deregistered".to_owned(),
+        (_, Some((old, new)), _) if old != new => format!("{old} -> {new}"),
+        (_, _, Some((old, Some(new)))) if old.as_ref() != Some(new) => format!("override {new}"),
+        (_, _, Some((Some(_), None))) => "override removed".to_owned(),
+        ("registered_again", ..) => "registered again".to_owned(),
+        _ => "updated".to_owned(),
+    };
+    let by = if event.who.is_some() { " by" } else { "" };
+    let author = describe_author(event.who.as_deref(), event.reason.as_deref());
+    format!("{what}{by} {author}").trim_end().to_owned()
+}

@@ -1,0 +1,189 @@
+//! Probes remove a silent instance whose port is closed, and no other. `describe` explains either case.
+
+use std::fs;
+use std::net::{SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
+
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, applications, run_err, run_ok, until};
+use serde_json::{Value, json};
+
+use super::webhooks::WebhookReceiver;
+
+/// No other test listens here, so a port that is closed stays closed.
+const PROBED_ADDRESS: &str = "127.77.0.1";
+const OTHER_ADDRESS: &str = "127.78.0.1";
+
+/// An instance that is late after 4 s, and whose lease outlasts the test.
+struct Service {
+    document: Document,
+    listener: Option<TcpListener>,
+}
+
+impl Service {
+    fn listen(app: &str, id: &str, address: &str) -> Self {
+        let listener = TcpListener::bind((address, 0)).expect("bind");
+        listener.set_nonblocking(true).expect("set the mode");
+        let port = listener.local_addr().expect("local address").port();
+        let document = Document::new(app, id)
+            .set("ipAddr", json!(address))
+            .set("port", json!({"$": port, "@enabled": "true"}))
+            .lease_secs(3600);
+        Self { document, listener: Some(listener) }
+    }
+
+    fn start(app: &str, id: &str, addr: SocketAddr) -> Self {
+        let service = Self::listen(app, id, PROBED_ADDRESS);
+        service.document.register().expect_eventually(addr, 204);
+        service
+    }
+
+    fn close_port(&mut self) {
+        self.listener = None;
+    }
+
+    fn was_probed(&self) -> bool {
+        self.listener.as_ref().expect("an open port").accept().is_ok()
+    }
+}
+
+fn wait_for_baselines(cluster: &Cluster, count: u32) {
+    for addr in cluster.addrs() {
+        until("the node has its baselines", || {
+            let baselines = MetricSamples::scrape(addr).value("rs_registry_probe_instances_with_baseline");
+            if baselines == f64::from(count) { Ok(()) } else { Err(baselines.to_string()) }
+        });
+    }
+}
+
+fn describe(app: &str, id: &str, addr: SocketAddr) -> String {
+    let text = run_ok(&["describe", app, id, "--urls", &format!("http://{addr}")]);
+    let lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn next_leader_removes_an_instance_that_died_with_the_old_one_and_says_why() {
+    let receiver = WebhookReceiver::start(0);
+    let dir = tempfile::tempdir().expect("create temp dir");
+    let config = dir.path().join("node.toml");
+    let settings =
+        format!("probe_networks = ['{PROBED_ADDRESS}']\n[[webhook]]\nurl = 'http://{}/'\n", receiver.addr);
+    fs::write(&config, settings).expect("write config");
+    let mut cluster = Cluster::start_with(3, &["--config", &config.display().to_string()]);
+    let old_leader = cluster.leader();
+    let addr = cluster.addrs()[cluster.follower()];
+    let _alive = Service::start("ORDERS", "alive", addr);
+    let mut dead = Service::start("ORDERS", "dead", addr);
+    wait_for_baselines(&cluster, 2);
+
+    cluster.nodes[old_leader].kill();
+    dead.close_port();
+    dead.document.read().expect_eventually(addr, 404);
+
+    let leader = cluster.leader();
+    cluster.nodes[leader].wait_for_log("probe ended a lease");
+    let leader_addr = cluster.addrs()[leader];
+    assert_eq!(MetricSamples::scrape(leader_addr).value("rs_registry_probe_expirations_total"), 1.0);
+    let removed = describe("orders", "dead", addr);
+    assert!(removed.contains("Status: not registered"), "{removed}");
+    assert!(removed.contains(": lease expired (probe: connection refused)"), "{removed}");
+    let listed = describe("ORDERS", "alive", leader_addr);
+    assert!(listed.contains("Last probe: accepted, "), "{listed}");
+    until("the webhook names the evidence", || {
+        let texts = receiver.texts();
+        let expected = "ORDERS/dead has left (probe: connection refused)";
+        if texts.iter().any(|text| text == expected) { Ok(()) } else { Err(texts.join("\n")) }
+    });
+}
+
+#[test]
+fn instances_stay_without_full_evidence() {
+    let cluster = Cluster::start_with(1, &["--probe-networks", PROBED_ADDRESS]);
+    let addr = cluster.addrs()[0];
+    let mut wrong_port = Service::listen("ORDERS", "wrong-port", PROBED_ADDRESS);
+    wrong_port.close_port();
+    let outside = Service::listen("ORDERS", "outside", OTHER_ADDRESS);
+    for service in [&wrong_port, &outside] {
+        service.document.register().expect_eventually(addr, 204);
+    }
+    let replicated = Service::listen("MAIL", "replicated", PROBED_ADDRESS);
+    replicated
+        .document
+        .register()
+        .header("x-netflix-discovery-replication", "true")
+        .expect_eventually(addr, 204);
+    let paused = ["a", "b", "c"].map(|id| Service::start("ORDERS", id, addr));
+    let mut firewalled = Service::start("ORDERS", "firewalled", addr);
+    let mut cut_off = ["a", "b", "c"].map(|id| Service::start("STOCK", id, addr));
+    let [_witness, mut control] = ["a", "b"].map(|id| Service::start("CONTROL", id, addr));
+    wait_for_baselines(&cluster, 9);
+
+    firewalled.document.renew().expect_eventually(addr, 200);
+    firewalled.close_port();
+    cut_off[..2].iter_mut().for_each(Service::close_port);
+    // The others have been judged more than once by the time that this one dies and is removed.
+    let crash_at = Instant::now() + Duration::from_secs(4);
+    until("the control instance is removed", || {
+        assert_eq!(firewalled.document.renew().expect(addr).status, 200);
+        if Instant::now() < crash_at {
+            control.document.renew().expect(addr);
+        } else {
+            control.close_port();
+        }
+        let status = control.document.read().expect(addr).status;
+        if status == 404 { Ok(()) } else { Err(status.to_string()) }
+    });
+
+    let listed = applications(addr);
+    assert_eq!(["ORDERS", "STOCK", "MAIL"].map(|app| listed[app].len()), [6, 3, 1], "{listed:?}");
+    assert_eq!([&paused[0], &outside, &replicated].map(Service::was_probed), [true, false, false]);
+    let metrics = MetricSamples::scrape(addr);
+    assert_eq!(metrics.value("rs_registry_probe_instances_without_baseline"), 2.0);
+    assert_eq!(metrics.value("rs_registry_probe_instances_excluded"), 1.0);
+    let text = describe("ORDERS", "wrong-port", addr);
+    assert!(text.contains("Last probe: refused, ") && text.contains("probes cannot remove it"), "{text}");
+}
+
+#[test]
+fn describe_explains_an_instance_and_nothing_is_probed_by_default() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let urls = format!("--urls=http://{addr}");
+    until("the storage format is raised", || {
+        let status = Request::get("/api/cluster").expect(addr).value();
+        if status["format"].as_u64() >= Some(9) { Ok(()) } else { Err(status.to_string()) }
+    });
+    let service = Service::start("ORDERS", "a", addr);
+    let text = describe("ORDERS", "a", addr);
+    for expected in [
+        "Instance: ORDERS/a\n",
+        "Status: UP, reported by its client",
+        " ago, at node 1; one is due every 1 s\n",
+        " min: its lease expires unless it is renewed",
+        "Last probe: none; only UP instances in probe_networks are probed",
+    ] {
+        assert!(text.contains(expected), "{expected:?} in:\n{text}");
+    }
+    let json: Value =
+        serde_json::from_str(&run_ok(&["describe", "ORDERS", "a", "-o", "json", &urls])).unwrap();
+    let lease = &json["lease"];
+    assert!(
+        lease["removal"]["at_ms"].as_i64() >= lease["renewed_ms"].as_i64().map(|ms| ms + 3_600_000),
+        "{json}"
+    );
+
+    run_ok(&["put-status", "ORDERS", "a", "out-of-service", "--reason", "new disk", &urls]);
+    let text = describe("ORDERS", "a", addr);
+    assert!(text.contains("Status: OUT_OF_SERVICE, set by an override "), "{text}");
+    assert!(text.contains(" UP -> OUT_OF_SERVICE (new disk)"), "{text}");
+    let error = run_err(&["describe", "ORDERS", "b", &urls]);
+    assert!(error.contains("instance b not found in ORDERS"), "{error}");
+
+    run_ok(&["delete", "ORDERS", "a", "--reason", "retired", &urls]);
+    let text = describe("ORDERS", "a", addr);
+    assert!(
+        text.contains("Status: not registered\nRemoved: ") && text.contains(": deregistered (retired)"),
+        "{text}"
+    );
+    assert!(!service.was_probed());
+}
