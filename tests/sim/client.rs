@@ -349,7 +349,9 @@ impl SimClient {
                 let sent_ms = self.now_ms();
                 match self.send_with_retries(Method::PUT, &path, None).await.status {
                     200 => break self.checker.record_acknowledged(&self.id, ClientWrite::Renew, sent_ms),
-                    404 if self.checker.may_be_replaced(&self.id) => break Box::pin(self.register()).await,
+                    404 if self.checker.has_run_out(&self.id) || self.checker.may_be_replaced(&self.id) => {
+                        break Box::pin(self.register()).await;
+                    }
                     status => {
                         self.checker.record_violation(format!("renewal of {} returned {status}", self.id))
                     }

@@ -63,6 +63,10 @@ struct Observations {
     voters: Vec<BTreeSet<NodeId>>,
     /// When each node's disk was last rolled back.
     rollback_times: BTreeMap<NodeId, u64>,
+    /// When followers may last have been unable to forward writes, in a run without lease holds.
+    unheld_fault_ms: Option<u64>,
+    /// The live instances whose leases ran out during such a fault.
+    unheld_expirations: BTreeSet<String>,
     violations: Vec<String>,
     trace: Vec<String>,
 }
@@ -94,6 +98,8 @@ enum LeaseState {
     Live,
     /// The client crashed at this time.
     Dead(u64),
+    /// The client is alive, but failed to renew for a whole lease during a fault that only a hold covers.
+    RanOut,
     Cancelled,
 }
 
@@ -109,6 +115,20 @@ impl TrackedInstance {
         match self.failed_ms {
             None => Some(0),
             Some(failed_ms) => Some(failed_ms.max(fault_free_since_ms?) + MAX_LATE_COMMIT_MS),
+        }
+    }
+}
+
+impl Observations {
+    fn excuse_unheld_expiry(&mut self, id: &str) {
+        let instance = self.instances.get_mut(id).expect("a tracked instance");
+        let last_renewal_ms = Some(instance.sent_ms);
+        if instance.lease == LeaseState::Live
+            && instance.failed_ms > last_renewal_ms
+            && self.unheld_fault_ms > last_renewal_ms
+        {
+            instance.lease = LeaseState::RanOut;
+            self.unheld_expirations.insert(id.to_owned());
         }
     }
 }
@@ -324,6 +344,16 @@ impl InvariantChecker {
         true
     }
 
+    /// While the leader's address leads elsewhere, only its own clients can renew. With the holds disabled, a client
+    /// that tries the other nodes first can therefore lose its lease.
+    pub fn record_unheld_fault(&self, now_ms: u64) {
+        self.observations().unheld_fault_ms = Some(now_ms);
+    }
+
+    pub fn has_run_out(&self, id: &str) -> bool {
+        self.observations().instances.get(id).is_some_and(|instance| instance.lease == LeaseState::RanOut)
+    }
+
     /// Whether none of a client's failed requests can still commit.
     pub fn is_settled(&self, id: &str) -> bool {
         let observations = self.observations();
@@ -372,6 +402,7 @@ impl InvariantChecker {
         let is_steady = |(id, instance): &(&String, &TrackedInstance)| {
             id.starts_with(STEADY_PREFIX)
                 && instance.lease == LeaseState::Live
+                && !observations.unheld_expirations.contains(*id)
                 && observations.now_ms > STEADY_REGISTERED_BY_MS
         };
         let missing =
@@ -521,6 +552,9 @@ impl InvariantChecker {
             removals.push((id.clone(), lease != LeaseState::Cancelled && now_ms < expires_ms, expires_ms));
         }
         observations.present = present;
+        for (id, ..) in removals.iter().filter(|(_, is_early, _)| !is_early) {
+            observations.excuse_unheld_expiry(id);
+        }
         let unheld = machine.with_registry(|registry| observations.lease_model.observe(now_ms, registry));
         drop(observations);
         unheld.into_iter().for_each(|message| self.record_violation(message));

@@ -370,6 +370,11 @@ impl World {
     fn step(&mut self, now_ms: u64) {
         self.now_ms.store(now_ms, Ordering::Relaxed);
         self.faults.step(now_ms, &mut self.cluster.hosts);
+        let is_swap = |kind| matches!(kind, FaultKind::SwapMembers(_) | FaultKind::SwapClusters);
+        // The path model runs whenever the holds are enabled.
+        if self.paths.is_none() && self.faults.active().any(|(kind, _)| is_swap(kind)) {
+            self.cluster.checker.record_unheld_fault(now_ms);
+        }
         let calm_since_ms = self.faults.fault_free_since_ms();
         self.network.deliver(now_ms);
         let Self { client_network, cluster, neighbor, network, .. } = self;
