@@ -286,7 +286,7 @@ impl LeaseModel {
         {
             return None;
         }
-        if now_ms < expired.must_be_held_until_ms {
+        if now_ms < expired.must_be_held_until_ms && !self.may_be_replaced(expired) {
             return Some(format!("self-preservation gave it until {}", expired.must_be_held_until_ms));
         }
         // All leases age on the same clock, so the order of their renewals shows which ones were overdue.
@@ -296,6 +296,16 @@ impl LeaseModel {
         };
         let scope = self.certain_scopes(expired, &was_overdue).pop()?;
         Some(format!("too many leases of {scope:?} are overdue"))
+    }
+
+    /// A hold ends immediately once every expiring instance of the application has a replacement. An instance that
+    /// expired and registers again counts as one.
+    fn may_be_replaced(&self, lease: &ModelLease) -> bool {
+        let of_app = self.leases.values().filter(|other| other.is_registered && other.app == lease.app);
+        let (expiring, newer): (Vec<_>, Vec<_>) =
+            of_app.partition(|other| other.renewed_ms <= lease.renewed_ms);
+        let replacements = newer.iter().filter(|other| other.up_ms.1 > lease.up_ms.0 + CONCURRENT_START_MS);
+        replacements.count() >= expiring.len()
     }
 
     /// The scopes that certainly meet the conditions to hold `lease`, given the certainly overdue leases.
