@@ -379,7 +379,7 @@ impl World {
         self.network.deliver(now_ms);
         let Self { client_network, cluster, neighbor, network, .. } = self;
         client_network.deliver(now_ms, network, || {
-            cluster.hosts.iter().chain(neighbor.iter().flat_map(|it| &it.hosts))
+            cluster.hosts.iter().chain(neighbor.iter().flat_map(|other| &other.hosts))
         });
         for cluster in self.clusters() {
             cluster.checker.set_time(now_ms, calm_since_ms);
