@@ -10,10 +10,11 @@ use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, MAX_REASON_BY
 
 use crate::auth::ClientCertificate;
 use crate::http::error::HttpError;
+use crate::probes::ConnectionHeartbeats;
+use crate::raft::propose::ClientConnection;
 
 const REPLICATION: HeaderName = HeaderName::from_static("x-netflix-discovery-replication");
 const EUREKA_ACCEPT: HeaderName = HeaderName::from_static("x-eureka-accept");
-use crate::raft::propose::ClientConnection;
 
 /// A client's address and connection.
 #[derive(Debug, Clone)]
@@ -21,7 +22,13 @@ pub struct ConnectedClient {
     pub from: SocketAddr,
     pub connection: ClientConnection,
     pub certificate: Option<Arc<ClientCertificate>>,
+    /// `None` without probes.
+    pub heartbeats: Option<Arc<ConnectionHeartbeats>>,
 }
+
+/// Marks the response to a client's successful heartbeat, if probes are enabled.
+#[derive(Debug, Clone)]
+pub(crate) struct RenewedLease(pub InstanceKey);
 
 /// Marks a request that follows an idle period on its connection. The first request is never marked, because
 /// some clients open a new connection for every request.

@@ -23,6 +23,7 @@ use crate::http::state::AppState;
 use crate::http::watch::long_poll::{LastSentIndex, LongPoll};
 use crate::http::watch::{reader_cookie, reading};
 use crate::http::{admin, eureka, request};
+use crate::probes::Prober;
 use crate::readers::{InFlightRead, ReaderTracker};
 use crate::serving::ClientKind;
 use crate::xds::XdsService;
@@ -56,6 +57,10 @@ impl HttpService {
 
     pub(crate) fn load_shedder(&self) -> &LoadShedder {
         &self.state.load_shedder
+    }
+
+    pub fn prober(&self) -> Option<&Prober> {
+        self.state.cluster.prober.as_deref()
     }
 
     pub fn xds(&self) -> &XdsService {

@@ -1,4 +1,4 @@
-//! Probes the silent instances of one application on the leader, and ends the leases for which it finds evidence.
+//! Probes the suspects of one application, and ends the leases for which it finds evidence.
 //!
 //! It works in rounds. Once a suspect has failed, each round first probes the application's other instances, the
 //! **witnesses**, and only then the suspects. If too few witnesses accept, the failures so far are discarded, so that
@@ -19,6 +19,7 @@ use rs_registry_support::runtime::lock;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Prober;
+use super::closed_connections::LastRenewals;
 use crate::raft::propose::Submission;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
@@ -33,6 +34,13 @@ const MAX_ROUND_CONNECTIONS: usize = 64;
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How soon a new suspect is noticed while the others are waiting.
 const MAX_IDLE: Duration = Duration::from_secs(1);
+
+/// What makes an instance a suspect.
+pub(super) enum Suspicion {
+    LateHeartbeat,
+    /// These instances are not late yet, so anything but a refusal ends the suspicion.
+    ClosedConnection(LastRenewals),
+}
 
 /// An instance with a baseline, as of the start of a round.
 struct Candidate {
@@ -54,14 +62,15 @@ struct Suspect {
 pub(super) struct Investigation<'p> {
     prober: &'p Prober,
     app: AppName,
+    suspicion: Suspicion,
     suspects: BTreeMap<InstanceId, Suspect>,
     /// Whether the witnesses were too few when they were last probed.
     is_cut_off: bool,
 }
 
 impl<'p> Investigation<'p> {
-    pub(super) fn new(prober: &'p Prober, app: AppName) -> Self {
-        Self { prober, app, suspects: BTreeMap::new(), is_cut_off: false }
+    pub(super) fn new(prober: &'p Prober, app: AppName, suspicion: Suspicion) -> Self {
+        Self { prober, app, suspicion, suspects: BTreeMap::new(), is_cut_off: false }
     }
 
     /// Returns the application once it has no suspect, or clients may be unable to renew.
@@ -79,8 +88,10 @@ impl<'p> Investigation<'p> {
             let permits = self.prober.connections.acquire_many(connections as u32).await;
             self.run_round(connections).await;
             drop(permits);
-            if self.is_cut_off {
-                sleep(PROBE_INTERVAL).await;
+            match self.suspicion {
+                Suspicion::ClosedConnection(_) if self.is_cut_off => break,
+                Suspicion::LateHeartbeat if self.is_cut_off => sleep(PROBE_INTERVAL).await,
+                _ => {}
             }
         }
         self.app
@@ -105,7 +116,8 @@ impl<'p> Investigation<'p> {
     }
 
     fn candidates(&self, registry: &Registry) -> (Vec<Candidate>, usize) {
-        let clock = self.prober.silence_clock();
+        let time = self.prober.time(registry);
+        let min_total = lock(&self.prober.clock).min_total(&self.app);
         let targets = lock(&self.prober.targets);
         let mut candidates = Vec::new();
         let mut up = 0;
@@ -116,15 +128,19 @@ impl<'p> Investigation<'p> {
             up += 1;
             let lease = &registration.lease;
             let Some(target) = targets.get(&self.app, id) else { continue };
-            let silent_ms = clock.silent_ms(lease.renewed_ms);
-            let is_suspect = target.is_suspect(silent_ms);
+            let silent_ms = time.silent_ms(lease.renewed_ms);
+            let is_suspect = match &self.suspicion {
+                Suspicion::LateHeartbeat => target.is_late(silent_ms),
+                Suspicion::ClosedConnection(renewals) => renewals.get(id) == Some(&lease.renew_seq),
+            };
             // The targets follow the registry with a delay.
-            let has_moved = is_suspect && targets.address_of(&self.app, registration) != Some(target.address);
+            let has_moved =
+                is_suspect && targets.address_of(&self.app, registration) != Some(target.address());
             if target.has_baseline && lease.owner.is_client() && !has_moved {
                 let key = InstanceKey::new(self.app.clone(), id.clone());
                 candidates.push(Candidate {
                     key,
-                    address: target.address,
+                    address: target.address(),
                     renew_seq: lease.renew_seq,
                     silent_ms,
                     is_suspect,
@@ -132,7 +148,7 @@ impl<'p> Investigation<'p> {
             }
         }
         let history = registry.stored_health().applications.get(&self.app);
-        (candidates, WitnessCount::total(up, history.map(AsRef::as_ref), clock.now_ms))
+        (candidates, WitnessCount::total(up, history.map(AsRef::as_ref), time.now_ms).max(min_total))
     }
 
     async fn run_round(&mut self, connections: usize) {
@@ -169,6 +185,12 @@ impl<'p> Investigation<'p> {
         let results = join_all(due.iter().map(|candidate| self.probe(candidate))).await;
         let mut dead: BTreeMap<ProbeEvidence, Vec<&Candidate>> = BTreeMap::new();
         for (candidate, result) in due.into_iter().zip(results) {
+            if let Suspicion::ClosedConnection(renewals) = &mut self.suspicion
+                && result != ProbeResult::Refused
+            {
+                renewals.remove(&candidate.key.id);
+                continue;
+            }
             let Some(suspect) = self.suspects.get_mut(&candidate.key.id) else { continue };
             suspect.record(result, started_at, witnesses.is_some());
             if let Some(evidence) = suspect.streak.evidence(witnesses) {
@@ -229,7 +251,7 @@ impl<'p> Investigation<'p> {
         let leases =
             candidates.iter().map(|candidate| (candidate.key.clone(), candidate.renew_seq)).collect();
         let author = Author { reason: evidence.to_string().into(), ..Author::default() };
-        let submission = Submission::LeaderWithAuthor(&[Command::Expire { leases }], &author);
+        let submission = Submission::Evidence(&[Command::Expire { leases }], &author);
         if let Err(error) = self.prober.proposer.propose(submission).await {
             tracing::warn!(%error, app = %self.app, "failed to end leases after probes; will retry");
             return;

@@ -2,27 +2,33 @@
 //! `probe_networks` is set.
 //!
 //! Every node gets a baseline for its `targets`, so that a new leader can judge an instance that died with the old
-//! one. Only the leader acts: once a heartbeat is late, it starts an `investigation` of that application.
+//! one. The leader starts an `investigation` of an application once a heartbeat is late, and any node does for its own
+//! `closed_connections`.
 //! [`rs_registry_core::registry::ProbeStreak::evidence`] makes the decision, and `connector` has the sockets.
 
+mod clock;
+mod closed_connections;
 mod connector;
 mod investigation;
 mod targets;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use clock::{ProbeClock, ProbeTime};
+pub use closed_connections::ConnectionHeartbeats;
+use closed_connections::{ClosedConnections, LastRenewals};
 use connector::PacedConnector;
 pub use connector::{InstanceConnector, TcpInstanceConnector};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
-use investigation::Investigation;
+use investigation::{Investigation, Suspicion};
 use rs_registry_api::instances::ProbeDetail;
 use rs_registry_core::cluster::StorageFormat;
-use rs_registry_core::registry::{AppName, InstanceKey};
-use rs_registry_support::runtime::{WallClock, lock, millis};
+use rs_registry_core::registry::{AppName, InstanceKey, Registry};
+use rs_registry_support::runtime::{WallClock, lock};
 use targets::{TargetCounts, Targets};
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
@@ -34,6 +40,9 @@ use crate::raft::propose::{Proposer, SLOW_WRITE_THRESHOLD};
 use crate::state_machine::StateMachine;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+const CLOSED_CONNECTION_SCAN_INTERVAL: Duration = Duration::from_millis(250);
+/// The node is short of CPU if a task that is ready to run waits longer.
+const MAX_SCHEDULING_DELAY: Duration = Duration::from_millis(20);
 const BASELINE_PROBES_PER_SECOND: u32 = 250;
 const BASELINE_CONNECTIONS: usize = 64;
 /// The targets are refreshed between two batches, so a batch of unreachable instances must not take long.
@@ -42,8 +51,6 @@ const SUSPICION_PROBES_PER_SECOND: u32 = 1000;
 const SUSPICION_CONNECTIONS: usize = 448;
 /// The sockets that probes can have open together.
 pub(crate) const MAX_CONNECTIONS: usize = BASELINE_CONNECTIONS + SUSPICION_CONNECTIONS;
-/// Log time has jumped if it gains this much on the monotonic clock between two readings.
-const MAX_CLOCK_GAIN_MS: u64 = 1000;
 
 pub struct Prober {
     consensus: Consensus,
@@ -54,23 +61,10 @@ pub struct Prober {
     suspicion_connector: PacedConnector,
     /// Limits the connections of all investigations.
     connections: Semaphore,
-    /// Never lock the registry while holding this.
+    /// Never lock the registry while holding this, or the locks below.
     targets: Mutex<Targets>,
-    last_clock: Mutex<Option<(Instant, SilenceClock)>>,
-}
-
-/// Measures silence in log time, so that it continues across a leader change.
-#[derive(Debug, Clone, Copy)]
-struct SilenceClock {
-    now_ms: i64,
-    /// The end of the last forward jump, which would otherwise make every heartbeat late.
-    jumped_to_ms: i64,
-}
-
-impl SilenceClock {
-    fn silent_ms(self, renewed_ms: i64) -> u64 {
-        u64::try_from(self.now_ms - renewed_ms.max(self.jumped_to_ms)).unwrap_or(0)
-    }
+    clock: Mutex<ProbeClock>,
+    closed_connections: Mutex<ClosedConnections>,
 }
 
 impl Prober {
@@ -92,7 +86,8 @@ impl Prober {
             suspicion_connector: PacedConnector::new(connector, metrics.clone(), SUSPICION_PROBES_PER_SECOND),
             connections: Semaphore::new(SUSPICION_CONNECTIONS),
             targets: Mutex::new(Targets::new(networks)),
-            last_clock: Mutex::default(),
+            clock: Mutex::default(),
+            closed_connections: Mutex::default(),
             consensus,
             machine,
             proposer,
@@ -102,19 +97,49 @@ impl Prober {
 
     /// Runs until dropped.
     pub(crate) async fn run(self: Arc<Self>) {
-        tokio::join!(self.maintain_baselines(), self.consensus.while_leading(|| self.investigate_suspects()));
+        tokio::join!(
+            self.maintain_baselines(),
+            self.investigate(CLOSED_CONNECTION_SCAN_INTERVAL, Self::closed_connections),
+            self.consensus.while_leading(|| self.investigate(SCAN_INTERVAL, Self::late_heartbeats)),
+        );
+    }
+
+    /// Call this after a successful renewal.
+    pub fn record_heartbeat(&self, connection: &ConnectionHeartbeats, key: &InstanceKey) {
+        let view = self.machine.view();
+        let Some(app) = view.application(&key.app) else { return };
+        if let Some((id, instance)) = app.instance_with_id(key.id.as_str()) {
+            // The view's names, so that the connection does not retain copies.
+            connection.record(InstanceKey::new(app.name().clone(), id.clone()), instance.renew_seq());
+        }
+    }
+
+    /// Call this when a connection has ended, unless this node closed it in order to stop.
+    pub fn record_close(&self, connection: &ConnectionHeartbeats) {
+        if let Some((key, renew_seq)) = connection.repeated_renewal()
+            && self.is_last_renewal(&key, renew_seq)
+        {
+            lock(&self.closed_connections).insert(key, renew_seq);
+        }
+    }
+
+    fn is_last_renewal(&self, key: &InstanceKey, renew_seq: u64) -> bool {
+        let view = self.machine.view();
+        let instance = view.application(&key.app).and_then(|app| app.instance(key.id.as_str()));
+        instance.is_some_and(|instance| instance.renew_seq() == renew_seq)
     }
 
     /// What this node's probes have found. `None` if it does not probe the instance.
     pub(crate) fn detail(&self, key: &InstanceKey, now_ms: i64) -> Option<ProbeDetail> {
-        let target = lock(&self.targets).get(&key.app, &key.id)?;
-        let last_probe = target.last_probe;
+        let targets = lock(&self.targets);
+        let target = targets.get(&key.app, &key.id)?;
+        let last_probe = targets.last_probe(&target);
         Some(ProbeDetail {
             node_id: self.consensus.node_id(),
-            address: target.address.to_string(),
+            address: target.address().to_string(),
             has_baseline: target.has_baseline,
-            result: last_probe.map(|(_, result)| result.as_str().into()),
-            at_ms: last_probe.map(|(at, _)| now_ms.saturating_sub_unsigned(millis(at.elapsed()))),
+            result: last_probe.map(|(result, _)| result.as_str().into()),
+            at_ms: last_probe.map(|(_, age_ms)| now_ms.saturating_sub_unsigned(age_ms)),
         })
     }
 
@@ -122,10 +147,10 @@ impl Prober {
         loop {
             let next_scan = sleep(SCAN_INTERVAL);
             // Followers read the clock too, to know of a jump when they become the leader.
-            self.silence_clock();
-            self.refresh_targets().await;
-            if self.has_capacity() {
-                let due = lock(&self.targets).due_for_baseline(Instant::now(), BASELINE_BATCH_SIZE);
+            self.machine.with_registry(|registry| self.time(registry));
+            if self.has_capacity().await {
+                self.refresh_targets().await;
+                let due = lock(&self.targets).due_for_baseline(BASELINE_BATCH_SIZE);
                 let attempt = |(key, address)| self.attempt_baseline(key, address);
                 stream::iter(due).for_each_concurrent(BASELINE_CONNECTIONS, attempt).await;
             }
@@ -159,27 +184,32 @@ impl Prober {
         }
     }
 
-    /// Must run while this node is the leader; runs until dropped.
-    async fn investigate_suspects(&self) {
+    /// Starts an investigation of each application that `scan` returns. It is given those that already have one.
+    /// Runs until dropped.
+    async fn investigate(
+        &self,
+        scan_interval: Duration,
+        scan: impl Fn(&Self, &BTreeSet<AppName>) -> Vec<(AppName, Suspicion)>,
+    ) {
         let mut investigations = FuturesUnordered::new();
         let mut under_investigation = BTreeSet::new();
-        let mut scans = interval(SCAN_INTERVAL);
+        let mut scans = interval(scan_interval);
         scans.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
                 Some(app) = investigations.next() => drop(under_investigation.take(&app)),
                 _ = scans.tick() => {
-                    for app in self.applications_with_suspects(&under_investigation) {
+                    for (app, suspicion) in scan(self, &under_investigation) {
                         under_investigation.insert(app.clone());
-                        investigations.push(Investigation::new(self, app).run());
+                        investigations.push(Investigation::new(self, app, suspicion).run());
                     }
                 }
             }
         }
     }
 
-    fn applications_with_suspects(&self, except: &BTreeSet<AppName>) -> Vec<AppName> {
+    fn late_heartbeats(&self, except: &BTreeSet<AppName>) -> Vec<(AppName, Suspicion)> {
         #[cfg(feature = "injected-bugs")]
         if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresSuspects) {
             return Vec::new();
@@ -188,13 +218,24 @@ impl Prober {
             return Vec::new();
         }
         let view = self.machine.view();
-        let clock = self.silence_clock();
+        let time = self.machine.with_registry(|registry| self.time(registry));
         let targets = lock(&self.targets);
         let others = view.applications().filter(|app| !except.contains(app.name()));
         others
-            .filter(|app| targets.has_suspects(app, |renewed_ms| clock.silent_ms(renewed_ms)))
-            .map(|app| app.name().clone())
+            .filter(|app| targets.has_late_heartbeats(app, |renewed_ms| time.silent_ms(renewed_ms)))
+            .map(|app| (app.name().clone(), Suspicion::LateHeartbeat))
             .collect()
+    }
+
+    fn closed_connections(&self, except: &BTreeSet<AppName>) -> Vec<(AppName, Suspicion)> {
+        let due = lock(&self.closed_connections).take_due(|app| except.contains(app));
+        let mut applications: BTreeMap<AppName, LastRenewals> = BTreeMap::new();
+        for (key, renew_seq) in due {
+            if self.is_last_renewal(&key, renew_seq) {
+                applications.entry(key.app).or_default().insert(key.id, renew_seq);
+            }
+        }
+        applications.into_iter().map(|(app, renewals)| (app, Suspicion::ClosedConnection(renewals))).collect()
     }
 
     /// Whether a missing heartbeat means anything: the lease clock is running, and this node has applied every
@@ -206,21 +247,16 @@ impl Prober {
     }
 
     /// Baselines can wait, so they come after renewals and after the work that an overloaded node has queued.
-    fn has_capacity(&self) -> bool {
-        self.proposer.renewal_blocker(SLOW_WRITE_THRESHOLD).is_none()
+    async fn has_capacity(&self) -> bool {
+        let yielded_at = Instant::now();
+        yield_now().await;
+        yielded_at.elapsed() <= MAX_SCHEDULING_DELAY
+            && self.proposer.renewal_blocker(SLOW_WRITE_THRESHOLD).is_none()
             && self.machine.metrics().overload.queued.get() == 0
     }
 
-    fn silence_clock(&self) -> SilenceClock {
+    fn time(&self, registry: &Registry) -> ProbeTime {
         let now_ms = self.machine.log_clock().estimate_ms(self.wall_clock.epoch_ms());
-        let mut last_clock = lock(&self.last_clock);
-        let jumped_to_ms = last_clock.map_or(0, |(at, last)| {
-            let max_ms = last.now_ms.saturating_add_unsigned(millis(at.elapsed()) + MAX_CLOCK_GAIN_MS);
-            // The estimate returns from a jump of this node's wall clock that never entered the log.
-            if now_ms > max_ms { now_ms } else { last.jumped_to_ms.min(now_ms) }
-        });
-        let clock = SilenceClock { now_ms, jumped_to_ms };
-        *last_clock = Some((Instant::now(), clock));
-        clock
+        lock(&self.clock).advance(now_ms, registry.stored_health())
     }
 }

@@ -4,43 +4,59 @@
 //! port, or a firewall may be in the way. It is kept only in memory, and ends when the instance's address changes.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use rs_registry_core::registry::{
     AppName, InstanceId, InstanceKey, ProbeResult, Registration, Status, parse_address,
 };
 use rs_registry_core::view::{AppView, View};
+use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
 
 use crate::config::{CommaList, ProbeNetwork};
 
-const MIN_RETRY_DELAY: Duration = Duration::from_secs(2);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
+const MIN_RETRY_DELAY_MS: u64 = 2000;
+const MAX_RETRY_DELAY_MS: u64 = 300_000;
 
+/// There is one for each instance, so it avoids `SocketAddr` and `Instant`, which would double its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Target {
-    pub address: SocketAddr,
+    ip_addr: IpAddr,
+    port: u16,
     pub has_baseline: bool,
-    pub last_probe: Option<(Instant, ProbeResult)>,
     /// The attempts to get a baseline, each of which doubles the delay until the next.
     attempts: u8,
-    next_attempt: Instant,
+    /// When the last probe was made or skipped, in [`Targets::elapsed_ms`].
+    attempted_ms: u64,
+    last_result: Option<ProbeResult>,
     /// When the registration last changed. Its document is decoded again only then.
     version_ms: i64,
     suspect_after_ms: u64,
 }
 
 impl Target {
-    fn postpone(&mut self) {
-        let delay = MIN_RETRY_DELAY.saturating_mul(2_u32.saturating_pow(self.attempts.into()));
-        self.next_attempt = Instant::now() + delay.min(MAX_RETRY_DELAY);
+    pub(super) fn address(&self) -> SocketAddr {
+        SocketAddr::new(self.ip_addr, self.port)
+    }
+
+    fn is_due_for_baseline(&self, now_ms: u64) -> bool {
+        let delay_ms = match self.attempts.checked_sub(1) {
+            Some(retries) => MIN_RETRY_DELAY_MS.saturating_mul(2_u64.saturating_pow(retries.into())),
+            None => 0,
+        };
+        !self.has_baseline && now_ms >= self.attempted_ms + delay_ms.min(MAX_RETRY_DELAY_MS)
+    }
+
+    fn record(&mut self, result: Option<ProbeResult>, now_ms: u64) {
         self.attempts = self.attempts.saturating_add(1);
+        self.attempted_ms = now_ms;
+        self.last_result = result;
+        self.has_baseline |= result == Some(ProbeResult::Accepted);
     }
 
     /// Whether a heartbeat is late by enough to probe the instance.
-    pub(super) fn is_suspect(&self, silent_ms: u64) -> bool {
+    pub(super) fn is_late(&self, silent_ms: u64) -> bool {
         self.has_baseline && silent_ms > self.suspect_after_ms
     }
 }
@@ -78,11 +94,21 @@ pub(super) struct TargetCounts {
 pub(super) struct Targets {
     networks: CommaList<ProbeNetwork>,
     applications: BTreeMap<AppName, ApplicationTargets>,
+    created_at: Instant,
 }
 
 impl Targets {
     pub(super) fn new(networks: CommaList<ProbeNetwork>) -> Self {
-        Self { networks, applications: BTreeMap::new() }
+        Self { networks, applications: BTreeMap::new(), created_at: Instant::now() }
+    }
+
+    fn elapsed_ms(&self) -> u64 {
+        millis(self.created_at.elapsed())
+    }
+
+    /// The result of the last probe, and its age in milliseconds.
+    pub(super) fn last_probe(&self, target: &Target) -> Option<(ProbeResult, u64)> {
+        Some((target.last_result?, self.elapsed_ms() - target.attempted_ms))
     }
 
     /// Where an instance is probed, if it may be. Who owns its lease is checked separately, because a renewal can
@@ -107,7 +133,7 @@ impl Targets {
         if app.lane().is_some() || known.is_some_and(|known| known.version.as_ptr() == Arc::as_ptr(app)) {
             return false;
         }
-        let mut targets = Vec::new();
+        let mut targets = Vec::with_capacity(app.instance_count());
         let mut up = 0;
         for (id, instance) in app.instances() {
             let registration = instance.registration();
@@ -148,15 +174,16 @@ impl Targets {
         let address = self.address_of(app, registration)?;
         let suspect_after_ms = registration.lease_terms().suspect_after_ms();
         Some(match previous {
-            Some(previous) if previous.address == address => {
+            Some(previous) if previous.address() == address => {
                 Target { version_ms, suspect_after_ms, ..*previous }
             }
             _ => Target {
-                address,
+                ip_addr: address.ip(),
+                port: address.port(),
                 has_baseline: false,
-                last_probe: None,
                 attempts: 0,
-                next_attempt: Instant::now(),
+                attempted_ms: 0,
+                last_result: None,
                 version_ms,
                 suspect_after_ms,
             },
@@ -169,13 +196,14 @@ impl Targets {
 
     /// Up to `limit` instances whose next attempt at a baseline is due. First attempts go first, so that unreachable
     /// instances do not hold up the others.
-    pub(super) fn due_for_baseline(&self, now: Instant, limit: usize) -> Vec<(InstanceKey, SocketAddr)> {
+    pub(super) fn due_for_baseline(&self, limit: usize) -> Vec<(InstanceKey, SocketAddr)> {
+        let now_ms = self.elapsed_ms();
         let mut due = Vec::new();
         let mut first_attempts = 0;
         let incomplete = self.applications.iter().filter(|(_, app)| app.baselines < app.targets.len());
         for (name, app) in incomplete {
             for (id, target) in &app.targets {
-                if !target.has_baseline && target.next_attempt <= now {
+                if target.is_due_for_baseline(now_ms) {
                     first_attempts += usize::from(target.attempts == 0);
                     due.push((name, id, target));
                 }
@@ -188,44 +216,41 @@ impl Targets {
         due.sort_by_key(|(.., target)| target.attempts);
         let keyed = due
             .into_iter()
-            .map(|(app, id, target)| (InstanceKey::new(app.clone(), id.clone()), target.address));
+            .map(|(app, id, target)| (InstanceKey::new(app.clone(), id.clone()), target.address()));
         keyed.take(limit).collect()
     }
 
     /// Ignores the result if the instance has moved since.
     pub(super) fn record(&mut self, key: &InstanceKey, address: SocketAddr, result: ProbeResult) {
+        let now_ms = self.elapsed_ms();
         let Some(app) = self.applications.get_mut(&key.app) else { return };
         let Some(index) = app.index_of(&key.id) else { return };
         let (_, target) = &mut app.targets[index];
-        if target.address != address {
-            return;
-        }
-        target.last_probe = Some((Instant::now(), result));
-        if !target.has_baseline {
-            target.postpone();
-            target.has_baseline = result == ProbeResult::Accepted;
-            app.baselines += usize::from(target.has_baseline);
+        if target.address() == address {
+            app.baselines += usize::from(!target.has_baseline && result == ProbeResult::Accepted);
+            target.record(Some(result), now_ms);
         }
     }
 
     /// Skips an attempt at a baseline.
     pub(super) fn postpone(&mut self, key: &InstanceKey) {
+        let now_ms = self.elapsed_ms();
         if let Some(app) = self.applications.get_mut(&key.app)
             && let Some(index) = app.index_of(&key.id)
         {
-            app.targets[index].1.postpone();
+            app.targets[index].1.record(None, now_ms);
         }
     }
 
     /// `silent_ms` gives the time since a renewal.
-    pub(super) fn has_suspects(&self, app: &AppView, silent_ms: impl Fn(i64) -> u64) -> bool {
+    pub(super) fn has_late_heartbeats(&self, app: &AppView, silent_ms: impl Fn(i64) -> u64) -> bool {
         let Some(known) = self.applications.get(app.name()).filter(|known| known.baselines > 0) else {
             return false;
         };
         app.instances().any(|(id, instance)| {
             let silent_ms = silent_ms(instance.renewed_ms());
             silent_ms > known.min_suspect_after_ms
-                && known.get(id).is_some_and(|target| target.is_suspect(silent_ms))
+                && known.get(id).is_some_and(|target| target.is_late(silent_ms))
         })
     }
 
@@ -242,6 +267,8 @@ impl Targets {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use rs_registry_core::registry::{Instance, Metadata, Origin, Port, Registry};
     use rs_registry_testkit::arbitrary::{key_of, plain_instance};
     use tokio::time::advance;
@@ -263,7 +290,7 @@ mod tests {
         for app in View::from_registry(registry, 1).shared_applications() {
             targets.refresh(app);
         }
-        targets.due_for_baseline(Instant::now(), 10).iter().map(|(_, address)| address.to_string()).collect()
+        targets.due_for_baseline(10).iter().map(|(_, address)| address.to_string()).collect()
     }
 
     fn private_targets() -> Targets {
@@ -314,9 +341,9 @@ mod tests {
         }
         assert_eq!(due(&mut targets, &registry).len(), 3);
         targets.record(&key_of("A", "a"), "10.0.0.1:8080".parse().unwrap(), ProbeResult::TimedOut);
-        advance(MIN_RETRY_DELAY).await;
+        advance(Duration::from_millis(MIN_RETRY_DELAY_MS)).await;
         for (limit, expected) in [(1, "B"), (2, "BC"), (3, "BCA")] {
-            let due = targets.due_for_baseline(Instant::now(), limit);
+            let due = targets.due_for_baseline(limit);
             assert_eq!(due.iter().map(|(key, _)| key.app.as_str()).collect::<String>(), expected);
         }
     }
@@ -335,13 +362,13 @@ mod tests {
             assert_eq!(due(&mut targets, &registry).len(), 0);
             advance(Duration::from_secs(1)).await;
         }
-        assert!(!targets.get(&key.app, &key.id).unwrap().is_suspect(u64::MAX));
+        assert!(!targets.get(&key.app, &key.id).unwrap().is_late(u64::MAX));
 
         targets.record(&key, address, ProbeResult::Accepted);
         register(&mut registry, "A", |instance| instance.host_name = "renamed".into());
         assert_eq!(due(&mut targets, &registry).len(), 0);
         let target = targets.get(&key.app, &key.id).unwrap();
-        assert_eq!((target.is_suspect(33_000), target.is_suspect(33_001)), (false, true));
+        assert_eq!((target.is_late(33_000), target.is_late(33_001)), (false, true));
 
         register(&mut registry, "A", |instance| instance.port.number = 8081);
         assert_eq!(due(&mut targets, &registry), ["10.0.0.1:8081"]);

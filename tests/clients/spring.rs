@@ -7,6 +7,7 @@ mod bearer_token;
 mod calls;
 mod client_certificate;
 mod frozen_node;
+mod probes;
 mod securing;
 
 use super::client::{ClientLibrary, ReadOperation, unchanged_key};

@@ -4,7 +4,9 @@ use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, applications, run_err, run_ok, until};
+use rs_registry_testkit::{
+    Cluster, Connection, Document, MetricSamples, Request, applications, run_err, run_ok, until,
+};
 use serde_json::{Value, json};
 
 use super::webhooks::WebhookReceiver;
@@ -35,6 +37,16 @@ impl Service {
         let service = Self::listen(app, id, PROBED_ADDRESS);
         service.document.register().expect_eventually(addr, 204);
         service
+    }
+
+    /// Sends heartbeats on one connection, and leaves it open.
+    fn renew_on_connection(&self, addr: SocketAddr, heartbeats: usize) -> Connection {
+        let mut connection = Connection::open(addr, Duration::from_secs(30)).expect("connect");
+        for _ in 0..heartbeats {
+            connection.send(&self.document.renew().bytes(addr)).expect("send");
+            assert_eq!(connection.receive("PUT").expect("a response").status, 200);
+        }
+        connection
     }
 
     fn close_port(&mut self) {
@@ -89,11 +101,47 @@ fn next_leader_removes_an_instance_that_died_with_the_old_one_and_says_why() {
     assert!(removed.contains(": lease expired (probe: connection refused)"), "{removed}");
     let listed = describe("ORDERS", "alive", leader_addr);
     assert!(listed.contains("Last probe: accepted, "), "{listed}");
+    assert!(listed.contains("; sooner if it fails probes"), "{listed}");
     until("the webhook names the evidence", || {
         let texts = receiver.texts();
         let expected = "ORDERS/dead has left (probe: connection refused)";
         if texts.iter().any(|text| text == expected) { Ok(()) } else { Err(texts.join("\n")) }
     });
+}
+
+#[test]
+fn closed_heartbeat_connection_removes_only_an_instance_that_refuses() {
+    let mut cluster = Cluster::start_with(3, &["--probe-networks", PROBED_ADDRESS]);
+    let addr = cluster.addrs()[cluster.follower()];
+    // No heartbeat is late during the test.
+    let start = |id: &str| {
+        let mut service = Service::listen("ORDERS", id, PROBED_ADDRESS);
+        let lease = json!({"renewalIntervalInSecs": 600, "durationInSecs": 3600});
+        service.document = service.document.set("leaseInfo", lease);
+        service.document.register().expect_eventually(addr, 204);
+        service
+    };
+    let [mut killed, mut single_use, mut reconnected, behind_proxy] =
+        ["killed", "single-use", "reconnected", "behind-proxy"].map(start);
+    let _witnesses = ["a", "b"].map(start);
+    wait_for_baselines(&cluster, 6);
+
+    // A firewall rejects the probes of these two.
+    single_use.close_port();
+    reconnected.close_port();
+    drop(single_use.renew_on_connection(addr, 1));
+    let old_connection = reconnected.renew_on_connection(addr, 2);
+    let _new_connection = reconnected.renew_on_connection(addr, 1);
+    drop(old_connection);
+    drop(behind_proxy.renew_on_connection(addr, 2));
+    let connection = killed.renew_on_connection(addr, 2);
+    killed.close_port();
+    drop(connection);
+
+    killed.document.read().expect_eventually(addr, 404);
+    assert_eq!(applications(addr)["ORDERS"].len(), 5);
+    let removed = describe("ORDERS", "killed", addr);
+    assert!(removed.contains(": lease expired (probe: connection refused)"), "{removed}");
 }
 
 #[test]

@@ -20,6 +20,7 @@ use rs_registry::http::HttpService;
 use rs_registry::lessor::Lessor;
 use rs_registry::node::{NodeCore, NodeDependencies};
 use rs_registry::outgoing::Outgoing;
+use rs_registry::probes::Prober;
 use rs_registry::raft::propose::{ClientConnection, ClientSocket};
 use rs_registry::raft::{Consensus, ConsensusError, StateDeviation};
 use rs_registry::state_machine::StateMachine;
@@ -565,6 +566,16 @@ impl SimHost {
 
     pub fn machine(&self) -> Option<&StateMachine> {
         self.process.as_ref().map(|process| &process.machine)
+    }
+
+    /// Calls the running process's prober, on that process's clock.
+    pub fn with_prober(&self, call: impl FnOnce(&Prober)) {
+        if let Some(process) = &self.process
+            && let Some(prober) = process.http_service.prober()
+        {
+            let _clock = process.runtime.enter();
+            call(prober);
+        }
     }
 
     pub fn provisional_changes(&self) -> usize {

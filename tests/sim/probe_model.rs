@@ -2,7 +2,7 @@
 //! do about that. The model knows the state of every port, and checks both directions:
 //!
 //! - An instance leaves before its lease expires only if it was silent and its port did not accept connections, while
-//!   those of half of the application did.
+//!   those of half of the application did. It need not be silent yet if it closed its connection and its port refuses.
 //! - Such an instance does leave within seconds, if the cluster is stable and its leader has the baselines.
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use futures_util::future::{BoxFuture, pending};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
-use rs_registry::probes::InstanceConnector;
+use rs_registry::probes::{ConnectionHeartbeats, InstanceConnector};
 use rs_registry::raft::Role;
 use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, ProbeResult};
 use rs_registry_support::runtime::lock;
@@ -47,6 +47,8 @@ const MIN_SILENCE_MS: u64 = 4900;
 const MIN_DROPPING_MS: u64 = 2500;
 /// The documented bound.
 const MAX_DETECTION_MS: u64 = 2000 + 20_000;
+/// The documented bound for a killed process.
+const MAX_KILL_DETECTION_MS: u64 = 3000;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -66,11 +68,26 @@ struct ProbedInstance {
     is_listed: bool,
     /// The nodes whose current process it has accepted since it was last registered.
     baselines: BTreeSet<NodeId>,
+    /// The nodes whose current process had a baseline when it was last removed.
+    remembered_by: BTreeSet<NodeId>,
+    connection: Option<Connection>,
+    /// The node whose connection it closed after its last heartbeat, having reused it, and when.
+    closed_connection: Option<(NodeId, u64)>,
     /// Since when its port has failed while half of the application accepts.
     failing_alone_ms: Option<u64>,
     may_be_removed: bool,
     /// Since when the leader has had all that it needs to remove it.
     removable_ms: Option<u64>,
+}
+
+/// The connection that carried an instance's last heartbeat.
+struct Connection {
+    node: NodeId,
+    at_node: ConnectionHeartbeats,
+    heartbeats: u32,
+    /// The heartbeats that the node has been notified of.
+    reported: u32,
+    is_closed: bool,
 }
 
 #[derive(Default)]
@@ -89,6 +106,8 @@ impl ProbeModel {
     pub fn connector(&self, node: NodeId) -> Arc<dyn InstanceConnector> {
         for instance in &mut lock(&self.0).instances {
             instance.baselines.remove(&node);
+            instance.remembered_by.remove(&node);
+            instance.connection.take_if(|connection| connection.node == node);
         }
         Arc::new(SimInstanceConnector { model: self.clone(), node })
     }
@@ -111,10 +130,13 @@ impl ProbeModel {
         sleep(Duration::from_millis(QUIET_START_MS)).await;
         loop {
             let failing_port = if rng.random() { PortState::Refusing } else { PortState::Dropping };
-            let (name, port, is_silent) = match rng.random_range(0..5) {
-                0 => ("a firewall", failing_port, false),
-                1 => ("a pause", PortState::Accepting, true),
-                _ => ("a crash or partition", failing_port, true),
+            let (name, port, is_silent, closes_connection) = match rng.random_range(0..7) {
+                0 => ("a firewall", failing_port, false, false),
+                1 => ("a pause", PortState::Accepting, true, false),
+                2 => ("a restarted proxy", PortState::Accepting, false, true),
+                3 => ("a restarted proxy and a firewall", PortState::Dropping, false, true),
+                4 => ("a kill", PortState::Refusing, true, true),
+                _ => ("a crash or partition", failing_port, true, false),
             };
             let first = [1, 2, 2, 3, 4, INSTANCES][rng.random_range(0..6)];
             let total = if rng.random_bool(0.3) { INSTANCES.min(first + 2) } else { first };
@@ -122,7 +144,12 @@ impl ProbeModel {
             victims.shuffle(&mut rng);
             for wave in [&victims[..first], &victims[first..total]] {
                 checker.trace(format!("{name} hits the probed instances {wave:?}: {port:?}"));
-                wave.iter().for_each(|index| self.set_state(*index, port, is_silent));
+                for index in wave {
+                    self.set_state(*index, port, is_silent);
+                    if let Some(connection) = &mut lock(&self.0).instances[*index].connection {
+                        connection.is_closed |= closes_connection;
+                    }
+                }
                 sleep(INCIDENT / 2).await;
             }
             for index in &victims[..total] {
@@ -151,8 +178,8 @@ impl ProbeModel {
             let sent_ms = context.now_ms.load(Ordering::Relaxed);
             match send_heartbeat(&context, context.nodes[node_index], index, is_registered).await {
                 Some(200 | 204) => {
+                    self.record_heartbeat(index, sent_ms, is_registered.then_some(context.nodes[node_index]));
                     is_registered = true;
-                    self.record_heartbeat(index, sent_ms);
                     sleep(INTERVAL).await;
                 }
                 Some(404) => is_registered = false,
@@ -164,8 +191,21 @@ impl ProbeModel {
         }
     }
 
-    fn record_heartbeat(&self, index: usize, sent_ms: u64) {
+    /// `renewed_at` is `None` for a registration.
+    fn record_heartbeat(&self, index: usize, sent_ms: u64, renewed_at: Option<NodeId>) {
         let instance = &mut lock(&self.0).instances[index];
+        let reused = instance.connection.take().filter(|connection| Some(connection.node) == renewed_at);
+        instance.connection = reused.or(renewed_at.map(|node| Connection {
+            node,
+            at_node: ConnectionHeartbeats::default(),
+            heartbeats: 0,
+            reported: 0,
+            is_closed: false,
+        }));
+        if let Some(connection) = &mut instance.connection {
+            connection.heartbeats += 1;
+        }
+        instance.closed_connection = None;
         instance.heartbeat_ms = sent_ms;
         instance.may_be_removed = false;
         instance.removable_ms = None;
@@ -176,30 +216,62 @@ impl ProbeModel {
         for address in state.foreign_probes.drain(..) {
             checker.record_violation(format!("a node probed {address}, which is not in {NETWORK}"));
         }
-        // A jump makes recent removals old, so that they no longer count.
-        state.track_permission(now_ms, hosts.iter().any(|host| host.had_clock_jump));
-        state.observe_removals(now_ms, hosts, checker);
-
         let is_leader =
             |host: &&SimHost| host.consensus().is_some_and(|node| node.status().role == Role::Leader);
+        state.report_connections(now_ms, hosts);
+        let size = state.known_size(hosts);
+        state.track_permission(now_ms, size);
+        state.observe_removals(now_ms, hosts, checker);
+
         let leader = hosts.iter().find(is_leader).map(|host| host.id);
         let stable_since_ms = faults.fault_free_since_ms().zip(checker.elected_ms());
         let stable_since_ms = stable_since_ms.map(|(healed_ms, elected_ms)| healed_ms.max(elected_ms));
         state.check_detection(now_ms, leader.zip(stable_since_ms), checker);
+        state.check_kill_detection(now_ms, stable_since_ms, checker);
     }
 }
 
 impl ModelState {
-    fn track_permission(&mut self, now_ms: u64, had_clock_jump: bool) {
+    fn report_connections(&mut self, now_ms: u64, hosts: &[SimHost]) {
+        for (index, instance) in self.instances.iter_mut().enumerate() {
+            let Some(connection) = &mut instance.connection else { continue };
+            let Some(host) = hosts.iter().find(|host| host.id == connection.node) else { continue };
+            for _ in std::mem::replace(&mut connection.reported, connection.heartbeats)..connection.heartbeats
+            {
+                host.with_prober(|prober| prober.record_heartbeat(&connection.at_node, &key(index)));
+            }
+            if connection.is_closed {
+                host.with_prober(|prober| prober.record_close(&connection.at_node));
+                instance.closed_connection = (connection.heartbeats > 1).then_some((host.id, now_ms));
+                instance.connection = None;
+            }
+        }
+    }
+
+    /// The instances that every node must count. After a clock jump, the log's removals look old, so a node can only
+    /// count those that its own process knew of.
+    fn known_size(&self, hosts: &[SimHost]) -> usize {
+        if !hosts.iter().any(|host| host.had_clock_jump) {
+            return INSTANCES;
+        }
+        let running = || hosts.iter().filter(|host| host.machine().is_some());
+        let is_known = |instance: &&ProbedInstance| {
+            instance.is_listed || running().all(|host| instance.remembered_by.contains(&host.id))
+        };
+        self.instances.iter().filter(is_known).count()
+    }
+
+    fn track_permission(&mut self, now_ms: u64, size: usize) {
         let accepting =
             self.instances.iter().filter(|instance| instance.port == PortState::Accepting).count();
-        let listed = self.instances.iter().filter(|instance| instance.is_listed).count();
-        let is_half_accepting = accepting * 2 >= if had_clock_jump { listed } else { INSTANCES };
+        let is_half_accepting = accepting * 2 >= size;
         for instance in &mut self.instances {
             let is_failing_alone = instance.port != PortState::Accepting && is_half_accepting;
             instance.failing_alone_ms = is_failing_alone.then(|| instance.failing_alone_ms.unwrap_or(now_ms));
             let min_failing_ms = if instance.port == PortState::Dropping { MIN_DROPPING_MS } else { 0 };
-            instance.may_be_removed |= now_ms > instance.heartbeat_ms + MIN_SILENCE_MS
+            let is_suspect = now_ms > instance.heartbeat_ms + MIN_SILENCE_MS
+                || (instance.closed_connection.is_some() && instance.port == PortState::Refusing);
+            instance.may_be_removed |= is_suspect
                 && instance.failing_alone_ms.is_some_and(|since_ms| now_ms >= since_ms + min_failing_ms);
         }
     }
@@ -212,12 +284,35 @@ impl ModelState {
             let is_listed = newest.with_registry(|registry| registry.get(&key(index)).is_some());
             if instance.is_listed && !is_listed {
                 checker.trace(format!("probed-{index} is removed"));
-                instance.baselines.clear();
+                instance.remembered_by = std::mem::take(&mut instance.baselines);
                 if !instance.may_be_removed && now_ms < instance.heartbeat_ms + LEASE_MS {
                     checker.record_violation(format!("probed-{index} was removed without evidence"));
                 }
             }
             instance.is_listed = is_listed;
+        }
+    }
+
+    /// A killed instance leaves sooner than a late heartbeat could explain, if its node has all the baselines.
+    fn check_kill_detection(&self, now_ms: u64, stable_since_ms: Option<u64>, checker: &InvariantChecker) {
+        for (index, instance) in self.instances.iter().enumerate() {
+            let Some((node, closed_ms)) = instance.closed_connection else { continue };
+            let is_stable = stable_since_ms.is_some_and(|since_ms| since_ms + MAX_DETECTION_MS < closed_ms);
+            let is_killed = instance.port == PortState::Refusing
+                && instance.failing_alone_ms.is_some_and(|since_ms| since_ms <= closed_ms);
+            let is_witness = |other: &&ProbedInstance| {
+                other.baselines.contains(&node) && other.port == PortState::Accepting
+            };
+            let has_witnesses = self.instances.iter().filter(is_witness).count() * 2 >= INSTANCES;
+            let is_known = instance.is_listed && instance.baselines.contains(&node);
+            if is_stable
+                && is_killed
+                && is_known
+                && has_witnesses
+                && now_ms > closed_ms + MAX_KILL_DETECTION_MS
+            {
+                checker.record_violation(format!("probed-{index} was killed at {closed_ms}, but is listed"));
+            }
         }
     }
 

@@ -135,6 +135,11 @@ pub(crate) async fn get_instance(
                     .with_registry(|registry| explain_lease(&mut detail.lease, registry, &key, clock));
                 detail.probe =
                     state.cluster.prober.as_ref().and_then(|prober| prober.detail(&key, clock.now_ms));
+                if let Some(removal) = detail.lease.removal.as_mut().filter(|removal| removal.at_ms.is_some())
+                    && detail.probe.as_ref().is_some_and(|probe| probe.has_baseline)
+                {
+                    removal.reason += "; sooner if it fails probes that half of its application accepts";
+                }
                 as_json(&detail)
             }
             None => json_response(

@@ -16,7 +16,7 @@ use rs_registry_support::runtime::millis;
 
 use crate::auth::audit::Requester;
 use crate::http::error::HttpError;
-use crate::http::request::{self, AfterIdle, InstancePath, QueryParameters};
+use crate::http::request::{self, AfterIdle, InstancePath, QueryParameters, RenewedLease};
 use crate::http::response::{HttpResponse, empty, text};
 use crate::http::state::AppState;
 use crate::http::watch::drain;
@@ -57,7 +57,13 @@ pub(crate) async fn renew(
     let mode = if deferrable { WriteMode::Deferrable } else { WriteMode::Immediate };
     let outcome = state.write(requester, command, mode).await?;
     Ok(match outcome {
-        CommandOutcome::Done => empty(StatusCode::OK),
+        CommandOutcome::Done => {
+            let mut response = empty(StatusCode::OK);
+            if state.cluster.prober.is_some() && origin == Origin::Client {
+                response.extensions_mut().insert(RenewedLease(instance.key()?));
+            }
+            response
+        }
         CommandOutcome::Conflict(Some(stored)) => {
             let format = format.full();
             let stored = lane.map_or_else(|| (*stored).clone(), |lane| lane.original_registration(&stored));

@@ -25,7 +25,7 @@ use crate::config::Config;
 use crate::http::eureka::read::is_linearizable;
 use crate::http::overload::{InFlightLimitReached, Work};
 use crate::http::rejection::{RequestSummary, with_reason};
-use crate::http::request::{ConnectedClient, SingleRequestSlot};
+use crate::http::request::{ConnectedClient, RenewedLease, SingleRequestSlot};
 use crate::http::response::LongPollDuration;
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{Destination, RouteMatch};
@@ -141,6 +141,11 @@ impl Pipeline {
         // 6. Handler
         let mut response = service.handle_routed(&target, request, requester).await;
         drop((permit, slot));
+        if let Some((prober, heartbeats)) = service.prober().zip(client.heartbeats.as_deref())
+            && let Some(RenewedLease(key)) = response.extensions().get()
+        {
+            prober.record_heartbeat(heartbeats, key);
+        }
         if let Some(last_sent) = last_sent.as_ref().filter(|_| target.options.hold.is_some()) {
             last_sent.record(&target, response.headers());
         }

@@ -42,6 +42,7 @@ use crate::http::server::http2::{Http2Port, is_http2};
 use crate::http::server::read_ahead::ReadAhead;
 use crate::http::service::HttpService;
 use crate::http::watch::long_poll::LastSentIndex;
+use crate::probes::ConnectionHeartbeats;
 
 /// Backoff after an `accept` error, which usually means that file descriptors are exhausted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -115,6 +116,8 @@ impl ClientPort {
             return;
         };
         let _open = GaugeGuard::new(&self.metrics.http.connections);
+        let _close_reporter =
+            client.heartbeats.clone().map(|heartbeats| CloseReporter { service: &self.service, heartbeats });
         let max_head_timeout = if is_single_request { SINGLE_REQUEST_HEAD_TIMEOUT } else { Duration::MAX };
         let settings = Http1Settings {
             keep_alive: !is_single_request,
@@ -168,7 +171,8 @@ impl ClientPort {
             }
         }
         let stream = ClientStream::new(stream);
-        let client = ConnectedClient { from, connection: stream.connection(), certificate: None };
+        let heartbeats = self.service.prober().map(|_| Arc::default());
+        let client = ConnectedClient { from, connection: stream.connection(), certificate: None, heartbeats };
         let Some(tls) = &self.tls else {
             return Some((with_write_timeout(stream), client));
         };
@@ -203,6 +207,22 @@ impl ClientPort {
             }
         }
         None
+    }
+}
+
+/// Reports the end of a connection to the prober.
+struct CloseReporter<'s> {
+    service: &'s HttpService,
+    heartbeats: Arc<ConnectionHeartbeats>,
+}
+
+impl Drop for CloseReporter<'_> {
+    fn drop(&mut self) {
+        if let Some(prober) = self.service.prober()
+            && !self.service.is_stopping()
+        {
+            prober.record_close(&self.heartbeats);
+        }
     }
 }
 

@@ -74,8 +74,9 @@ pub enum Submission<'a> {
     },
     /// Commands from a leader-only task. They fail if this node is no longer the leader.
     Leader(&'a [Command]),
-    /// The same, with a reason that the history shows.
-    LeaderWithAuthor(&'a [Command], &'a Author),
+    /// Conditional commands that follow from this node's probes, with the reason that the history shows. Forwarded to
+    /// the leader.
+    Evidence(&'a [Command], &'a Author),
     /// Commands that import the initial registry. Forwarded to the leader, and never retried.
     InitialImport(&'a [Command]),
     /// From a follower. They fail if this node is not the leader.
@@ -135,11 +136,12 @@ enum ProposalSource {
     Leader,
     /// This node's import of the initial registry.
     Importer,
+    Prober,
 }
 
 impl ProposalSource {
     fn may_be_forwarded(self) -> bool {
-        matches!(self, Self::Client | Self::EurekaServer | Self::Importer)
+        matches!(self, Self::Client | Self::EurekaServer | Self::Importer | Self::Prober)
     }
 
     fn of(command: &Command) -> Self {
@@ -267,7 +269,7 @@ impl Proposer {
         let request = match submission {
             Submission::Client { commands: [], .. }
             | Submission::Leader([])
-            | Submission::LeaderWithAuthor([], _)
+            | Submission::Evidence([], _)
             | Submission::InitialImport([]) => {
                 return Ok(CommittedBatch { log_index: 0, term: 0, outcomes: Vec::new() });
             }
@@ -279,8 +281,12 @@ impl Proposer {
                 let request = self.request(commands, ProposalSource::of(first), connection);
                 ProposalRequest { retry, deferrable: mode == WriteMode::Deferrable, ..request }
             }
-            Submission::Leader(commands) => self.leader_request(commands, &Author::default()),
-            Submission::LeaderWithAuthor(commands, author) => self.leader_request(commands, author),
+            Submission::Leader(commands) => {
+                self.own_request(commands, &Author::default(), ProposalSource::Leader)
+            }
+            Submission::Evidence(commands, author) => {
+                self.own_request(commands, author, ProposalSource::Prober)
+            }
             Submission::InitialImport(commands) => {
                 let commands =
                     encode_all(commands, &Author::default(), ClientPath::default(), self.machine.format());
@@ -295,9 +301,9 @@ impl Proposer {
         self.enqueue_and_wait(request).await.inspect_err(|error| error.count(&self.metrics.proposals.failed))
     }
 
-    fn leader_request(&self, commands: &[Command], author: &Author) -> ProposalRequest {
+    fn own_request(&self, commands: &[Command], author: &Author, source: ProposalSource) -> ProposalRequest {
         let (commands, retry) = self.encode(commands, author, ClientPath::default(), WriteMode::Immediate);
-        let request = self.request(commands, ProposalSource::Leader, &ClientConnection::default());
+        let request = self.request(commands, source, &ClientConnection::default());
         ProposalRequest { retry, ..request }
     }
 

@@ -7,6 +7,7 @@
 //! Like [`super::ExpiryPolicy::deadline`], this is pure, and applying the log never calls it.
 
 use std::fmt;
+use std::time::Duration;
 
 use super::{AppHistory, LeaseTerms};
 
@@ -15,8 +16,6 @@ const SUSPICION_DELAY_MS: u64 = 3000;
 /// The first refusal precedes the witnesses' probes, and the second follows them.
 const REFUSED_AFTER_FAILURES: u32 = 2;
 const TIMED_OUT_AFTER_FAILURES: u32 = 3;
-/// For this long, an expired instance counts as one that does not accept probes.
-const RECENT_REMOVAL_MS: i64 = 10 * 60_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProbeResult {
@@ -64,11 +63,14 @@ pub struct WitnessCount {
 }
 
 impl WitnessCount {
+    /// For this long, an expired instance counts as one that does not accept probes.
+    pub const RECENT_REMOVAL: Duration = Duration::from_secs(10 * 60);
+
     /// The `UP` instances and the recently expired ones. Otherwise, a fault that spreads would remove one half of an
     /// application after another.
     pub fn total(up: usize, history: Option<&AppHistory>, now_ms: i64) -> usize {
         let Some(history) = history else { return up };
-        let is_recent = |at_ms: i64| now_ms.saturating_sub(at_ms) < RECENT_REMOVAL_MS;
+        let is_recent = |at_ms: i64| now_ms.saturating_sub(at_ms) < Self::RECENT_REMOVAL.as_millis() as i64;
         let recent = history.expired.iter().filter(|expired| is_recent(expired.at_ms)).count();
         let may_be_more = recent > 0 && recent == history.expired.len();
         up + recent + if may_be_more { history.more_expired as usize } else { 0 }

@@ -119,6 +119,10 @@ impl AppView {
         self.instances.get(id).map(|instance| &**instance)
     }
 
+    pub fn instance_with_id(&self, id: &str) -> Option<(&InstanceId, &InstanceView)> {
+        self.instances.get_key_value(id).map(|(id, instance)| (id, &**instance))
+    }
+
     /// Inserts an instance and returns the one it replaces.
     pub(super) fn put(&mut self, id: InstanceId, instance: Arc<InstanceView>) -> Option<Arc<InstanceView>> {
         self.statuses.add(instance.registration().status);

@@ -163,7 +163,7 @@ metric_group! {
     pub struct ProbeMetrics {
         /// Connections that this node opened to probe instances, by result
         pub results: ProbeResults as "probes",
-        /// Leases that this node ended because of probes; only the leader does
+        /// Leases that this node ended because of its probes
         pub expirations: Counter as "probe_expirations",
         /// UP instances that have accepted a probe of this node, so that it can detect their crash
         pub with_baseline: Gauge as "probe_instances_with_baseline",

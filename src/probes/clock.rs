@@ -1,0 +1,114 @@
+//! The times that probes judge by. They are log time, so that they continue across a leader change. A forward jump
+//! of log time must neither make every heartbeat late, nor every removal old.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rs_registry_core::registry::{AppName, HealthState, WitnessCount};
+use rs_registry_support::runtime::millis;
+use tokio::time::Instant;
+
+/// Log time has jumped if it gains this much on the monotonic clock between two readings.
+const MAX_GAIN: Duration = Duration::from_secs(1);
+/// A smaller jump hardly changes which removals are recent.
+const MAX_HARMLESS_GAIN: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ProbeTime {
+    pub now_ms: i64,
+    /// The end of the last jump.
+    jumped_to_ms: i64,
+}
+
+impl ProbeTime {
+    pub(super) fn silent_ms(self, renewed_ms: i64) -> u64 {
+        u64::try_from(self.now_ms - renewed_ms.max(self.jumped_to_ms)).unwrap_or(0)
+    }
+}
+
+#[derive(Debug)]
+struct ClockReading {
+    at: Instant,
+    time: ProbeTime,
+    health: HealthState,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ProbeClock {
+    last: Option<ClockReading>,
+    /// Each application's [`WitnessCount::total`] before a jump, and until when it applies.
+    totals_before_jump: BTreeMap<AppName, (usize, Instant)>,
+}
+
+impl ProbeClock {
+    /// `health` is the registry's at `now_ms`.
+    pub(super) fn advance(&mut self, now_ms: i64, health: &HealthState) -> ProbeTime {
+        let mut jumped_to_ms = 0;
+        if let Some(last) = self.last.take() {
+            let expected_ms = last.time.now_ms.saturating_add_unsigned(millis(last.at.elapsed()));
+            let gain = Duration::from_millis(u64::try_from(now_ms - expected_ms).unwrap_or(0));
+            // The estimate returns from a jump of this node's wall clock that never entered the log.
+            jumped_to_ms = if gain > MAX_GAIN { now_ms } else { last.time.jumped_to_ms.min(now_ms) };
+            if gain > MAX_HARMLESS_GAIN {
+                self.retain_totals(&last);
+            }
+        }
+        let time = ProbeTime { now_ms, jumped_to_ms };
+        self.last = Some(ClockReading { at: Instant::now(), time, health: health.clone() });
+        time
+    }
+
+    fn retain_totals(&mut self, before_jump: &ClockReading) {
+        let until = Instant::now() + WitnessCount::RECENT_REMOVAL;
+        let totals = before_jump.health.applications.iter().map(|(app, history)| {
+            let total = WitnessCount::total(history.up as usize, Some(history), before_jump.time.now_ms);
+            (app.clone(), (total.max(self.min_total(app)), until))
+        });
+        self.totals_before_jump = totals.collect();
+    }
+
+    /// A lower bound of [`WitnessCount::total`], for the removals that a jump has aged.
+    pub(super) fn min_total(&self, app: &AppName) -> usize {
+        match self.totals_before_jump.get(app) {
+            Some((total, until)) if Instant::now() < *until => *total,
+            _ => 0,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use rs_registry_core::registry::{AppHistory, ExpiredInstance, InstanceId};
+    use tokio::time::advance;
+
+    use super::*;
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    #[tokio::test(start_paused = true)]
+    async fn jump_ages_neither_heartbeats_nor_removals() {
+        let app = AppName::parse("ORDERS").unwrap();
+        let health = |removals: usize| {
+            let expired = ExpiredInstance { id: InstanceId::parse("a").unwrap(), zone: None, at_ms: 0 };
+            let history =
+                AppHistory { up: 4, expired: vec![expired; removals].into(), ..AppHistory::default() };
+            let mut health = HealthState::default();
+            health.applications.insert(app.clone(), Arc::new(history));
+            health
+        };
+        let mut clock = ProbeClock::default();
+        clock.advance(0, &health(2));
+        advance(Duration::from_secs(100)).await;
+        assert_eq!(clock.advance(100_000, &health(2)).silent_ms(0), 100_000);
+        assert_eq!(clock.min_total(&app), 0);
+
+        for now_ms in [HOUR_MS, 2 * HOUR_MS] {
+            assert_eq!(clock.advance(now_ms, &health(0)).silent_ms(0), 0);
+            assert_eq!(clock.min_total(&app), 6);
+        }
+        advance(WitnessCount::RECENT_REMOVAL).await;
+        assert_eq!(clock.min_total(&app), 0);
+    }
+}
