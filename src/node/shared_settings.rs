@@ -177,6 +177,7 @@ impl DriftDetector {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::ConfigFlags;
 
     /// The warning of node 1, given each node's digest.
     fn check(detector: &mut DriftDetector, digests: &[&str]) -> Option<WarningKind> {
@@ -184,6 +185,16 @@ mod tests {
             (1..).zip(digests).map(|(id, digest)| (id, [(AUTH_FILE.to_owned(), (*digest).into())].into()));
         let older_version = (9, Digests::new());
         detector.check(1, &nodes.chain([older_version]).collect()).pop().map(|warning| warning.kind)
+    }
+
+    #[test]
+    fn probe_networks_are_compared_in_any_order() {
+        let digests_with = |networks: &str| {
+            let flags = ConfigFlags::from_pairs([("probe_networks", networks)]);
+            digests(&Config::load(&flags, None, []).unwrap())
+        };
+        assert_eq!(digests_with("private,100.64.0.0/10"), digests_with("100.64.0.0/10,private"));
+        assert_ne!(digests_with("private,100.64.0.0/10"), digests_with("private"));
     }
 
     #[tokio::test(start_paused = true)]
