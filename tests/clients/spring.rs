@@ -8,6 +8,7 @@ mod calls;
 mod client_certificate;
 mod frozen_node;
 mod probes;
+mod recommended;
 mod securing;
 
 use super::client::{ClientLibrary, ReadOperation, unchanged_key};

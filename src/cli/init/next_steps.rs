@@ -9,6 +9,10 @@ use crate::setup::{
     AUTH_FILE, CA_FILE, CERT_FILE, CONFIG_FILE, Deployment, HostName, KEY_FILE, RotationStep,
 };
 
+const CRASH_DETECTION: &str = "With the defaults, callers use a crashed instance for minutes. To cut that to seconds:\n\n  \
+    - give Spring clients the properties in docs/clients.md#recommended-properties;\n  \
+    - set probe_networks = [\"private\"] in each node.toml (docs/probes.md).";
+
 pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String {
     let mut paragraphs = vec![summary(request, outcome)];
     match &outcome.deployment {
@@ -32,6 +36,7 @@ pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String
     }
     if outcome.operation == Operation::Create {
         paragraphs.push(jvm_trust(&outcome.operator_dir.join(CA_FILE)));
+        paragraphs.push(CRASH_DETECTION.to_owned());
     }
     paragraphs.join("\n\n") + "\n"
 }
