@@ -32,8 +32,9 @@ class Instance:
 
 class Fleet:
     def __init__(self, default_zone: str, directory: Path, log: EventLog, tasks: asyncio.TaskGroup) -> None:
-        # Applies to JVMs that start afterward.
+        # These two apply to JVMs that start afterward.
         self.default_zone = default_zone
+        self.properties: list[str] = []
         # Includes stopped instances.
         self.services: list[Instance] = []
         self.callers: list[Instance] = []
@@ -95,7 +96,7 @@ class Fleet:
         return instance
 
     async def _start_jvm(self, host: Host) -> None:
-        command = java_command(CLIENTS_JAR, self._directory)
+        command = java_command(CLIENTS_JAR, self._directory, self.properties)
         command += [host.address, self.default_zone, str(CALL_INTERVAL_SECS * 1000)]
         process = await host.spawn(command, self._directory / f"clients-{host.address}.log", piped=True)
         assert process.stdin and process.stdout

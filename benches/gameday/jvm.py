@@ -1,10 +1,11 @@
 """The command line of a JVM that is small enough to run dozens on two cores."""
 
 import socket
+from collections.abc import Sequence
 from pathlib import Path
 
 
-def java_command(jar: Path, work_directory: Path) -> list[str]:
+def java_command(jar: Path, work_directory: Path, properties: Sequence[str] = ()) -> list[str]:
     # The namespaces have no DNS server, and Spring resolves the host's name at startup.
     hosts_file = work_directory / "hosts"
     if not hosts_file.exists():
@@ -23,6 +24,7 @@ def java_command(jar: Path, work_directory: Path) -> list[str]:
         "-Xlog:all=warning:stderr",
         f"-Djdk.net.hosts.file={hosts_file}",
         f"-Djava.io.tmpdir={work_directory}",
+        *(f"-D{assignment}" for assignment in properties),
         "-jar",
         str(jar),
     ]

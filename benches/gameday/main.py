@@ -11,10 +11,10 @@ import time
 from pathlib import Path
 
 from network import Network
-from registries import TARGETS
 from report import render
 from results import Result
 from scenarios import SCENARIOS, Scenario
+from targets import TARGETS
 from trial import Trial
 
 TRIAL_TIMEOUT_SECS = 90 * 60

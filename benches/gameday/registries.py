@@ -11,8 +11,8 @@ from pathlib import Path
 from jvm import java_command
 from network import Host
 from polling import http_get, wait_until
+from targets import Target
 
-TARGETS = ("eureka", "default", "translated")
 HTTP_PORT = 8761
 PEER_PORT = 9761
 EUREKA_JAR = Path("target/migration/server/application/server.jar").resolve()
@@ -111,11 +111,12 @@ class Eureka(Registry):
 
 
 class RsRegistry(Registry):
-    def __init__(self, nodes: list[Host], directory: Path, *, translated: bool) -> None:
+    def __init__(self, nodes: list[Host], directory: Path, target: Target) -> None:
         super().__init__(nodes, directory)
         self._binary = os.environ["NODE_BINARY"]
-        if translated:
+        if target.is_translated:
             self.settings = self._translate_settings()
+        self.settings |= target.settings
         self._config = directory / "settings.toml"
         self._config.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in self.settings.items()))
         # Nodes inherit the environment.
@@ -157,7 +158,7 @@ class RsRegistry(Registry):
         return {key: value for key, value in tomllib.loads(translation).items() if key not in DEPLOYMENT_SETTINGS}
 
 
-def create_registry(target: str, nodes: list[Host], directory: Path) -> Registry:
-    if target == "eureka":
+def create_registry(target: Target, nodes: list[Host], directory: Path) -> Registry:
+    if target.is_eureka:
         return Eureka(nodes, directory)
-    return RsRegistry(nodes, directory, translated=target == "translated")
+    return RsRegistry(nodes, directory, target)

@@ -3,13 +3,14 @@
 import argparse
 from pathlib import Path
 
-from registries import TARGETS
 from results import Result, load_result
 from scenarios import SCENARIOS
+from targets import TARGETS
 
 LEGEND = (
     "Each cell is failed calls of total / seconds missing / seconds listed while dead. "
-    "**Bold** exceeds Eureka by more than one polling phase. † means that a caller's cache was still wrong at the end."
+    "**Bold** exceeds Eureka with the same clients by more than one polling phase. "
+    "† means that a caller's cache was still wrong at the end."
 )
 
 
@@ -34,7 +35,7 @@ def render(results: list[Result]) -> str:
         by_target = {result.target: result for result in results if result.scenario == scenario.name}
         if not by_target:
             continue
-        cells = [render_cell(by_target.get(target), by_target.get("eureka")) for target in targets]
+        cells = [render_cell(by_target.get(target), by_target.get(TARGETS[target].baseline)) for target in targets]
         polling_phase_calls = next(iter(by_target.values())).polling_phase_calls
         rows.append([f"`{scenario.name}`", *cells, str(polling_phase_calls)])
     table = "\n".join(f"| {' | '.join(row)} |" for row in rows)

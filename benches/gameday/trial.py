@@ -14,6 +14,7 @@ from polling import wait_until
 from registries import create_registry, default_zone
 from results import Result
 from scenarios import Scenario
+from targets import TARGETS
 
 # Every call must succeed for this long before the fault. Each instance renews its lease meanwhile.
 BASELINE_SECS = 60
@@ -32,8 +33,9 @@ class Trial:
         self._log = EventLog(directory / "events.log")
         self._tasks = asyncio.TaskGroup()
         nodes = [network.add_host() for _ in range(3)]
-        self._registry = create_registry(target, nodes, directory)
+        self._registry = create_registry(TARGETS[target], nodes, directory)
         self._fleet = Fleet(default_zone(nodes), directory, self._log, self._tasks)
+        self._fleet.properties = TARGETS[target].client_properties()
         self._scenario = scenario(network, self._registry, self._fleet)
 
     async def run(self) -> Result:
