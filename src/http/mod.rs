@@ -31,8 +31,9 @@ mod watch;
 mod write;
 
 pub use admin::dashboard::send_dashboard_events;
+pub use middleware::Pipeline;
 pub use middleware::access_control::AccessControl;
-pub use request::{AfterIdle, QueryParameters};
+pub use request::{AfterIdle, ConnectedClient, QueryParameters};
 pub use route_table::EurekaAction;
 pub use routing::{Destination, RouteMatch};
 pub use server::{PortSecurity, serve};

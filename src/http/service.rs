@@ -13,18 +13,17 @@ use tokio::sync::SemaphorePermit;
 
 use crate::auth::WriteAuthorizer;
 use crate::auth::audit::Requester;
-use crate::http::middleware::delivery::PendingDelivery;
+use crate::http::eureka::client_read::{ClientRead, current_snapshot, is_eureka_read};
 use crate::http::overload::{LoadShedder, Work};
 use crate::http::rejection::with_reason;
 use crate::http::response::{HttpResponse, bad_request, empty, not_utf8, redirect, with_header};
 use crate::http::route_table::{EurekaAction, NodeAction};
 use crate::http::routing::{Destination, RouteMatch, is_eureka, is_prefix};
 use crate::http::state::AppState;
-use crate::http::watch::long_poll::{LastSentIndex, LongPoll};
-use crate::http::watch::{reader_cookie, reading};
+use crate::http::watch::long_poll::{ClientPosition, LastSentIndex, LongPoll};
+use crate::http::watch::reader_cookie;
 use crate::http::{admin, eureka, request};
 use crate::probes::Prober;
-use crate::readers::{InFlightRead, ReaderTracker};
 use crate::serving::ClientKind;
 use crate::xds::XdsService;
 
@@ -40,15 +39,6 @@ pub struct HttpService {
 impl HttpService {
     pub fn new(state: Arc<AppState>) -> Self {
         Self { state }
-    }
-
-    pub fn readers(&self) -> &ReaderTracker {
-        &self.state.readers
-    }
-
-    /// Identifies this cluster in reader cookies.
-    pub fn cluster_mark(&self) -> u32 {
-        self.state.state_machine.cluster_tag()
     }
 
     pub fn write_permissions(&self) -> &WriteAuthorizer {
@@ -83,54 +73,47 @@ impl HttpService {
             .or_else(|| (!self.xds().has_capacity()).then_some("max_xds_streams is reached"))
     }
 
-    pub async fn handle<B>(&self, request: Request<B>) -> HttpResponse
-    where
-        B: http_body::Body<Data = Bytes> + Send + 'static,
-        B::Error: Into<BoxError>,
-    {
+    /// Calls the handler without the middleware.
+    #[cfg(test)]
+    pub(crate) async fn handle(&self, request: Request<Body>) -> HttpResponse {
         let target = RouteMatch::new(request.method(), request.uri().path());
         let requester = Requester::from_extensions(request.extensions());
-        self.handle_routed(&target, request, requester).await
+        self.handle_routed(&target, request, requester, &mut ClientRead::default()).await
     }
 
-    /// Like [`Self::handle`], with reader tracking and cookies. For the simulation, which has no connections.
-    #[doc(hidden)]
-    pub async fn handle_tracked(&self, mut request: Request<Body>, from: IpAddr) -> HttpResponse {
-        let target = RouteMatch::new(request.method(), request.uri().path());
-        let mut reading = reading::begin(self.readers(), &target, &request, from);
-        if let Some(reading) = &mut reading {
-            reading::select_delta(reading, &target, &mut request, self.load_shedder());
-        }
-        let (head, body) = self.handle(request).await.into_parts();
-        let pending = PendingDelivery::default();
-        let head = HttpResponse::from_parts(head, Body::empty());
-        let response = pending.track(head, reading, target.reads_all(), self.cluster_mark());
-        if let Some(delivery) = pending.take() {
-            delivery.complete();
-        }
-        response.map(|_| body)
+    pub(crate) fn begin_read<B>(
+        &self,
+        target: &RouteMatch,
+        request: &Request<B>,
+        from: IpAddr,
+    ) -> ClientRead {
+        ClientRead::begin(&self.state, target, request, from)
     }
 
     /// Returns a future to await before handling the request, if it must wait: either for this node to
     /// catch up with the client, or as a long poll. The future resolves to the time waited. It is boxed to
     /// keep the per-connection future small, since few requests wait.
-    pub fn pre_handler_wait<B>(
+    pub(crate) fn pre_handler_wait<B>(
         &self,
         target: &RouteMatch,
         request: &Request<B>,
         connection: &LastSentIndex,
-        reading: Option<&InFlightRead>,
+        read: &ClientRead,
     ) -> Option<Pin<Box<dyn Future<Output = Duration> + Send>>> {
         let headers = request.headers();
-        let is_read = matches!(target.destination, Destination::Eureka(_))
-            && matches!(*request.method(), Method::GET | Method::HEAD);
+        let is_read = is_eureka_read(target, request.method());
         let unapplied_index =
             if is_read { reader_cookie::unapplied_index(&self.state, headers) } else { None };
         let pre_handler_wait = target.options.hold.and_then(|_| {
-            let is_recent_reader =
-                reading.is_some_and(|it| self.state.readers.index_of(it.reader()).is_some());
             let cluster = self.state.state_machine.cluster_tag();
-            LongPoll::new(target, request.uri().path(), headers, connection, is_recent_reader, cluster)
+            let position = ClientPosition::new(
+                headers,
+                read.cookie(),
+                connection,
+                read.is_recent_reader(&self.state),
+                cluster,
+            );
+            LongPoll::new(target, request.uri().path(), headers, position, read.cookie())
         });
         if unapplied_index.is_none() && pre_handler_wait.is_none() {
             return None;
@@ -150,66 +133,55 @@ impl HttpService {
         }))
     }
 
-    /// Whether the response is built from many instances, so that the request must wait for a turn.
-    pub(crate) fn is_expensive<B>(&self, target: &RouteMatch, request: &Request<B>) -> bool {
-        use EurekaAction::{Application, Applications, Delta, SecureVip, Vip};
-        let path = request.uri().path();
-        let view = || self.state.provisional.local_view();
-        let name = || target.names(path).map(|[name, _]| name).unwrap_or_default();
-        let count = |view: &View, app: &str| view.application(app).map_or(0, AppView::instance_count);
-        let instances = match target.destination {
-            Destination::Eureka(action @ (Applications | Delta)) => {
-                let view = match self.state.provisional.view() {
-                    Some(provisional) => provisional.view.clone(),
-                    None => eureka::read::shorten_delta(&self.state, view(), request.extensions()),
-                };
-                let all = if action == Delta { view.delta_count() } else { view.instance_count() };
-                let selected = target.options.applications(path);
-                selected.map_or(all, |apps| all.min(apps.iter().map(|app| count(&view, app.as_str())).sum()))
-            }
-            Destination::Eureka(Application) => count(&view(), &name().to_uppercase()),
-            Destination::Eureka(Vip | SecureVip) => {
-                let view = view();
-                view.applications_with_vip(&name()).map(|app| count(&view, app.as_str())).sum()
-            }
-            Destination::Node(
-                NodeAction::Instances
-                | NodeAction::Applications
-                | NodeAction::Application
-                | NodeAction::Overrides
-                | NodeAction::Holds
-                | NodeAction::Prometheus,
-            ) => view().instance_count(),
-            _ => 0,
+    /// Selects the view that a read gets unless it has to queue. Returns whether it has to, because the response is
+    /// built from many instances.
+    pub(crate) fn select_view<B>(
+        &self,
+        target: &RouteMatch,
+        request: &Request<B>,
+        read: &mut ClientRead,
+    ) -> bool {
+        let state = &*self.state;
+        let is_read = is_eureka_read(target, request.method());
+        let instances = if is_read && ClientRead::is_servable(state, request.uri(), request.headers()) {
+            let view = read.select(state, target, request.uri(), request.headers(), current_snapshot(state));
+            response_instances(target, request.uri().path(), view)
+        } else if is_read || is_listing(target) {
+            response_instances(target, request.uri().path(), &state.state_machine.view())
+        } else {
+            0
         };
         instances > MAX_CHEAP_INSTANCES
     }
 
-    /// Waits for the request's turn, and selects the view that it reads. Returns `None` if the request is shed.
+    /// Waits for the request's turn. A read then gets the view that it shares with those that queued with it. Returns
+    /// `None` if the request is shed.
     pub(crate) async fn wait_for_turn<B>(
         &self,
         work: Work,
+        target: &RouteMatch,
         request: &mut Request<B>,
+        read: &mut ClientRead,
     ) -> Option<SemaphorePermit<'_>> {
         let state = &*self.state;
-        // A view from the time of arrival suffices only if this node could have served the request then.
-        let is_servable = state.serving.current().serves(ClientKind::Polling)
-            && reader_cookie::unapplied_index(state, request.headers()).is_none();
+        let has_view = read.discard_view();
         let index = state.state_machine.last_applied();
         let slot = state.load_shedder.admit(work).await?;
-        if is_servable {
-            let snapshot = state.load_shedder.snapshot(index, || eureka::read::current_snapshot(state));
-            request.extensions_mut().insert(snapshot);
+        // A view from the time of arrival suffices only if this node could have served the request then.
+        if has_view {
+            let snapshot = state.load_shedder.snapshot(index, || current_snapshot(state));
+            read.select(state, target, request.uri(), request.headers(), snapshot);
         }
         Some(slot)
     }
 
     /// Handles a request that has already been routed.
-    pub async fn handle_routed<B>(
+    pub(crate) async fn handle_routed<B>(
         &self,
         target: &RouteMatch,
         request: Request<B>,
         requester: Requester,
+        read: &mut ClientRead,
     ) -> HttpResponse
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
@@ -227,7 +199,7 @@ impl HttpService {
         let response = match target.destination {
             Destination::Eureka(action) => {
                 let (head, body) = request.into_parts();
-                let result = eureka::handle(&self.state, target, action, &requester, &head, body).await;
+                let result = eureka::handle(&self.state, target, action, &requester, &head, body, read).await;
                 result.unwrap_or_else(HttpResponse::from)
             }
             Destination::Node(action) => {
@@ -254,6 +226,34 @@ impl HttpService {
             Destination::BadOption(error) => bad_request(error.to_string()),
         };
         if is_non_eureka_head { without_body(response) } else { response }
+    }
+}
+
+fn is_listing(target: &RouteMatch) -> bool {
+    use NodeAction::{Application, Applications, Holds, Instances, Overrides, Prometheus};
+    matches!(
+        target.destination,
+        Destination::Node(Instances | Applications | Application | Overrides | Holds | Prometheus)
+    )
+}
+
+/// The number of instances that a read or a listing is built from.
+fn response_instances(target: &RouteMatch, path: &str, view: &View) -> usize {
+    use EurekaAction::{Application, Applications, Delta, SecureVip, Vip};
+    let name = || target.names(path).map(|[name, _]| name).unwrap_or_default();
+    let count = |app: &str| view.application(app).map_or(0, AppView::instance_count);
+    match target.destination {
+        Destination::Eureka(action @ (Applications | Delta)) => {
+            let all = if action == Delta { view.delta_count() } else { view.instance_count() };
+            let selected = target.options.applications(path);
+            selected.map_or(all, |apps| all.min(apps.iter().map(|app| count(app.as_str())).sum()))
+        }
+        Destination::Eureka(Application) => count(&name().to_uppercase()),
+        Destination::Eureka(Vip | SecureVip) => {
+            view.applications_with_vip(&name()).map(|app| count(app.as_str())).sum()
+        }
+        Destination::Node(_) => view.instance_count(),
+        _ => 0,
     }
 }
 

@@ -25,17 +25,13 @@ pub struct ProvisionalView {
     /// If this is 0, the view differs from the committed one only in its delta.
     pub active_entries: usize,
     /// The versions whose differences from this one are all in its delta.
-    covered_versions: RangeInclusive<u64>,
+    pub covered_versions: RangeInclusive<u64>,
 }
 
 impl ProvisionalView {
     /// Identifies what a client has cached from this view. `None` if all of that is committed.
     pub fn cached_version(&self) -> Option<u64> {
         (self.active_entries > 0).then(|| self.view.index())
-    }
-
-    pub fn delta_covers(&self, cached_version: u64) -> bool {
-        self.covered_versions.contains(&cached_version)
     }
 }
 

@@ -228,10 +228,10 @@ fn delta_covers_a_version_until_an_entry_that_it_showed_is_forgotten() {
     node.fail(cancel("new"));
     let without_new = node.view().cached_version().unwrap();
     node.wait(180, QuorumState::Behind);
-    assert!(node.view().delta_covers(with_new));
+    assert!(node.view().covered_versions.contains(&with_new));
     node.wait(1, QuorumState::Behind);
     assert_eq!(
-        [with_new, without_new, 999, 5000].map(|version| node.view().delta_covers(version)),
+        [with_new, without_new, 999, 5000].map(|version| node.view().covered_versions.contains(&version)),
         [false, true, false, false]
     );
     node.wait(1, QuorumState::PastLimit);

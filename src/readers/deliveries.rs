@@ -1,4 +1,4 @@
-//! Decides which changes can be left out of one client's delta, because it has received them often enough.
+//! Tracks which changes one client has received often enough that its delta can leave them out.
 //!
 //! A Java client can discard a response after it has stored the cookie, and the hash code does not reveal every missed
 //! change. So each change is sent in [`REPEATS`] consecutive responses, and the whole delta again as a backstop. Only an
@@ -39,14 +39,13 @@ pub struct BulkRequest {
     pub is_congested: bool,
 }
 
-/// What a client needs from its next delta.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DeltaScope {
-    Whole,
-    /// Only the changes after this log index.
-    After(u64),
-    /// No delta suffices: the client has the cookie of a full fetch, but not all of its body.
-    RepeatFullFetch,
+/// What this node knows about a client from its earlier requests.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DeliveryHistory {
+    /// It needs no further repeats of the changes up to this log index.
+    pub received_until: Option<u64>,
+    /// It has the cookie of a full fetch, but not all of its body.
+    pub has_unfinished_full_fetch: bool,
 }
 
 /// A response whose last byte the socket has accepted.
@@ -56,8 +55,8 @@ pub struct BulkResponse {
     pub index: u64,
     /// The version in its cookie.
     pub version: u64,
-    /// False for a 304.
-    pub has_body: bool,
+    /// False unless it lists the committed changes, as a 304 does not.
+    pub counts_as_repeat: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -79,7 +78,7 @@ pub(crate) struct DeliveryChain {
 
 impl DeliveryChain {
     /// Also returns the request's serial number.
-    pub(crate) fn begin(&mut self, request: BulkRequest, now: Tick) -> (u32, DeltaScope) {
+    pub(crate) fn begin(&mut self, request: BulkRequest, now: Tick) -> (u32, DeliveryHistory) {
         let is_unbroken =
             self.expected_version.take() == Some(request.version) && self.path_hash == request.path_hash;
         let was_unfinished = replace(&mut self.has_unfinished_full_fetch, request.is_full_fetch);
@@ -93,24 +92,21 @@ impl DeliveryChain {
         } else if !is_unbroken {
             self.indexes = [0; REPEATS];
         }
-        let scope = if request.is_full_fetch {
-            DeltaScope::Whole
-        } else if request.follows_full_fetch && was_unfinished {
-            DeltaScope::RepeatFullFetch
-        } else {
-            self.scope(request.is_congested && polls_often, now)
+        let history = DeliveryHistory {
+            received_until: self.received_until(request.is_congested && polls_often, now),
+            has_unfinished_full_fetch: request.follows_full_fetch && was_unfinished,
         };
         // A client that discards this full fetch may still need the backstop.
-        self.whole_requested_at = (scope == DeltaScope::Whole && !request.is_full_fetch).then_some(now);
-        (self.serial, scope)
+        self.whole_requested_at = (history.received_until.is_none() && !request.is_full_fetch).then_some(now);
+        (self.serial, history)
     }
 
-    fn scope(&self, is_congested: bool, now: Tick) -> DeltaScope {
+    fn received_until(&self, is_congested: bool, now: Tick) -> Option<u64> {
         let repeats = if is_congested { CONGESTED_REPEATS } else { REPEATS };
         let interval = if is_congested { CONGESTED_BACKSTOP_INTERVAL } else { BACKSTOP_INTERVAL };
         let is_backstop_due = self.whole_sent_at.is_none_or(|sent_at| now.since(sent_at) >= interval);
         let index = self.indexes[REPEATS - repeats];
-        if index == 0 || is_backstop_due { DeltaScope::Whole } else { DeltaScope::After(index) }
+        (index > 0 && !is_backstop_due).then_some(index)
     }
 
     pub(crate) fn complete(&mut self, serial: u32, response: BulkResponse) {
@@ -120,7 +116,7 @@ impl DeliveryChain {
         }
         self.expected_version = Some(response.version);
         self.has_unfinished_full_fetch = false;
-        if response.has_body {
+        if response.counts_as_repeat {
             self.indexes.rotate_left(1);
             self.indexes[REPEATS - 1] = response.index;
             self.whole_sent_at = self.whole_requested_at.or(self.whole_sent_at);

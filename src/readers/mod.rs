@@ -16,7 +16,7 @@ mod tests;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub use deliveries::{BulkRequest, BulkResponse, DeltaScope};
+pub use deliveries::{BulkRequest, BulkResponse, DeliveryHistory};
 use fetch_history::{DEFAULT_FETCH_INTERVAL, Tick};
 use identity::{AddressIndex, InstancesByAddress};
 pub use identity::{CacheBehavior, ReadRequester, ReaderId, is_tool};
@@ -246,10 +246,10 @@ impl InFlightRead {
     }
 
     /// Returns `None` for a client without a cookie.
-    pub fn begin_bulk(&mut self, request: BulkRequest) -> Option<DeltaScope> {
-        let (serial, scope) = lock(&self.shard).deliveries(self.cookie()?)?.begin(request, self.started);
+    pub fn begin_bulk(&mut self, request: BulkRequest) -> Option<DeliveryHistory> {
+        let (serial, history) = lock(&self.shard).deliveries(self.cookie()?)?.begin(request, self.started);
         self.bulk_serial = Some(serial);
-        Some(scope)
+        Some(history)
     }
 
     /// Has no effect without [`Self::begin_bulk`].

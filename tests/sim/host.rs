@@ -7,16 +7,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Request, Response};
+use axum::http::{HeaderMap, Request};
 use bytes::Bytes;
-use http_body_util::BodyExt;
 use openraft::storage::RaftLogStorage;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use rs_registry::auth::audit::Requester;
 use rs_registry::auth::{Principal, TokenWitness};
 use rs_registry::config::{Config, ConfigFlags};
-use rs_registry::http::HttpService;
+use rs_registry::http::{AccessControl, ConnectedClient, HttpService, Pipeline};
 use rs_registry::lessor::Lessor;
 use rs_registry::node::{NodeCore, NodeDependencies};
 use rs_registry::outgoing::Outgoing;
@@ -114,6 +112,7 @@ struct NodeProcess {
     consensus: Consensus,
     machine: StateMachine,
     http_service: HttpService,
+    pipeline: Arc<Pipeline>,
     /// `None` once shutdown has started.
     replica: Option<NodeCore>,
     stopping: Option<JoinHandle<()>>,
@@ -269,7 +268,9 @@ impl SimHost {
             drop(replica.serve_peers(self.network.listen(self.id), std::future::pending()))
         });
         self.paused_ms = 0;
+        let access_control = Arc::new(AccessControl::new(&self.config, None));
         self.process = Some(NodeProcess {
+            pipeline: Arc::new(Pipeline::new(replica.http_service(), access_control, &self.config)),
             consensus: replica.consensus().clone(),
             machine: replica.state_machine().clone(),
             http_service: replica.http_service(),
@@ -539,24 +540,31 @@ impl SimHost {
         let Some(process) = &self.process else {
             return;
         };
-        let connection = ClientConnection::new(&socket);
+        let client = ConnectedClient {
+            from: from.unwrap_or((Ipv4Addr::LOCALHOST, 0).into()),
+            connection: ClientConnection::new(&socket),
+            certificate: None,
+            heartbeats: None,
+        };
         let newest_token = self.newest_token.clone();
-        let http_service = process.http_service.clone();
+        let pipeline = process.pipeline.clone();
         process.runtime.spawn(async move {
             let _open = socket;
-            let principal = request.extensions().get().map(|token| newest_token.authenticate(token));
-            request.extensions_mut().insert(Requester { from, connection, principal, ..Requester::default() });
-            let address = from.map_or(Ipv4Addr::LOCALHOST.into(), |from| from.ip());
+            if let Some(principal) = request.extensions().get().map(|token| newest_token.authenticate(token))
+            {
+                request.extensions_mut().insert(principal);
+            }
             let dropped = async {
                 reply.closed().await;
                 tokio::time::sleep(DISCONNECT_DETECTION_DELAY).await;
             };
             let response = tokio::select! {
                 biased;
-                response = async { buffer_response(http_service.handle_tracked(request, address).await).await } => response,
+                response = pipeline.handle_without_socket(request, client) => response,
                 () = dropped => return,
             };
-            drop(reply.send(response));
+            let (head, body) = response.into_parts();
+            drop(reply.send(SimResponse { status: head.status.as_u16(), headers: head.headers, body }));
         });
     }
 
@@ -621,10 +629,4 @@ fn open_state(dir: &Path) -> StateStore {
         }
         std::thread::sleep(Duration::from_millis(5));
     }
-}
-
-async fn buffer_response(response: Response<Body>) -> SimResponse {
-    let (head, body) = response.into_parts();
-    let body = body.collect().await.expect("read the response body").to_bytes();
-    SimResponse { status: head.status.as_u16(), headers: head.headers, body }
 }

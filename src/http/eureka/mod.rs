@@ -1,5 +1,7 @@
 //! The Eureka REST API. Dispatches each route to its handler.
 
+pub(crate) mod client_read;
+mod delta;
 mod instance;
 pub(crate) mod read;
 pub(crate) mod register;
@@ -14,6 +16,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
+use client_read::ClientRead;
 use rs_registry_core::eureka::accepts_gzip;
 use rs_registry_core::view::{FetchKind, PageQuery, Resource};
 
@@ -35,6 +38,7 @@ pub(crate) async fn handle(
     requester: &Requester,
     head: &Parts,
     body: Body,
+    client: &mut ClientRead,
 ) -> Result<HttpResponse, HttpError> {
     let headers = &head.headers;
     let parameters = QueryParameters::new(head.uri.query());
@@ -52,13 +56,15 @@ pub(crate) async fn handle(
     // Writes use the lane-qualified name that the instance is registered under.
     let qualified_name = lane.as_ref().map_or(Cow::Borrowed(&*name), |lane| lane.qualify_app(&name).into());
     let instance = InstancePath { app: &qualified_name, id: &id };
-    let read = async |resource, registered_names| {
+    let mut read = async |resource, registered_names| {
         read::ensure_consistency(state, &parameters).await?;
         reader_cookie::check(state, headers)?;
         let gzip = accepts_gzip(request::joined_header(headers, &header::ACCEPT_ENCODING).as_deref());
         let query = PageQuery { resource, lanes: lanes.as_ref().map(Cow::Borrowed), format, gzip };
-        let source = read::source_for(state, head, &parameters);
-        Ok(read::read(state, source, query, registered_names, headers).await)
+        let selected = client.take_view(state, target, &head.uri, headers);
+        let mut response = read::read(state, &selected, query, registered_names, headers).await;
+        client.finish(state, target, &selected, &mut response);
+        Ok(response)
     };
     let (name_ref, id_ref) = (|| Cow::Borrowed(&*name), || Cow::Borrowed(&*id));
     match action {

@@ -2,30 +2,24 @@
 
 use std::sync::Arc;
 
-use axum::http::request::Parts;
-use axum::http::{Extensions, HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use rs_registry_core::eureka::WireFormat;
 use rs_registry_core::registry::AppName;
 use rs_registry_core::view::{FetchKind, LaneSelection, Page, PageQuery, Resource, View};
 use rs_registry_support::runtime::{MAX_INLINE_INSTANCES, blocking};
 use serde_json::json;
 
+use super::client_read::{CONSISTENCY, SelectedView};
 use crate::http::error::HttpError;
-use crate::http::overload::ViewSnapshot;
 use crate::http::request::QueryParameters;
 use crate::http::response::{
     HttpResponse, INDEX_HEADER, PROVISIONAL_HEADER, empty, json as json_response, matches_if_none_match,
     not_modified, page, text,
 };
 use crate::http::state::AppState;
-use crate::http::watch::client_cache::ClientCache;
-use crate::http::watch::reading::needs_committed_data;
-use crate::provisional::ProvisionalView;
 use crate::raft::Freshness;
-use crate::readers::DeltaScope;
 use crate::serving::ClientKind;
 
-const CONSISTENCY: &str = "consistency";
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-registry-known-leader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-registry-last-contact");
 
@@ -49,81 +43,23 @@ pub(crate) async fn ensure_consistency(
     }
 }
 
-/// Whether [`ensure_consistency`] will wait for the leader.
-pub(crate) fn is_linearizable(query: Option<&str>) -> bool {
-    QueryParameters::new(query).first(CONSISTENCY).as_deref() == Some("linearizable")
-}
-
-pub(crate) fn current_snapshot(state: &AppState) -> ViewSnapshot {
-    // Load the index before the view, so that the header is never ahead of the body.
-    let index = state.state_machine.last_applied();
-    ViewSnapshot { index, view: state.state_machine.view() }
-}
-
-/// What a read is served from.
-pub(crate) struct ReadSource {
-    snapshot: ViewSnapshot,
-    /// Set if the snapshot's view is this one.
-    provisional: Option<Arc<ProvisionalView>>,
-    must_repeat_full_fetch: bool,
-}
-
-/// Prefers the snapshot that was selected while the request queued, unless the request must be linearizable.
-pub(crate) fn source_for(state: &AppState, head: &Parts, parameters: &QueryParameters<'_>) -> ReadSource {
-    let shared = head.extensions.get::<ViewSnapshot>().filter(|_| parameters.first(CONSISTENCY).is_none());
-    let mut snapshot = shared.cloned().unwrap_or_else(|| current_snapshot(state));
-    let must_repeat_full_fetch = head.extensions.get() == Some(&DeltaScope::RepeatFullFetch);
-    if let Some(provisional) = state.provisional.view()
-        && !is_linearizable(head.uri.query())
-        && !needs_committed_data(&head.headers)
-    {
-        snapshot.view = provisional.view.clone();
-        return ReadSource { snapshot, provisional: Some(provisional), must_repeat_full_fetch };
-    }
-    snapshot.view = shorten_delta(state, snapshot.view, &head.extensions);
-    ReadSource { snapshot, provisional: None, must_repeat_full_fetch }
-}
-
-/// Leaves the changes that the client does not need out of a committed view's delta.
-pub(crate) fn shorten_delta(state: &AppState, view: Arc<View>, request: &Extensions) -> Arc<View> {
-    match request.get() {
-        Some(DeltaScope::After(index)) if state.config.short_deltas => view.with_delta_after(*index),
-        _ => view,
-    }
-}
-
 /// Serves a page. `registered_names` are the names that the applications of a filtered bulk read may be
 /// registered under; only their changes invalidate the ETag.
 pub(crate) async fn read(
     state: &AppState,
-    ReadSource { snapshot: ViewSnapshot { index, view }, provisional, must_repeat_full_fetch }: ReadSource,
+    selected: &SelectedView,
     query: PageQuery<'_>,
     registered_names: Option<&[AppName]>,
     headers: &HeaderMap,
 ) -> HttpResponse {
-    let provisional = provisional.as_deref();
-    let committed_index = provisional.map_or(view.index(), |provisional| provisional.committed.index());
-    let cache = match query.resource {
-        Resource::Bulk { kind: FetchKind::Delta, .. } if must_repeat_full_fetch => {
-            Some(ClientCache::Incomplete)
-        }
-        Resource::Bulk { kind: FetchKind::Delta, .. } => {
-            Some(ClientCache::after_delta(state, headers, committed_index, provisional))
-        }
-        Resource::Bulk { kind: FetchKind::Full, .. } => {
-            Some(ClientCache::after_full_fetch(committed_index, provisional))
-        }
-        _ => None,
-    };
-    let needs_full_fetch = cache == Some(ClientCache::Incomplete);
-    let view = if needs_full_fetch { view.forcing_full_fetch() } else { view };
-    let mut response = match load_page(state, &view, &query).await {
+    let SelectedView { index, view, provisional, .. } = selected;
+    let mut response = match load_page(state, view, &query).await {
         None => empty(StatusCode::NOT_FOUND),
         // An ETag would let the client validate its incomplete cache.
-        Some(found) if needs_full_fetch => page(found),
+        Some(found) if selected.forces_full_fetch() => page(found),
         // This ETag is never validated. It replaces the client's previous one, and positions its next long poll.
         Some(found) if provisional.is_some() => {
-            let tag = format!("W/\"{committed_index}-provisional-{}\"", view.index());
+            let tag = format!("W/\"{}-provisional-{}\"", selected.committed_index(), view.index());
             with_etag(page(found), HeaderValue::try_from(tag).ok())
         }
         Some(found) => {
@@ -133,14 +69,11 @@ pub(crate) async fn read(
             with_etag(if is_unchanged { not_modified() } else { page(found) }, tag)
         }
     };
-    add_freshness_headers(state, index, response.headers_mut());
+    add_freshness_headers(state, *index, response.headers_mut());
     if let Some(provisional) = provisional
         && provisional.active_entries > 0
     {
         response.headers_mut().insert(PROVISIONAL_HEADER, provisional.active_entries.into());
-    }
-    if let Some(cache) = cache {
-        response.extensions_mut().insert(cache);
     }
     response
 }

@@ -105,6 +105,9 @@ impl AccessControl {
             return Ok((None, Requester::default()));
         }
         let principal = principal.map_err(|rejection| self.reject(&rejection, request))?;
+        // The simulation has no auth file, and passes the principal of its tokens with the request.
+        #[cfg(feature = "injected-bugs")]
+        let principal = principal.or_else(|| request.extensions().get::<Arc<Principal>>().cloned());
         if let Some((version, principal)) = version.zip(principal.as_ref()) {
             request.extensions_mut().insert(version.for_principal(principal));
         }

@@ -8,19 +8,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Response, StatusCode, header};
+use axum::http::{Response, StatusCode};
 use http_body::{Body as _, Frame, SizeHint};
 use rs_registry_support::runtime::lock;
 use rs_registry_support::stream::{PollIo, StreamHook};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::Instant;
 
+use crate::http::eureka::client_read::PendingRead;
 use crate::http::middleware::vectored_body::{Chunks, VectoredBody};
-use crate::http::response::{HttpResponse, INDEX_HEADER, PROVISIONAL_HEADER, etag_index};
-use crate::http::watch::client_cache::ClientCache;
-use crate::http::watch::reader_cookie::{ReaderCookie, RegistryVersion};
+use crate::http::response::HttpResponse;
 use crate::http::watch::watchers::WatchProgress;
-use crate::readers::{BulkResponse, InFlightRead, ReaderId};
 
 /// What the client will have received after the next flush.
 pub(crate) enum Delivery {
@@ -28,11 +25,6 @@ pub(crate) enum Delivery {
     Read(PendingRead),
     /// A watcher's events up to this log index.
     Events { progress: WatchProgress, index: u64 },
-}
-
-pub(crate) struct PendingRead {
-    reading: InFlightRead,
-    sent: BulkResponse,
 }
 
 /// The delivery on one connection that is waiting for the next flush.
@@ -51,55 +43,16 @@ impl PendingDelivery {
         lock(&self.0)
     }
 
-    /// Tracks a read response until it is delivered, and sets the reader cookie if needed. Full and delta
-    /// reads refresh the cookie, because the next node needs to know which version the reader has. A delta that
-    /// leaves the cache incomplete neither advances the cookie nor counts for a drain. A provisional response never counts.
+    /// Tracks a read or a watch until it is delivered.
     pub(crate) fn track(
         &self,
         mut response: HttpResponse,
-        reading: Option<InFlightRead>,
-        reads_all: bool,
-        cluster: u32,
+        read: Option<PendingRead>,
     ) -> Response<TrackedBody> {
-        let cache = response.extensions().get::<ClientCache>().copied();
-        // A response without an index contains no registry data.
-        let read = reading.zip(index(response.headers())).and_then(|(reading, index)| {
-            let version = match cache {
-                Some(
-                    ClientCache::Complete(index)
-                    | ClientCache::Replaced(index)
-                    | ClientCache::Provisional { index, .. },
-                ) => index,
-                Some(ClientCache::Unverified | ClientCache::PossiblyProvisional) => 0,
-                Some(ClientCache::Incomplete) => return None,
-                // A response without an ETag has no version, so it does not constrain later reads.
-                None => etag_index(response.headers(), &header::ETAG).unwrap_or(0),
-            };
-            Some(PendingRead {
-                reading,
-                sent: BulkResponse { index, version, has_body: response.status() == StatusCode::OK },
-            })
-        });
         let Some(read) = read else {
             let progress = response.extensions_mut().remove().map(|progress| (progress, self.clone()));
             return response.map(|body| TrackedBody { progress, ..body.into() });
         };
-        let existing = read.reading.cookie().filter(|_| reads_all);
-        let mut reader = read.reading.new_cookie().or(existing);
-        let provisional = cache.and_then(ClientCache::provisional_version);
-        if cache.is_some() {
-            // The clients behind a proxy share one quota of offers, but each needs this cookie.
-            reader.get_or_insert_with(ReaderId::random);
-        }
-        let version = RegistryVersion { index: read.sent.version, cluster };
-        let is_from_full_fetch = matches!(cache, Some(ClientCache::Replaced(_)));
-        let cookie = reader.map(|reader| ReaderCookie { reader, version, provisional, is_from_full_fetch });
-        if let Some(cookie) = cookie.and_then(ReaderCookie::header) {
-            response.headers_mut().append(header::SET_COOKIE, cookie);
-        }
-        if response.headers().contains_key(PROVISIONAL_HEADER) {
-            return response.map(TrackedBody::from);
-        }
         if response.status() == StatusCode::NOT_MODIFIED || response.body().is_end_stream() {
             // hyper writes the head right after this, before the next flush.
             *self.lock() = Some(Delivery::Read(read));
@@ -123,17 +76,10 @@ impl PendingDelivery {
 impl Delivery {
     pub(crate) fn complete(self) {
         match self {
-            Self::Read(PendingRead { reading, sent }) => {
-                reading.complete_bulk(sent);
-                reading.delivered(sent.index, Instant::now());
-            }
+            Self::Read(read) => read.complete(),
             Self::Events { progress, index } => progress.mark_sent(index),
         }
     }
-}
-
-fn index(headers: &HeaderMap) -> Option<u64> {
-    headers.get(INDEX_HEADER)?.to_str().ok()?.parse().ok()
 }
 
 impl From<Body> for TrackedBody {
@@ -204,7 +150,7 @@ mod tests {
         let chunks = ["one", "two"].map(|chunk| Ok::<_, Infallible>(Bytes::from(chunk)));
         let mut response: HttpResponse = Response::new(Body::from_stream(stream::iter(chunks)));
         response.extensions_mut().insert(progress.clone());
-        let mut body = pending_delivery.track(response, None, false, 0).into_body();
+        let mut body = pending_delivery.track(response, None).into_body();
         for _ in 0..2 {
             assert!(body.frame().await.is_some());
             pending_delivery.on_flush();

@@ -23,7 +23,7 @@ use crate::http::response::etag_index;
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{Destination, RouteMatch};
 use crate::http::state::AppState;
-use crate::http::watch::reader_cookie::ReaderCookie;
+use crate::http::watch::reader_cookie::{CacheState, ReaderCookie};
 use crate::serving::ClientKind;
 
 /// Why a long poll ended.
@@ -56,9 +56,8 @@ impl LongPoll {
         target: &RouteMatch,
         path: &str,
         headers: &HeaderMap,
-        connection: &LastSentIndex,
-        is_recent_reader: bool,
-        cluster: u32,
+        client: ClientPosition,
+        cookie: Option<ReaderCookie>,
     ) -> Option<Self> {
         let max_wait =
             target.options.hold.filter(|_| target.destination == Destination::Eureka(EurekaAction::Delta))?;
@@ -66,8 +65,6 @@ impl LongPoll {
         let encoding = DeltaEncoding { format: request::format(headers).ok()?, gzip };
         let names = target.options.registered_names(path);
         let reads_lanes = target.options.lanes(path).is_some();
-        let client = ClientPosition::new(headers, connection, is_recent_reader, cluster);
-        let cookie = ReaderCookie::from_headers(headers);
         Some(Self { max_wait, names, reads_lanes, client, cookie, encoding })
     }
 
@@ -87,8 +84,8 @@ impl LongPoll {
         let topics: Vec<ChangeTopic> = names.iter().flatten().cloned().map(ChangeTopic::App).collect();
         let listener = changes.subscribe(&topics);
         let provisional_change = state.provisional.changed();
-        let provisional = state.provisional.view().and_then(|view| view.cached_version());
-        let lacks_provisional_change = cookie.is_some_and(|cookie| cookie.provisional != provisional);
+        let current_cache = CacheState::of(state.provisional.view().as_deref());
+        let lacks_provisional_change = cookie.is_some_and(|cookie| cookie.cache != current_cache);
         let reads_baseline = names.is_none() && !reads_lanes;
         let newest = || {
             let view = machine.view();
@@ -183,7 +180,7 @@ const PROXY_HEADERS: [HeaderName; 3] =
 
 /// The log index of the last response on a connection, or 0 if there was none.
 #[derive(Debug, Clone, Default)]
-pub struct LastSentIndex(Arc<AtomicU64>);
+pub(crate) struct LastSentIndex(Arc<AtomicU64>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClientPosition {
@@ -208,6 +205,7 @@ impl ClientPosition {
     /// cookie, the same address. Cookies from another cluster are ignored.
     pub(crate) fn new(
         headers: &HeaderMap,
+        cookie: Option<ReaderCookie>,
         connection: &LastSentIndex,
         is_recent_reader: bool,
         cluster: u32,
@@ -215,7 +213,7 @@ impl ClientPosition {
         if let Some(index) = etag_index(headers, &header::IF_NONE_MATCH) {
             return Self::At(index);
         }
-        if let Some(ReaderCookie { version, .. }) = ReaderCookie::from_headers(headers) {
+        if let Some(ReaderCookie { version, .. }) = cookie {
             // A client that failed over from another node may be close to its request timeout.
             let can_hold = is_recent_reader && version.may_belong_to(cluster);
             return if can_hold { Self::At(version.index) } else { Self::Unknown };
@@ -242,12 +240,12 @@ impl ClientPosition {
 }
 
 impl LastSentIndex {
-    pub fn index(&self) -> Option<u64> {
+    pub(crate) fn index(&self) -> Option<u64> {
         Some(self.0.load(Ordering::Relaxed)).filter(|index| *index > 0)
     }
 
     /// Records the response's index if it covers everything that the client reads.
-    pub fn record(&self, target: &RouteMatch, response_headers: &HeaderMap) {
+    pub(crate) fn record(&self, target: &RouteMatch, response_headers: &HeaderMap) {
         if let Some(index) = etag_index(response_headers, &header::ETAG).filter(|_| target.reads_all()) {
             self.0.store(index, Ordering::Relaxed);
         }
@@ -335,7 +333,13 @@ mod client_tests {
             (&[proxied, cookie], &used, true, ClientPosition::At(6)),
         ] {
             assert_eq!(
-                ClientPosition::new(&headers(sent), connection, is_recent_reader, CLUSTER),
+                ClientPosition::new(
+                    &headers(sent),
+                    ReaderCookie::from_headers(&headers(sent)),
+                    connection,
+                    is_recent_reader,
+                    CLUSTER
+                ),
                 client,
                 "{sent:?} {is_recent_reader}"
             );

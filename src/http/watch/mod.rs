@@ -1,6 +1,5 @@
 //! Change propagation to clients: long polls, watches, reader tracking and drains.
 
-pub(crate) mod client_cache;
 pub(crate) mod drain;
 pub(crate) mod long_poll;
 pub(crate) mod reader_cookie;

@@ -1,5 +1,6 @@
 //! The cookie that identifies a reader across nodes: `rs-registry=<id>.<version>; Path=/`. The version is
-//! that of the response that set the cookie. After a provisional response, `~<provisional version>` follows it.
+//! that of the response that set the cookie. After a provisional response, `~<provisional version>` follows it, and
+//! `~0` while the client owes a full fetch.
 //! After a full fetch, `+` precedes it, which older nodes parse as a sign.
 //!
 //! Netflix and Spring clients return it. It proves what they were sent, which can shorten their delta or reveal a
@@ -19,6 +20,7 @@ use tokio::time::{Instant, sleep};
 use crate::http::error::HttpError;
 use crate::http::response::etag_index;
 use crate::http::state::AppState;
+use crate::provisional::ProvisionalView;
 use crate::readers::ReaderId;
 
 const NAME: &str = "rs-registry";
@@ -28,12 +30,31 @@ pub(crate) struct ReaderCookie {
     pub reader: ReaderId,
     /// The version that the client has, assuming that it processed the response.
     pub version: RegistryVersion,
-    /// Set if the client may also have cached uncommitted changes.
-    pub provisional: Option<u64>,
+    pub cache: CacheState,
     pub is_from_full_fetch: bool,
 }
 
+/// What the client's cache holds besides the committed registry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CacheState {
+    Committed,
+    /// The uncommitted changes of this version.
+    Provisional(u64),
+    /// It may have a gap, or any node's uncommitted changes.
+    Unverified,
+}
+
+impl CacheState {
+    pub(crate) fn of(provisional: Option<&ProvisionalView>) -> Self {
+        provisional.and_then(ProvisionalView::cached_version).map_or(Self::Committed, Self::Provisional)
+    }
+}
+
 impl ReaderCookie {
+    pub(crate) fn new(reader: ReaderId, version: RegistryVersion) -> Self {
+        Self { reader, version, cache: CacheState::Committed, is_from_full_fetch: false }
+    }
+
     /// Extracts the cookie from a request. A malformed cookie is ignored.
     pub(crate) fn from_headers(headers: &HeaderMap) -> Option<Self> {
         let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
@@ -44,19 +65,24 @@ impl ReaderCookie {
     fn parse(value: &str) -> Option<Self> {
         let (reader, version) = value.trim().trim_matches('"').split_once('.')?;
         let reader = ReaderId::from_u64(u64::from_str_radix(reader, 16).ok()?);
-        let (version, provisional) = match version.split_once('~') {
-            Some((version, provisional)) => (version, Some(provisional.parse().ok()?)),
-            None => (version, None),
+        let (version, cache) = match version.split_once('~') {
+            Some((version, "0")) => (version, CacheState::Unverified),
+            Some((version, provisional)) => (version, CacheState::Provisional(provisional.parse().ok()?)),
+            None => (version, CacheState::Committed),
         };
         let is_from_full_fetch = version.starts_with('+');
-        Some(Self { reader, version: RegistryVersion::parse(version)?, provisional, is_from_full_fetch })
+        Some(Self { reader, version: RegistryVersion::parse(version)?, cache, is_from_full_fetch })
     }
 
     /// The value of a `Set-Cookie` header.
     pub(crate) fn header(self) -> Option<HeaderValue> {
-        let Self { reader, version, provisional, is_from_full_fetch } = self;
+        let Self { reader, version, cache, is_from_full_fetch } = self;
         let prefix = if is_from_full_fetch { "+" } else { "" };
-        let suffix = provisional.map(|provisional| format!("~{provisional}")).unwrap_or_default();
+        let suffix = match cache {
+            CacheState::Committed => String::new(),
+            CacheState::Provisional(version) => format!("~{version}"),
+            CacheState::Unverified => "~0".to_owned(),
+        };
         HeaderValue::try_from(format!("{NAME}={:x}.{prefix}{version}{suffix}; Path=/", reader.to_u64())).ok()
     }
 }
@@ -145,18 +171,18 @@ mod tests {
     #[test]
     fn cookie_round_trips() {
         let version = RegistryVersion { index: 17, cluster: 0x9f };
-        let cookie = ReaderCookie {
-            reader: ReaderId::from_u64(0xabc),
-            version,
-            provisional: None,
-            is_from_full_fetch: false,
-        };
+        let cookie = ReaderCookie::new(ReaderId::from_u64(0xabc), version);
         assert_eq!(cookie.header().unwrap(), "rs-registry=abc.17.9f; Path=/");
         assert_eq!(from_headers(&["rs-registry=abc.17.9f"]), Some(cookie));
         assert_eq!(from_headers(&["JSESSIONID=1", "a=b; rs-registry=\"abc.17.9f\"; c"]), Some(cookie));
-        let provisional = ReaderCookie { provisional: Some(5), ..cookie };
-        assert_eq!(provisional.header().unwrap(), "rs-registry=abc.17.9f~5; Path=/");
-        assert_eq!(from_headers(&["rs-registry=abc.17.9f~5"]), Some(provisional));
+        for (cache, text) in [
+            (CacheState::Provisional(5), "rs-registry=abc.17.9f~5; Path=/"),
+            (CacheState::Unverified, "rs-registry=abc.17.9f~0; Path=/"),
+        ] {
+            let marked = ReaderCookie { cache, ..cookie };
+            assert_eq!(marked.header().unwrap(), text);
+            assert_eq!(from_headers(&[text]), Some(marked));
+        }
         let full = ReaderCookie { is_from_full_fetch: true, ..cookie };
         assert_eq!(full.header().unwrap(), "rs-registry=abc.+17.9f; Path=/");
         assert_eq!(from_headers(&["rs-registry=abc.+17.9f"]), Some(full));

@@ -8,12 +8,10 @@ use rs_registry_core::registry::AppName;
 use rs_registry_core::view::LaneSelection;
 use tokio::time::Instant;
 
-use crate::http::overload::LoadShedder;
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{Destination, RouteMatch};
-use crate::http::watch::reader_cookie::ReaderCookie;
 use crate::readers::{
-    BulkRequest, CacheBehavior, DeltaScope, InFlightRead, Interest, ReadRequester, ReaderTracker, is_tool,
+    CacheBehavior, InFlightRead, Interest, ReadRequester, ReaderId, ReaderTracker, is_tool,
 };
 
 /// The Netflix client sends its own address in this header, which identifies it behind a proxy.
@@ -67,6 +65,7 @@ pub(crate) fn begin<B>(
     target: &RouteMatch,
     request: &Request<B>,
     from: IpAddr,
+    cookie: Option<ReaderId>,
 ) -> Option<InFlightRead> {
     let Destination::Eureka(action) = target.destination else {
         return None;
@@ -93,38 +92,8 @@ pub(crate) fn begin<B>(
     if is_cli(headers) {
         return None;
     }
-    let requester = ReadRequester {
-        address: from,
-        agent: agent(headers),
-        cookie: ReaderCookie::from_headers(headers).map(|cookie| cookie.reader),
-    };
+    let requester = ReadRequester { address: from, agent: agent(headers), cookie };
     Some(readers.begin(requester, interest, cache_behavior(target, action, headers), Instant::now()))
-}
-
-/// Adds a [`DeltaScope`] to the extensions of a full or delta request that has a cookie.
-pub(crate) fn select_delta<B>(
-    reading: &mut InFlightRead,
-    target: &RouteMatch,
-    request: &mut Request<B>,
-    load_shedder: &LoadShedder,
-) {
-    if !target.reads_all() {
-        return;
-    }
-    let Some(cookie) = ReaderCookie::from_headers(request.headers()) else { return };
-    let path = request.uri().path();
-    let bulk = BulkRequest {
-        path_hash: xxhash_rust::xxh3::xxh3_64(path.as_bytes()),
-        version: cookie.version.index,
-        follows_full_fetch: cookie.is_from_full_fetch,
-        is_full_fetch: target.destination != Destination::Eureka(EurekaAction::Delta),
-        is_congested: load_shedder.is_congested(),
-    };
-    let scope = match reading.begin_bulk(bulk) {
-        Some(DeltaScope::After(_)) if target.options.lanes(path).is_some() => DeltaScope::Whole,
-        scope => scope.unwrap_or(DeltaScope::Whole),
-    };
-    request.extensions_mut().insert(scope);
 }
 
 /// The interest of a client that reads lanes. It covers every lane-qualified name of an application, so that
@@ -180,7 +149,7 @@ mod tests {
         let target = RouteMatch::new(&Method::GET, "/eureka/apps");
         let is_reader = |agent: &str| {
             let request = Request::get("/eureka/apps").header(header::USER_AGENT, agent).body(()).unwrap();
-            begin(&readers, &target, &request, Ipv4Addr::LOCALHOST.into()).is_some()
+            begin(&readers, &target, &request, Ipv4Addr::LOCALHOST.into(), None).is_some()
         };
         assert!(is_reader("Apache-HttpClient/5.4") && is_reader("rs-registry-watcher"));
         assert!(!is_reader("rs-registry/0.1.0"));

@@ -82,15 +82,20 @@ impl World {
             is_full_fetch,
             is_congested: self.is_congested,
         };
-        let (serial, scope) = self.nodes[node].begin(request, Tick::after(Duration::from_secs(self.seconds)));
-        let view = match scope {
-            DeltaScope::Whole => self.view.clone(),
-            DeltaScope::After(index) => self.view.with_delta_after(index),
-            DeltaScope::RepeatFullFetch => return self.fetch(FetchKind::Full, node, fate),
+        let (serial, history) =
+            self.nodes[node].begin(request, Tick::after(Duration::from_secs(self.seconds)));
+        if history.has_unfinished_full_fetch && !is_full_fetch {
+            return self.fetch(FetchKind::Full, node, fate);
+        }
+        let view = match history.received_until {
+            Some(index) if !is_full_fetch => self.view.with_delta_after(index),
+            _ => self.view.clone(),
         };
         if fate != Fate::Aborted {
-            self.nodes[node]
-                .complete(serial, BulkResponse { index: self.index, version: view.index(), has_body: true });
+            self.nodes[node].complete(
+                serial,
+                BulkResponse { index: self.index, version: view.index(), counts_as_repeat: true },
+            );
         }
         if fate != Fate::Lost {
             self.cookie = view.index();

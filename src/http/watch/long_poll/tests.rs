@@ -15,7 +15,7 @@ const HOLD: Duration = Duration::from_millis(900);
 fn only_delta_reads_long_poll() {
     let is_held = |method, path| {
         let target = RouteMatch::new(&method, path);
-        LongPoll::new(&target, path, &HeaderMap::new(), &LastSentIndex::default(), false, 0).is_some()
+        LongPoll::new(&target, path, &HeaderMap::new(), ClientPosition::Unknown, None).is_some()
     };
     assert!(is_held(Method::GET, "/eureka/hold-1s/apps/delta"));
     assert!(is_held(Method::GET, "/v2/only-A/hold-1s/apps/delta"));
