@@ -489,7 +489,7 @@ pub struct DescribeLogResponse {
     #[prost(string, optional, tag = "10")]
     pub founder_list: ::core::option::Option<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadersRequest {
     /// only readers that have not received this log index; absent: all
     #[prost(uint64, optional, tag = "1")]
@@ -503,6 +503,9 @@ pub struct ReadersRequest {
     /// If set, only reports which of these readers have received the log index `behind`.
     #[prost(fixed64, repeated, tag = "4")]
     pub were_sent: ::prost::alloc::vec::Vec<u64>,
+    /// The instances that a drain is for. While this node shows a provisional change of one, all its readers are behind.
+    #[prost(message, repeated, tag = "5")]
+    pub drained: ::prost::alloc::vec::Vec<reader::Instance>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Reader {

@@ -241,7 +241,12 @@ impl Drain {
         }
         let mut applications: Vec<String> = self.keys.iter().map(|key| key.app.to_string()).collect();
         applications.dedup();
-        let query = ReaderQuery { behind: Some(self.index), applications, ..ReaderQuery::default() };
+        let query = ReaderQuery {
+            behind: Some(self.index),
+            applications,
+            drained: self.keys.clone(),
+            ..ReaderQuery::default()
+        };
         let found = self.callers.query(&self.context.peers, &self.context.readers, query).await;
         let now = Instant::now();
         let behind = self.callers.check(found, now);

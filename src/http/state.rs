@@ -105,7 +105,10 @@ impl AppState {
         let shared_config = Arc::new(config.clone());
         let read_timeout = Duration::from_millis(config.write_timeout_ms);
         let view_source = state_machine.clone();
-        let readers = Arc::new(ReaderTracker::new(move || view_source.view(), has_run_before));
+        let provisional = Arc::new(ProvisionalChanges::new(consensus.clone(), state_machine.clone()));
+        let changes = provisional.clone();
+        let readers = ReaderTracker::new(move || view_source.view(), has_run_before);
+        let readers = Arc::new(readers.with_provisional_changes(move |key| changes.has_change(key)));
         let serving = Arc::new(ServingMonitor::from_consensus(consensus.clone()));
         let audit = AuditLog::new(config.audit);
         let client_writes = AuditedProposer::new(proposer.clone(), audit);
@@ -147,7 +150,7 @@ impl AppState {
         let is_electing = move || !voter.knows_leader() && voter.last_contact() < MAX_ELECTION_DURATION;
         Self {
             health: Arc::new(health),
-            provisional: Arc::new(ProvisionalChanges::new(consensus.clone(), state_machine.clone())),
+            provisional,
             config: shared_config,
             linearizer: Linearizer::new(consensus.clone(), cluster.peers.clone(), read_timeout),
             metrics: metrics.clone(),

@@ -93,6 +93,11 @@ impl ProvisionalMap {
         self.active_entries
     }
 
+    pub(super) fn is_active(&self, key: &InstanceKey) -> bool {
+        let entry = self.apps.get(&key.app).and_then(|entries| entries.get(&key.id));
+        entry.is_some_and(|entry| entry.ending.is_none())
+    }
+
     /// Whether a write was ignored for lack of space since the map was last empty.
     pub(super) fn has_overflowed(&self) -> bool {
         self.has_overflowed

@@ -27,7 +27,7 @@ pub use map::ProvisionalView;
 use map::{ProvisionalMap, QuorumState};
 use rs_registry_api::instances::{ProvisionalChange, ProvisionalList};
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::{AppName, Origin};
+use rs_registry_core::registry::{AppName, InstanceKey, Origin};
 use rs_registry_core::view::View;
 use rs_registry_support::metrics::WarningKind;
 use rs_registry_support::runtime::{lock, millis};
@@ -128,6 +128,10 @@ impl ProvisionalChanges {
     /// Resolves at the next change to the map after this call.
     pub fn changed(&self) -> Notified<'_> {
         self.changed.notified()
+    }
+
+    pub fn has_change(&self, key: &InstanceKey) -> bool {
+        self.has_entries.load(Ordering::Acquire) && lock(&self.map).is_active(key)
     }
 
     pub fn active_entries(&self) -> usize {

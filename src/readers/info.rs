@@ -77,6 +77,8 @@ pub struct ReaderQuery {
     /// Only readers that may call one of these applications, because they read it, any VIP, or the full
     /// registry. Empty matches all.
     pub applications: Vec<String>,
+    /// While the node shows a provisional change of one of these instances, all of its readers are behind.
+    pub drained: Vec<InstanceKey>,
 }
 
 /// The result of a [`ReaderQuery`].

@@ -21,6 +21,7 @@ use fetch_history::{DEFAULT_FETCH_INTERVAL, Tick};
 use identity::{AddressIndex, InstancesByAddress};
 pub use identity::{CacheBehavior, ReadRequester, ReaderId, is_tool};
 pub use info::{Interest, ReaderInfo, ReaderQuery, ReaderSelection};
+use rs_registry_core::registry::InstanceKey;
 use rs_registry_core::view::View;
 use rs_registry_support::runtime::lock;
 use shard::{InterestState, ReadRequest, ReadSlot, ReaderShard, TrackedReader};
@@ -40,6 +41,7 @@ pub struct ReaderTracker {
     shards: [Arc<Mutex<ReaderShard>>; SHARDS],
     address_index: AddressIndex,
     subscribers: Arc<Subscribers>,
+    has_provisional_change: Box<dyn Fn(&InstanceKey) -> bool + Send + Sync>,
 }
 
 /// An in-flight read, from the request to the last byte of the response. Dropping it records no delivery.
@@ -65,7 +67,23 @@ impl ReaderTracker {
             shards: std::array::from_fn(|_| Arc::new(Mutex::new(ReaderShard::new(MAX_READERS / SHARDS)))),
             address_index: AddressIndex::new(Box::new(view)),
             subscribers: Arc::default(),
+            has_provisional_change: Box::new(|_| false),
         }
+    }
+
+    #[must_use]
+    pub fn with_provisional_changes(
+        self,
+        has_change: impl Fn(&InstanceKey) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self { has_provisional_change: Box::new(has_change), ..self }
+    }
+
+    /// The log index that a reader of this node needs in order not to match the query. A provisional registration can
+    /// put a drained instance back in service, so no index suffices while there is one.
+    pub fn required_index(&self, query: &ReaderQuery) -> u64 {
+        let is_blocked = query.drained.iter().any(&self.has_provisional_change);
+        query.behind.filter(|_| !is_blocked).unwrap_or(u64::MAX)
     }
 
     /// Time since a restart, or `None` on the first start. Earlier readers are unknown until they read again.
@@ -122,7 +140,7 @@ impl ReaderTracker {
 
     /// Returns the active readers that match a query.
     pub fn select(&self, query: &ReaderQuery, now: Instant) -> ReaderSelection {
-        let mut readers = self.behind(query.behind.unwrap_or(u64::MAX), now);
+        let mut readers = self.behind(self.required_index(query), now);
         readers.retain(|reader| query.matches(reader));
         readers.sort_by_key(|reader| (reader.instances.is_empty(), reader.name()));
         let total = readers.len();

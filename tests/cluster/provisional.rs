@@ -115,19 +115,27 @@ fn survivor_that_is_restarted_with_the_setting_shows_a_replacement_and_commits_n
 }
 
 #[test]
-fn provisional_responses_release_long_polls_but_confirm_no_drain() {
+fn provisional_changes_release_long_polls_and_block_only_their_own_drains() {
     let mut cluster = Cluster::start_with(3, &ENABLED);
     let drained = drain::register(cluster.addrs()[0]);
     let survivor = lose_quorum(&mut cluster);
     let addr = cluster.addrs()[survivor];
+    let other = cluster.addrs()[(survivor + 1) % 3];
     let reader = PollingReader::start(&[addr], Duration::from_millis(500));
     assert_eq!(orders("new").register().expect(addr).status, 503);
+    assert_eq!(orders("old").set("ipAddr", json!("10.0.0.2")).register().expect(addr).status, 503);
     restore_quorum(&mut cluster, survivor);
 
-    let response = drain::drain(&drained, "&settle=0s&timeout=3s").expect(addr);
+    // The restarted nodes' readers are unknown for a while.
+    let response =
+        drain::drain(&drained, "&settle=0s&timeout=60s").read_timeout(Duration::from_secs(90)).expect(other);
+    assert_eq!(response.value()["state"], "drained", "{}", response.text());
     assert!(reader.saw_out_of_service());
-    assert_eq!(response.value()["state"], "timed_out", "{}", response.text());
-    assert!(response.text().contains("a caller"), "{}", response.text());
+    for coordinator in [addr, other] {
+        let response = drain::drain(&orders("old"), "&settle=0s&timeout=2s").expect(coordinator);
+        assert_eq!(response.value()["state"], "timed_out", "{}", response.text());
+        assert!(response.text().contains("a caller"), "{}", response.text());
+    }
 
     let without_cookie = Request::get("/eureka/apps/delta").expect(addr);
     assert!(!forces_full_fetch(&without_cookie));

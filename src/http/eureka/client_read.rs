@@ -203,10 +203,9 @@ impl ClientRead {
         if let Some(value) = cookie.and_then(ReaderCookie::header) {
             response.headers_mut().append(header::SET_COOKIE, value);
         }
-        let is_committed = cache == CacheState::Committed;
-        let counts_as_repeat = is_committed && response.status() == StatusCode::OK;
+        let counts_as_repeat = cache == CacheState::Committed && response.status() == StatusCode::OK;
         let response = BulkResponse { index: selected.index, version: version.index, counts_as_repeat };
-        self.sent = Some(SentData { response, counts_for_drains: is_committed });
+        self.sent = Some(SentData { response, counts_for_drains: true });
     }
 
     /// `None` unless a reader was sent registry data.

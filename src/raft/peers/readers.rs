@@ -67,12 +67,7 @@ impl ClusterReaders {
 impl Peers {
     /// Queries all nodes concurrently for their active readers. `readers` are the local ones.
     pub async fn readers(&self, readers: &Arc<ReaderTracker>, query: ReaderQuery) -> ClusterReaders {
-        let request = ReadersRequest {
-            behind: query.behind,
-            name: query.name.clone(),
-            applications: query.applications.clone(),
-            were_sent: Vec::new(),
-        };
+        let request = to_request(&query);
         let queries = self.connections().into_iter().map(|(id, connection)| {
             let request = request.clone();
             async move {
@@ -115,12 +110,11 @@ impl Peers {
     /// Like [`Self::readers`], but omits readers that have since received the index from another node: behind
     /// a load balancer, a client may hit a different node on every poll.
     pub async fn readers_behind(&self, readers: &Arc<ReaderTracker>, query: ReaderQuery) -> ClusterReaders {
-        let index = query.behind.unwrap_or(u64::MAX);
-        let mut result = self.readers(readers, query).await;
+        let mut result = self.readers(readers, query.clone()).await;
         let has_cookie = result.behind.iter().filter(|(_, reader)| reader.has_cookie);
         let ids: Vec<u64> = has_cookie.map(|(_, reader)| reader.reader.to_u64()).collect();
         if !ids.is_empty() {
-            let sent = self.were_sent(readers, ids, index).await;
+            let sent = self.were_sent(readers, ids, &query).await;
             let before = result.behind.len();
             result.behind.retain(|(_, reader)| !sent.contains(&reader.reader.to_u64()));
             result.total = result.total.saturating_sub(before - result.behind.len());
@@ -128,10 +122,10 @@ impl Peers {
         result
     }
 
-    /// Returns the `ids` to which any node has sent `index` or later.
-    async fn were_sent(&self, readers: &ReaderTracker, ids: Vec<u64>, index: u64) -> BTreeSet<u64> {
-        let request =
-            ReadersRequest { behind: Some(index), were_sent: ids.clone(), ..ReadersRequest::default() };
+    /// Returns the `ids` to which any node has sent what the query requires.
+    async fn were_sent(&self, readers: &ReaderTracker, ids: Vec<u64>, query: &ReaderQuery) -> BTreeSet<u64> {
+        let index = readers.required_index(query);
+        let request = ReadersRequest { were_sent: ids.clone(), ..to_request(query) };
         let queries = self.connections().into_values().map(|connection| {
             let request = request.clone();
             async move {
@@ -172,23 +166,39 @@ async fn fetch_readers(connection: &PeerConnection, request: ReadersRequest) -> 
 /// Handles a peer's `Readers` RPC.
 pub fn handle_readers_request(local_readers: &ReaderTracker, request: ReadersRequest) -> ReadersResponse {
     let now = Instant::now();
-    let ReadersRequest { behind, name, applications, mut were_sent } = request;
+    let ReadersRequest { behind, name, applications, mut were_sent, drained } = request;
+    let query =
+        ReaderQuery { behind, name, applications, drained: drained.into_iter().filter_map(to_key).collect() };
     if !were_sent.is_empty() {
-        were_sent.retain(|id| has_received_index(local_readers, *id, behind.unwrap_or(u64::MAX)));
+        let index = local_readers.required_index(&query);
+        were_sent.retain(|id| has_received_index(local_readers, *id, index));
         return ReadersResponse { were_sent, ..ReadersResponse::default() };
     }
-    let query = ReaderQuery { behind, name, applications };
     let ReaderSelection { readers, total } = local_readers.select(&query, now);
     let readers = readers.into_iter().map(|reader| to_message(reader, now)).collect();
     let listed_for_ms = local_readers.time_since_restart(now).map(millis);
     ReadersResponse { readers, total: total as u64, were_sent, listed_for_ms }
 }
 
+fn to_request(query: &ReaderQuery) -> ReadersRequest {
+    ReadersRequest {
+        behind: query.behind,
+        name: query.name.clone(),
+        applications: query.applications.clone(),
+        drained: query.drained.iter().map(to_instance).collect(),
+        ..ReadersRequest::default()
+    }
+}
+
+fn to_instance(key: &InstanceKey) -> reader::Instance {
+    reader::Instance { app: key.app.as_str().to_owned(), id: key.id.as_str().to_owned() }
+}
+
+fn to_key(instance: reader::Instance) -> Option<InstanceKey> {
+    Some(InstanceKey::new(AppName::parse(&instance.app).ok()?, InstanceId::parse(&instance.id).ok()?))
+}
+
 fn to_message(info: ReaderInfo, now: Instant) -> Reader {
-    let instance = |key: InstanceKey| reader::Instance {
-        app: key.app.as_str().to_owned(),
-        id: key.id.as_str().to_owned(),
-    };
     let interest = |interest| reader::Interest {
         interest: Some(match interest {
             Interest::Everything => InterestMessage::Everything(true),
@@ -202,7 +212,7 @@ fn to_message(info: ReaderInfo, now: Instant) -> Reader {
         agent: info.agent,
         has_cookie: info.has_cookie,
         is_connected: info.is_connected,
-        instances: info.instances.into_iter().map(instance).collect(),
+        instances: info.instances.iter().map(to_instance).collect(),
         interests: info.interests.into_iter().map(interest).collect(),
         interval_ms: info.interval.map(millis),
         silent_ms: millis(now.duration_since(info.last_read)),
@@ -212,9 +222,6 @@ fn to_message(info: ReaderInfo, now: Instant) -> Reader {
 
 /// Returns `None` if the peer sent a value that this version cannot parse.
 fn from_message(message: Reader, now: Instant) -> Option<ReaderInfo> {
-    let key = |instance: reader::Instance| {
-        Some(InstanceKey::new(AppName::parse(&instance.app).ok()?, InstanceId::parse(&instance.id).ok()?))
-    };
     let interest = |interest: reader::Interest| {
         Some(match interest.interest? {
             InterestMessage::Everything(_) => Interest::Everything,
@@ -228,7 +235,7 @@ fn from_message(message: Reader, now: Instant) -> Option<ReaderInfo> {
         agent: message.agent,
         has_cookie: message.has_cookie,
         is_connected: message.is_connected,
-        instances: message.instances.into_iter().filter_map(key).collect(),
+        instances: message.instances.into_iter().filter_map(to_key).collect(),
         interests: message.interests.into_iter().filter_map(interest).collect(),
         interval: message.interval_ms.map(Duration::from_millis),
         last_read: now.checked_sub(Duration::from_millis(message.silent_ms)).unwrap_or(now),
