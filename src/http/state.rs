@@ -105,7 +105,11 @@ impl AppState {
         let shared_config = Arc::new(config.clone());
         let read_timeout = Duration::from_millis(config.write_timeout_ms);
         let view_source = state_machine.clone();
-        let provisional = Arc::new(ProvisionalChanges::new(consensus.clone(), state_machine.clone()));
+        let provisional = Arc::new(ProvisionalChanges::new(
+            consensus.clone(),
+            cluster.peers.clone(),
+            state_machine.clone(),
+        ));
         let changes = provisional.clone();
         let readers = ReaderTracker::new(move || view_source.view(), has_run_before);
         let readers = Arc::new(readers.with_provisional_changes(move |key| changes.has_change(key)));

@@ -35,7 +35,7 @@ impl AppState {
         let result = self.commit(requester, slice::from_ref(&command), mode).await;
         if let Some(received_at) = received_at {
             match result {
-                Ok(_) => self.provisional.record_commit(&command, received_at),
+                Ok(_) => self.provisional.supersede(&command, received_at),
                 Err(_) => self.record_if_isolated(requester, &command, received_at),
             }
         }

@@ -76,6 +76,15 @@ impl UncommittedWrite {
         self.last_attempt_at = self.last_attempt_at.max(received_at);
     }
 
+    /// Whether a heartbeat shows that the client has changed its status since, in a write that went to another node. If
+    /// it has changed something else, this write is still better than the committed state.
+    pub(super) fn is_contradicted_by(&self, last_dirty_ms: Option<i64>, reported: Option<Status>) -> bool {
+        let own_ms = self.last_dirty_ms.or(self.replaced_dirty_ms);
+        let is_newer = own_ms.is_some() && last_dirty_ms > own_ms;
+        let shows_up = !self.is_deregistration() && self.registration.status == Status::Up;
+        is_newer && shows_up != reported.is_none_or(|status| status == Status::Up)
+    }
+
     pub(super) fn mark_caught_up(&mut self, registry: &Registry) {
         self.caught_up.get_or_insert(LogTime(registry.now_ms()));
     }

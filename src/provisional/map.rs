@@ -119,9 +119,12 @@ impl ProvisionalMap {
             Command::Cancel { key, origin: Origin::Client } => {
                 (key, UncommittedWrite::deregistration(key, received_at, registry))
             }
-            Command::Renew { key, origin: Origin::Client, .. } => {
+            Command::Renew { key, last_dirty_ms, reported, origin: Origin::Client, .. } => {
                 if let Some(entry) = self.entry_mut(key) {
                     entry.write.record_heartbeat(received_at);
+                    if entry.write.is_contradicted_by(*last_dirty_ms, *reported) {
+                        self.supersede(key, received_at);
+                    }
                 }
                 return;
             }

@@ -3,6 +3,8 @@
 //! # Invariants
 //!
 //! - **Nothing is acknowledged.** Each write is still proposed, and its response depends only on the log.
+//! - **Nothing is recorded while the others have a leader.** Clients then reach it through another node, and this one
+//!   would not learn of their later writes.
 //! - **Nothing leaves memory.** This module only reads the state machine, and proposes nothing. Clients repeat a failed
 //!   registration themselves.
 //! - **Only local Eureka reads and DNS see it.** Everything else reads [`StateMachine::view`].
@@ -35,7 +37,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, sleep};
 
-use crate::raft::Consensus;
+use crate::raft::{Consensus, Peers};
 use crate::serving::STALE_AFTER;
 use crate::state_machine::StateMachine;
 
@@ -50,6 +52,7 @@ const MAX_CHANGES_IN_WARNING: usize = 5;
 
 pub struct ProvisionalChanges {
     consensus: Consensus,
+    peers: Arc<Peers>,
     machine: StateMachine,
     /// Lock this before the registry.
     map: Mutex<ProvisionalMap>,
@@ -59,10 +62,11 @@ pub struct ProvisionalChanges {
 }
 
 impl ProvisionalChanges {
-    pub fn new(consensus: Consensus, machine: StateMachine) -> Self {
+    pub fn new(consensus: Consensus, peers: Arc<Peers>, machine: StateMachine) -> Self {
         let map = ProvisionalMap::new(rand::random_range(FIRST_VERSIONS));
         Self {
             consensus,
+            peers,
             machine,
             map: Mutex::new(map),
             has_entries: AtomicBool::new(false),
@@ -78,11 +82,16 @@ impl ProvisionalChanges {
 
     /// Records an authorized command that this isolated node has received.
     pub fn record(&self, command: &Command, received_at: Instant) {
+        // An earlier report describes the leader that this node has lost.
+        let has_leader_elsewhere = self.peers.reports_leader(self.consensus.freshness().last_contact);
+        if has_leader_elsewhere && !matches!(command, Command::Renew { .. }) {
+            return self.supersede(command, received_at);
+        }
         self.update(|map| self.machine.with_registry(|registry| map.record(command, received_at, registry)));
     }
 
-    /// Ends the entry that a committed command supersedes, so that its client reads its own write.
-    pub fn record_commit(&self, command: &Command, received_at: Instant) {
+    /// Ends the entry that a command supersedes. After a commit, its client then reads its own write.
+    pub fn supersede(&self, command: &Command, received_at: Instant) {
         if let Command::Register { key, origin: Origin::Client, .. }
         | Command::Cancel { key, origin: Origin::Client } = command
             && self.has_entries.load(Ordering::Acquire)

@@ -157,6 +157,35 @@ fn deregistered_instance_returns_if_it_keeps_sending_heartbeats() {
 }
 
 #[test]
+fn newer_heartbeat_ends_an_entry_that_it_contradicts() {
+    for (write, dirty_ms, reported, expected) in [
+        (register("old", Status::Down, 20), 30, Some(Status::Up), "old:UP"),
+        (register("old", Status::Down, 20), 30, None, "old:UP"),
+        (register("old", Status::Down, 20), 20, Some(Status::Up), "old:DOWN"),
+        (register("old", Status::Down, 20), 30, Some(Status::Down), "old:DOWN"),
+        (cancel("old"), 30, Some(Status::Up), "old:UP"),
+        (cancel("old"), 30, Some(Status::Down), ""),
+        (cancel("old"), 10, Some(Status::Up), ""),
+        (register("new", Status::Up, 20), 30, Some(Status::Up), "new:UP old:UP"),
+        (register("new", Status::Up, 20), 30, Some(Status::Down), "old:UP"),
+    ] {
+        let mut node = TestNode::new();
+        let (Command::Register { key, .. } | Command::Cancel { key, .. }) = write.clone() else {
+            unreachable!()
+        };
+        node.fail(write.clone());
+        node.fail(Command::Renew {
+            key,
+            last_dirty_ms: Some(dirty_ms),
+            overridden: None,
+            reported,
+            origin: Origin::Client,
+        });
+        assert_eq!(node.listed(), expected, "{dirty_ms} {reported:?} after {write:?}");
+    }
+}
+
+#[test]
 fn registration_yields_only_to_newer_writes() {
     for (quorum, committed, expected) in [
         (QuorumState::Behind, register("old", Status::Starting, 19), "old:UP"),

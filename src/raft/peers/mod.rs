@@ -38,6 +38,8 @@ pub struct Peers {
     /// Identifies this node in `Describe` requests.
     describe_request: Mutex<DescribeRequest>,
     poll_results: Mutex<BTreeMap<NodeId, PeerPollResult>>,
+    /// The last report of a leader other than this node, by the peer that sent it in its latest poll.
+    leader_reported_at: Mutex<BTreeMap<NodeId, Instant>>,
     local_settings: Mutex<SharedSettings>,
     local_tokens: Mutex<BTreeMap<String, Instant>>,
     callers: DescribeCallers,
@@ -63,6 +65,7 @@ impl Peers {
             max_poll_intervals: Mutex::default(),
             describe_request: Mutex::default(),
             poll_results: Mutex::default(),
+            leader_reported_at: Mutex::default(),
             local_settings: Mutex::default(),
             local_tokens: Mutex::default(),
             callers: DescribeCallers::default(),
@@ -87,6 +90,7 @@ impl Peers {
             connections.extend(connection.map(|connection| (id, connection)));
         }
         lock(&self.descriptions).retain(|id, _| connections.contains_key(id));
+        lock(&self.leader_reported_at).retain(|id, _| connections.contains_key(id));
         lock(&self.max_poll_intervals).retain(|id, _| connections.contains_key(id));
         lock(&self.forward_streams).retain(|id, _| connections.contains_key(id));
     }

@@ -142,7 +142,14 @@ impl Peers {
         connection: &PeerConnection,
         response: Result<PeerDescription, Status>,
     ) {
-        lock(&self.poll_results).insert(id, PeerPollResult::new(&response, id, connection.addr()));
+        let result = PeerPollResult::new(&response, id, connection.addr());
+        let leader_id = result.report().and_then(|report| report.leader_id);
+        if leader_id.is_some_and(|leader_id| leader_id != self.describe_request().node_id) {
+            lock(&self.leader_reported_at).insert(id, Instant::now());
+        } else {
+            lock(&self.leader_reported_at).remove(&id);
+        }
+        lock(&self.poll_results).insert(id, result);
         match response {
             Ok(description) => {
                 if let Some(interval) = description.max_poll_interval {
@@ -171,6 +178,11 @@ impl Peers {
             Some((id, (connection.addr().to_owned(), poll_results.get(&id)?.clone())))
         };
         self.connections().into_iter().filter_map(result).collect()
+    }
+
+    /// Whether a peer's latest poll, within `max_age`, reported that another node is the leader.
+    pub fn reports_leader(&self, max_age: Duration) -> bool {
+        lock(&self.leader_reported_at).values().any(|reported_at| reported_at.elapsed() < max_age)
     }
 
     /// Whether the peer had this warning when it was last polled.
