@@ -1,11 +1,14 @@
 """The columns of the report: a registry, its settings, and the clients' properties."""
 
 import re
+import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
 
+# The settings of the template for `init` that affect callers.
+INIT = {"provisional_changes": tomllib.loads(Path("deploy/systemd/node.toml").read_text())["provisional_changes"]}
 # A trial's namespaces use addresses in this network.
-PROBES: dict[str, object] = {"probe_networks": ["10.77.0.0/16"]}
+PROBES: dict[str, object] = {**INIT, "probe_networks": ["10.77.0.0/16"]}
 
 
 @dataclass
@@ -32,6 +35,7 @@ TARGETS = {
     "eureka": Target(is_eureka=True),
     "default": Target(),
     "translated": Target(is_translated=True),
+    "init": Target(settings=INIT),
     "probes": Target(settings=PROBES),
     "eureka-recommended": Target(is_eureka=True, has_recommended_clients=True),
     "recommended": Target(settings=PROBES, has_recommended_clients=True),

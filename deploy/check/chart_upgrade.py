@@ -3,11 +3,13 @@
 Usage: chart_upgrade.py HELM
 """
 
+import base64
 import json
 import pathlib
 import shutil
 import sys
 import tempfile
+import tomllib
 from typing import Any
 
 from chart_platforms import BACKUP, MAINTENANCE, SERVING
@@ -16,6 +18,7 @@ from rendering import Chart, same
 
 LOOKUP = "lookup (index . 1) (index . 2) (index . 0).Release.Namespace (index . 3)"
 FIXTURE_LOOKUP = 'dig (index . 2) (index . 3) dict ((index . 0).Files.Get "live.json" | fromJson)'
+CONFIG_SECRET = f"{NAME}-node-config"
 READY: Object = {"status": {"conditions": [{"type": "Ready", "status": "True"}, {"type": "Other", "status": "False"}]}}
 NOT_READY: Object = {
     "status": {"conditions": [{"type": "Ready", "status": "False"}, {"type": "Other", "status": "True"}]}
@@ -26,28 +29,52 @@ MISSING: Object = {}
 NEW_IMAGE = {"image": {"tag": "next"}}
 
 
-def upgrade_error(chart: Chart, stateful_set: Any, pods: list[Object], values: Object) -> str:
-    """Renders an upgrade with `lookup` reading these objects. Returns the error, or an empty string."""
+def render_upgrade(chart: Chart, live: Object, values: Object) -> Any:
+    """Renders an upgrade with `lookup` reading these objects, by kind and name."""
     with tempfile.TemporaryDirectory() as directory:
         copy = pathlib.Path(shutil.copytree(chart.path, f"{directory}/chart"))
         template = copy / "templates" / "_upgrade.tpl"
         template.write_text(template.read_text(encoding="utf-8").replace(LOOKUP, FIXTURE_LOOKUP), encoding="utf-8")
-        live = {"StatefulSet": {NAME: stateful_set}, "Pod": {f"{NAME}-{n}": pod for n, pod in enumerate(pods, 1)}}
         (copy / "live.json").write_text(json.dumps(live), encoding="utf-8")
-        try:
-            Chart(chart.binary, copy).render({**INSECURE, **values}, "--is-upgrade")
-        except ValueError as error:
-            return str(error)
+        return Chart(chart.binary, copy).render({**INSECURE, **values}, "--is-upgrade")
+
+
+def live_objects(resources: Any) -> Object:
+    return {kind: {name: resources[kind, name]} for kind, name in (("StatefulSet", NAME), ("Secret", CONFIG_SECRET))}
+
+
+def upgrade_error(chart: Chart, release: Object, pods: list[Object], values: Object) -> str:
+    """Returns the error of an upgrade, or an empty string."""
+    live = {**release, "Pod": {f"{NAME}-{n}": pod for n, pod in enumerate(pods, 1)}}
+    try:
+        render_upgrade(chart, live, values)
+    except ValueError as error:
+        return str(error)
     return ""
+
+
+def check_provisional_changes(chart: Chart) -> None:
+    def setting(resources: Any) -> bool:
+        config = base64.b64decode(resources["Secret", CONFIG_SECRET]["data"][f"{NAME}-1.toml"])
+        return bool(tomllib.loads(config.decode()).get("provisional_changes"))
+
+    new = chart.render(INSECURE)
+    disabled = chart.render({**INSECURE, "settings": {"provisional_changes": False}})
+    same("provisional changes after installing", [setting(new), setting(disabled)], [True, False])
+    for installed in (new, disabled):
+        upgraded = render_upgrade(chart, live_objects(installed), {})
+        same("provisional changes after upgrading", setting(upgraded), setting(installed))
+    enabled = render_upgrade(chart, live_objects(disabled), {"settings": {"provisional_changes": True}})
+    same("provisional changes after enabling them", setting(enabled), True)
 
 
 def check_guard(chart: Chart) -> None:
     def installed(values: Object) -> Any:
-        return chart.render({**INSECURE, **values})["StatefulSet", NAME]
+        return live_objects(chart.render({**INSECURE, **values}))
 
     three = installed({})
     # Charts 0.3 and 0.4 record no checksum.
-    released = {**three, "metadata": {"name": NAME}}
+    released = {"StatefulSet": {NAME: {**three["StatefulSet"][NAME], "metadata": {"name": NAME}}}}
     single = {"replicas": 1, "foundingReplicas": 1}
     degraded = [NOT_READY, READY, READY]
 
@@ -58,8 +85,8 @@ def check_guard(chart: Chart) -> None:
         (three, degraded, {"settings": {"max_connections": 20000}}),
         (three, degraded, {**NEW_IMAGE, "upgradeCheck": {"skipRevision": 7}}),
     ]
-    for stateful_set, pods, values in rejected:
-        error = upgrade_error(chart, stateful_set, pods, values)
+    for release, pods, values in rejected:
+        error = upgrade_error(chart, release, pods, values)
         if f"not ready: {NAME}-1. " not in error or "--set upgradeCheck.skipRevision=1" not in error:
             raise ValueError(f"upgrade to {values} with pods {pods} was not rejected: {error}")
 
@@ -78,8 +105,8 @@ def check_guard(chart: Chart) -> None:
         "entering maintenance": (three, degraded, {"maintenance": True}),
         "leaving maintenance": (installed({"maintenance": True}), degraded, {}),
     }
-    for case, (stateful_set, pods, values) in accepted.items():
-        same(f"error of upgrade ({case})", upgrade_error(chart, stateful_set, pods, values), "")
+    for case, (release, pods, values) in accepted.items():
+        same(f"error of upgrade ({case})", upgrade_error(chart, release, pods, values), "")
 
 
 def check_hook(chart: Chart) -> None:
@@ -124,6 +151,7 @@ def check_immutable_fields(chart: Chart) -> None:
 def main(helm: str) -> None:
     chart = Chart(helm, DEPLOY / "helm" / "rs-registry")
     check_guard(chart)
+    check_provisional_changes(chart)
     check_hook(chart)
     check_immutable_fields(chart)
 

@@ -25,6 +25,8 @@ clusterDomain: cluster.local
 # Use "[::]" in IPv6-only clusters.
 listenHost: 0.0.0.0
 # Additional configuration file settings, such as {max_connections: 20000}. See docs/configuration.md.
+# A new cluster gets provisional_changes: true, so that a pod without a quorum still shows its callers the instances that
+# start and stop. An upgrade keeps the cluster's value unless you set it here.
 settings: {}
 # Eureka servers to replicate to, such as {url: "https://user@eureka-1.internal:8761/eureka/"}, or {urls: [...]} for
 # the nodes of one remote site. An entry can name Secrets: passwordSecret (key "password", read at startup), tokenSecret

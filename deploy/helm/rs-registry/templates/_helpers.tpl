@@ -183,9 +183,22 @@ auth_file = "/etc/rs-registry/auth/auth.toml"
 {{- if .Values.dns.enabled }}
 dns_addr = "{{ .Values.listenHost }}:8600"
 {{- end }}
-{{- range $key, $value := .Values.settings }}
+{{- $settings := deepCopy (.Values.settings | default dict) }}
+{{- if and (not (hasKey $settings "provisional_changes")) (include "rs-registry.defaultsToProvisional" .) }}
+{{- $_ := set $settings "provisional_changes" true }}
+{{- end }}
+{{- range $key, $value := $settings }}
 {{ $key }} = {{ $value | toJson }}
 {{- end }}
+{{- end -}}
+
+{{/* "true" for a new cluster, and for one that has provisional changes. A tool that only renders the chart sees no cluster. */}}
+{{- define "rs-registry.defaultsToProvisional" -}}
+{{- $fullname := include "rs-registry.fullname" . -}}
+{{- $statefulSet := include "rs-registry.liveObject" (list . "apps/v1" "StatefulSet" $fullname) | fromJson -}}
+{{- $secret := include "rs-registry.liveObject" (list . "v1" "Secret" (print $fullname "-node-config")) | fromJson -}}
+{{- $config := dig "data" (print $fullname "-1.toml") "" $secret | b64dec -}}
+{{- if or (not $statefulSet) (regexMatch `(?m)^provisional_changes = true$` $config) }}true{{ end -}}
 {{- end -}}
 
 {{/* The servers that the cluster sends changes to; tables, which come after all other settings. */}}
