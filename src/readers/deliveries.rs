@@ -3,9 +3,6 @@
 //! A Java client can discard a response after it has stored the cookie, and the hash code does not reveal every missed
 //! change. So each change is sent in [`REPEATS`] consecutive responses, and the whole delta again as a backstop. Only an
 //! unbroken chain of responses from this node counts: any doubt starts over with the whole delta.
-//!
-//! A full fetch needs no repeats. The client made it because its cache was empty or wrong, so it makes another one if it
-//! discards the response.
 
 #[cfg(test)]
 mod tests;
@@ -33,8 +30,6 @@ pub struct BulkRequest {
     pub path_hash: u64,
     /// The version in the cookie.
     pub version: u64,
-    /// Whether a full fetch has set the cookie.
-    pub follows_full_fetch: bool,
     pub is_full_fetch: bool,
     pub is_congested: bool,
 }
@@ -44,7 +39,7 @@ pub struct BulkRequest {
 pub struct DeliveryHistory {
     /// It needs no further repeats of the changes up to this log index.
     pub received_until: Option<u64>,
-    /// It has the cookie of a full fetch, but not all of its body.
+    /// It may have the cookie of a full fetch, but has not received all of its body.
     pub has_unfinished_full_fetch: bool,
 }
 
@@ -86,15 +81,12 @@ impl DeliveryChain {
         let polls_often = previous_request.is_some_and(|at| now.since(at) <= MAX_CONGESTED_POLL_INTERVAL);
         self.path_hash = request.path_hash;
         self.serial = self.serial.wrapping_add(1);
-        if request.follows_full_fetch {
-            self.indexes = [request.version; REPEATS];
-            self.whole_sent_at.get_or_insert(now);
-        } else if !is_unbroken {
+        if !is_unbroken {
             self.indexes = [0; REPEATS];
         }
         let history = DeliveryHistory {
             received_until: self.received_until(request.is_congested && polls_often, now),
-            has_unfinished_full_fetch: request.follows_full_fetch && was_unfinished,
+            has_unfinished_full_fetch: was_unfinished,
         };
         // A client that discards this full fetch may still need the backstop.
         self.whole_requested_at = (history.received_until.is_none() && !request.is_full_fetch).then_some(now);

@@ -148,7 +148,7 @@ impl FailoverScenario {
         let (names, path) = match read {
             ReadOperation::All => (vec!["all"], "/apps".to_owned()),
             ReadOperation::Delta => {
-                // A client with cookies gets the whole delta only if most of it is newer than its full fetch.
+                // A client that polls often gets the whole delta only if most of it is new.
                 edge_cases::register(addr);
                 (vec!["delta"], "/apps/delta".to_owned())
             }

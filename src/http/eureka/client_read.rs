@@ -94,7 +94,6 @@ impl ClientRead {
             let bulk = BulkRequest {
                 path_hash: xxhash_rust::xxh3::xxh3_64(path.as_bytes()),
                 version: cookie.version.index,
-                follows_full_fetch: cookie.is_from_full_fetch,
                 is_full_fetch: !is_delta(target),
                 is_congested: state.load_shedder.is_congested(),
             };
@@ -192,7 +191,6 @@ impl ClientRead {
             let is_unverified = selected.choice.is_some_and(|choice| choice.is_unverified);
             cookie = Some(ReaderCookie {
                 cache: if is_unverified { CacheState::Unverified } else { cache },
-                is_from_full_fetch: !is_delta(target) && cache == CacheState::Committed,
                 ..ReaderCookie::new(reader, version)
             });
         } else if let Some(cookie) = &mut cookie {

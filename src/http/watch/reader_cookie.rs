@@ -1,7 +1,6 @@
 //! The cookie that identifies a reader across nodes: `rs-registry=<id>.<version>; Path=/`. The version is
 //! that of the response that set the cookie. After a provisional response, `~<provisional version>` follows it, and
 //! `~0` while the client owes a full fetch.
-//! After a full fetch, `+` precedes it, which older nodes parse as a sign.
 //!
 //! Netflix and Spring clients return it. It proves what they were sent, which can shorten their delta or reveal a
 //! gap.
@@ -31,7 +30,6 @@ pub(crate) struct ReaderCookie {
     /// The version that the client has, assuming that it processed the response.
     pub version: RegistryVersion,
     pub cache: CacheState,
-    pub is_from_full_fetch: bool,
 }
 
 /// What the client's cache holds besides the committed registry.
@@ -52,7 +50,7 @@ impl CacheState {
 
 impl ReaderCookie {
     pub(crate) fn new(reader: ReaderId, version: RegistryVersion) -> Self {
-        Self { reader, version, cache: CacheState::Committed, is_from_full_fetch: false }
+        Self { reader, version, cache: CacheState::Committed }
     }
 
     /// Extracts the cookie from a request. A malformed cookie is ignored.
@@ -70,20 +68,18 @@ impl ReaderCookie {
             Some((version, provisional)) => (version, CacheState::Provisional(provisional.parse().ok()?)),
             None => (version, CacheState::Committed),
         };
-        let is_from_full_fetch = version.starts_with('+');
-        Some(Self { reader, version: RegistryVersion::parse(version)?, cache, is_from_full_fetch })
+        Some(Self { reader, version: RegistryVersion::parse(version)?, cache })
     }
 
     /// The value of a `Set-Cookie` header.
     pub(crate) fn header(self) -> Option<HeaderValue> {
-        let Self { reader, version, cache, is_from_full_fetch } = self;
-        let prefix = if is_from_full_fetch { "+" } else { "" };
+        let Self { reader, version, cache } = self;
         let suffix = match cache {
             CacheState::Committed => String::new(),
             CacheState::Provisional(version) => format!("~{version}"),
             CacheState::Unverified => "~0".to_owned(),
         };
-        HeaderValue::try_from(format!("{NAME}={:x}.{prefix}{version}{suffix}; Path=/", reader.to_u64())).ok()
+        HeaderValue::try_from(format!("{NAME}={:x}.{version}{suffix}; Path=/", reader.to_u64())).ok()
     }
 }
 
@@ -183,9 +179,7 @@ mod tests {
             assert_eq!(marked.header().unwrap(), text);
             assert_eq!(from_headers(&[text]), Some(marked));
         }
-        let full = ReaderCookie { is_from_full_fetch: true, ..cookie };
-        assert_eq!(full.header().unwrap(), "rs-registry=abc.+17.9f; Path=/");
-        assert_eq!(from_headers(&["rs-registry=abc.+17.9f"]), Some(full));
+        assert_eq!(from_headers(&["rs-registry=abc.+17.9f"]), Some(cookie), "0.7.0 marks a full fetch");
     }
 
     #[test]

@@ -34,12 +34,12 @@ struct World {
     seconds: u64,
     nodes: [DeliveryChain; 2],
     cookie: u64,
-    has_full_fetch_cookie: bool,
     is_congested: bool,
     /// Host names by instance ID.
     truth: BTreeMap<String, String>,
     cache: BTreeMap<String, String>,
     received: usize,
+    full_fetches: usize,
 }
 
 impl World {
@@ -72,13 +72,13 @@ impl World {
 
     fn fetch(&mut self, kind: FetchKind, node: usize, fate: Fate) {
         let is_full_fetch = kind == FetchKind::Full;
+        self.full_fetches += usize::from(is_full_fetch);
         self.seconds += 1;
         // Renewals advance the log too.
         self.index += 3;
         let request = BulkRequest {
             path_hash: is_full_fetch.into(),
             version: self.cookie,
-            follows_full_fetch: self.has_full_fetch_cookie,
             is_full_fetch,
             is_congested: self.is_congested,
         };
@@ -99,7 +99,6 @@ impl World {
         }
         if fate != Fate::Lost {
             self.cookie = view.index();
-            self.has_full_fetch_cookie = is_full_fetch;
         }
         if fate == Fate::Applied {
             if is_full_fetch {
@@ -222,14 +221,11 @@ fn a_change_is_received_about_ten_times() {
 }
 
 #[test]
-fn only_changes_after_a_full_fetch_are_repeated() {
+fn changes_are_repeated_even_if_a_full_fetch_contained_them() {
     for (is_congested, repeats) in [(false, 6), (true, 1)] {
         let mut world = World { is_congested, ..World::default() };
         world.change(0, false);
         world.fetch(FetchKind::Full, 0, Fate::Applied);
-        world.poll(0, Fate::Applied);
-        assert_eq!(world.received, 1);
-        world.change(0, false);
         (0..30).for_each(|_| world.poll(0, Fate::Applied));
         assert_eq!(world.received, 1 + repeats);
     }
@@ -242,5 +238,5 @@ fn an_unfinished_full_fetch_is_repeated_once() {
     world.fetch(FetchKind::Full, 0, Fate::Aborted);
     (0..3).for_each(|_| world.poll(0, Fate::Applied));
     assert_eq!(world.cache, world.truth);
-    assert_eq!(world.received, 1);
+    assert_eq!(world.full_fetches, 2);
 }

@@ -14,7 +14,7 @@ const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
 /// Makes every call in every format, rotating through the nodes, with transports that do not retry.
 pub fn run_in_every_format(library: &NetflixClientVersion) {
-    let cluster = start_cluster();
+    let cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     edge_cases::register(addrs[0]);
     let mut calls = start(library, &cluster);
@@ -38,7 +38,7 @@ pub fn run_in_every_format(library: &NetflixClientVersion) {
 
 /// Kills each node in turn while it is in use, then makes every call with transports that can fail over.
 pub fn run_after_each_node_failure(library: &NetflixClientVersion) {
-    let mut cluster = start_cluster();
+    let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     edge_cases::register(addrs[0]);
     let mut calls = start(library, &cluster);
@@ -75,12 +75,6 @@ pub fn run_after_each_node_failure(library: &NetflixClientVersion) {
     }
     calls.stop();
     cluster.assert_states_equal();
-}
-
-/// Each decoded delta is compared with the whole one, which a transport with cookies does not get after a full fetch.
-/// The failover scenario covers short deltas.
-fn start_cluster() -> Cluster {
-    Cluster::start_with(3, &["--short-deltas=false"])
 }
 
 fn start(library: &NetflixClientVersion, cluster: &Cluster) -> HttpClientDriver {
