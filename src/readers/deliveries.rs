@@ -61,8 +61,8 @@ pub(crate) struct DeliveryChain {
     expected_version: Option<u64>,
     /// The indexes of the latest responses, oldest first; 0 where there was none.
     indexes: [u64; REPEATS],
-    /// Identifies the latest request.
-    serial: u32,
+    /// Identifies the latest request. Only 0 before the first.
+    serial: u8,
     requested_at: Option<Tick>,
     /// When the latest request started, if it gets the whole delta.
     whole_requested_at: Option<Tick>,
@@ -73,14 +73,14 @@ pub(crate) struct DeliveryChain {
 
 impl DeliveryChain {
     /// Also returns the request's serial number.
-    pub(crate) fn begin(&mut self, request: BulkRequest, now: Tick) -> (u32, DeliveryHistory) {
+    pub(crate) fn begin(&mut self, request: BulkRequest, now: Tick) -> (u8, DeliveryHistory) {
         let is_unbroken =
             self.expected_version.take() == Some(request.version) && self.path_hash == request.path_hash;
         let was_unfinished = replace(&mut self.has_unfinished_full_fetch, request.is_full_fetch);
         let previous_request = self.requested_at.replace(now);
         let polls_often = previous_request.is_some_and(|at| now.since(at) <= MAX_CONGESTED_POLL_INTERVAL);
         self.path_hash = request.path_hash;
-        self.serial = self.serial.wrapping_add(1);
+        self.serial = self.serial % u8::MAX + 1;
         if !is_unbroken {
             self.indexes = [0; REPEATS];
         }
@@ -101,7 +101,12 @@ impl DeliveryChain {
         (index > 0 && !is_backstop_due).then_some(index)
     }
 
-    pub(crate) fn complete(&mut self, serial: u32, response: BulkResponse) {
+    /// Whether a later response than this one was delivered in full.
+    pub(crate) fn is_superseded(&self, serial: u8) -> bool {
+        self.expected_version.is_some() && serial != self.serial
+    }
+
+    pub(crate) fn complete(&mut self, serial: u8, response: BulkResponse) {
         // An overlapping request has started a new chain.
         if serial != self.serial {
             return;

@@ -49,7 +49,7 @@ pub struct InFlightRead {
     shard: Arc<Mutex<ReaderShard>>,
     slot: ReadSlot,
     /// Set by [`Self::begin_bulk`].
-    bulk_serial: Option<u32>,
+    bulk_serial: Option<u8>,
     started: Tick,
     start: Instant,
 }
@@ -136,6 +136,11 @@ impl ReaderTracker {
             .map(|read| read.history.index(existing.identified_by(0)))
             .min()
             .filter(|index| *index > 0)
+    }
+
+    /// Whether this node has delivered a newer cookie to the reader than the one with this serial number.
+    pub fn is_superseded(&self, reader: ReaderId, serial: u8) -> bool {
+        lock(self.shard(reader)).get(reader).is_some_and(|tracked| tracked.is_superseded(serial))
     }
 
     /// Returns the active readers that match a query.
@@ -268,6 +273,11 @@ impl InFlightRead {
         let (serial, history) = lock(&self.shard).deliveries(self.cookie()?)?.begin(request, self.started);
         self.bulk_serial = Some(serial);
         Some(history)
+    }
+
+    /// Numbers a reader's full and delta responses from this node. 0 for its first cookie.
+    pub fn serial(&self) -> u8 {
+        self.bulk_serial.unwrap_or(0)
     }
 
     /// Has no effect without [`Self::begin_bulk`].

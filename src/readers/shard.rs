@@ -266,6 +266,10 @@ impl TrackedReader {
         std::iter::once(&mut self.first).chain(&mut self.others)
     }
 
+    pub(crate) fn is_superseded(&self, serial: u8) -> bool {
+        self.deliveries.as_ref().is_some_and(|chain| chain.is_superseded(serial))
+    }
+
     fn fetches(&self) -> usize {
         self.reads().map(|read| read.history.len()).sum()
     }

@@ -100,18 +100,19 @@ fn survivor_that_is_restarted_with_the_setting_shows_a_replacement_and_commits_n
     let answer = dns::send_udp(dns_addr, &dns::query("orders.eureka.internal")).unwrap();
     assert_eq!(dns::addresses(&answer), [Ipv4Addr::new(10, 0, 0, 2)]);
     Request::get("/eureka/apps/ORDERS/new?consistency=linearizable").expect_eventually(addr, 404);
-    assert!(!forces_full_fetch(&fetch("/eureka/apps/delta", &cached, addr)));
+    let mut cached = fetch("/eureka/apps/delta", &fetch("/eureka/apps", &cached, addr), addr);
+    assert!(!forces_full_fetch(&cached));
     assert!(forces_full_fetch(&fetch("/eureka/apps/delta", &cached, other)));
 
     new.renew().expect_eventually(addr, 404);
     new.register().expect_eventually(other, 204);
-    let delta = until("a heartbeat has ended the deregistration", || {
+    until("a heartbeat has ended the deregistration", || {
         orders("old").renew().expect(other);
-        let delta = fetch("/eureka/apps/delta", &cached, addr);
-        if delta.header(HEADER).is_none() { Ok(delta) } else { Err(delta.text()) }
+        cached = fetch("/eureka/apps/delta", &cached, addr);
+        if cached.header(HEADER).is_none() { Ok(()) } else { Err(cached.text()) }
     });
-    assert_eq!(delta.value()["applications"]["apps__hashcode"], "UP_2_");
-    assert!(!forces_full_fetch(&fetch("/eureka/apps/delta", &delta, other)));
+    assert_eq!(cached.value()["applications"]["apps__hashcode"], "UP_2_");
+    assert!(!forces_full_fetch(&fetch("/eureka/apps/delta", &cached, other)));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Document, Request, run_err, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, Request, Response, run_err, run_ok, until};
 use serde_json::{Value, json};
 
 use crate::drain::{drain, register};
@@ -24,24 +24,46 @@ fn readers(addr: SocketAddr, query: &str) -> Vec<Value> {
     response.value()["readers"].as_array().expect("readers").clone()
 }
 
+/// A client with a cookie jar.
+struct JarClient {
+    user_agent: &'static str,
+    cookie: String,
+}
+
+impl JarClient {
+    fn new(user_agent: &'static str) -> Self {
+        Self { user_agent, cookie: "other=1".to_owned() }
+    }
+
+    fn get(&mut self, page: &str, addr: SocketAddr) -> Response {
+        let request =
+            Request::get(&format!("/eureka/{page}")).accept_json().header("User-Agent", self.user_agent);
+        let response = request.header("Cookie", &self.cookie).expect(addr);
+        if let Some(cookie) = response.header("Set-Cookie").and_then(|header| header.split(';').next()) {
+            self.cookie = cookie.to_owned();
+        }
+        response
+    }
+}
+
 #[test]
 fn delta_does_not_credit_a_reader_whose_cache_is_from_another_cluster() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let instance = register(addr);
-    let cookie = "rs-registry=7.1.1";
-    let delta = Request::get("/eureka/apps/delta").accept_json().header("Cookie", cookie);
-    until("the cluster has an ID", || match delta.expect(addr).header("Set-Cookie") {
-        Some(cookie) => Err(cookie.to_owned()),
-        None => Ok(()),
+    let mut client = JarClient::new("test");
+    until("the cluster has an ID", || {
+        client.get("apps", addr);
+        if client.cookie.ends_with(".0") { Err(client.cookie.clone()) } else { Ok(()) }
     });
+    client.cookie = format!("{}.1", client.cookie.rsplit_once('.').unwrap().0);
     Request::put(&format!("{}/status?value=OUT_OF_SERVICE", instance.path())).expect_eventually(addr, 200);
 
-    let response = delta.expect(addr);
+    let response = client.get("apps/delta", addr);
     assert_eq!(response.header("ETag"), None);
     let behind = format!("?behind={}", response.header("X-Registry-Index").expect("an index"));
     assert_eq!(readers(addr, &behind).len(), 1);
-    fetch(addr, cookie);
+    client.get("apps", addr);
     until("the full fetch counts", || match readers(addr, &behind) {
         behind if behind.is_empty() => Ok(()),
         behind => Err(format!("{behind:?}")),
@@ -209,4 +231,34 @@ fn delta_lists_recent_changes_after_a_full_fetch() {
     let cookie = Request::get("/eureka/apps").expect(addr).header("Set-Cookie").unwrap().to_owned();
     let delta = Request::get("/eureka/apps/delta").header("Cookie", &cookie).expect(addr).text();
     assert!(delta.contains("o-1") && !delta.contains("UNKNOWN_0_"), "{delta}");
+}
+
+#[test]
+fn cookie_that_a_proxy_hands_to_another_client_shortens_no_delta_and_credits_no_drain() {
+    for user_agent in ["Python", "Java"] {
+        let cluster = Cluster::start(1);
+        let addr = cluster.addrs()[0];
+        let instance = register(addr);
+        let mut first = JarClient::new("Java");
+        first.get("apps", addr);
+        until("the first client's delta is short", || match first.get("apps/delta", addr).text() {
+            delta if delta.contains(&instance.id) => Err(delta),
+            _ => Ok(()),
+        });
+
+        // A client that looks the same is told apart once both have used the cookie.
+        let mut second = JarClient { user_agent, cookie: first.cookie.clone() };
+        if user_agent == first.user_agent {
+            first.get("apps/delta", addr);
+        }
+        assert!(second.get("apps/delta", addr).text().contains(&instance.id), "{user_agent}");
+
+        Request::put(&format!("{}/status?value=OUT_OF_SERVICE", instance.path()))
+            .expect_eventually(addr, 200);
+        let index = second.get("apps/delta", addr).header("X-Registry-Index").expect("an index").to_owned();
+        until("only the first client is behind", || match &readers(addr, &format!("?behind={index}"))[..] {
+            [reader] if reader["agent"] == "Java" && readers(addr, "").len() == 2 => Ok(()),
+            behind => Err(format!("{behind:?}")),
+        });
+    }
 }

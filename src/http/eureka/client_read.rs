@@ -17,7 +17,9 @@ use crate::http::response::{HttpResponse, etag_index};
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{Destination, RouteMatch};
 use crate::http::state::AppState;
-use crate::http::watch::reader_cookie::{self, CacheState, ReaderCookie, RegistryVersion};
+use crate::http::watch::reader_cookie::{
+    self, CacheState, CookieIssuer, CookieOwner, ReaderCookie, RegistryVersion,
+};
 use crate::http::watch::reading::{self, needs_committed_data};
 use crate::provisional::ProvisionalView;
 use crate::readers::{BulkRequest, BulkResponse, InFlightRead, ReaderId};
@@ -80,7 +82,11 @@ impl ClientRead {
             return Self::default();
         }
         let path = request.uri().path();
-        let cookie = ReaderCookie::from_headers(request.headers());
+        let mut cookie = ReaderCookie::own(request.headers());
+        // A proxy has given this reader's cookie to a client that looks the same, and one of the two has moved on.
+        cookie.take_if(|cookie| {
+            was_set_here(state, cookie) && state.readers.is_superseded(cookie.reader, cookie.issuer.serial)
+        });
         let mut reading =
             reading::begin(&state.readers, target, request, from, cookie.map(|cookie| cookie.reader));
         let mut client = DeltaClient {
@@ -174,6 +180,7 @@ impl ClientRead {
         &mut self,
         state: &AppState,
         target: &RouteMatch,
+        headers: &HeaderMap,
         selected: &SelectedView,
         response: &mut HttpResponse,
     ) {
@@ -181,25 +188,25 @@ impl ClientRead {
         if selected.forces_full_fetch() {
             return;
         }
-        let mut version =
-            RegistryVersion { index: selected.committed_index(), cluster: state.state_machine.cluster_tag() };
-        let cache = CacheState::of(selected.provisional.as_deref());
-        let mut cookie = reading.new_cookie().map(|reader| ReaderCookie::new(reader, version));
-        if target.reads_all() {
-            // The clients behind a proxy share one quota of offers, but each needs this cookie.
-            let reader = reading.new_cookie().or(reading.cookie()).unwrap_or_else(ReaderId::random);
-            let is_unverified = selected.choice.is_some_and(|choice| choice.is_unverified);
-            cookie = Some(ReaderCookie {
-                cache: if is_unverified { CacheState::Unverified } else { cache },
-                ..ReaderCookie::new(reader, version)
-            });
-        } else if let Some(cookie) = &mut cookie {
+        let index = if target.reads_all() {
+            selected.committed_index()
+        } else {
             // A response without an ETag has no version, so it does not constrain later reads.
-            version.index = etag_index(response.headers(), &header::ETAG).unwrap_or(0);
-            cookie.version = version;
-        }
-        if let Some(value) = cookie.and_then(ReaderCookie::header) {
-            response.headers_mut().append(header::SET_COOKIE, value);
+            etag_index(response.headers(), &header::ETAG).unwrap_or(0)
+        };
+        let version = RegistryVersion { index, cluster: state.state_machine.cluster_tag() };
+        let cache = match selected.choice {
+            Some(DeltaChoice { is_unverified: true, .. }) => CacheState::Unverified,
+            _ => CacheState::of(selected.provisional.as_deref()),
+        };
+        // The clients behind a proxy share one quota of offers, but each needs the cookie of a full or delta response.
+        if target.reads_all() || reading.new_cookie().is_some() {
+            let new_reader =
+                || CookieOwner::of(headers).claim(reading.new_cookie().unwrap_or_else(ReaderId::random));
+            let issuer = CookieIssuer { node: node_tag(state), serial: reading.serial() };
+            let cookie =
+                ReaderCookie { reader: reading.cookie().unwrap_or_else(new_reader), version, cache, issuer };
+            response.headers_mut().extend(cookie.header().map(|value| (header::SET_COOKIE, value)));
         }
         let counts_as_repeat = cache == CacheState::Committed && response.status() == StatusCode::OK;
         let response = BulkResponse { index: selected.index, version: version.index, counts_as_repeat };
@@ -224,6 +231,14 @@ impl PendingRead {
 
 pub(crate) fn is_eureka_read(target: &RouteMatch, method: &Method) -> bool {
     matches!(target.destination, Destination::Eureka(_)) && matches!(*method, Method::GET | Method::HEAD)
+}
+
+fn node_tag(state: &AppState) -> u8 {
+    state.consensus.node_id() as u8
+}
+
+fn was_set_here(state: &AppState, cookie: &ReaderCookie) -> bool {
+    cookie.issuer.node == node_tag(state)
 }
 
 fn is_delta(target: &RouteMatch) -> bool {

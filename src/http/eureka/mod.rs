@@ -63,7 +63,7 @@ pub(crate) async fn handle(
         let query = PageQuery { resource, lanes: lanes.as_ref().map(Cow::Borrowed), format, gzip };
         let selected = client.take_view(state, target, &head.uri, headers);
         let mut response = read::read(state, &selected, query, registered_names, headers).await;
-        client.finish(state, target, &selected, &mut response);
+        client.finish(state, target, headers, &selected, &mut response);
         Ok(response)
     };
     let (name_ref, id_ref) = (|| Cow::Borrowed(&*name), || Cow::Borrowed(&*id));

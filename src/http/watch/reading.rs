@@ -15,7 +15,7 @@ use crate::readers::{
 };
 
 /// The Netflix client sends its own address in this header, which identifies it behind a proxy.
-const IDENTITY: HeaderName = HeaderName::from_static("discoveryidentity-id");
+pub(super) const IDENTITY: HeaderName = HeaderName::from_static("discoveryidentity-id");
 /// `User-Agent` prefix of the rs-registry CLI. The CLI never calls instances, so it is not a reader;
 /// otherwise a script that drains instances in sequence would wait for itself.
 const CLI_AGENT_PREFIX: &str = "rs-registry/";
