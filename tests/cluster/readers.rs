@@ -1,7 +1,7 @@
 //! Nodes track which clients read the registry and the last change delivered to each.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rs_registry_testkit::{Cluster, Document, Request, Response, run_err, run_ok, until};
 use serde_json::{Value, json};
@@ -260,5 +260,22 @@ fn cookie_that_a_proxy_hands_to_another_client_shortens_no_delta_and_credits_no_
             [reader] if reader["agent"] == "Java" && readers(addr, "").len() == 2 => Ok(()),
             behind => Err(format!("{behind:?}")),
         });
+    }
+}
+
+#[test]
+fn long_poll_is_held_even_if_the_client_never_makes_the_full_fetch_that_it_owes() {
+    let cluster = Cluster::start_with(1, &["--provisional-changes=true"]);
+    let addr = cluster.addrs()[0];
+    register(addr);
+    // More clients than one address is offered cookies for.
+    let mut clients: Vec<JarClient> = (0..5).map(|_| JarClient::new("test")).collect();
+    for client in &mut clients {
+        client.get("hold-300ms/apps/delta", addr);
+    }
+    for _ in 0..3 {
+        let started_at = Instant::now();
+        assert!(clients[4].get("hold-300ms/apps/delta", addr).text().contains("UNKNOWN_0_"));
+        assert!(started_at.elapsed() >= Duration::from_millis(300));
     }
 }

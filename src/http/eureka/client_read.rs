@@ -114,7 +114,8 @@ impl ClientRead {
 
     /// Whether this node has served the client recently.
     pub(crate) fn is_recent_reader(&self, state: &AppState) -> bool {
-        self.reading.as_ref().is_some_and(|reading| state.readers.index_of(reading.reader()).is_some())
+        self.client.cookie.is_some_and(|cookie| was_set_here(state, &cookie))
+            || self.reading.as_ref().is_some_and(|reading| state.readers.index_of(reading.reader()).is_some())
     }
 
     /// Whether the current view can serve the request. If not, the handler waits or rejects it, and selects afterward.
@@ -185,9 +186,6 @@ impl ClientRead {
         response: &mut HttpResponse,
     ) {
         let Some(reading) = &self.reading else { return };
-        if selected.forces_full_fetch() {
-            return;
-        }
         let index = if target.reads_all() {
             selected.committed_index()
         } else {
@@ -210,7 +208,7 @@ impl ClientRead {
         }
         let counts_as_repeat = cache == CacheState::Committed && response.status() == StatusCode::OK;
         let response = BulkResponse { index: selected.index, version: version.index, counts_as_repeat };
-        self.sent = Some(SentData { response, counts_for_drains: true });
+        self.sent = Some(SentData { response, counts_for_drains: !selected.forces_full_fetch() });
     }
 
     /// `None` unless a reader was sent registry data.

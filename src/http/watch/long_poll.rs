@@ -85,7 +85,9 @@ impl LongPoll {
         let listener = changes.subscribe(&topics);
         let provisional_change = state.provisional.changed();
         let current_cache = CacheState::of(state.provisional.view().as_deref());
-        let lacks_provisional_change = cookie.is_some_and(|cookie| cookie.cache != current_cache);
+        // A client that ignores the hash code stays unverified, and must still be held.
+        let lacks_provisional_change =
+            cookie.is_some_and(|cookie| ![current_cache, CacheState::Unverified].contains(&cookie.cache));
         let reads_baseline = names.is_none() && !reads_lanes;
         let newest = || {
             let view = machine.view();
