@@ -31,6 +31,7 @@ pub struct BulkRequest {
     /// The version in the cookie.
     pub version: u64,
     pub is_full_fetch: bool,
+    pub has_missed_poll: bool,
     pub is_congested: bool,
 }
 
@@ -81,7 +82,7 @@ impl DeliveryChain {
         let polls_often = previous_request.is_some_and(|at| now.since(at) <= MAX_CONGESTED_POLL_INTERVAL);
         self.path_hash = request.path_hash;
         self.serial = self.serial % u8::MAX + 1;
-        if !is_unbroken {
+        if !is_unbroken || request.has_missed_poll {
             self.indexes = [0; REPEATS];
         }
         let history = DeliveryHistory {

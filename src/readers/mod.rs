@@ -143,6 +143,11 @@ impl ReaderTracker {
         lock(self.shard(reader)).get(reader).is_some_and(|tracked| tracked.is_superseded(serial))
     }
 
+    /// The time since a reader's last full or delta read, if it has missed a poll. Call this before [`Self::begin`].
+    pub fn absence(&self, reader: ReaderId, now: Instant) -> Option<Duration> {
+        lock(self.shard(reader)).absence(reader, tick_at(self.start, now))
+    }
+
     /// Returns the active readers that match a query.
     pub fn select(&self, query: &ReaderQuery, now: Instant) -> ReaderSelection {
         let mut readers = self.behind(self.required_index(query), now);

@@ -22,6 +22,8 @@ const FETCHES_PER_INTEREST: usize = 8;
 const MAX_AGENT_BYTES: usize = 64;
 /// Readers that are idle for this long are evicted when the shard needs space.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+/// A poll is missed once it is late by half an interval, and by at least this much.
+const MIN_POLL_TOLERANCE: Duration = Duration::from_millis(1500);
 /// No eviction runs below this number of interests.
 const MIN_EVICTION_THRESHOLD: usize = 16;
 
@@ -197,6 +199,16 @@ impl ReaderShard {
 
     pub(crate) fn get(&self, reader: ReaderId) -> Option<&TrackedReader> {
         self.readers.get(&reader).map(|reader| &**reader)
+    }
+
+    /// A reader that was evicted, or that read from an earlier process, has been absent for an unknown time.
+    pub(crate) fn absence(&self, reader: ReaderId, now: Tick) -> Option<Duration> {
+        let Some(tracked) = self.get(reader) else { return Some(IDLE_TIMEOUT) };
+        // Other reads follow the application's calls rather than a timer.
+        let polled = tracked.reads().find(|read| read.is_cached).unwrap_or(&tracked.first);
+        let interval = polled.history.interval(IdentifiedBy::Cookie).unwrap_or(DEFAULT_FETCH_INTERVAL);
+        let idle_time = now.since(polled.last);
+        (idle_time > interval + MIN_POLL_TOLERANCE.max(interval / 2)).then_some(idle_time)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (ReaderId, &TrackedReader)> {

@@ -69,7 +69,7 @@ struct PropagationTest {
 
 impl PropagationTest {
     fn start() -> Self {
-        let cluster = Cluster::start(3);
+        let cluster = Cluster::start_on_separate_hosts(3);
         let urls: Vec<String> =
             cluster.addrs().iter().map(|addr| format!("http://{addr}/eureka/hold-900ms/")).collect();
         let start = |(line, transport)| {

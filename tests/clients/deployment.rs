@@ -125,7 +125,7 @@ struct RollingDeployment {
 
 impl RollingDeployment {
     fn start(callers: &CallerConfig) -> Self {
-        let cluster = Cluster::start(3);
+        let cluster = Cluster::start_on_separate_hosts(3);
         let start = |method: DrainMethod| {
             let flags: &[&str] = match method {
                 DrainMethod::Signal => &["--settle", callers.settle],

@@ -24,7 +24,7 @@ const CONSUMER_ID: &str = "shop-1";
 /// loses its connected node at some point. After each kill, all client calls must recover and no lease may
 /// expire. Finally, both applications deregister.
 pub fn run_failover_scenario(client: ClientLibrary) {
-    let mut run = FailoverScenario { cluster: Cluster::start(3), client };
+    let mut run = FailoverScenario { cluster: Cluster::start_on_separate_hosts(3), client };
     edge_cases::register(run.addr(0));
     let [first, second] = run.client.ids;
     let mut provider = run.start(PROVIDER, first, 0);

@@ -279,3 +279,30 @@ fn long_poll_is_held_even_if_the_client_never_makes_the_full_fetch_that_it_owes(
         assert!(started_at.elapsed() >= Duration::from_millis(300));
     }
 }
+
+#[test]
+fn client_that_returns_with_an_old_cookie_makes_a_full_fetch_only_after_a_fault() {
+    let mut cluster = Cluster::start(3);
+    let addr = cluster.addrs()[cluster.leader()];
+    let follower = cluster.follower();
+    register(addr);
+    let mut client = JarClient::new("test");
+    let mut is_forced_after = |absence: Duration| {
+        for page in ["apps", "apps/delta", "apps/delta", "apps/delta"] {
+            std::thread::sleep(Duration::from_millis(300));
+            client.get(page, addr);
+        }
+        std::thread::sleep(absence);
+        client.get("apps/delta", addr).text().contains("UNKNOWN_0_")
+    };
+    let absence = Duration::from_secs(4);
+    until("the start of the nodes is over", || {
+        if is_forced_after(absence) { Err("forced".to_owned()) } else { Ok(()) }
+    });
+
+    cluster.nodes[follower].kill();
+    until("the node has noticed the fault", || {
+        if is_forced_after(absence) { Ok(()) } else { Err("not forced".to_owned()) }
+    });
+    assert!(!is_forced_after(Duration::ZERO));
+}

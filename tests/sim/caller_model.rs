@@ -2,7 +2,8 @@
 //!
 //! - Two consecutive polls of a node that is up to date make a caller's cache equal to the registry. After the faults
 //!   end, that bounds its staleness by its backoff and two intervals. If the node serves provisional changes, the cache
-//!   equals its full page instead.
+//!   equals its full page instead. Half of the callers keep a cookie for each node, as Netflix's client does. A node
+//!   can only tell that one has been away if it had polled regularly before.
 //! - Within the hold limit, a registry fault never leaves a live application without a listed instance. The exception
 //!   is a client that is backing off after all nodes were stopped.
 //!
@@ -27,12 +28,12 @@ use super::client::ClientContext;
 use super::fleet::LAPTOP_LANE;
 use super::host::SimHost;
 use super::invariants::InvariantChecker;
-use super::network::SimNetwork;
+use super::network::{NodeId, SimNetwork};
 use super::spring_client::{CallError, INTERVAL, SpringTransport};
 
 /// Each is the only instance of its application.
 const SERVICES: usize = 8;
-const CALLERS: usize = 4;
+const CALLERS: usize = 8;
 const LEASE_SECS: u64 = 3 * INTERVAL.as_secs();
 /// The application that the callers read. Its only instance is replaced repeatedly, which preserves the hash code.
 const CALLEE: &str = "CALLEE";
@@ -40,12 +41,40 @@ const REPLACEMENT_INTERVAL_MS: Range<u64> = 10_000..25_000;
 /// A caller misses deltas if log time jumps forward while it is paused or cut off.
 const CALLER_GAP_MS: Range<u64> = 2000..12_000;
 const POLLS_TO_CONVERGE: usize = 2;
+/// The polls from which a node learns a caller's interval, and how far apart they may be.
+const REGULAR_POLLS: usize = 4;
+const MAX_REGULAR_GAP_MS: u64 = 2100;
 
 #[derive(Clone, Default)]
 struct CallerCache {
     instances: BTreeSet<String>,
     /// What each poll read since the last failure or loss of the cookie.
     polls: Vec<PageVersion>,
+}
+
+/// The visits of a caller that keeps a cookie for each node.
+#[derive(Default)]
+struct Visits {
+    /// The node and the time of the last successful poll.
+    last: Option<(NodeId, u64)>,
+    /// By node, how many regular polls its last visit ended with.
+    regular_polls: BTreeMap<NodeId, usize>,
+    /// Whether it has returned to a node that cannot know of its absence, and has not made a full fetch since.
+    is_unverifiable: bool,
+}
+
+impl Visits {
+    fn record(&mut self, node: NodeId, now_ms: u64, was_full_fetch: bool) {
+        let previous = self.last.replace((node, now_ms));
+        let has_returned = previous.is_some_and(|(previous, _)| previous != node);
+        let is_regular = previous
+            .is_some_and(|(previous, at_ms)| previous == node && now_ms - at_ms <= MAX_REGULAR_GAP_MS);
+        self.is_unverifiable |=
+            has_returned && self.regular_polls.get(&node).is_some_and(|polls| *polls < REGULAR_POLLS);
+        self.is_unverifiable &= !was_full_fetch;
+        let polls = self.regular_polls.entry(node).or_default();
+        *polls = if is_regular { *polls + 1 } else { 1 };
+    }
 }
 
 #[derive(Clone, PartialEq)]
@@ -88,7 +117,10 @@ impl CallerModel {
             runtime.spawn(model.clone().run_service(number, transport, INTERVAL.mul_f64(rng.random())));
         }
         for number in 0..CALLERS {
-            let transport = SpringTransport::new(context, rng.random());
+            let mut transport = SpringTransport::new(context, rng.random());
+            if number >= CALLERS / 2 {
+                transport = transport.with_cookie_jars();
+            }
             runtime.spawn(model.clone().run_caller(
                 number,
                 transport,
@@ -138,17 +170,30 @@ impl CallerModel {
         checker: InvariantChecker,
     ) {
         let mut cache = CallerCache::default();
+        let mut visits = Visits::default();
         loop {
             let generation = transport.generation;
             let result = poll(&mut transport, &mut cache.instances).await;
             if result.is_err() || transport.generation != generation {
                 cache.polls.clear();
             }
-            cache.polls.extend(result.clone());
+            if let Ok((version, was_full_fetch)) = &result {
+                if let Some(node) = transport.current_node().filter(|_| transport.has_cookie_jars()) {
+                    visits.record(node, transport.now_ms(), *was_full_fetch);
+                }
+                cache.polls.push(version.clone());
+            }
+            if visits.is_unverifiable {
+                cache.polls.clear();
+            }
             lock(&self.state).caches.insert(number, cache.clone());
             check_provisional_cache(&transport, &cache, &checker).await;
             transport.wait_after(result.map(drop)).await;
-            if rng.random_bool(0.2) {
+            if transport.has_cookie_jars() {
+                if rng.random_bool(0.15) {
+                    transport.disconnect();
+                }
+            } else if rng.random_bool(0.2) {
                 sleep(Duration::from_millis(rng.random_range(CALLER_GAP_MS))).await;
                 if rng.random() {
                     transport.disconnect();
@@ -264,22 +309,22 @@ async fn check_provisional_cache(
     }
 }
 
-/// `DiscoveryClient.fetchRegistry`.
+/// `DiscoveryClient.fetchRegistry`. Also returns whether it made a full fetch.
 async fn poll(
     transport: &mut SpringTransport,
     cache: &mut BTreeSet<String>,
-) -> Result<PageVersion, CallError> {
+) -> Result<(PageVersion, bool), CallError> {
     if !cache.is_empty() {
         let (delta, version) = fetch(transport, "apps/delta").await?;
         apply(&delta, cache);
         if delta["apps__hashcode"] == format!("UP_{}_", cache.len()) {
-            return Ok(version);
+            return Ok((version, false));
         }
     }
     let (full, version) = fetch(transport, "apps").await?;
     cache.clear();
     apply(&full, cache);
-    Ok(version)
+    Ok((version, true))
 }
 
 /// The callers read one application, so that the churn of the others does not repair their caches.

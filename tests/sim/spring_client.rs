@@ -3,7 +3,7 @@
 //! This follows `SessionedEurekaHttpClient`, `RetryableEurekaHttpClient`, `ZoneAffinityClusterResolver` and
 //! `TimedSupervisorTask` of eureka-client 2.0.6. A process has one transport for writes and another for fetches.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -56,7 +56,9 @@ pub struct SpringTransport {
     quarantined: BTreeSet<NodeId>,
     current: Option<NodeClient>,
     delay: Duration,
-    /// Increases whenever the cookie is lost.
+    /// Only Netflix's client 1.x has these, one for each host name.
+    jars: Option<BTreeMap<NodeId, String>>,
+    /// Increases whenever it picks a node.
     pub generation: u64,
 }
 
@@ -72,9 +74,23 @@ impl SpringTransport {
             quarantined: BTreeSet::new(),
             current: None,
             delay: INTERVAL,
+            jars: None,
             generation: 0,
             rng,
         }
+    }
+
+    /// Makes it keep each node's cookie while it uses another node.
+    pub fn with_cookie_jars(self) -> Self {
+        Self { jars: Some(BTreeMap::new()), ..self }
+    }
+
+    pub fn has_cookie_jars(&self) -> bool {
+        self.jars.is_some()
+    }
+
+    pub fn current_node(&self) -> Option<NodeId> {
+        self.current.as_ref().map(|client| client.node)
     }
 
     /// Another client, whose only URL is the node that this one uses.
@@ -116,11 +132,11 @@ impl SpringTransport {
             let is_new = self.current.is_none();
             let mut client = match self.current.take() {
                 Some(client) => client,
-                None => NodeClient {
-                    node: candidates.next().ok_or(CallError::Failed)?,
-                    cookie: None,
-                    hanging: None,
-                },
+                None => {
+                    let node = candidates.next().ok_or(CallError::Failed)?;
+                    let cookie = self.jars.as_ref().and_then(|jars| jars.get(&node)).cloned();
+                    NodeClient { node, cookie, hanging: None }
+                }
             };
             self.generation += u64::from(is_new);
             let read_deadline_ms = self.now_ms() + READ_TIMEOUT_MS;
@@ -128,6 +144,9 @@ impl SpringTransport {
             match timeout(SUPERVISOR_TIMEOUT, &mut response).await {
                 Ok(Ok(response)) if response.status < 500 => {
                     let cookie = set_cookie(&response).or(client.cookie);
+                    if let Some((jars, cookie)) = self.jars.as_mut().zip(cookie.clone()) {
+                        jars.insert(client.node, cookie);
+                    }
                     self.current = Some(NodeClient { node: client.node, cookie, hanging: None });
                     return Ok(response);
                 }

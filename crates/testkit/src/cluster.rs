@@ -1,6 +1,6 @@
 //! A test cluster of real server processes, and the directory for its logs and data.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{fs, thread};
 
@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::http::Credentials;
 use crate::node::{ClusterView, Node, NodeBinary, NodeSpec, Timers};
-use crate::process::{free_addr, raise_file_limit, until};
+use crate::process::{free_addr, free_addr_at, raise_file_limit, until};
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
@@ -26,6 +26,16 @@ impl Cluster {
     pub fn start_with(size: u64, extra_flags: &[&str]) -> Self {
         let flags: Vec<String> = extra_flags.iter().map(|flag| (*flag).to_owned()).collect();
         Self::start_prepared(size, |specs| specs.iter_mut().for_each(|spec| spec.extra_flags = flags.clone()))
+    }
+
+    /// Like [`Cluster::start`], with each node on its own loopback address, because clients keep their cookies per
+    /// host. Only Linux has these addresses by default.
+    pub fn start_on_separate_hosts(size: u64) -> Self {
+        Self::start_prepared(size, |specs| {
+            for (number, spec) in (1..).zip(specs) {
+                spec.http = free_addr_at(Ipv4Addr::new(127, 0, 1, number));
+            }
+        })
     }
 
     /// Like [`Cluster::start_with`], for a test or benchmark that is about the server's default timeouts.

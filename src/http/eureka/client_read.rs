@@ -87,10 +87,15 @@ impl ClientRead {
         cookie.take_if(|cookie| {
             was_set_here(state, cookie) && state.readers.is_superseded(cookie.reader, cookie.issuer.serial)
         });
+        // A cookie from another node shows that the client has one jar for all of them.
+        let absence = cookie
+            .filter(|cookie| was_set_here(state, cookie) && cookie.issuer.serial > 0 && target.reads_all());
+        let absence = absence.and_then(|cookie| state.readers.absence(cookie.reader, Instant::now()));
         let mut reading =
             reading::begin(&state.readers, target, request, from, cookie.map(|cookie| cookie.reader));
         let mut client = DeltaClient {
             cookie,
+            absence,
             reads_lanes: target.options.lanes(path).is_some(),
             ..DeltaClient::default()
         };
@@ -101,6 +106,7 @@ impl ClientRead {
                 path_hash: xxhash_rust::xxh3::xxh3_64(path.as_bytes()),
                 version: cookie.version.index,
                 is_full_fetch: !is_delta(target),
+                has_missed_poll: absence.is_some(),
                 is_congested: state.load_shedder.is_congested(),
             };
             client.history = reading.begin_bulk(bulk).unwrap_or_default();
@@ -259,6 +265,7 @@ fn delta_source(state: &AppState, provisional: Option<&ProvisionalView>) -> Delt
         cluster: state.state_machine.cluster_tag(),
         horizon: state.state_machine.delta_horizon().index,
         provisional: provisional.map(|provisional| provisional.covered_versions.clone()),
+        peers_ready_for: state.cluster.peers.all_ready_for(),
         allows_short_deltas: state.config.short_deltas,
         allows_provisional_changes: state.config.provisional_changes,
     }

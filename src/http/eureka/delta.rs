@@ -7,8 +7,12 @@
 //! Spring discards its cookies after every failed request, so the client that most likely has a gap arrives without
 //! one. Forcing a full fetch then would do so on every poll of a client that ignores cookies. Its new cookie is marked
 //! instead, and forces one when it is returned.
+//!
+//! A client with a cookie jar for each host name returns with the cookie of its last visit, whatever it has cached since.
+//! That matters only if it has missed a poll here, and another node may have been stale meanwhile.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use crate::http::watch::reader_cookie::{CacheState, ReaderCookie};
 use crate::readers::DeliveryHistory;
@@ -18,6 +22,8 @@ use crate::readers::DeliveryHistory;
 pub(crate) struct DeltaClient {
     pub cookie: Option<ReaderCookie>,
     pub history: DeliveryHistory,
+    /// The time since this node set the cookie, if the client has missed a poll.
+    pub absence: Option<Duration>,
     /// The delta of a lane is derived from older entries too, so it cannot be shortened.
     pub reads_lanes: bool,
 }
@@ -30,6 +36,8 @@ pub(crate) struct DeltaSource {
     pub horizon: u64,
     /// Set if the client reads a provisional view: the versions whose differences from it are all in its delta.
     pub provisional: Option<RangeInclusive<u64>>,
+    /// For how long every other node has been seen to be current.
+    pub peers_ready_for: Duration,
     pub allows_short_deltas: bool,
     /// Whether the nodes are configured to show provisional changes.
     pub allows_provisional_changes: bool,
@@ -71,7 +79,9 @@ pub(crate) fn choose(client: &DeltaClient, source: &DeltaSource) -> DeltaChoice 
         }
         CacheState::Unverified => false,
     };
+    let may_have_read_stale_node = client.absence.is_some_and(|absence| absence >= source.peers_ready_for);
     let has_gap = !covers_cache
+        || may_have_read_stale_node
         || cookie.version.index < source.horizon
         || !cookie.version.may_belong_to(source.cluster)
         || client.history.has_unfinished_full_fetch;
@@ -100,9 +110,14 @@ mod tests {
     fn choose_after(edit: Edit) -> (Delta, bool) {
         let cookie = ReaderCookie::new(ReaderId::from_u64(1), RegistryVersion { index: 7, cluster: 1 });
         let history = DeliveryHistory { received_until: Some(5), ..DeliveryHistory::default() };
-        let mut client = DeltaClient { cookie: Some(cookie), history, reads_lanes: false };
-        let mut source =
-            DeltaSource { cluster: 1, horizon: 7, allows_short_deltas: true, ..DeltaSource::default() };
+        let mut client = DeltaClient { cookie: Some(cookie), history, ..DeltaClient::default() };
+        let mut source = DeltaSource {
+            cluster: 1,
+            horizon: 7,
+            peers_ready_for: Duration::from_secs(100),
+            allows_short_deltas: true,
+            ..DeltaSource::default()
+        };
         edit(&mut client, &mut source);
         let choice = choose(&client, &source);
         (choice.delta, choice.is_unverified)
@@ -114,9 +129,15 @@ mod tests {
 
     #[test]
     fn delta_that_repairs_the_cache() {
-        let cases: [(&str, Edit, Delta); 7] = [
+        let cases: [(&str, Edit, Delta); 9] = [
             ("a regular poll", |_, _| {}, SHORT),
             ("a cluster without an ID", |_, source| source.cluster = 0, SHORT),
+            (
+                "an absence in a healthy cluster",
+                |client, _| client.absence = Some(Duration::from_secs(99)),
+                SHORT,
+            ),
+            ("a stale node elsewhere", |_, source| source.peers_ready_for = Duration::ZERO, SHORT),
             ("too few deliveries", |client, _| client.history.received_until = None, Delta::Whole),
             ("lanes", |client, _| client.reads_lanes = true, Delta::Whole),
             ("short_deltas = false", |_, source| source.allows_short_deltas = false, Delta::Whole),
@@ -140,6 +161,7 @@ mod tests {
         let cases: &[(&str, Edit)] = &[
             ("a change has left the delta", |_, source| source.horizon = 8),
             ("another cluster", |_, source| source.cluster = 2),
+            ("an absence during a fault", |client, _| client.absence = Some(Duration::from_secs(100))),
             ("an aborted full fetch", |client, _| client.history.has_unfinished_full_fetch = true),
             ("a marked cookie", |client, _| set_cache(client, CacheState::Unverified)),
             ("another node's provisional changes", |client, _| {

@@ -40,6 +40,8 @@ pub struct Peers {
     poll_results: Mutex<BTreeMap<NodeId, PeerPollResult>>,
     /// The last report of a leader other than this node, by the peer that sent it in its latest poll.
     leader_reported_at: Mutex<BTreeMap<NodeId, Instant>>,
+    /// When a peer was last unreachable or not ready. Before this process started, any may have been.
+    peer_fault_at: Mutex<Instant>,
     local_settings: Mutex<SharedSettings>,
     local_tokens: Mutex<BTreeMap<String, Instant>>,
     callers: DescribeCallers,
@@ -66,6 +68,7 @@ impl Peers {
             describe_request: Mutex::default(),
             poll_results: Mutex::default(),
             leader_reported_at: Mutex::default(),
+            peer_fault_at: Mutex::new(Instant::now()),
             local_settings: Mutex::default(),
             local_tokens: Mutex::default(),
             callers: DescribeCallers::default(),

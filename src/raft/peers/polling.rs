@@ -62,10 +62,13 @@ impl PeerPollResult {
         }
     }
 
+    fn is_ready(&self) -> bool {
+        self.is_reachable() && self.report().is_none_or(|report| report.not_ready.is_none())
+    }
+
     /// Unreachable or unready peers are polled sooner, because they are reported as unhealthy until then.
     fn next_poll_delay(&self) -> Duration {
-        let is_ready = self.is_reachable() && self.report().is_none_or(|report| report.not_ready.is_none());
-        if is_ready { POLL_INTERVAL } else { FAST_POLL_INTERVAL }
+        if self.is_ready() { POLL_INTERVAL } else { FAST_POLL_INTERVAL }
     }
 
     fn new(response: &Result<PeerDescription, Status>, id: NodeId, addr: &str) -> Self {
@@ -143,6 +146,9 @@ impl Peers {
         response: Result<PeerDescription, Status>,
     ) {
         let result = PeerPollResult::new(&response, id, connection.addr());
+        if !result.is_ready() {
+            *lock(&self.peer_fault_at) = Instant::now();
+        }
         let leader_id = result.report().and_then(|report| report.leader_id);
         if leader_id.is_some_and(|leader_id| leader_id != self.describe_request().node_id) {
             lock(&self.leader_reported_at).insert(id, Instant::now());
@@ -178,6 +184,11 @@ impl Peers {
             Some((id, (connection.addr().to_owned(), poll_results.get(&id)?.clone())))
         };
         self.connections().into_iter().filter_map(result).collect()
+    }
+
+    /// For how long every poll has found its peer ready.
+    pub fn all_ready_for(&self) -> Duration {
+        lock(&self.peer_fault_at).elapsed()
     }
 
     /// Whether a peer's latest poll, within `max_age`, reported that another node is the leader.

@@ -80,6 +80,7 @@ impl World {
             path_hash: is_full_fetch.into(),
             version: self.cookie,
             is_full_fetch,
+            has_missed_poll: false,
             is_congested: self.is_congested,
         };
         let (serial, history) =

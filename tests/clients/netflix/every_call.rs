@@ -14,7 +14,7 @@ const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
 /// Makes every call in every format, rotating through the nodes, with transports that do not retry.
 pub fn run_in_every_format(library: &NetflixClientVersion) {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_on_separate_hosts(3);
     let addrs = cluster.addrs();
     edge_cases::register(addrs[0]);
     let mut calls = start(library, &cluster);
@@ -38,7 +38,7 @@ pub fn run_in_every_format(library: &NetflixClientVersion) {
 
 /// Kills each node in turn while it is in use, then makes every call with transports that can fail over.
 pub fn run_after_each_node_failure(library: &NetflixClientVersion) {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_on_separate_hosts(3);
     let addrs = cluster.addrs();
     edge_cases::register(addrs[0]);
     let mut calls = start(library, &cluster);
