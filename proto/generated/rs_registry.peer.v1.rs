@@ -506,6 +506,9 @@ pub struct ReadersRequest {
     /// The instances that a drain is for. While this node shows a provisional change of one, all its readers are behind.
     #[prost(message, repeated, tag = "5")]
     pub drained: ::prost::alloc::vec::Vec<reader::Instance>,
+    /// If set, only reports the fetches of these readers, which have no cookie, and `were_sent`.
+    #[prost(fixed64, repeated, tag = "6")]
+    pub fetches_of: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Reader {
@@ -574,6 +577,49 @@ pub struct ReadersResponse {
     /// How long the node has tracked readers since its restart; absent if it has never restarted.
     #[prost(uint64, optional, tag = "4")]
     pub listed_for_ms: ::core::option::Option<u64>,
+    /// Readers without a cookie that may be behind, given their fetches at other nodes. May be truncated.
+    #[prost(fixed64, repeated, tag = "5")]
+    pub undecided: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "6")]
+    pub fetches: ::prost::alloc::vec::Vec<ReaderFetches>,
+}
+/// One node's recent responses to a reader without a cookie, for one of its interests.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReaderFetches {
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub agent: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub interest: ::core::option::Option<reader::Interest>,
+    /// a request showed that the client caches the result
+    #[prost(bool, tag = "5")]
+    pub is_cached: bool,
+    #[prost(uint64, tag = "6")]
+    pub silent_ms: u64,
+    #[prost(message, repeated, tag = "7")]
+    pub fetches: ::prost::alloc::vec::Vec<reader_fetches::Fetch>,
+}
+/// Nested message and enum types in `ReaderFetches`.
+pub mod reader_fetches {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Fetch {
+        #[prost(uint64, tag = "1")]
+        pub started_ms_ago: u64,
+        #[prost(uint64, tag = "2")]
+        pub duration_ms: u64,
+        /// the log index that it covered
+        #[prost(uint64, tag = "3")]
+        pub index: u64,
+        /// the client requested only changes
+        #[prost(bool, tag = "4")]
+        pub has_cache: bool,
+        /// it stands for several
+        #[prost(bool, tag = "5")]
+        pub is_merged: bool,
+    }
 }
 /// Generated client implementations.
 pub mod peer_client {

@@ -132,7 +132,7 @@ impl DrainCallers {
 
     /// Computes the pending callers from the result of [`Self::query`].
     pub(crate) fn check(&mut self, reported: ClusterReaders, now: Instant) -> PendingCallers {
-        let ClusterReaders { behind, total, unresponsive, older_versions: older, frozen, restarted } =
+        let ClusterReaders { behind, total, unresponsive, older_versions: older, frozen, restarted, .. } =
             reported;
         let unlisted = total.saturating_sub(behind.len());
         let mut without_readers = BTreeSet::new();

@@ -57,6 +57,17 @@ pub(crate) struct FetchRecord {
     index: u64,
 }
 
+/// A delivered read in a form that is independent of a node's clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fetch {
+    /// The time since it started.
+    pub age: Duration,
+    pub duration: Duration,
+    pub index: u64,
+    pub has_cache: bool,
+    pub is_merged: bool,
+}
+
 /// How a reader is identified, which bounds the number of processes behind it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IdentifiedBy {
@@ -75,6 +86,10 @@ impl Tick {
         Self((elapsed.as_millis() / TICK.as_millis()) as u32)
     }
 
+    pub(crate) fn before(self, duration: Duration) -> Self {
+        Self(self.0.wrapping_sub(Self::after(duration).0))
+    }
+
     /// Saturates at zero if `earlier` is later.
     pub(crate) fn since(self, earlier: Self) -> Duration {
         TICK * self.0.wrapping_sub(earlier.0).cast_signed().max(0).cast_unsigned()
@@ -86,6 +101,14 @@ impl FetchRecord {
         let mut new = Self { started, duration_ticks: 0, has_cache, is_merged: false, index };
         new.end_at(ended);
         new
+    }
+
+    pub(crate) fn import(fetch: Fetch, now: Tick) -> Self {
+        let ended = now.before(fetch.age.saturating_sub(fetch.duration));
+        Self {
+            is_merged: fetch.is_merged,
+            ..Self::new(now.before(fetch.age), ended, fetch.has_cache, fetch.index)
+        }
     }
 
     fn ended(&self) -> Tick {
@@ -153,6 +176,21 @@ impl FetchHistory {
 
     pub(crate) fn len(&self) -> usize {
         self.0.len()
+    }
+
+    pub(crate) fn export(&self, now: Tick) -> impl Iterator<Item = Fetch> {
+        self.0.iter().map(move |fetch| Fetch {
+            age: now.since(fetch.started),
+            duration: fetch.ended().since(fetch.started),
+            index: fetch.index,
+            has_cache: fetch.has_cache,
+            is_merged: fetch.is_merged,
+        })
+    }
+
+    /// The lowest log index of any retained fetch; 0 if there is none.
+    pub(crate) fn oldest_index(&self) -> u64 {
+        self.0.iter().map(|fetch| fetch.index).min().unwrap_or_default()
     }
 
     /// The log index delivered to every process; 0 if nothing was delivered yet.

@@ -21,7 +21,7 @@ const FETCHES_PER_INTEREST: usize = 8;
 /// Longer agent strings are truncated.
 const MAX_AGENT_BYTES: usize = 64;
 /// Readers that are idle for this long are evicted when the shard needs space.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// A poll is missed once it is late by half an interval, and by at least this much.
 const MIN_POLL_TOLERANCE: Duration = Duration::from_millis(1500);
 /// No eviction runs below this number of interests.
@@ -47,7 +47,7 @@ pub(crate) struct TrackedReader {
     pub agent: ArcStr,
     pub has_cookie: bool,
     /// Whether every request came from a non-caching tool.
-    is_tool: bool,
+    pub is_tool: bool,
     /// Cookies that were offered but not returned.
     offers: [Option<CookieOffer>; MAX_COOKIE_OFFERS],
     /// Stored inline, because most clients have a single interest.
@@ -73,7 +73,7 @@ pub(crate) struct InterestState {
     /// Time of the last read, even if its response was not fully delivered.
     pub last: Tick,
     /// Whether a recent request showed that the client caches the result.
-    is_cached: bool,
+    pub is_cached: bool,
     pub history: FetchHistory,
 }
 
@@ -270,6 +270,24 @@ impl ReadSlot {
 }
 
 impl TrackedReader {
+    /// `None` without `reads`.
+    pub(crate) fn without_cookie(
+        address: IpAddr,
+        agent: &str,
+        mut reads: impl Iterator<Item = InterestState>,
+    ) -> Option<Self> {
+        Some(Self {
+            address,
+            agent: agent.into(),
+            has_cookie: false,
+            is_tool: false,
+            offers: [None; MAX_COOKIE_OFFERS],
+            first: reads.next()?,
+            deliveries: None,
+            others: reads.collect(),
+        })
+    }
+
     pub(crate) fn reads(&self) -> impl Iterator<Item = &InterestState> {
         std::iter::once(&self.first).chain(&self.others)
     }
@@ -286,7 +304,7 @@ impl TrackedReader {
         self.reads().map(|read| read.history.len()).sum()
     }
 
-    fn last(&self) -> Tick {
+    pub(crate) fn last(&self) -> Tick {
         let reads = self.others.iter().map(|read| read.last);
         reads.fold(self.first.last, |last, other| if other.since(last).is_zero() { last } else { other })
     }
@@ -385,13 +403,8 @@ impl TrackedReader {
 
 impl InterestState {
     fn new(request: &ReadRequest<'_>) -> Self {
-        let interest = match request.interest {
-            Interest::Everything => StoredInterest::Everything,
-            Interest::Applications(names) => StoredInterest::Applications(ArcStr::from(names.as_ref())),
-            Interest::Vip(name) => StoredInterest::Vip(ArcStr::from(name.as_ref())),
-        };
         Self {
-            interest,
+            interest: request.interest.into(),
             last: request.started,
             is_cached: request.cache_behavior == CacheBehavior::Caches,
             history: FetchHistory::default(),
@@ -409,6 +422,16 @@ impl InterestState {
     /// Whether two poll intervals have passed without a read.
     fn is_expired(&self, identified_by: IdentifiedBy, now: Tick) -> bool {
         now.since(self.last) > 2 * self.history.interval(identified_by).unwrap_or(DEFAULT_FETCH_INTERVAL)
+    }
+}
+
+impl From<&Interest<'_>> for StoredInterest {
+    fn from(interest: &Interest<'_>) -> Self {
+        match interest {
+            Interest::Everything => Self::Everything,
+            Interest::Applications(names) => Self::Applications(ArcStr::from(names.as_ref())),
+            Interest::Vip(name) => Self::Vip(ArcStr::from(name.as_ref())),
+        }
     }
 }
 

@@ -306,3 +306,35 @@ fn client_that_returns_with_an_old_cookie_makes_a_full_fetch_only_after_a_fault(
     });
     assert!(!is_forced_after(Duration::ZERO));
 }
+
+#[test]
+fn reader_that_picks_a_node_for_each_fetch_is_judged_by_all_of_them() {
+    let mut cluster = Cluster::start(3);
+    let addrs = cluster.addrs();
+    let instance = register(addrs[0]);
+    cluster.wait_converged();
+    let mut nodes = addrs.iter().cycle();
+    let mut fetch_at_next_node = || {
+        let request = Request::get("/eureka/apps").header("User-Agent", "gateway");
+        request.expect(*nodes.next().unwrap())
+    };
+    let callers = |query: &str| readers(addrs[0], &format!("?callers_of=ORDERS{query}"));
+    let start = Instant::now();
+    for second in 0..6 {
+        std::thread::sleep((start + Duration::from_secs(second)).saturating_duration_since(Instant::now()));
+        fetch_at_next_node();
+    }
+    assert!(readers(addrs[0], "").is_empty(), "no node has seen enough fetches");
+    assert_eq!(callers("").len(), 1);
+
+    Request::put(&format!("{}/status?value=OUT_OF_SERVICE", instance.path()))
+        .expect_eventually(addrs[0], 200);
+    let behind = format!("&behind={}", cluster.wait_converged()[0].applied_index.expect("applied index"));
+    assert_eq!(callers(&behind).len(), 1);
+    std::thread::sleep((start + Duration::from_secs(6)).saturating_duration_since(Instant::now()));
+    fetch_at_next_node();
+    until("the reader is not behind", || match callers(&behind) {
+        behind if behind.is_empty() => Ok(()),
+        behind => Err(format!("{behind:?}")),
+    });
+}

@@ -3,6 +3,7 @@
 mod callers;
 mod newest_tokens;
 mod polling;
+mod reader_messages;
 mod readers;
 
 use std::collections::BTreeMap;

@@ -1,22 +1,23 @@
 //! Queries all nodes for their readers, so that a deployment can wait until every reader has received a
 //! change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use rs_registry_core::registry::{AppName, InstanceId, InstanceKey};
 use rs_registry_support::runtime::{blocking, millis};
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Request, Status};
 
+use super::reader_messages::{
+    from_fetches_message, from_message, to_fetches_message, to_key, to_message, to_request,
+};
 use super::{Peers, lock};
-use crate::raft::rpc::peer::reader::interest::Interest as InterestMessage;
-use crate::raft::rpc::peer::{Reader, ReadersRequest, ReadersResponse, reader};
+use crate::raft::rpc::peer::{ReadersRequest, ReadersResponse};
 use crate::raft::transport::{CONNECT_TIMEOUT, PeerConnection};
 use crate::raft::types::NodeId;
-use crate::readers::{Interest, ReaderId, ReaderInfo, ReaderQuery, ReaderSelection, ReaderTracker};
+use crate::readers::{ReaderFetches, ReaderId, ReaderInfo, ReaderQuery, ReaderSelection, ReaderTracker};
 
 /// The peer scans all of its readers, and sometimes all instances.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -44,23 +45,65 @@ pub struct ClusterReaders {
     /// Recently restarted nodes, whose reader lists are incomplete, each with the time remaining until all of
     /// its readers have polled again.
     pub restarted: Vec<(NodeId, Duration)>,
+    /// Readers without a cookie that may be behind, given their fetches at all nodes.
+    pub undecided: BTreeSet<ReaderId>,
+}
+
+/// What all nodes know about some readers.
+#[derive(Default)]
+struct Deliveries {
+    /// The readers with a cookie that have received the index from some node.
+    were_sent: BTreeSet<ReaderId>,
+    fetches: Vec<(NodeId, ReaderFetches)>,
 }
 
 /// One node's response.
 struct NodeReaders {
     selected: ReaderSelection,
+    undecided: Vec<ReaderId>,
     listed_for: Option<Duration>,
 }
 
 impl ClusterReaders {
     fn add(&mut self, node: NodeId, result: NodeReaders, max_poll_interval: Option<Duration>) {
-        let NodeReaders { selected, listed_for } = result;
+        let NodeReaders { selected, undecided, listed_for } = result;
+        self.undecided.extend(undecided);
         let repoll_window = max_poll_interval.unwrap_or(DEFAULT_POLL_INTERVAL) + FAILOVER_TIME;
         let remaining = listed_for.map(|listed_for| repoll_window.saturating_sub(listed_for));
         self.restarted
             .extend(remaining.filter(|remaining| !remaining.is_zero()).map(|remaining| (node, remaining)));
         self.total += selected.total;
         self.behind.extend(selected.readers.into_iter().map(|reader| (node, reader)));
+    }
+
+    fn retain(&mut self, keep: impl Fn(NodeId, &ReaderInfo) -> bool) {
+        let before = self.behind.len();
+        self.behind.retain(|(node, reader)| keep(*node, reader));
+        self.total = self.total.saturating_sub(before - self.behind.len());
+    }
+
+    /// Replaces each node's own judgment of these readers. That of a node that has sent no fetches stands.
+    fn apply_fetches(
+        &mut self,
+        fetches: Vec<(NodeId, ReaderFetches)>,
+        tracker: &ReaderTracker,
+        query: &ReaderQuery,
+    ) {
+        let reported: BTreeSet<_> = fetches.iter().map(|(node, part)| (*node, part.reader)).collect();
+        self.retain(|node, reader| reader.is_connected || !reported.contains(&(node, reader.reader)));
+        let mut by_reader: BTreeMap<ReaderId, Vec<(NodeId, ReaderFetches)>> = BTreeMap::new();
+        for (node, part) in fetches {
+            by_reader.entry(part.reader).or_default().push((node, part));
+        }
+        let now = Instant::now();
+        for mut parts in by_reader.into_values() {
+            parts.sort_by_key(|(_, part)| part.idle_time);
+            let (nodes, parts): (Vec<NodeId>, Vec<ReaderFetches>) = parts.into_iter().unzip();
+            if let Some(reader) = tracker.combine(&parts, query, now) {
+                self.behind.push((nodes[0], reader));
+                self.total += 1;
+            }
+        }
     }
 }
 
@@ -80,7 +123,11 @@ impl Peers {
         let local = readers.clone();
         let local = blocking(move || {
             let now = Instant::now();
-            NodeReaders { selected: local.select(&query, now), listed_for: local.time_since_restart(now) }
+            NodeReaders {
+                selected: local.select(&query, now),
+                undecided: local.undecided(&query, now),
+                listed_for: local.time_since_restart(now),
+            }
         });
         let (local, responses) = tokio::join!(local, join_all(queries));
         let mut result = ClusterReaders::default();
@@ -107,34 +154,57 @@ impl Peers {
         result
     }
 
-    /// Like [`Self::readers`], but omits readers that have since received the index from another node: behind
-    /// a load balancer, a client may hit a different node on every poll.
+    /// Like [`Self::readers`], but judges each reader by its reads at all nodes: some clients pick a node for each poll,
+    /// and so does a load balancer.
     pub async fn readers_behind(&self, readers: &Arc<ReaderTracker>, query: ReaderQuery) -> ClusterReaders {
         let mut result = self.readers(readers, query.clone()).await;
         let has_cookie = result.behind.iter().filter(|(_, reader)| reader.has_cookie);
-        let ids: Vec<u64> = has_cookie.map(|(_, reader)| reader.reader.to_u64()).collect();
-        if !ids.is_empty() {
-            let sent = self.were_sent(readers, ids, &query).await;
-            let before = result.behind.len();
-            result.behind.retain(|(_, reader)| !sent.contains(&reader.reader.to_u64()));
-            result.total = result.total.saturating_sub(before - result.behind.len());
+        let request = ReadersRequest {
+            were_sent: has_cookie.map(|(_, reader)| reader.reader.to_u64()).collect(),
+            fetches_of: result.undecided.iter().map(|reader| reader.to_u64()).collect(),
+            ..to_request(&query)
+        };
+        if request.were_sent.is_empty() && request.fetches_of.is_empty() {
+            return result;
         }
-        result
+        let Deliveries { were_sent, fetches } = self.deliveries(readers, request, &result).await;
+        result.retain(|_, reader| !were_sent.contains(&reader.reader));
+        let mut combined = result.clone();
+        let readers = readers.clone();
+        let combining = blocking(move || {
+            combined.apply_fetches(fetches, &readers, &query);
+            combined
+        });
+        combining.await.unwrap_or(result)
     }
 
-    /// Returns the `ids` to which any node has sent what the query requires.
-    async fn were_sent(&self, readers: &ReaderTracker, ids: Vec<u64>, query: &ReaderQuery) -> BTreeSet<u64> {
-        let index = readers.required_index(query);
-        let request = ReadersRequest { were_sent: ids.clone(), ..to_request(query) };
-        let queries = self.connections().into_values().map(|connection| {
+    /// Sends a request about particular readers to the nodes that have just responded.
+    async fn deliveries(
+        &self,
+        readers: &ReaderTracker,
+        request: ReadersRequest,
+        listed: &ClusterReaders,
+    ) -> Deliveries {
+        let mut connections = self.connections();
+        connections.retain(|id, _| listed.unresponsive.iter().all(|(node, _)| node != id));
+        let queries = connections.into_iter().map(|(id, connection)| {
             let request = request.clone();
             async move {
-                timeout(CONNECT_TIMEOUT + REQUEST_TIMEOUT, send_readers_request(&connection, request)).await
+                let response =
+                    timeout(CONNECT_TIMEOUT + REQUEST_TIMEOUT, send_readers_request(&connection, request));
+                Some((id, response.await.ok()?.ok()?))
             }
         });
-        let responses = join_all(queries).await.into_iter().filter_map(|response| response.ok()?.ok());
-        let local = ids.into_iter().filter(|id| has_received_index(readers, *id, index));
-        responses.flat_map(|response| response.were_sent).chain(local).collect()
+        let responses = join_all(queries).await.into_iter().flatten();
+        let local = (self.describe_request().node_id, handle_readers_request(readers, request));
+        let mut deliveries = Deliveries::default();
+        for (node, response) in responses.chain([local]) {
+            deliveries.were_sent.extend(response.were_sent.into_iter().map(ReaderId::from_u64));
+            deliveries.fetches.extend(
+                response.fetches.into_iter().filter_map(from_fetches_message).map(|part| (node, part)),
+            );
+        }
+        deliveries
     }
 }
 
@@ -159,6 +229,7 @@ async fn fetch_readers(connection: &PeerConnection, request: ReadersRequest) -> 
     let total = usize::try_from(response.total).unwrap_or(usize::MAX);
     Ok(NodeReaders {
         selected: ReaderSelection { readers: readers.collect(), total },
+        undecided: response.undecided.into_iter().map(ReaderId::from_u64).collect(),
         listed_for: response.listed_for_ms.map(Duration::from_millis),
     })
 }
@@ -166,81 +237,21 @@ async fn fetch_readers(connection: &PeerConnection, request: ReadersRequest) -> 
 /// Handles a peer's `Readers` RPC.
 pub fn handle_readers_request(local_readers: &ReaderTracker, request: ReadersRequest) -> ReadersResponse {
     let now = Instant::now();
-    let ReadersRequest { behind, name, applications, mut were_sent, drained } = request;
+    let ReadersRequest { behind, name, applications, mut were_sent, drained, fetches_of } = request;
     let query =
         ReaderQuery { behind, name, applications, drained: drained.into_iter().filter_map(to_key).collect() };
-    if !were_sent.is_empty() {
+    if !were_sent.is_empty() || !fetches_of.is_empty() {
         let index = local_readers.required_index(&query);
         were_sent.retain(|id| has_received_index(local_readers, *id, index));
-        return ReadersResponse { were_sent, ..ReadersResponse::default() };
+        let fetches = local_readers.fetches_of(fetches_of.into_iter().map(ReaderId::from_u64), &query, now);
+        let fetches = fetches.into_iter().map(to_fetches_message).collect();
+        return ReadersResponse { were_sent, fetches, ..ReadersResponse::default() };
     }
     let ReaderSelection { readers, total } = local_readers.select(&query, now);
     let readers = readers.into_iter().map(|reader| to_message(reader, now)).collect();
     let listed_for_ms = local_readers.time_since_restart(now).map(millis);
-    ReadersResponse { readers, total: total as u64, were_sent, listed_for_ms }
-}
-
-fn to_request(query: &ReaderQuery) -> ReadersRequest {
-    ReadersRequest {
-        behind: query.behind,
-        name: query.name.clone(),
-        applications: query.applications.clone(),
-        drained: query.drained.iter().map(to_instance).collect(),
-        ..ReadersRequest::default()
-    }
-}
-
-fn to_instance(key: &InstanceKey) -> reader::Instance {
-    reader::Instance { app: key.app.as_str().to_owned(), id: key.id.as_str().to_owned() }
-}
-
-fn to_key(instance: reader::Instance) -> Option<InstanceKey> {
-    Some(InstanceKey::new(AppName::parse(&instance.app).ok()?, InstanceId::parse(&instance.id).ok()?))
-}
-
-fn to_message(info: ReaderInfo, now: Instant) -> Reader {
-    let interest = |interest| reader::Interest {
-        interest: Some(match interest {
-            Interest::Everything => InterestMessage::Everything(true),
-            Interest::Applications(names) => InterestMessage::Applications(names.into_owned()),
-            Interest::Vip(name) => InterestMessage::Vip(name.into_owned()),
-        }),
-    };
-    Reader {
-        id: info.reader.to_u64(),
-        address: info.address.to_string(),
-        agent: info.agent,
-        has_cookie: info.has_cookie,
-        is_connected: info.is_connected,
-        instances: info.instances.iter().map(to_instance).collect(),
-        interests: info.interests.into_iter().map(interest).collect(),
-        interval_ms: info.interval.map(millis),
-        silent_ms: millis(now.duration_since(info.last_read)),
-        index: info.index,
-    }
-}
-
-/// Returns `None` if the peer sent a value that this version cannot parse.
-fn from_message(message: Reader, now: Instant) -> Option<ReaderInfo> {
-    let interest = |interest: reader::Interest| {
-        Some(match interest.interest? {
-            InterestMessage::Everything(_) => Interest::Everything,
-            InterestMessage::Applications(names) => Interest::Applications(names.into()),
-            InterestMessage::Vip(name) => Interest::Vip(name.into()),
-        })
-    };
-    Some(ReaderInfo {
-        reader: ReaderId::from_u64(message.id),
-        address: message.address.parse().ok()?,
-        agent: message.agent,
-        has_cookie: message.has_cookie,
-        is_connected: message.is_connected,
-        instances: message.instances.into_iter().filter_map(to_key).collect(),
-        interests: message.interests.into_iter().filter_map(interest).collect(),
-        interval: message.interval_ms.map(Duration::from_millis),
-        last_read: now.checked_sub(Duration::from_millis(message.silent_ms)).unwrap_or(now),
-        index: message.index,
-    })
+    let undecided = local_readers.undecided(&query, now).into_iter().map(ReaderId::to_u64).collect();
+    ReadersResponse { readers, total: total as u64, listed_for_ms, undecided, ..ReadersResponse::default() }
 }
 
 /// The longest poll interval that a peer has recently reported. Cached here to survive a restart of the peer.
@@ -284,34 +295,9 @@ mod tests {
             (5, Some(secs(2)), Some(Duration::ZERO)),
         ] {
             let selected = ReaderSelection { readers: Vec::new(), total: 0 };
-            result.add(node, NodeReaders { selected, listed_for }, max_poll_interval);
+            result.add(node, NodeReaders { selected, undecided: Vec::new(), listed_for }, max_poll_interval);
         }
         assert_eq!(result.restarted, [(2, secs(1)), (4, secs(13)), (5, secs(3))]);
-    }
-
-    #[test]
-    fn reader_round_trips() {
-        let now = Instant::now() + Duration::from_secs(100);
-        let key = |app, id| InstanceKey::new(AppName::parse(app).unwrap(), InstanceId::parse(id).unwrap());
-        let reader = ReaderInfo {
-            reader: ReaderId::from_u64(7),
-            address: "10.0.0.7".parse().unwrap(),
-            agent: "Java".to_owned(),
-            has_cookie: true,
-            is_connected: true,
-            instances: vec![key("BILLING", "i-1")],
-            interests: vec![
-                Interest::Everything,
-                Interest::Applications("A+B".into()),
-                Interest::Vip("v".into()),
-            ],
-            interval: Some(Duration::from_secs(30)),
-            last_read: now - Duration::from_secs(3),
-            index: 17,
-        };
-        assert_eq!(from_message(to_message(reader.clone(), now), now), Some(reader.clone()));
-        let once = ReaderInfo { interval: None, ..reader };
-        assert_eq!(from_message(to_message(once.clone(), now), now), Some(once));
     }
 
     #[test]
