@@ -71,6 +71,12 @@ pub struct Config {
     #[serde(default)]
     pub additional_members: Option<InitialCluster>,
 
+    /// Bootstrap only once every listed member has responded as empty, instead of a majority after 5 s
+    ///
+    /// This keeps two nodes that lost their disks from starting an empty registry while the third is down.
+    #[arg(long, help_heading = CLUSTER, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]
+    pub bootstrap_requires_all: bool,
+
     /// Saved /eureka/apps response or Eureka URL to import once, when the cluster bootstraps
     ///
     /// A node does not start if its data directory holds another registry.

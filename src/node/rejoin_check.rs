@@ -23,6 +23,7 @@ pub(super) fn bootstrap_nodes(config: &Config) -> Option<BootstrapNodes> {
     (!config.joins_existing_cluster()).then(|| BootstrapNodes {
         founders: config.initial_cluster.keys().copied().collect(),
         all: config.known_members().map(|(id, _)| *id).collect(),
+        requires_all: config.bootstrap_requires_all,
     })
 }
 

@@ -69,6 +69,30 @@ fn first_entry_of_an_abandoned_bootstrap_does_not_enter_the_cluster() {
 }
 
 #[test]
+fn two_empty_nodes_wait_for_the_third_if_a_bootstrap_requires_all() {
+    let mut cluster = Cluster::configure_in(TestDir::temporary(), 3, |specs| {
+        for spec in specs {
+            spec.extra_flags = vec!["--bootstrap-requires-all=true".to_owned()];
+        }
+    });
+    cluster.nodes.iter_mut().for_each(Node::start);
+    cluster.nodes.iter_mut().for_each(Node::wait_ready);
+    register(&cluster.nodes[2], "first");
+    cluster.nodes.iter_mut().for_each(Node::kill);
+
+    let waiting = format!("waiting for node 3 at {}", cluster.nodes[2].spec.peer);
+    for node in &mut cluster.nodes[..2] {
+        wipe_data_dir(node);
+        node.start();
+    }
+    for node in &mut cluster.nodes[..2] {
+        node.wait_unready(&waiting);
+    }
+    cluster.nodes[2].start();
+    cluster.nodes[0].wait_unready("on node 3");
+}
+
+#[test]
 fn wiped_node_finds_a_peer_that_has_moved() {
     let mut cluster = Cluster::start(3);
     register(&cluster.nodes[0], "first");

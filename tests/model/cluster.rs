@@ -33,6 +33,7 @@ pub struct ClusterModel {
     /// The number of voters after the membership change. Additional nodes start empty.
     pub final_voters: u8,
     pub is_bootstrapped: bool,
+    pub bootstrap_requires_all: bool,
     pub budget: Budget,
     pub flaw: Option<Flaw>,
     /// The nodes up to this ID have this configuration instead of the complete one.
@@ -184,7 +185,8 @@ impl ClusterModel {
         }
     }
 
-    /// The fault assumption: the nodes without data, including those that never had any, are not a majority.
+    /// The fault assumption: the nodes without data, including those that never had any, are not a majority. If a
+    /// bootstrap requires all nodes, it is enough that one voter keeps its data.
     fn may_wipe(&self, cluster: &Cluster, id: NodeId) -> bool {
         // Without a membership change, the initial followers are interchangeable.
         let is_symmetric = self.founders == self.final_voters;
@@ -194,6 +196,9 @@ impl ClusterModel {
         let lacks_data =
             |other| other == id || cluster.node(other).is_wiped || cluster.node(other).log.length < 2;
         let Voters { old, new } = cluster.committed.voters();
+        if self.bootstrap_requires_all {
+            return !(1..=old.min(new)).all(lacks_data);
+        }
         [old, new, self.size()].into_iter().all(|size| !is_majority(size, lacks_data))
     }
 
@@ -207,7 +212,7 @@ impl ClusterModel {
             return;
         }
         let config = self.config(id);
-        let nodes = config.bootstrap_nodes();
+        let nodes = config.bootstrap_nodes(self.bootstrap_requires_all);
         let founder_list = node.log.first().unwrap_or(&config.first_entry()).founder_list();
         let local = LocalLogState {
             id: id.into(),

@@ -19,6 +19,8 @@ pub enum Flaw {
     AdmitsNonVoters,
     /// Founders do not compare their lists.
     IgnoresFounderLists,
+    /// A majority bootstraps although every node is required.
+    BootstrapsWithMajority,
     /// A node accepts leaders from before its barrier.
     SkipsTermCheck,
 }
@@ -41,8 +43,12 @@ fn flawed_decision(flaw: Flaw, local: &LocalLogState<'_>, peers: &PeerLogs) -> O
             has_majority.then_some(AdmissionDecision::Rebuild { barrier, cluster: None })
         }
         Flaw::IgnoresAdditionalMembers => {
-            let founders = local.bootstrap?.founders.clone();
-            let nodes = BootstrapNodes { all: founders.clone(), founders };
+            let mut nodes = local.bootstrap?.clone();
+            nodes.all.clone_from(&nodes.founders);
+            Some(decide_admission(&LocalLogState { bootstrap: Some(&nodes), ..*local }, peers))
+        }
+        Flaw::BootstrapsWithMajority => {
+            let nodes = BootstrapNodes { requires_all: false, ..local.bootstrap?.clone() };
             Some(decide_admission(&LocalLogState { bootstrap: Some(&nodes), ..*local }, peers))
         }
         Flaw::IgnoresFounderLists => {

@@ -24,6 +24,7 @@ fn running(voters: u8, budget: Budget) -> ClusterModel {
         founders: voters,
         final_voters: voters,
         is_bootstrapped: true,
+        bootstrap_requires_all: false,
         budget,
         flaw: None,
         misconfigured: None,
@@ -102,16 +103,38 @@ fn founders_with_different_lists() {
 
 #[test]
 fn an_incomplete_list_is_unsafe_exactly_if_the_node_warns() {
-    for (voters, wipes, founders, known) in
-        [(2, 1, 1, 1), (2, 1, 1, 2), (3, 1, 1, 1), (3, 1, 1, 2), (4, 1, 3, 3), (5, 2, 3, 3)]
-    {
+    for (voters, wipes, founders, known, bootstrap_requires_all) in [
+        (2, 1, 1, 1, false),
+        (2, 1, 1, 2, false),
+        (3, 1, 1, 1, false),
+        (3, 1, 1, 2, false),
+        (4, 1, 3, 3, false),
+        (5, 2, 3, 3, false),
+        (3, 1, 1, 1, true),
+        (3, 1, 1, 2, true),
+        (5, 2, 2, 2, true),
+    ] {
         let config = NodeConfig { founders, known, has_typo: false };
         let model = ClusterModel {
             misconfigured: Some((wipes, config)),
+            bootstrap_requires_all,
             ..running(voters, Budget { wipes, ..ONE_WIPE })
         };
         let is_unsafe = check(model).discovery(SAFETY).is_some();
-        assert_eq!(config.bootstrap_nodes().can_split_cluster(voters.into()), is_unsafe, "{model:?}");
+        let warns = config.bootstrap_nodes(bootstrap_requires_all).can_split_cluster(voters.into());
+        assert_eq!(warns, is_unsafe, "{model:?}");
+    }
+}
+
+#[test]
+fn requiring_all_nodes_survives_the_loss_of_a_majority_of_disks() {
+    let two_wipes = Budget { wipes: 2, ..ONE_WIPE };
+    for model in [
+        running(3, Budget { restarts: 1, writes: 1, ..two_wipes }),
+        empty(3, Budget { campaigns: 2, ..two_wipes }),
+    ] {
+        let model = ClusterModel { bootstrap_requires_all: true, ..model };
+        assert_safe_only_without(&[Flaw::BootstrapsWithMajority], model);
     }
 }
 

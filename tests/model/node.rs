@@ -43,10 +43,11 @@ impl NodeConfig {
         Entry { term: 0, voters: Voters::uniform(self.founders), has_typo: self.has_typo }
     }
 
-    pub fn bootstrap_nodes(self) -> BootstrapNodes {
+    pub fn bootstrap_nodes(self, requires_all: bool) -> BootstrapNodes {
         BootstrapNodes {
             founders: (1..=self.founders.into()).collect(),
             all: (1..=self.known.into()).collect(),
+            requires_all,
         }
     }
 }

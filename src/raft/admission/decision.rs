@@ -61,15 +61,25 @@ pub struct BootstrapNodes {
     pub founders: BTreeSet<NodeId>,
     /// The founders and `additional_members`.
     pub all: BTreeSet<NodeId>,
+    /// Whether every node must respond, instead of a majority.
+    pub requires_all: bool,
 }
 
 impl BootstrapNodes {
-    /// Whether a cluster with this many voters survives a disk loss that leaves a majority of these nodes empty.
-    /// They could then bootstrap a second cluster beside it.
+    /// Whether a cluster with this many voters survives a disk loss that leaves enough of these nodes empty
+    /// to bootstrap a second cluster beside it.
     pub fn can_split_cluster(&self, voters: usize) -> bool {
         // With fewer than three voters, the other members still have the data.
         let tolerated_losses = (voters.saturating_sub(1) / 2).max(1);
-        tolerated_losses > self.all.len() / 2
+        tolerated_losses >= self.required_responses(&self.all)
+    }
+
+    fn required_responses(&self, nodes: &BTreeSet<NodeId>) -> usize {
+        if self.requires_all { nodes.len() } else { nodes.len() / 2 + 1 }
+    }
+
+    fn are_enough(&self, nodes: &BTreeSet<NodeId>, is_empty: impl Fn(NodeId) -> bool) -> bool {
+        nodes.iter().filter(|id| is_empty(**id)).count() >= self.required_responses(nodes)
     }
 }
 
@@ -179,7 +189,7 @@ fn decide_without_log(local: &LocalLogState<'_>, peers: &PeerLogs) -> AdmissionD
     let is_empty = |id| id == local.id || peers.get(&id).is_some_and(|peer| !peer.has_lost_state);
     // A founder that has voted has passed the second check before, and now probes only the other founders.
     let may_bootstrap =
-        is_majority(&nodes.founders, is_empty) && (has_voted || is_majority(&nodes.all, is_empty));
+        nodes.are_enough(&nodes.founders, is_empty) && (has_voted || nodes.are_enough(&nodes.all, is_empty));
     if may_bootstrap && local.state == AdmissionState::Probing {
         AdmissionDecision::Bootstrap
     } else {

@@ -7,7 +7,7 @@
 //! - An empty or stale node has the leader commit a no-op without it. That entry is its barrier: see
 //!   [`AdmissionState::Rebuilding`]. A new member does the same, because it cannot tell that it is new.
 //! - An empty founder bootstraps if a majority has responded as empty, and no peer reports a cluster or a
-//!   different list of founders.
+//!   different list of founders. `bootstrap_requires_all` raises that majority to every listed node.
 //!
 //! `decision` has the rules, `probe` the requests, and this module executes the decisions. A loss is stored
 //! before it takes effect, so that a restart cannot hide it. `docs/architecture.md` has the safety argument.
@@ -241,13 +241,39 @@ impl AdmissionTask<'_> {
             AdmissionState::Probing if self.bootstrap.is_none() => {
                 (self.started_at.elapsed() > BOOTSTRAP_DELAY).then(|| NO_CLUSTER_TO_JOIN.to_owned())
             }
-            AdmissionState::Probing | AdmissionState::Founding => self.founder_mismatch(responses),
+            AdmissionState::Probing => {
+                self.founder_mismatch(responses).or_else(|| self.missing_responses(responses))
+            }
+            AdmissionState::Founding => self.founder_mismatch(responses),
             _ => None,
         };
         match reason {
             Some(reason) => self.consensus.blockers().set(BlockerKind::CannotBootstrap, reason),
             None => self.consensus.blockers().clear(BlockerKind::CannotBootstrap),
         }
+    }
+
+    /// Names the nodes whose responses `bootstrap_requires_all` still needs.
+    fn missing_responses(&self, responses: &PeerLogs) -> Option<String> {
+        let nodes = self.bootstrap.as_ref()?;
+        if !nodes.requires_all || self.started_at.elapsed() < BOOTSTRAP_DELAY {
+            return None;
+        }
+        let connections = self.peers.connections();
+        let missing: Vec<String> = connections
+            .iter()
+            .filter(|(id, _)| nodes.all.contains(id) && !responses.contains_key(id))
+            .map(|(id, connection)| format!("node {id} at {}", connection.addr()))
+            .collect();
+        if missing.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "this node is empty and is waiting for {}, which may have the cluster's data. Start every node, and check \
+             the connections. To start an empty registry with only a majority, set bootstrap_requires_all to false \
+             and restart the nodes",
+            missing.join(" and ")
+        ))
     }
 
     /// Describes the first peer whose list of founders differs, whichever side sent the probe.
@@ -334,7 +360,7 @@ impl Consensus {
         self.admission.wait_until(|state| state.check_open().is_ok()).await;
     }
 
-    /// Whether a majority has responded as empty, and no peer has reported a cluster since.
+    /// Whether enough nodes have responded as empty, and no peer has reported a cluster since.
     pub fn may_bootstrap(&self) -> bool {
         self.admission.state() == AdmissionState::Founding
     }

@@ -25,7 +25,7 @@ fn leader(acknowledged: u64) -> PeerLogState {
 
 /// Decides for founder 3 of three. The responses are from nodes 1 and 2.
 fn decide(state: AdmissionState, last_log: Option<LogPosition>, peers: &[PeerLogState]) -> AdmissionDecision {
-    let nodes = BootstrapNodes { founders: [1, 2, 3].into(), all: [1, 2, 3].into() };
+    let nodes = BootstrapNodes { founders: [1, 2, 3].into(), all: [1, 2, 3].into(), requires_all: false };
     let local = LocalLogState {
         id: 3,
         state,
@@ -79,7 +79,7 @@ fn founder_that_voted_stays_available_for_the_first_commit() {
 
 #[test]
 fn sole_founder_waits_for_additional_members() {
-    let nodes = BootstrapNodes { founders: [1].into(), all: [1, 2, 3].into() };
+    let nodes = BootstrapNodes { founders: [1].into(), all: [1, 2, 3].into(), requires_all: false };
     let local = LocalLogState {
         id: 1,
         state: Probing,
@@ -90,6 +90,24 @@ fn sole_founder_waits_for_additional_members() {
     };
     assert_eq!(decide_admission(&local, &[].into()), Wait);
     assert_eq!(decide_admission(&local, &[(2, empty())].into()), Bootstrap);
+}
+
+#[test]
+fn bootstrap_can_require_every_listed_node() {
+    for founders in [vec![1], vec![1, 2, 3]] {
+        let founders = founders.into_iter().collect();
+        let nodes = BootstrapNodes { founders, all: [1, 2, 3].into(), requires_all: true };
+        let local = LocalLogState {
+            id: 1,
+            state: Probing,
+            last_log: None,
+            term: 0,
+            bootstrap: Some(&nodes),
+            founder_list: Some("ours"),
+        };
+        assert_eq!(decide_admission(&local, &[(2, empty())].into()), Wait);
+        assert_eq!(decide_admission(&local, &[(2, empty()), (3, empty())].into()), Bootstrap);
+    }
 }
 
 #[test]
