@@ -227,7 +227,7 @@ pub struct Config {
 
     /// Minimum election timeout in milliseconds, counted from leader lease expiry; at least 1.5 heartbeats
     ///
-    /// Connecting to a peer and requesting its pre-vote must take less than three quarters of this value.
+    /// Keep this well above the round-trip time between nodes.
     #[arg(long, help_heading = RAFT, value_name = "MS", default_value_t = 150)]
     pub election_timeout_min_ms: u64,
 

@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use rs_registry_support::logging::LogThrottle;
 use rs_registry_support::tls::{
     PeerTls, RemoteSide, describe_certificate_error, is_plaintext_peer, is_tls, log_if_certificate_rejected,
-    sniff,
+    sniff, tls_error,
 };
 use rustls::ClientConfig;
 use rustls::client::Resumption;
@@ -199,17 +199,24 @@ fn log_rejection(rejections: &mut LogThrottle, from: SocketAddr, reason: &io::Er
     let Some(suppressed) = rejections.try_acquire() else {
         return;
     };
-    let hint = if is_plaintext_peer(reason) {
-        format!("{ENABLE_TLS_HINT}, which connected without TLS")
-    } else if let Some(problem) = describe_certificate_error(reason) {
-        format!("its certificate {problem}")
-    } else {
-        "check its certificate, and peer_tls_ca_file on both nodes".to_owned()
-    };
+    let hint = rejection_hint(reason);
     tracing::warn!(
         target: "rs_registry::node::tls_peers", %from, %reason, untold = suppressed,
         "rejected connection on the peer port; if it came from a node, {hint}"
     );
+}
+
+fn rejection_hint(reason: &io::Error) -> String {
+    if is_plaintext_peer(reason) {
+        format!("{ENABLE_TLS_HINT}, which connected without TLS")
+    } else if let Some(problem) = describe_certificate_error(reason) {
+        format!("its certificate {problem}")
+    } else if tls_error(reason).is_some() {
+        "check its certificate, and peer_tls_ca_file on both nodes".to_owned()
+    } else {
+        "the handshake did not finish in time; check the CPU load and limits of both nodes, and the network"
+            .to_owned()
+    }
 }
 
 #[cfg(test)]
@@ -222,6 +229,17 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[test]
+    fn only_tls_errors_are_blamed_on_certificates() {
+        let untrusted =
+            io::Error::other(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer));
+        assert!(rejection_hint(&untrusted).contains("certificate"));
+        for kind in [io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset, io::ErrorKind::TimedOut] {
+            let hint = rejection_hint(&kind.into());
+            assert!(hint.contains("CPU") && !hint.contains("certificate"), "{hint}");
+        }
+    }
 
     #[tokio::test]
     async fn error_explains_that_the_peer_uses_tls() {

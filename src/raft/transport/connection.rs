@@ -115,11 +115,7 @@ impl PeerConnection {
         let open = self.lock().clone();
         let channel = match open {
             Some(channel) => channel,
-            None => {
-                let channel = self.connect().await?;
-                *self.lock() = Some(channel.clone());
-                channel
-            }
+            None => self.connect_in_background().await?,
         };
         Ok(PeerClient::with_interceptor(channel, self.headers.clone())
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
@@ -145,6 +141,19 @@ impl PeerConnection {
             cause = error.source();
         }
         false
+    }
+
+    /// The attempt outlives the request that started it. openraft abandons a heartbeat after one interval, so a
+    /// slower handshake would otherwise never complete.
+    async fn connect_in_background(&self) -> Result<Channel, ConnectError> {
+        let connection = self.clone();
+        let attempt = tokio::spawn(async move {
+            let channel = connection.connect().await?;
+            Ok(connection.lock().get_or_insert(channel).clone())
+        });
+        attempt.await.unwrap_or_else(|error| {
+            Err(ConnectError { addr: self.addr.to_string(), reason: error.to_string(), was_accepted: false })
+        })
     }
 
     async fn connect(&self) -> Result<Channel, ConnectError> {

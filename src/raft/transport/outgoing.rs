@@ -24,7 +24,9 @@ use rs_registry_support::runtime::blocking;
 use tonic::{Code, Request, Response, Status};
 
 use super::append_stream::{StreamKind, append_stream};
-use super::connection::{AddressBook, ConnectError, PeerConnection, PeerConnector, PeerRpcClient};
+use super::connection::{
+    AddressBook, CONNECT_TIMEOUT, ConnectError, PeerConnection, PeerConnector, PeerRpcClient,
+};
 use super::log_loss::LogLosses;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
@@ -283,7 +285,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
             return Err(network_error("the previous election is still in flight"));
         }
         let message = rpc::vote_request_to_message(&request);
-        let response = self.call(message, option.soft_ttl(), |mut client, request| async move {
+        waive_raft_timeout();
+        let response = self.call(message, timeout_with_connect(&option), |mut client, request| async move {
             client.pre_vote(request).await
         });
         rpc::vote_response_from_message(response.await?).map_err(malformed)
@@ -326,7 +329,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let message = rpc::transfer_to_message(&request);
-        let response = self.call(message, option.soft_ttl(), |mut client, request| async move {
+        waive_raft_timeout();
+        let response = self.call(message, timeout_with_connect(&option), |mut client, request| async move {
             client.transfer_leader(request).await
         });
         rpc::transfer_response_from_message(response.await?).map_err(malformed)
@@ -335,6 +339,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
     fn backoff(&self) -> Option<Backoff> {
         Some(Backoff::new(std::iter::repeat(RETRY_DELAY)))
     }
+}
+
+/// openraft creates a client for each pre-vote and each leadership transfer, so the request must connect first.
+fn timeout_with_connect(option: &RPCOption) -> Duration {
+    CONNECT_TIMEOUT + option.soft_ttl()
 }
 
 fn vote_timeout(option: &RPCOption) -> Duration {
@@ -378,6 +387,8 @@ fn read_chunk(file: &File) -> io::Result<Bytes> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
+
     use hyper_util::rt::TokioIo;
     use tokio::io::DuplexStream;
     use tokio::time::Instant;
@@ -397,21 +408,66 @@ mod tests {
         }
     }
 
+    const HANDSHAKE_DURATION: Duration = Duration::from_millis(300);
+
+    /// Connects slowly to a peer that never responds.
+    #[derive(Debug, Default)]
+    struct SlowConnector {
+        accepted: Arc<Mutex<Vec<DuplexStream>>>,
+    }
+
+    #[tonic::async_trait]
+    impl PeerConnector for SlowConnector {
+        async fn connect(&self, endpoint: Endpoint) -> Result<Channel, tonic::transport::Error> {
+            let accepted = self.accepted.clone();
+            let dial = move |_| {
+                let accepted = accepted.clone();
+                async move {
+                    tokio::time::sleep(HANDSHAKE_DURATION).await;
+                    let (local, remote) = tokio::io::duplex(4096);
+                    accepted.lock().unwrap().push(remote);
+                    Ok::<_, io::Error>(TokioIo::new(local))
+                }
+            };
+            endpoint.connect_with_connector(tower::service_fn(dial)).await
+        }
+    }
+
+    fn factory(connector: Arc<dyn PeerConnector>) -> NetworkFactory {
+        NetworkFactory {
+            identity: ClusterIdentity::named("test"),
+            addresses: AddressBook::default(),
+            connector,
+            metrics: Arc::default(),
+            retention: LogRetention::default(),
+            log_losses: LogLosses::default(),
+            election_timing: ElectionTiming::default(),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connection_attempt_outlives_an_abandoned_request() {
+        let connection = factory(Arc::new(SlowConnector::default())).connection(2, "peer.test:1").unwrap();
+        let heartbeat_interval = HANDSHAKE_DURATION / 3;
+        assert!(tokio::time::timeout(heartbeat_interval, connection.client()).await.is_err());
+        tokio::time::sleep(HANDSHAKE_DURATION).await;
+        assert!(tokio::time::timeout(heartbeat_interval, connection.client()).await.unwrap().is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pre_vote_waits_for_a_slow_handshake() {
+        let connector = Arc::new(SlowConnector::default());
+        let node = Node { peer_addr: "peer.test:1".to_owned() };
+        let mut network = factory(connector.clone()).new_client(2, &node).await;
+        let request = VoteRequest::new(openraft::Vote::new(1, 1), None);
+        assert!(network.pre_vote(request, RPCOption::new(HANDSHAKE_DURATION / 2)).await.is_err());
+        assert_eq!(connector.accepted.lock().unwrap().len(), 1);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn backs_off_between_attempts_to_unreachable_peer() {
         const ATTEMPTS: u32 = 20;
-        let (identity, connector) = (ClusterIdentity::named("test"), Arc::new(RefusingConnector));
-        let (addresses, metrics) = (AddressBook::default(), Arc::default());
-        let (retention, log_losses) = (LogRetention::default(), LogLosses::default());
-        let mut factory = NetworkFactory {
-            identity,
-            addresses,
-            connector,
-            metrics,
-            retention,
-            log_losses,
-            election_timing: ElectionTiming::default(),
-        };
+        let mut factory = factory(Arc::new(RefusingConnector));
         let node = Node { peer_addr: "peer.test:1".to_owned() };
         let option = RPCOption::new(Duration::from_millis(100));
         let time_attempts = async |mut network: Network| {
