@@ -12,6 +12,7 @@ use super::output::OutputArgs;
 use super::print_to_stderr;
 use crate::config::check_cluster_name;
 use crate::setup::init::{InitRequest, Operation, init};
+use crate::setup::kubernetes::{SecretsRequest, update_secrets};
 use crate::setup::{HostName, NodeNames, RotationStep, parse_certificate_name};
 
 const MEMBERSHIP: &str = "Membership changes";
@@ -76,6 +77,14 @@ pub(crate) struct InitArgs {
     /// Use the host syntax and the layout of deploy/certificates.sh
     #[arg(long, hide = true)]
     script_layout: bool,
+
+    /// For the Helm chart's Jobs: create or renew the Secrets PREFIX-ca and PREFIX-tls, for the names in --san
+    #[arg(long, hide = true, value_name = "PREFIX", requires = "san", conflicts_with_all = ["hosts", "operation"])]
+    tls_secrets: Option<String>,
+
+    /// For the Helm chart's Jobs: create the Secrets PREFIX-passwords and PREFIX-users
+    #[arg(long, hide = true, value_name = "PREFIX", conflicts_with_all = ["hosts", "operation"])]
+    user_secrets: Option<String>,
 }
 
 impl InitArgs {
@@ -118,7 +127,25 @@ impl InitArgs {
     }
 }
 
+fn run_in_pod(args: &InitArgs) -> anyhow::Result<()> {
+    let request = SecretsRequest {
+        tls_prefix: args.tls_secrets.as_deref(),
+        users_prefix: args.user_secrets.as_deref(),
+        certificate_names: &args.san,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let written = runtime.block_on(update_secrets(&request))?;
+    let text = match &written[..] {
+        [] => "The Secrets are up to date.\n".to_owned(),
+        names => format!("Wrote these Secrets: {}.\n", names.join(", ")),
+    };
+    args.output.print(&text, &json!({ "written_secrets": written }))
+}
+
 pub(crate) fn run(args: &InitArgs) -> anyhow::Result<()> {
+    if args.tls_secrets.is_some() || args.user_secrets.is_some() {
+        return run_in_pod(args);
+    }
     let request = args.request()?;
     let outcome = init(&request)?;
     for warning in &outcome.warnings {

@@ -9,11 +9,11 @@ use super::authority::Authority;
 use super::files::{FileChanges, read_optional};
 use super::members::{Membership, existing_hosts, load_config};
 use super::operator::{OPERATOR_DIR, cli_variables, prepare_users};
-use super::{AUTH_FILE, CA_FILE, CERT_FILE, Deployment, HostName, KEY_FILE, NodeNames, RotationStep};
+use super::{
+    AUTH_FILE, CA_FILE, CERT_FILE, Deployment, HostName, KEY_FILE, LOCAL_NAMES, NodeNames, RotationStep,
+};
 
 pub(crate) const ENV_FILE: &str = "env";
-/// Every certificate covers these, for health checks and port forwarding.
-const LOCAL_NAMES: [&str; 2] = ["localhost", "127.0.0.1"];
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Operation {

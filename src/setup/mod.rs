@@ -1,7 +1,7 @@
 //! Sets up a secure cluster: [`init`] writes each node's files on the operator's machine, and [`install`] puts one
-//! node's files in place on its own machine.
+//! node's files in place on its own machine. In the Helm chart, [`kubernetes`] writes the same keys and users to Secrets.
 //!
-//! Both compare the desired files with those that exist, and compute every change before they make the first. An
+//! All compare the desired files with those that exist, and compute every change before they make the first. An
 //! invalid request therefore changes nothing, and a run can be repeated.
 
 mod authority;
@@ -10,6 +10,7 @@ mod files;
 mod host;
 pub(crate) mod init;
 pub(crate) mod install;
+pub(crate) mod kubernetes;
 mod members;
 mod operator;
 mod system;
@@ -27,6 +28,9 @@ pub(crate) const AUTH_FILE: &str = "auth.toml";
 
 const INSTALLED_CONFIG_DIR: &str = "/etc/rs-registry";
 const INSTALLED_DATA_DIR: &str = "/var/lib/rs-registry/node";
+
+/// Every certificate covers these, for health checks and port forwarding.
+const LOCAL_NAMES: [&str; 2] = ["localhost", "127.0.0.1"];
 
 const CLIENT_PORT: u16 = 8761;
 const PEER_PORT: u16 = 9761;

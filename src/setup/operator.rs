@@ -17,21 +17,29 @@ pub(super) fn prepare_users(dir: &Path, changes: &mut FileChanges) -> anyhow::Re
     if let Some(existing) = read_optional(&dir.join(AUTH_FILE))? {
         return Ok(existing);
     }
-    let mut entries = Vec::new();
-    for (name, role) in USERS {
-        let password = changes.read_or_create(dir.join(format!("{name}.password")), generate_password)?;
-        let hash = auth::hash(password.trim_end_matches(['\r', '\n']).as_bytes())?;
-        entries.push(format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n"));
-    }
-    let contents = entries.join("\n");
+    let contents = create_auth_file(|name| {
+        changes.read_or_create(dir.join(format!("{name}.password")), || Ok(generate_password()? + "\n"))
+    })?;
     changes.write(dir.join(AUTH_FILE), &contents);
     Ok(contents)
 }
 
+/// The auth file of a new cluster. `password_of` is given each user's name.
+pub(super) fn create_auth_file(
+    mut password_of: impl FnMut(&str) -> anyhow::Result<String>,
+) -> anyhow::Result<String> {
+    let mut entries = Vec::new();
+    for (name, role) in USERS {
+        let hash = auth::hash(password_of(name)?.trim_end_matches(['\r', '\n']).as_bytes())?;
+        entries.push(format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n"));
+    }
+    Ok(entries.join("\n"))
+}
+
 /// Hexadecimal, so that it needs no escaping in a URL.
-fn generate_password() -> anyhow::Result<String> {
+pub(super) fn generate_password() -> anyhow::Result<String> {
     let digits = auth::random::<24>()?.map(|byte| format!("{byte:02x}"));
-    Ok(digits.concat() + "\n")
+    Ok(digits.concat())
 }
 
 /// A script for any POSIX shell to source.

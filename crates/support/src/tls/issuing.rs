@@ -12,6 +12,7 @@ use rustls::sign::CertifiedKey;
 use yasna::tags::{TAG_IA5STRING, TAG_PRINTABLESTRING};
 
 use super::fields::{CertificateFields, attributes};
+use super::own_certificate::chain_expiry;
 use super::pem::certificates;
 use super::{CertKeyFiles, TlsError};
 
@@ -56,6 +57,11 @@ pub fn create_ca(key: &str) -> Result<String, IssuingError> {
 /// The DNS names and IP addresses of the first certificate in a file.
 pub fn certificate_hosts(file: &Path, contents: &[u8]) -> Result<Vec<String>, IssuingError> {
     Ok(CertificateFields::parse(&certificates(file, contents)?[0])?.hosts()?)
+}
+
+/// When the first of the certificates in a file expires, in seconds since the epoch.
+pub fn certificate_expiry(file: &Path, contents: &[u8]) -> Result<u64, IssuingError> {
+    Ok(chain_expiry(&certificates(file, contents)?).unwrap_or(0))
 }
 
 /// Whether two versions of a CA file have a certificate in common.
