@@ -103,6 +103,8 @@ def main(binary, rs_registry):
         ({**INSECURE, "settings": {"insecure": False}}, "use insecure instead"),
         ({**SECURED, "settings": {"auth_file": "/a"}}, "use auth.secret instead"),
         ({**INSECURE, "replica": 3}, "replica"),
+        ({**INSECURE, "settings": {"max_conections": 20000}}, "max_conections"),
+        ({**INSECURE, "settings": {"max_connections": 0}}, "max_connections"),
     ):
         chart.check_refused(values, reason)
 

@@ -1,4 +1,5 @@
-//! Keeps the manual consistent with the command line: generates its reference tables, and parses its examples.
+//! Keeps the manual consistent with the command line: generates its reference tables and the chart's schema,
+//! and parses its examples.
 
 use std::fmt::Write as _;
 use std::{env, fs};
@@ -9,17 +10,26 @@ use super::command;
 use crate::config::Config;
 use crate::config::tests::{config, required_flags};
 
-/// Checks the generated part of a page, or rewrites it if `UPDATE_DOCS` is set.
 fn assert_generated(page: &str, generated: &str) {
-    let path = format!("{}/docs/{page}", env!("CARGO_MANIFEST_DIR"));
-    let text = fs::read_to_string(&path).expect("read the page");
-    let (_, rest) = text.split_once("<!-- BEGIN GENERATED -->\n").expect("start marker");
-    let (current, tail) = rest.split_at(rest.find("<!-- END GENERATED -->").expect("end marker"));
+    assert_between(
+        &format!("docs/{page}"),
+        "<!-- BEGIN GENERATED -->\n",
+        "<!-- END GENERATED -->",
+        generated,
+    );
+}
+
+/// Checks the part of a file between two markers, or rewrites it if `UPDATE_DOCS` is set.
+fn assert_between(file: &str, start: &str, end: &str, generated: &str) {
+    let path = format!("{}/{file}", env!("CARGO_MANIFEST_DIR"));
+    let text = fs::read_to_string(&path).expect("read the file");
+    let (_, rest) = text.split_once(start).expect("start marker");
+    let (current, tail) = rest.split_at(rest.find(end).expect("end marker"));
     if env::var_os("UPDATE_DOCS").is_some() {
         let head = &text[..text.len() - rest.len()];
-        return fs::write(&path, [head, generated, tail].concat()).expect("write the page");
+        return fs::write(&path, [head, generated, tail].concat()).expect("write the file");
     }
-    assert!(current == generated, "docs/{page} is stale: UPDATE_DOCS=1 cargo test --lib reference::");
+    assert!(current == generated, "{file} is stale: UPDATE_DOCS=1 cargo test --lib reference::");
 }
 
 /// Formats a number as `10,000`, or as `64 MiB` for a size. Returns other text as code.
@@ -75,6 +85,30 @@ fn settings_reference_is_current() {
         format!("### {heading}\n\n| Key | Default | Description |\n| --- | --- | --- |\n{rows}\n")
     };
     assert_generated("configuration.md", &String::from_iter(sections.into_iter().map(section)));
+}
+
+/// Lets Helm reject an unknown setting before any pod restarts. Types stay loose, because a string can hold any value.
+#[test]
+fn chart_schema_is_current() {
+    let mut properties = Vec::new();
+    for setting in Config::augment_args(Command::new("settings")).get_arguments() {
+        let key = setting.get_id().as_str();
+        let mut property = format!(r##"        "{key}": {{"allOf": [{{"$ref": "#/definitions/setting"}}]"##);
+        if let Some(bounds) = config().bounded_settings().find(|bounds| bounds.key == key) {
+            write!(property, r#", "minimum": {}"#, bounds.range.start()).unwrap();
+            if *bounds.range.end() < u64::MAX {
+                write!(property, r#", "maximum": {}"#, bounds.range.end()).unwrap();
+            }
+        }
+        properties.push(property + "}");
+    }
+    let start = "\"$comment\": \"Generated from the settings.\",\n      \"properties\": {\n";
+    assert_between(
+        "deploy/helm/rs-registry/values.schema.json",
+        start,
+        "      }\n",
+        &(properties.join(",\n") + "\n"),
+    );
 }
 
 #[test]

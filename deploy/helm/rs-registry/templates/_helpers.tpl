@@ -188,7 +188,9 @@ dns_addr = "{{ .Values.listenHost }}:8600"
 {{- $_ := set $settings "provisional_changes" true }}
 {{- end }}
 {{- range $key, $value := $settings }}
+{{- if not (kindIs "invalid" $value) }}
 {{ $key }} = {{ $value | toJson }}
+{{- end }}
 {{- end }}
 {{- end -}}
 
