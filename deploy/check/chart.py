@@ -166,8 +166,7 @@ def check_eureka_peers(chart, rs_registry, plain):
     same("their files", paths, {"eureka-user": [("password", "1/password")], "eureka-ca": [("ca.crt", "1/ca.crt")]})
     mounted = {mount["name"]: mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"]}
     same("where they are", mounted["eureka-peers"], files)
-    settings = "rs-registry/settings"
-    if pod_template(resources)["metadata"]["annotations"][settings] == pod_template(plain)["metadata"]["annotations"][settings]:
+    if pod["volumes"][0] == pod_template(plain)["spec"]["volumes"][0]:
         raise ValueError("other Eureka servers do not restart the pods")
 
 

@@ -99,8 +99,6 @@ def check_secrets(chart: Chart) -> None:
     exposed = [key for key, resource in resources.items() if key[0] != "Secret" and "hunter2" in json.dumps(resource)]
     same("resources that expose a secret", exposed, [])
     same("secrets in the configuration", node_configs(resources, NAME)[f"{NAME}-1.toml"].count("hunter2"), 3)
-    volume = resources["StatefulSet", NAME]["spec"]["template"]["spec"]["volumes"][0]
-    same("mounted Secret", volume["secret"]["secretName"], f"{NAME}-node-config")
 
 
 def container(resources: Any) -> Any:

@@ -3,7 +3,6 @@
 Usage: chart_upgrade.py HELM
 """
 
-import base64
 import json
 import pathlib
 import shutil
@@ -14,11 +13,10 @@ from typing import Any
 
 from chart_platforms import BACKUP, MAINTENANCE, SERVING
 from chart_rules import DEPLOY, INSECURE, NAME, SECURED, Object
-from rendering import Chart, same
+from rendering import Chart, node_configs, same
 
 LOOKUP = "lookup (index . 1) (index . 2) (index . 0).Release.Namespace (index . 3)"
 FIXTURE_LOOKUP = 'dig (index . 2) (index . 3) dict ((index . 0).Files.Get "live.json" | fromJson)'
-CONFIG_SECRET = f"{NAME}-node-config"
 READY: Object = {"status": {"conditions": [{"type": "Ready", "status": "True"}, {"type": "Other", "status": "False"}]}}
 NOT_READY: Object = {
     "status": {"conditions": [{"type": "Ready", "status": "False"}, {"type": "Other", "status": "True"}]}
@@ -40,7 +38,10 @@ def render_upgrade(chart: Chart, live: Object, values: Object) -> Any:
 
 
 def live_objects(resources: Any) -> Object:
-    return {kind: {name: resources[kind, name]} for kind, name in (("StatefulSet", NAME), ("Secret", CONFIG_SECRET))}
+    return {
+        wanted: {name: resource for (kind, name), resource in resources.items() if kind == wanted}
+        for wanted in ("StatefulSet", "Secret")
+    }
 
 
 def upgrade_error(chart: Chart, release: Object, pods: list[Object], values: Object) -> str:
@@ -55,8 +56,7 @@ def upgrade_error(chart: Chart, release: Object, pods: list[Object], values: Obj
 
 def check_provisional_changes(chart: Chart) -> None:
     def setting(resources: Any) -> bool:
-        config = base64.b64decode(resources["Secret", CONFIG_SECRET]["data"][f"{NAME}-1.toml"])
-        return bool(tomllib.loads(config.decode()).get("provisional_changes"))
+        return bool(tomllib.loads(node_configs(resources, NAME)[f"{NAME}-1.toml"]).get("provisional_changes"))
 
     new = chart.render(INSECURE)
     disabled = chart.render({**INSECURE, "settings": {"provisional_changes": False}})
@@ -66,6 +66,23 @@ def check_provisional_changes(chart: Chart) -> None:
         same("provisional changes after upgrading", setting(upgraded), setting(installed))
     enabled = render_upgrade(chart, live_objects(disabled), {"settings": {"provisional_changes": True}})
     same("provisional changes after enabling them", setting(enabled), True)
+
+
+def check_previous_configs(chart: Chart) -> None:
+    def configs(resources: Any) -> set[str]:
+        return {name for kind, name in resources if kind == "Secret" and "-node-config-" in name}
+
+    def upgrade(installed: Any, is_rolled_out: bool, max_connections: int) -> Any:
+        live = live_objects(installed)
+        live["StatefulSet"][NAME]["status"] = {"updateRevision": "b", "currentRevision": "b" if is_rolled_out else "a"}
+        return render_upgrade(chart, live, {"settings": {"max_connections": max_connections}})
+
+    first = chart.render(INSECURE)
+    second = upgrade(first, True, 2)
+    (name,) = configs(first)
+    same("configuration of the old pods", second["Secret", name]["data"], first["Secret", name]["data"])
+    same("dropped during a rollout", configs(second) - configs(upgrade(second, False, 3)), set())
+    same("dropped after a rollout", configs(second) - configs(upgrade(second, True, 3)), {name})
 
 
 def check_guard(chart: Chart) -> None:
@@ -111,7 +128,11 @@ def check_guard(chart: Chart) -> None:
 
 def check_hook(chart: Chart) -> None:
     def hooks(values: Object) -> dict[str, tuple[str, int]]:
-        annotations = {kind: it["metadata"].get("annotations", {}) for (kind, _), it in chart.render(values).items()}
+        annotations = {
+            kind: resource["metadata"].get("annotations", {})
+            for (kind, name), resource in chart.render(values).items()
+            if name == f"{NAME}-upgrade-check"
+        }
         return {
             kind: (found["helm.sh/hook"], int(found.get("helm.sh/hook-weight", 0)))
             for kind, found in annotations.items()
@@ -152,6 +173,7 @@ def main(helm: str) -> None:
     chart = Chart(helm, DEPLOY / "helm" / "rs-registry")
     check_guard(chart)
     check_provisional_changes(chart)
+    check_previous_configs(chart)
     check_hook(chart)
     check_immutable_fields(chart)
 

@@ -55,7 +55,8 @@ class Chart:
 
 def node_configs(resources, fullname):
     """The pods' configuration files by name."""
-    files = resources["Secret", f"{fullname}-node-config"]["data"]
+    volumes = resources["StatefulSet", fullname]["spec"]["template"]["spec"]["volumes"]
+    files = resources["Secret", volumes[0]["secret"]["secretName"]]["data"]
     return {name: base64.b64decode(data).decode() for name, data in files.items()}
 
 

@@ -117,7 +117,8 @@ serviceAccount:
   name: ""
   annotations: {}
 
-# Reject an upgrade that would restart pods while some are not ready. Helm needs permission to get pods.
+# Reject an upgrade that would restart pods while some are not ready, or with settings that the image rejects. Helm needs
+# permission to get pods and to create a Job.
 upgradeCheck:
   enabled: true
   # Skip the check for this release revision only. The error message has the number.

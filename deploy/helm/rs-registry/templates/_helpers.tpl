@@ -196,11 +196,22 @@ dns_addr = "{{ .Values.listenHost }}:8600"
 
 {{/* "true" for a new cluster, and for one that has provisional changes. A tool that only renders the chart sees no cluster. */}}
 {{- define "rs-registry.defaultsToProvisional" -}}
-{{- $fullname := include "rs-registry.fullname" . -}}
-{{- $statefulSet := include "rs-registry.liveObject" (list . "apps/v1" "StatefulSet" $fullname) | fromJson -}}
-{{- $secret := include "rs-registry.liveObject" (list . "v1" "Secret" (print $fullname "-node-config")) | fromJson -}}
-{{- $config := dig "data" (print $fullname "-1.toml") "" $secret | b64dec -}}
-{{- if or (not $statefulSet) (regexMatch `(?m)^provisional_changes = true$` $config) }}true{{ end -}}
+{{- with include "rs-registry.liveConfigSecret" . -}}
+{{- $secret := include "rs-registry.liveObject" (list $ "v1" "Secret" .) | fromJson -}}
+{{- $config := dig "data" (print (include "rs-registry.fullname" $) "-1.toml") "" $secret | b64dec -}}
+{{- if regexMatch `(?m)^provisional_changes = true$` $config }}true{{ end -}}
+{{- else -}}
+{{- if not (include "rs-registry.liveStatefulSet" . | fromJson) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+The Secret with the pods' configuration. New settings get a new one, so they restart the pods one by one, and a pod that
+has not been replaced yet still restarts with its old settings. The member lists do not affect the name.
+*/}}
+{{- define "rs-registry.configSecret" -}}
+{{- $checksum := print (include "rs-registry.settings" .) (include "rs-registry.servers" .) | sha256sum -}}
+{{- include "rs-registry.fullname" . }}-node-config-{{ trunc 10 $checksum -}}
 {{- end -}}
 
 {{/* The servers that the cluster sends changes to; tables, which come after all other settings. */}}

@@ -17,15 +17,44 @@ does not render them, and they have no values with which to skip a check.
 {{- lookup (index . 1) (index . 2) (index . 0).Release.Namespace (index . 3) | toJson -}}
 {{- end -}}
 
-{{/* Fails if the upgrade would restart pods while one is unavailable. Takes (list $ POD_TEMPLATE_CHECKSUM). */}}
+{{- define "rs-registry.liveStatefulSet" -}}
+{{- include "rs-registry.liveObject" (list . "apps/v1" "StatefulSet" (include "rs-registry.fullname" .)) -}}
+{{- end -}}
+
+{{- define "rs-registry.liveConfigSecret" -}}
+{{- range dig "spec" "template" "spec" "volumes" list (include "rs-registry.liveStatefulSet" . | fromJson) -}}
+{{- if eq .name "settings" }}{{ dig "secret" "secretName" "" . }}{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The names of the earlier configuration Secrets that a pod may still use, separated by spaces. */}}
+{{- define "rs-registry.previousConfigSecrets" -}}
+{{- $live := include "rs-registry.liveStatefulSet" . | fromJson -}}
+{{- $names := list (include "rs-registry.liveConfigSecret" .) -}}
+{{- if ne (dig "status" "currentRevision" "" $live) (dig "status" "updateRevision" "" $live) -}}
+{{- $names = concat $names (dig "metadata" "annotations" "rs-registry/previous-configs" "" $live | splitList " ") -}}
+{{- end -}}
+{{- without $names "" (include "rs-registry.configSecret" .) | uniq | join " " -}}
+{{- end -}}
+
+{{- define "rs-registry.podTemplateChecksum" -}}
+{{- include "rs-registry.podTemplate" . | fromYaml | toJson | sha256sum -}}
+{{- end -}}
+
+{{/* "true" if this release changes the pods, and also if it is rendered without a cluster. */}}
+{{- define "rs-registry.restartsPods" -}}
+{{- $live := include "rs-registry.liveStatefulSet" . | fromJson -}}
+{{- if ne (dig "metadata" "annotations" "rs-registry/pod-template" "" $live) (include "rs-registry.podTemplateChecksum" .) }}true{{ end -}}
+{{- end -}}
+
+{{/* Fails if the upgrade would restart pods while one is unavailable. */}}
 {{- define "rs-registry.checkUpgrade" -}}
-{{- $root := index . 0 -}}
+{{- $root := . -}}
 {{- if and $root.Release.IsUpgrade (include "rs-registry.checksUpgrade" $root) -}}
 {{- $fullname := include "rs-registry.fullname" $root -}}
-{{- $live := include "rs-registry.liveObject" (list $root "apps/v1" "StatefulSet" $fullname) | fromJson -}}
-{{- $restarts := ne (dig "metadata" "annotations" "rs-registry/pod-template" "" $live) (index . 1) -}}
+{{- $live := include "rs-registry.liveStatefulSet" $root | fromJson -}}
 {{- $inMaintenance := dig "spec" "template" "metadata" "annotations" "rs-registry/maintenance" "" $live -}}
-{{- if and $restarts (not $inMaintenance) -}}
+{{- if and (include "rs-registry.restartsPods" $root) (not $inMaintenance) -}}
 {{- $replicas := dig "spec" "replicas" 0 $live | int -}}
 {{- $unavailable := list -}}
 {{- range $index := until $replicas -}}

@@ -1,9 +1,12 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- $checksum := include "rs-registry.podTemplate" . | fromYaml | toJson | sha256sum }}
-  {{- include "rs-registry.checkUpgrade" (list . $checksum) }}
-  {{- include "rs-registry.metadata" (dict "root" . "annotations" (dict "rs-registry/pod-template" $checksum)) | nindent 2 }}
+  {{- include "rs-registry.checkUpgrade" . }}
+  {{- $annotations := dict "rs-registry/pod-template" (include "rs-registry.podTemplateChecksum" .) }}
+  {{- with include "rs-registry.previousConfigSecrets" . }}
+  {{- $_ := set $annotations "rs-registry/previous-configs" . }}
+  {{- end }}
+  {{- include "rs-registry.metadata" (dict "root" . "annotations" $annotations) | nindent 2 }}
 spec:
   serviceName: {{ include "rs-registry.fullname" . }}-peers
   replicas: {{ .Values.replicas }}
@@ -19,15 +22,15 @@ spec:
     metadata:
       labels:
         {{- merge (dict) (.Values.podLabels | default dict) (include "rs-registry.labels" . | fromYaml) | toYaml | nindent 8 }}
+      {{- if or .Values.maintenance .Values.podAnnotations }}
       annotations:
-        # Other settings restart the pods, one by one; more pods do not.
-        rs-registry/settings: {{ print (include "rs-registry.settings" .) (include "rs-registry.servers" .) | sha256sum }}
         {{- if .Values.maintenance }}
         rs-registry/maintenance: "true"
         {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+      {{- end }}
     spec:
       {{- include "rs-registry.commonPodSpec" . | nindent 6 }}
       {{- include "rs-registry.serviceAccount" . | nindent 6 }}
@@ -151,7 +154,7 @@ spec:
             {{- end }}
       volumes:
         - name: settings
-          secret: {secretName: {{ include "rs-registry.fullname" . }}-node-config, defaultMode: 0440}
+          secret: {secretName: {{ include "rs-registry.configSecret" . }}, defaultMode: 0440}
         {{- if .Values.tls.clientSecret }}
         - name: client-tls
           secret: {secretName: {{ .Values.tls.clientSecret }}, defaultMode: 0440}
