@@ -51,7 +51,7 @@ def check_pods(resources):
     same("headless", (peers["clusterIP"], peers["publishNotReadyAddresses"]), ("None", True))
     budget = resources["PodDisruptionBudget", "reg-rs-registry"]["spec"]
     same("budget", (budget["maxUnavailable"], budget["selector"]), (1, spec["selector"]))
-    same("eviction of pods that are not ready", budget["unhealthyPodEvictionPolicy"], "AlwaysAllow")
+    same("eviction of pods that are not ready", budget["unhealthyPodEvictionPolicy"], "IfHealthyBudget")
 
 
 def main(binary, rs_registry):

@@ -4,8 +4,8 @@ metadata:
   {{- include "rs-registry.metadata" (dict "root" .) | nindent 2 }}
 spec:
   maxUnavailable: 1
-  # A pod that is not ready serves nobody, and must not keep its machine from being drained.
-  unhealthyPodEvictionPolicy: AlwaysAllow
+  # Without a quorum no pod is ready, but the survivors still serve reads. IfHealthyBudget would never release a sole pod.
+  unhealthyPodEvictionPolicy: {{ ternary "IfHealthyBudget" "AlwaysAllow" (gt (int .Values.replicas) 1) }}
   selector:
     matchLabels:
       {{- include "rs-registry.selectorLabels" . | nindent 6 }}
