@@ -56,7 +56,7 @@ def check_pods(resources):
 
 def main(binary, rs_registry):
     chart = Chart(binary, CHART)
-    for values in (INSECURE, SECURED):
+    for values in ({}, INSECURE, SECURED):
         chart.lint(values)
 
     plain = chart.render(INSECURE)
@@ -95,7 +95,6 @@ def main(binary, rs_registry):
     check_extras(chart)
 
     for values, reason in (
-        ({}, "tls.clientSecret"),
         ({**INSECURE, "replicas": 2}, "foundingReplicas"),
         ({**INSECURE, "replacements": {"2": {"nodeId": 3, "replaces": 2}}}, "two nodes"),
         ({**INSECURE, "replacements": {"2": {"nodeId": 102, "replaces": 3}}}, "in use"),

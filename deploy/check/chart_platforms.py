@@ -17,7 +17,6 @@ from rendering import Chart, same
 BACKUP = {"enabled": True, "existingClaim": "backups", "passwordSecret": "admin"}
 # Between them, these render every object.
 SERVING = {
-    **SECURED,
     "backup": BACKUP,
     "dns": {"enabled": True},
     "serviceAccount": {"create": True},
@@ -29,16 +28,21 @@ LABEL_VALUE = re.compile(r"[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?")
 
 
 def pod_templates(resources: Any) -> Iterator[tuple[str, Any]]:
-    for (kind, _), resource in resources.items():
+    """Yields each workload's name without the release's, which leaves nothing for the nodes."""
+    for (kind, name), resource in resources.items():
+        component = name.removeprefix(NAME).removeprefix("-")
         spec = resource.get("spec", {})
         spec = spec.get("jobTemplate", {}).get("spec", spec)
         if "template" in spec:
-            yield kind, spec["template"]
+            yield component, spec["template"]
+        elif kind == "Pod":
+            yield component, resource
 
 
 def all_pods(chart: Chart, values: Object) -> list[tuple[str, Any]]:
     pods = [pod for mode in (SERVING, MAINTENANCE) for pod in pod_templates(chart.render({**mode, **values}))]
-    same("workloads", {kind for kind, _ in pods}, {"StatefulSet", "CronJob", "Job", "Deployment"})
+    expected = {"", "backup", "backups", "config-check", "init", "renew", "test", "upgrade-check"}
+    same("workloads", {component for component, _ in pods}, expected)
     return pods
 
 
@@ -76,8 +80,8 @@ def check_security_contexts(chart: Chart) -> None:
         ),
     ]
     for values, pod_context, container_context in cases:
-        for kind, pod in all_pods(chart, values):
-            same(f"context of {kind} with {values}", pod["spec"]["securityContext"], pod_context)
+        for component, pod in all_pods(chart, values):
+            same(f"context of {component!r} with {values}", pod["spec"]["securityContext"], pod_context)
             for each in pod["spec"]["containers"] + pod["spec"].get("initContainers", []):
                 same(f"context of {each['name']} with {values}", each["securityContext"], container_context)
 
@@ -94,12 +98,12 @@ def check_selectors(chart: Chart) -> None:
     resources = chart.render({**SERVING, "networkPolicy": {"clients": CLIENTS}})
     nodes = resources["StatefulSet", NAME]["spec"]["selector"]["matchLabels"]
     sources = allowed_sources(resources)
-    for kind, pod in all_pods(chart, {"commonLabels": nodes}):
+    for component, pod in all_pods(chart, {"commonLabels": nodes}):
         labels = pod["metadata"]["labels"].items()
-        same(f"{kind} matches the nodes' selector", nodes.items() <= labels, kind == "StatefulSet")
-        for port, kinds in (("http", {"StatefulSet", "CronJob"}), ("peer", {"StatefulSet"})):
+        same(f"{component!r} matches the nodes' selector", nodes.items() <= labels, component == "")
+        for port, components in (("http", {"", "backup", "test"}), ("peer", {""})):
             allowed = any(source["podSelector"]["matchLabels"].items() <= labels for source in sources[port])
-            same(f"{kind} may connect to the {port} port", allowed, kind in kinds)
+            same(f"{component!r} may connect to the {port} port", allowed, component in components)
 
 
 def check_metadata(chart: Chart) -> None:
@@ -122,9 +126,10 @@ def check_metadata(chart: Chart) -> None:
     for account, used, created in cases:
         resources = chart.render({**INSECURE, "serviceAccount": account, "backup": BACKUP})
         same("created accounts", [name for kind, name in resources if kind == "ServiceAccount"], created)
-        for kind, pod in pod_templates(resources):
-            same(f"account of {kind}", pod["spec"].get("serviceAccountName"), used)
-            same(f"token of {kind}", pod["spec"]["automountServiceAccountToken"], False)
+        for component, pod in pod_templates(resources):
+            expected = used if component in ("", "backup") else None
+            same(f"account of {component!r}", pod["spec"].get("serviceAccountName"), expected)
+            same(f"token of {component!r}", pod["spec"]["automountServiceAccountToken"], False)
 
 
 def main(helm: str) -> None:

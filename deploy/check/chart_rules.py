@@ -169,6 +169,8 @@ def allowed_sources(resources: Any) -> dict[str, list[Any]]:
 def check_network_policy(chart: Chart) -> None:
     nodes = {"podSelector": chart.render(DNS)["StatefulSet", NAME]["spec"]["selector"]}
     forwarder = {"ipBlock": {"cidr": "192.0.2.0/24"}}
+    test_labels = {"app.kubernetes.io/name": "rs-registry-test", "app.kubernetes.io/instance": "reg"}
+    test = {"podSelector": {"matchLabels": test_labels}}
     cases: list[tuple[Object, list[Any], list[Any]]] = [
         ({"clients": CLIENTS}, CLIENTS, [*CLIENTS, KUBE_DNS]),
         ({"clients": CLIENTS, "dnsForwarders": []}, CLIENTS, CLIENTS),
@@ -177,7 +179,56 @@ def check_network_policy(chart: Chart) -> None:
     ]
     for policy, http, dns in cases:
         found = allowed_sources(chart.render({**DNS, "networkPolicy": policy}))
-        same(f"sources with {policy}", found, {"http": [nodes, *http], "peer": [nodes], "dns": dns, "dns-tcp": dns})
+        expected = {"http": [nodes, *http, test], "peer": [nodes], "dns": dns, "dns-tcp": dns}
+        same(f"sources with {policy}", found, expected)
+    probing = chart.render({"probeNetworks": ["private"], "networkPolicy": {"clients": CLIENTS}})
+    same("restricted directions with probes", probing["NetworkPolicy", NAME]["spec"]["policyTypes"], ["Ingress"])
+
+
+def check_generated_secrets(chart: Chart) -> None:
+    certificate = [f"{NAME}-auto-ca", f"{NAME}-auto-tls"]
+    users = [f"{NAME}-auto-passwords", f"{NAME}-auto-users"]
+    cases: list[tuple[Object, Object]] = [
+        ({}, {f"{NAME}-init": certificate + users, f"{NAME}-renew": certificate}),
+        ({"tls": SECURED["tls"]}, {f"{NAME}-init": users}),
+        ({**SECURED, "tls": {"clientSecret": "public"}}, {f"{NAME}-init": certificate, f"{NAME}-renew": certificate}),
+        (SECURED, {}),
+        (INSECURE, {}),
+    ]
+    for values, expected in cases:
+        resources = chart.render(values)
+        roles = {name: role["rules"] for (kind, name), role in resources.items() if kind == "Role"}
+        allowed = {name: rule["resourceNames"] for name, (rule,) in roles.items()}
+        same(f"Secrets by role with {values}", allowed, expected)
+        same(f"second rendering of {values}", chart.render(values), resources)
+
+
+def check_backup_credentials(chart: Chart) -> None:
+    backup = {"enabled": True, "existingClaim": "backups"}
+    with_client_ca = with_identities({"secret": "clients"}, [])
+    cases: list[tuple[Object, Object, Object]] = [
+        (SECURED, {"passwordSecret": "admin"}, {"CA": "client", "PASSWORD": "admin"}),
+        (SECURED, {"tokenSecret": "token", "systemCA": True}, {"TOKEN": "token"}),
+        (with_client_ca, {"certSecret": "own", "caSecret": "ca"}, {"CA": "ca", "CERT": "own", "KEY": "own"}),
+    ]
+    for values, credentials, expected in cases:
+        resources = chart.render({**values, "backup": backup | credentials})
+        job = resources["CronJob", f"{NAME}-backup"]["spec"]["jobTemplate"]
+        pod = job["spec"]["template"]["spec"]
+        secrets = [source["secret"] for source in pod["volumes"][-1]["projected"]["sources"]]
+        secret_of = {f"/etc/rs-registry/credentials/{secret['items'][0]['path']}": secret["name"] for secret in secrets}
+        env = {variable["name"]: variable["value"] for variable in pod["containers"][0]["env"]}
+        found = {name.split("_")[2]: secret_of[path] for name, path in env.items() if name.endswith("_FILE")}
+        same(f"Secrets with {credentials}", found, expected)
+        same(f"user in the URLs with {credentials}", "admin@" in env["RS_REGISTRY_URLS"], "PASSWORD" in expected)
+
+    for invalid, reason in (
+        ({"existingClaim": ""}, "backup.existingClaim"),
+        ({}, "admin role"),
+        ({"certSecret": "clients"}, "requires tls.clientCA"),
+        ({"keep": 0}, "keep"),
+    ):
+        chart.check_refused({**SECURED, "backup": backup | invalid}, reason)
 
 
 def check_dns_upgrade(chart: Chart) -> None:
@@ -209,7 +260,7 @@ def check_reused_values(chart: Chart) -> None:
         copy = pathlib.Path(shutil.copytree(chart.path, f"{directory}/chart"))
         # Chart 0.4.0 has the same defaults.
         shutil.copy(DEPLOY / "check" / "values-0.3.0.yaml", copy / "values.yaml")
-        for case in (values, SECURED, identities, {**SECURED, **added}, {**SECURED, **maintenance}):
+        for case in ({}, values, SECURED, identities, {**SECURED, **added}, {**SECURED, **maintenance}):
             same("resources with the defaults of 0.3.0", Chart(chart.binary, copy).render(case), chart.render(case))
 
 
@@ -226,6 +277,8 @@ def main(helm: str, rs_registry: str) -> None:
     check_secrets(chart)
     check_identities(chart, rs_registry)
     check_network_policy(chart)
+    check_generated_secrets(chart)
+    check_backup_credentials(chart)
     check_dns_upgrade(chart)
     check_reused_values(chart)
     check_sample_env(Chart(helm, DEPLOY / "sample" / "helm"))

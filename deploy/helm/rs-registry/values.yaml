@@ -12,8 +12,8 @@ imagePullSecrets: []
 
 # Number of nodes. Pod rs-registry-1 is node 1.
 replicas: 3
-# Number of voters that bootstrap the cluster. Never change it after installation. Additional pods join automatically as
-# learners; make them voters with "rs-registry cluster promote".
+# Number of voters that bootstrap the cluster, at most replicas. Never change it after installation. Additional pods join
+# automatically as learners; make them voters with "rs-registry cluster promote".
 foundingReplicas: 3
 # Node ID overrides by pod ordinal, such as {"2": {nodeId: 102, replaces: 2}}. nodeId must be higher than any ID used
 # before. replaces is the lost voter, if any; 0 clears a value that --reuse-values would retain. A node that only lost its
@@ -28,6 +28,8 @@ listenHost: 0.0.0.0
 # A new cluster gets provisional_changes: true, so that a pod without a quorum still shows its callers the instances that
 # start and stop. An upgrade keeps the cluster's value unless you set it here.
 settings: {}
+# Probe silent instances in these networks, and remove those that are dead, such as [private]. See docs/probes.md.
+probeNetworks: []
 # Eureka servers to replicate to, such as {url: "https://user@eureka-1.internal:8761/eureka/"}, or {urls: [...]} for
 # the nodes of one remote site. An entry can name Secrets: passwordSecret (key "password", read at startup), tokenSecret
 # (key "token"), certSecret (a client certificate; keys "tls.crt" and "tls.key") and caSecret (key "ca.crt").
@@ -43,7 +45,7 @@ extraVolumes: []
 extraVolumeMounts: []
 
 # Set to true to run without TLS and authentication: any client that reaches the pods can then read and write. Otherwise
-# all three Secrets below are required. docs/kubernetes.md shows how to create them, with one certificate for both ports.
+# the chart generates each of the three Secrets below that you do not name, and renews the certificate.
 insecure: false
 tls:
   # Secret with tls.crt and tls.key for the client port. The certificate must cover every name that clients use.
@@ -51,6 +53,8 @@ tls:
   # Secret with tls.crt, tls.key and ca.crt for mTLS between nodes. The certificate needs server and client usages, and
   # must cover *.FULLNAME-peers.NAMESPACE.svc.CLUSTERDOMAIN.
   peerSecret: ""
+  # Additional host names and IP addresses for the generated certificate, such as a load balancer's.
+  extraNames: []
   # Accept client certificates from the CAs in a Secret or a ConfigMap, such as {configMap: clients-ca, key: ca.crt}. The
   # key defaults to ca.crt. Requires clientSecret, [[certificate]] entries in auth.toml, and a CA other than the peers'.
   clientCA: {}
@@ -139,7 +143,7 @@ backup:
   # A PersistentVolumeClaim that you create, so that it outlives the release. It needs space for keep + 1 backups.
   existingClaim: ""
   # Credentials with the admin role: user and passwordSecret (key "password"), tokenSecret (key "token"), or certSecret
-  # (keys "tls.crt" and "tls.key").
+  # (keys "tls.crt" and "tls.key"). Defaults to the generated password. "helm test" uses these and the next three values too.
   user: admin
   passwordSecret: ""
   tokenSecret: ""

@@ -75,19 +75,19 @@ peer_listen_addr: listenHost
 {{- if .Values.insecure }}
 insecure: insecure
 {{- end }}
-{{- if .Values.tls.clientSecret }}
+{{- if include "rs-registry.clientSecret" $ }}
 tls_cert_file: tls.clientSecret
 tls_key_file: tls.clientSecret
 {{- end }}
 {{- if include "rs-registry.clientCA" . }}
 tls_client_ca_file: tls.clientCA
 {{- end }}
-{{- if .Values.tls.peerSecret }}
+{{- if include "rs-registry.peerSecret" $ }}
 peer_tls_cert_file: tls.peerSecret
 peer_tls_key_file: tls.peerSecret
 peer_tls_ca_file: tls.peerSecret
 {{- end }}
-{{- if .Values.auth.secret }}
+{{- if include "rs-registry.authSecret" $ }}
 auth_file: auth.secret
 {{- end }}
 {{- if .Values.eurekaPeers }}
@@ -106,25 +106,25 @@ dns_addr: dns.enabled
 {{- if lt (int .Values.replicas) (int .Values.foundingReplicas) -}}
 {{- fail "replicas is below foundingReplicas: remove the nodes (rs-registry cluster remove ID), and never change foundingReplicas" -}}
 {{- end -}}
-{{- $secured := and .Values.tls.clientSecret .Values.tls.peerSecret .Values.auth.secret -}}
-{{- if not (or .Values.insecure $secured) -}}
-{{- fail "set tls.clientSecret, tls.peerSecret and auth.secret, or set insecure=true to let any client read and write without TLS" -}}
+{{- include "rs-registry.checkGenerated" . -}}
+{{- if and .Values.probeNetworks (hasKey (.Values.settings | default dict) "probe_networks") -}}
+{{- fail "probeNetworks and settings.probe_networks are both set; remove one" -}}
 {{- end -}}
 {{- if include "rs-registry.clientCA" . -}}
 {{- $ca := .Values.tls.clientCA -}}
 {{- if and $ca.secret $ca.configMap -}}
 {{- fail "tls.clientCA has both secret and configMap; remove one" -}}
 {{- end -}}
-{{- if not (and .Values.tls.clientSecret .Values.auth.secret) -}}
+{{- if not (and (include "rs-registry.clientSecret" $) (include "rs-registry.authSecret" $)) -}}
 {{- fail "tls.clientCA requires tls.clientSecret and auth.secret" -}}
 {{- end -}}
-{{- if and $ca.secret (eq $ca.secret .Values.tls.peerSecret) (eq ($ca.key | default "ca.crt") "ca.crt") -}}
+{{- if and $ca.secret (eq $ca.secret (include "rs-registry.peerSecret" $)) (eq ($ca.key | default "ca.crt") "ca.crt") -}}
 {{- fail "tls.clientCA is the CA of tls.peerSecret, so any client could act as a node; use a separate CA for clients" -}}
 {{- end -}}
 {{- end -}}
 {{- $paths := list "auth.toml" -}}
 {{- range .Values.auth.files -}}
-{{- if not $.Values.auth.secret -}}
+{{- if not (include "rs-registry.authSecret" $) -}}
 {{- fail "auth.files requires auth.secret" -}}
 {{- end -}}
 {{- $path := .path | default .key -}}
@@ -165,19 +165,19 @@ peer_listen_addr = "{{ .Values.listenHost }}:9761"
 {{- if .Values.insecure }}
 insecure = true
 {{- end }}
-{{- if .Values.tls.clientSecret }}
+{{- if include "rs-registry.clientSecret" $ }}
 tls_cert_file = "/etc/rs-registry/client/tls.crt"
 tls_key_file = "/etc/rs-registry/client/tls.key"
 {{- end }}
 {{- if include "rs-registry.clientCA" . }}
 tls_client_ca_file = "/etc/rs-registry/client-ca/ca.crt"
 {{- end }}
-{{- if .Values.tls.peerSecret }}
+{{- if include "rs-registry.peerSecret" $ }}
 peer_tls_cert_file = "/etc/rs-registry/peer/tls.crt"
 peer_tls_key_file = "/etc/rs-registry/peer/tls.key"
 peer_tls_ca_file = "/etc/rs-registry/peer/ca.crt"
 {{- end }}
-{{- if .Values.auth.secret }}
+{{- if include "rs-registry.authSecret" $ }}
 auth_file = "/etc/rs-registry/auth/auth.toml"
 {{- end }}
 {{- if .Values.dns.enabled }}
@@ -186,6 +186,9 @@ dns_addr = "{{ .Values.listenHost }}:8600"
 {{- $settings := deepCopy (.Values.settings | default dict) }}
 {{- if and (not (hasKey $settings "provisional_changes")) (include "rs-registry.defaultsToProvisional" .) }}
 {{- $_ := set $settings "provisional_changes" true }}
+{{- end }}
+{{- with .Values.probeNetworks }}
+{{- $_ := set $settings "probe_networks" . }}
 {{- end }}
 {{- range $key, $value := $settings }}
 {{- if not (kindIs "invalid" $value) }}

@@ -1,32 +1,11 @@
 {{- $backup := .Values.backup | default dict }}
 {{- if $backup.enabled }}
-{{- $fullname := include "rs-registry.fullname" . }}
 {{- $claim := required "backup.enabled requires backup.existingClaim, a PersistentVolumeClaim for the backups" $backup.existingClaim }}
-{{- if and .Values.auth.secret (not (or $backup.passwordSecret $backup.tokenSecret $backup.certSecret)) }}
+{{- if not (include "rs-registry.cliIsAuthorized" .) }}
 {{- fail "backups need the admin role: set backup.passwordSecret, backup.tokenSecret or backup.certSecret" }}
 {{- end }}
 {{- if and $backup.certSecret (not (include "rs-registry.clientCA" .)) }}
 {{- fail "backup.certSecret requires tls.clientCA" }}
-{{- end }}
-{{- $scheme := ternary "https" "http" (not (empty .Values.tls.clientSecret)) }}
-{{- $user := ternary (printf "%s@" ($backup.user | default "admin" | urlquery | replace "+" "%20")) "" (not (empty $backup.passwordSecret)) }}
-{{- $hosts := list }}
-{{- range $index := until (int .Values.replicas) }}
-{{- $hosts = append $hosts (printf "%s-%d.%s-peers.%s:8761" $fullname (add1 $index) $fullname $.Release.Namespace) }}
-{{- end }}
-{{- $urls := list }}
-{{- range $backup.hosts | default $hosts }}
-{{- $urls = append $urls (printf "%s://%s%s" $scheme $user .) }}
-{{- end }}
-{{- /* Only these keys are mounted: the default CA shares its Secret with the nodes' private key. */}}
-{{- $files := list }}
-{{- range list
-  (dict "variable" "CA" "key" "ca.crt" "secret" (and (not $backup.systemCA) ($backup.caSecret | default .Values.tls.clientSecret)))
-  (dict "variable" "PASSWORD" "key" "password" "secret" $backup.passwordSecret)
-  (dict "variable" "TOKEN" "key" "token" "secret" $backup.tokenSecret)
-  (dict "variable" "CERT" "key" "tls.crt" "secret" $backup.certSecret)
-  (dict "variable" "KEY" "key" "tls.key" "secret" $backup.certSecret) }}
-{{- if .secret }}{{ $files = append $files . }}{{ end }}
 {{- end }}
 apiVersion: batch/v1
 kind: CronJob
@@ -57,10 +36,7 @@ spec:
               env:
                 - {name: CLUSTER_NAME, value: {{ .Values.clusterName | quote }}}
                 - {name: KEEP, value: {{ $backup.keep | default 48 | int | quote }}}
-                - {name: RS_REGISTRY_URLS, value: {{ join "," $urls | quote }}}
-                {{- range $files }}
-                - {name: RS_REGISTRY_{{ .variable }}_FILE, value: /etc/rs-registry/credentials/{{ .key }}}
-                {{- end }}
+                {{- include "rs-registry.cliEnv" . | nindent 16 }}
               securityContext:
                 {{- include "rs-registry.securityContext" . | nindent 16 }}
               resources:
@@ -68,22 +44,12 @@ spec:
               volumeMounts:
                 {{- include "rs-registry.shellMounts" . | nindent 16 }}
                 - {name: backups, mountPath: /backups}
-                {{- if $files }}
-                - {name: credentials, mountPath: /etc/rs-registry/credentials, readOnly: true}
-                {{- end }}
+                {{- include "rs-registry.cliMount" . | nindent 16 }}
           volumes:
             {{- include "rs-registry.shellVolumes" . | nindent 12 }}
             - name: backups
               persistentVolumeClaim: {claimName: {{ $claim | quote }}}
-            {{- with $files }}
-            - name: credentials
-              projected:
-                defaultMode: 0440
-                sources:
-                  {{- range . }}
-                  {{- include "rs-registry.fileSource" . | nindent 18 }}
-                  {{- end }}
-            {{- end }}
+            {{- include "rs-registry.cliVolume" . | nindent 12 }}
 {{- if .Values.maintenance }}
 ---
 # Gives "kubectl exec" and "kubectl cp" access to the backups.

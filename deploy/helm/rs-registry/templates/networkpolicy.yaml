@@ -7,6 +7,7 @@ spec:
   podSelector:
     matchLabels:
       {{- include "rs-registry.selectorLabels" . | nindent 6 }}
+  # Egress stays open, for probes, webhooks and Eureka peers.
   policyTypes: [Ingress]
   ingress:
     - from:
@@ -23,14 +24,17 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-    {{- if (.Values.backup | default dict).enabled }}
     - ports:
         - port: http
       from:
         - podSelector:
             matchLabels:
+              {{- include "rs-registry.componentSelector" (list . "test") | nindent 14 }}
+        {{- if (.Values.backup | default dict).enabled }}
+        - podSelector:
+            matchLabels:
               {{- include "rs-registry.componentSelector" (list . "backup") | nindent 14 }}
-    {{- end }}
+        {{- end }}
     {{- if .Values.dns.enabled }}
     - ports:
         - {port: 8600, protocol: UDP}

@@ -12,7 +12,7 @@ spec:
     - port: http
       path: /metrics
       interval: {{ .Values.serviceMonitor.interval }}
-      scheme: {{ ternary "https" "http" (not (empty .Values.tls.clientSecret)) }}
+      scheme: {{ ternary "https" "http" (not (empty (include "rs-registry.clientSecret" $))) }}
       {{- with .Values.serviceMonitor.endpoint }}
       {{- toYaml . | nindent 6 }}
       {{- end }}

@@ -1,5 +1,5 @@
 {{- /* Without appProtocol, Istio infers plaintext from the port's name, which routes and monitors refer to. */}}
-{{- $scheme := ternary "https" "http" (not (empty .Values.tls.clientSecret)) -}}
+{{- $scheme := ternary "https" "http" (not (empty (include "rs-registry.clientSecret" $))) -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -33,7 +33,7 @@ spec:
       targetPort: http
     - name: peer
       port: 9761
-      appProtocol: {{ ternary "tls" "tcp" (not (empty .Values.tls.peerSecret)) }}
+      appProtocol: {{ ternary "tls" "tcp" (not (empty (include "rs-registry.peerSecret" $))) }}
       targetPort: peer
 {{- if .Values.dns.enabled }}
 ---

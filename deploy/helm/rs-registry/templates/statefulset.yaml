@@ -6,6 +6,9 @@ metadata:
   {{- with include "rs-registry.previousConfigSecrets" . }}
   {{- $_ := set $annotations "rs-registry/previous-configs" . }}
   {{- end }}
+  {{- with include "rs-registry.generatedValues" . }}
+  {{- $_ := set $annotations "rs-registry/generated" . }}
+  {{- end }}
   {{- include "rs-registry.metadata" (dict "root" . "annotations" $annotations) | nindent 2 }}
 spec:
   serviceName: {{ include "rs-registry.fullname" . }}-peers
@@ -84,7 +87,7 @@ spec:
               containerPort: 8600
             {{- end }}
           {{- if not .Values.maintenance }}
-          {{- $scheme := ternary "HTTPS" "HTTP" (not (empty .Values.tls.clientSecret)) }}
+          {{- $scheme := ternary "HTTPS" "HTTP" (not (empty (include "rs-registry.clientSecret" $))) }}
           # The state is loaded before anything is answered.
           startupProbe:
             httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
@@ -116,7 +119,7 @@ spec:
               mountPath: /etc/rs-registry/node.toml
               subPathExpr: $(POD_NAME).toml
               readOnly: true
-            {{- if .Values.tls.clientSecret }}
+            {{- if include "rs-registry.clientSecret" $ }}
             - name: client-tls
               mountPath: /etc/rs-registry/client
               readOnly: true
@@ -126,12 +129,12 @@ spec:
               mountPath: /etc/rs-registry/client-ca
               readOnly: true
             {{- end }}
-            {{- if .Values.tls.peerSecret }}
+            {{- if include "rs-registry.peerSecret" $ }}
             - name: peer-tls
               mountPath: /etc/rs-registry/peer
               readOnly: true
             {{- end }}
-            {{- if .Values.auth.secret }}
+            {{- if include "rs-registry.authSecret" $ }}
             - name: auth{{ if .Values.auth.files }}-files{{ end }}
               mountPath: /etc/rs-registry/auth
               readOnly: true
@@ -155,13 +158,13 @@ spec:
       volumes:
         - name: settings
           secret: {secretName: {{ include "rs-registry.configSecret" . }}, defaultMode: 0440}
-        {{- if .Values.tls.clientSecret }}
+        {{- if include "rs-registry.clientSecret" $ }}
         - name: client-tls
-          secret: {secretName: {{ .Values.tls.clientSecret }}, defaultMode: 0440}
+          secret: {secretName: {{ include "rs-registry.clientSecret" $ }}, defaultMode: 0440}
         {{- end }}
-        {{- if .Values.tls.peerSecret }}
+        {{- if include "rs-registry.peerSecret" $ }}
         - name: peer-tls
-          secret: {secretName: {{ .Values.tls.peerSecret }}, defaultMode: 0440}
+          secret: {secretName: {{ include "rs-registry.peerSecret" $ }}, defaultMode: 0440}
         {{- end }}
         {{- with include "rs-registry.clientCA" . }}
         - name: client-ca
@@ -176,13 +179,13 @@ spec:
           projected:
             defaultMode: 0440
             sources:
-              - secret: {name: {{ .Values.auth.secret | quote }}}
+              - secret: {name: {{ include "rs-registry.authSecret" $ | quote }}}
               {{- range .Values.auth.files }}
               {{- include "rs-registry.fileSource" . | nindent 14 }}
               {{- end }}
-        {{- else if .Values.auth.secret }}
+        {{- else if include "rs-registry.authSecret" $ }}
         - name: auth
-          secret: {secretName: {{ .Values.auth.secret }}, defaultMode: 0440}
+          secret: {secretName: {{ include "rs-registry.authSecret" $ }}, defaultMode: 0440}
         {{- end }}
         {{- with include "rs-registry.eurekaPeerFiles" . }}
         - name: eureka-peers
