@@ -95,7 +95,7 @@ def main(binary, rs_registry):
     check_extras(chart)
 
     for values, reason in (
-        ({**INSECURE, "replicas": 2}, "foundingReplicas"),
+        ({**INSECURE, "replicas": 1}, "also set foundingReplicas=1"),
         ({**INSECURE, "replacements": {"2": {"nodeId": 3, "replaces": 2}}}, "two nodes"),
         ({**INSECURE, "replacements": {"2": {"nodeId": 102, "replaces": 3}}}, "in use"),
         ({**INSECURE, "settings": {"cluster_name": "a"}}, "use clusterName instead"),

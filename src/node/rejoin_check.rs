@@ -81,7 +81,10 @@ fn remedy(config: &Config, mut others: Members) -> String {
     }
     others.retain(|id, _| !config.initial_cluster.contains_key(id));
     let list = format_members(&others);
-    format!("set this at the top of its configuration, and restart it: additional_members = \"{list}\"")
+    format!(
+        "restart it with this at the top of its configuration, where `init` and the Helm chart add it for you: \
+         additional_members = \"{list}\""
+    )
 }
 
 fn format_members(members: &Members) -> String {

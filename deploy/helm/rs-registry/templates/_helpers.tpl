@@ -104,7 +104,11 @@ dns_addr: dns.enabled
 {{/* Rejects inconsistent values at install time, instead of letting the pods fail to start. */}}
 {{- define "rs-registry.check" -}}
 {{- if lt (int .Values.replicas) (int .Values.foundingReplicas) -}}
-{{- fail "replicas is below foundingReplicas: remove the nodes (rs-registry cluster remove ID), and never change foundingReplicas" -}}
+{{- $problem := printf "replicas (%d) is below foundingReplicas (%d)" (int .Values.replicas) (int .Values.foundingReplicas) -}}
+{{- if .Release.IsInstall -}}
+{{- fail (printf "%s; for a new cluster, also set foundingReplicas=%d" $problem (int .Values.replicas)) -}}
+{{- end -}}
+{{- fail (printf "%s; a cluster keeps the pods that it was installed with. For a smaller one, restore a backup into a new release" $problem) -}}
 {{- end -}}
 {{- include "rs-registry.checkGenerated" . -}}
 {{- if and .Values.probeNetworks (hasKey (.Values.settings | default dict) "probe_networks") -}}
