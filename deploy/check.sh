@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks the files below deploy/ with the tools and schemas that will read them. A missing tool is an error.
-# Needs Python, openssl and systemd-analyze. Installs Helm with .ci/tool, and unpacks Debian's promtool and BusyBox into
-# target/deploy-check unless they are in the PATH. Set NODE_BINARY to an absolute path to use that server instead of building one.
+# Needs Python, openssl and systemd-analyze. Installs Helm with .ci/tool, and unpacks Debian's promtool into
+# target/deploy-check unless it is in the PATH. Set NODE_BINARY to an absolute path to use that server instead of building one.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -73,8 +73,5 @@ helm=$(.ci/tool helm)
 "$venv/python" deploy/check/chart_platforms.py "$helm"
 "$venv/python" deploy/check/chart_upgrade.py "$helm"
 done_with "chart"
-busybox=$(debian_tool busybox busybox-static)
-"$venv/python" deploy/check/chart_recovery.py "$helm" "$rs_registry" "$busybox"
-done_with "backup and recovery"
 "$venv/python" deploy/check/sample.py "$helm" "$rs_registry"
 done_with "sample"

@@ -34,33 +34,12 @@ def check_settings(rs_registry, resources, wanted):
                 raise ValueError(f"{name}: {checked.stderr}\n{text}")
 
 
-def check_pods(resources):
-    spec = resources["StatefulSet", "reg-rs-registry"]["spec"]
-    pod = spec["template"]["spec"]
-    container = pod["containers"][0]
-    same("policy", spec["podManagementPolicy"], "Parallel")
-    same("first pod", spec["ordinals"], {"start": 1})
-    same("readiness", container["readinessProbe"]["httpGet"]["path"], "/readyz")
-    same("liveness", container["livenessProbe"]["httpGet"]["path"], "/livez")
-    same("drain", container["lifecycle"]["preStop"], {"sleep": {"seconds": 10}})
-    same("grace", pod["terminationGracePeriodSeconds"], 30)
-    same("user", (pod["securityContext"]["runAsNonRoot"], pod["securityContext"]["runAsUser"]), (True, 65532))
-    same("root", container["securityContext"]["readOnlyRootFilesystem"], True)
-    same("capabilities", container["securityContext"]["capabilities"], {"drop": ["ALL"]})
-    peers = resources["Service", spec["serviceName"]]["spec"]
-    same("headless", (peers["clusterIP"], peers["publishNotReadyAddresses"]), ("None", True))
-    budget = resources["PodDisruptionBudget", "reg-rs-registry"]["spec"]
-    same("budget", (budget["maxUnavailable"], budget["selector"]), (1, spec["selector"]))
-    same("eviction of pods that are not ready", budget["unhealthyPodEvictionPolicy"], "IfHealthyBudget")
-
-
 def main(binary, rs_registry):
     chart = Chart(binary, CHART)
     for values in ({}, INSECURE, SECURED):
         chart.lint(values)
 
     plain = chart.render(INSECURE)
-    check_pods(plain)
     own = f'peer_addr = "{peer_addr(2)}"'
     check_settings(rs_registry, plain, {"reg-rs-registry-2.toml": ["node_id = 2", own, "insecure = true"]})
 

@@ -1,0 +1,314 @@
+#!/usr/bin/env bash
+# Runs the procedures of docs/kubernetes.md and of the chart's notes as printed. Start it with run.sh.
+#
+# Usage: scenarios.sh [SCENARIO...]
+# shellcheck disable=SC2317,SC2329 # Scenarios are called by name.
+set -euo pipefail
+here=$(realpath "$(dirname "$0")")
+root=$(realpath "$here/../../..")
+# shellcheck source=tests/harness/manual.sh
+. "$root/tests/harness/manual.sh"
+# shellcheck source=tests/containers/kubernetes/sandbox.sh
+. "$here/sandbox.sh"
+# shellcheck source=tests/containers/kubernetes/release.sh
+. "$here/release.sh"
+all_scenarios=(one_command credentials_last disruptions invalid_setting upgrade_from_previous_release backup_and_restore
+    two_lost_volumes scaling)
+
+one_command() {
+    follow Install 1 | tee output.txt
+    diff <(block kubernetes.md Install 1 text) <(sed -n '/^NOTES:/,$p' output.txt) || fail "the manual shows other notes"
+    follow_notes "Wait for it"
+    follow_notes "Save the generated credentials"
+    follow_notes "Open the dashboard" &
+    follow_notes "Connect the CLI"
+    eventually rs-registry cluster wait-healthy
+    curl -fsS --cacert ca.pem --user "admin:$(cat admin.password)" https://localhost:8761/ | grep -qi '<html'
+    assert_fails 401 curl -fsS --cacert ca.pem https://localhost:8761/eureka/apps
+
+    connect
+    follow Probes 1 >/dev/null
+    await_rollout
+    follow_notes "For a Spring application"
+    start_spring_pod
+    eventually rs-registry get ORDERS orders-1
+    eventually has_probed_an_instance
+}
+
+start_spring_pod() {
+    kubectl label namespace default pod-security.kubernetes.io/enforce-
+    kubectl create -f - <<END
+apiVersion: v1
+kind: Pod
+metadata: {name: orders}
+spec:
+$(noted "Then add this to its pod spec" | sed 's|YOUR_IMAGE|images.example/orders:1|')
+END
+}
+
+has_probed_an_instance() {
+    curl -fsS --cacert ca.pem --user "admin:$(cat admin.password)" "${pod_urls[0]}/metrics" |
+        grep -x 'rs_registry_probe_instances_with_baseline 1'
+}
+
+credentials_last() {
+    local before
+    install_release
+    before=$(generated_secrets)
+    assert_fails no kubectl auth can-i get secret/other --as system:serviceaccount:default:$name-renew
+    upgrade --set service.publishNotReadyAddresses=true
+    helm rollback registry
+    helm uninstall registry --wait
+    eventually is_absent pod/$name-{1,2,3}
+
+    # As a GitOps tool does, which cannot look anything up.
+    helm template registry deploy/helm/rs-registry --set image.repository=images.example/rs-registry --skip-tests >rendered.yaml
+    kubectl apply -f rendered.yaml
+    kubectl wait --for condition=complete job/$name-init --timeout 3m
+    assert_instances stored-1
+    kubectl delete -f rendered.yaml
+    eventually is_absent pod/$name-{1,2,3}
+
+    follow Install 1 >/dev/null
+    assert_instances stored-1
+    [ "$(generated_secrets)" = "$before" ] || fail "a generated Secret has changed"
+    under_heartbeats renew_certificate
+}
+
+is_absent() {
+    [ -z "$(kubectl get "$@" --ignore-not-found -o name)" ]
+}
+
+renew_certificate() {
+    local key
+    for key in tls.crt tls.key ca.key; do
+        kubectl get secret "$name-auto-${key%.*}" -o "jsonpath={.data.${key/./\\.}}" | base64 -d >"$key"
+    done
+    openssl x509 -x509toreq -in tls.crt -key tls.key -copy_extensions copy |
+        openssl x509 -req -copy_extensions copy -CA ca.pem -CAkey ca.key -days 100 -out aged.crt
+    kubectl patch secret $name-auto-tls --patch "{\"data\": {\"tls.crt\": \"$(base64 -w0 aged.crt)\"}}"
+    eventually served_certificates_are expiring
+    follow "Certificates and users" 1
+    eventually served_certificates_are valid
+}
+
+# served_certificates_are expiring|valid: in 200 days.
+served_certificates_are() {
+    local url state
+    for url in "${pod_urls[@]}"; do
+        openssl s_client -connect "${url#https://}" -CAfile ca.pem -verify_return_error </dev/null >served.txt || return
+        state=expiring
+        ! openssl x509 -in served.txt -noout -checkend $((200 * 86400)) || state=valid
+        [ $state = "$1" ] || return
+    done
+}
+
+disruptions() {
+    install_release
+    under_heartbeats evict_one_at_a_time
+    under_heartbeats lose_volume
+    under_heartbeats replace_node
+    under_heartbeats cut_power
+}
+
+evict_one_at_a_time() {
+    evict 1
+    assert_fails "disruption budget" evict 2
+    await_new_pod 1
+}
+
+# await_new_pod NUMBER: after a deletion.
+await_new_pod() {
+    eventually is_not_terminating "$1"
+    await_rollout
+}
+
+is_not_terminating() {
+    local deleted_at
+    deleted_at=$(kubectl get pod "$name-$1" -o 'jsonpath={.metadata.deletionTimestamp}') && [ -z "$deleted_at" ]
+}
+
+lose_volume() {
+    kubectl delete pvc/data-$name-3 pod/$name-3
+    await_new_pod 3
+}
+
+replace_node() {
+    follow "In Kubernetes" 1 membership.md >/dev/null
+    await_new_pod 2
+    rs-registry cluster wait-healthy --member 102 --timeout 3m
+}
+
+cut_power() {
+    local machine
+    machine=$(machine_of 1)
+    "$here/machine.sh" power-off "$machine"
+    sleep 10
+    "$here/machine.sh" power-on "$machine"
+    eventually has_restarted 1
+}
+
+invalid_setting() {
+    install_release
+    assert_fails max_conections upgrade --set settings.max_conections=20000
+    assert_fails election_timeout_m upgrade --set settings.election_timeout_min_ms=5000
+    [ "$(kubectl get statefulset $name -o 'jsonpath={.metadata.generation}')" = 1 ] || fail "the pods were changed"
+
+    # Without the check, only the first pod to be replaced fails.
+    upgrade --no-hooks --set settings.election_timeout_min_ms=5000
+    eventually has_restarted 3
+    "$here/machine.sh" exec "$(machine_of 1)" pkill -KILL --full '^/rs-registry serve'
+    eventually has_restarted 1
+    eventually register stored-2
+
+    eval "$(block kubernetes.md "Undo a failed upgrade" 1 | sed s/REVISION/1/)"
+    assert_instances stored-1 stored-2
+}
+
+upgrade_from_previous_release() {
+    mv deploy/helm current-helm
+    git -C "$root" archive "$PREVIOUS_RELEASE" deploy/helm | tar -x
+    follow "Use your own Secrets" 1 >/dev/null
+    cp deploy/secrets/{ca.pem,admin.password,apps.password} .
+    connect
+    await_rollout
+    eventually register stored-1
+    rm -r deploy/helm
+    mv current-helm deploy/helm
+
+    assert_fails --reuse-values helm upgrade registry deploy/helm/rs-registry --set image.repository=images.example/rs-registry
+    under_heartbeats follow Upgrade 1
+    kubectl exec $name-1 -- /rs-registry -V | grep -xF "$(rs-registry -V)"
+    helm test registry
+    is_absent secret/$name-auto-{ca,users} || fail "Secrets were generated although all are named"
+    under_heartbeats roll_back
+}
+
+roll_back() {
+    helm rollback registry
+    await_rollout
+}
+
+backup_and_restore() {
+    local backups
+    install_release
+    kubectl create -f - <<END
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: registry-backups}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+END
+    follow "Back up" 1 >/dev/null
+    kubectl wait --for condition=complete job/first-backup --timeout 3m
+    backups=$(kubectl get pv "$(kubectl get pvc registry-backups -o 'jsonpath={.spec.volumeName}')" -o 'jsonpath={.spec.local.path}')
+    check_retention "$backups"
+    register stored-2
+
+    follow Restore 1 >/dev/null
+    kubectl rollout status deployment/$name-backups
+    local file
+    file=$(follow Restore 2 | grep '^rs-registry-2[0-9]\{7\}T')
+    eval "$(block kubernetes.md Restore 3 | sed "s/FILE/$file/")"
+    assert_fails "kubectl exec -i" kubectl exec $name-1 -- /scripts/restore
+    head -c -1 registry.backup | assert_fails restore.backup kubectl exec -i $name-1 -- /scripts/restore
+    [ "$(kubectl exec $name-1 -- ls /data)" = node-1 ] || fail "a failed restore changed the volume"
+    follow Restore 4
+    follow Restore 5 >/dev/null
+    assert_instances stored-1
+}
+
+# check_retention DIRECTORY: only this cluster's older backups are deleted.
+check_retention() {
+    local first files unrelated=(notes.txt rs-registry-2-20200101T000000Z.backup)
+    first=$(ls "$1")
+    (cd "$1" && touch --date '2 days ago' "${unrelated[@]}" .backup-killed)
+    upgrade --set backup.keep=1
+    kubectl create job second-backup --from=cronjob/$name-backup
+    kubectl wait --for condition=complete job/second-backup --timeout 3m
+    [ ! -e "$1/$first" ] || fail "the older backup was not deleted"
+    (cd "$1" && ls "${unrelated[@]}")
+    files=$(find "$1" -type f | wc -l)
+    [ "$files" -eq 3 ] || fail "expected one backup and two other files, but found $files files"
+}
+
+two_lost_volumes() {
+    local machine
+    install_release
+    # Pod 1 cannot start, as if its volume were slow to attach.
+    machine=machine$(machine_of 1)
+    kubectl cordon "$machine"
+    kubectl delete pvc/data-$name-{2,3} pod/$name-{1,2,3} --wait=false
+    eventually readiness_mentions 2 "waiting for node 1"
+    eventually readiness_mentions 3 "waiting for node 1"
+    assert_fails "" curl -fsS --max-time 5 --cacert ca.pem --user "apps:$(cat apps.password)" https://$name.default:8761/eureka/apps
+
+    kubectl uncordon "$machine"
+    eventually readiness_mentions 1 "rs-registry recover"
+    rs-registry get STORED stored-1
+    assert_fails "disruption budget" evict 1
+
+    local step
+    for step in 1 2 3 4; do
+        follow "Recover from quorum loss" $step >/dev/null
+    done
+    assert_instances stored-1
+    rs-registry cluster status --json | jq -e '.voters == [1, 102, 103]'
+}
+
+scaling() {
+    assert_fails foundingReplicas=1 helm install registry deploy/helm/rs-registry --set replicas=1
+    install_release --set replicas=1 --set foundingReplicas=1
+    follow Scale 1 >/dev/null
+    follow Scale 2
+    await_new_pod 1
+    assert_instances stored-1
+    eventually has_three_voters_and_no_warning
+}
+
+has_three_voters_and_no_warning() {
+    rs-registry cluster status --json | jq -e '.voters == [1, 2, 3]' && ! rs-registry cluster status 2>&1 | grep -i warning
+}
+
+print_diagnostics() {
+    local pod
+    kubectl get pod,pvc -o wide
+    kubectl events | tail -n 20
+    for pod in $(kubectl get pod -o name); do
+        echo "--- $pod"
+        kubectl logs --all-containers --tail 20 "$pod" || true
+    done
+}
+
+[ -e /run/rs-registry-cluster ] || fail "the scenarios delete everything in the cluster; use run.sh"
+[ $# -gt 0 ] || set -- "${all_scenarios[@]}"
+for scenario in "$@"; do
+    [[ " ${all_scenarios[*]} " == *" $scenario "* ]] || fail "unknown scenario \"$scenario\"; choose from: ${all_scenarios[*]}"
+done
+
+failed=0
+for scenario in "$@"; do
+    work=$CONTAINERS_DIR/$scenario
+    started=$SECONDS
+    rm -rf "$work"
+    mkdir -p "$work"
+    git -C "$root" ls-files -z --cached --others --exclude-standard deploy | (cd "$root" && xargs -0 cp --parents -t "$work")
+    kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce=restricted >/dev/null
+    # A job, because bash ignores `set -e` in a command whose status is tested. Its process group includes its clients.
+    set -m
+    (cd "$work" && "$scenario") >"$work.log" 2>&1 </dev/null &
+    job=$!
+    set +m
+    if wait $job; then
+        echo "$scenario: ok ($((SECONDS - started)) s)"
+        grep 'heartbeats failed' "$work.log" || true
+    else
+        print_diagnostics
+        cat "$work.log"
+        echo "$scenario: FAILED"
+        failed=$((failed + 1))
+    fi
+    kill -- -$job 2>/dev/null || true
+    remove_release >/dev/null
+done
+echo "kubernetes: $(($# - failed)) passed, $failed failed"
+[ "$failed" -eq 0 ]
