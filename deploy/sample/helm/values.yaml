@@ -14,9 +14,9 @@ env: []
 registry:
   # The URL of the registry's Service, without a path. Put a URL with credentials in secret instead.
   url: http://registry-rs-registry:8761
-  # For a registry with TLS and authentication, a Secret that replaces url. After following docs/kubernetes.md:
-  #   kubectl create secret generic orders-registry --from-file=ca.crt=deploy/secrets/ca.pem \
-  #     --from-literal=url="https://apps:$(cat deploy/secrets/apps.password)@registry-rs-registry:8761"
+  # For a registry with TLS and authentication, a Secret that replaces url. With the files from the registry's notes:
+  #   kubectl create secret generic orders-registry --from-file=ca.crt=ca.pem \
+  #     --from-literal=url="https://apps:$(cat apps.password)@registry-rs-registry:8761"
   # With drain.by=preStop, your Eureka client must also trust that CA, which is mounted at /etc/registry/ca.crt.
   secret: ""
 
