@@ -2,17 +2,17 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use serde_json::json;
 
 use super::output::OutputArgs;
 use super::print_to_stderr;
-use crate::setup::install::{self, TargetSystem};
+use crate::setup::install::{self, InstallStep, TargetSystem};
 
 /// Install a node's directory from init as a systemd service, and start it
 ///
-/// Creates the user rs-registry, copies this binary to /usr/local/bin and the node's files to /etc/rs-registry,
-/// checks the configuration, and enables the service.
+/// Checks that the node would start. Then creates the user rs-registry, copies this binary to /usr/local/bin and the
+/// node's files to /etc/rs-registry, and enables the service.
 ///
 /// Run it again to deploy new certificates, users or settings. It never changes the node's data, a package's files,
 /// or a configuration that was edited on this machine, and never restarts a running node.
@@ -48,11 +48,11 @@ pub(crate) fn run(args: &InstallArgs) -> anyhow::Result<()> {
     for warning in &plan.warnings {
         print_to_stderr(&format!("warning: {warning}"));
     }
-    for step in &plan.steps {
-        args.output.print_if_text(&format!("{step}\n"))?;
-        if !args.dry_run {
-            system.execute(step).with_context(|| format!("step \"{step}\" failed"))?;
-        }
+    let announce = |step: &InstallStep| args.output.print_if_text(&format!("{step}\n"));
+    if args.dry_run {
+        plan.steps.iter().try_for_each(announce)?;
+    } else {
+        system.execute(&plan.steps, announce)?;
     }
     let summary = if args.dry_run {
         "Dry run: nothing was changed.".to_owned()

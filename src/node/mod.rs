@@ -37,7 +37,7 @@ use data_dir::DataDir;
 use futures_util::FutureExt;
 pub use node_core::{NodeCore, NodeDependencies};
 use peer_connections::{PlainPeerConnector, TlsPeerConnector};
-pub use preflight::{PreflightReport, peer_reachability_warning, preflight};
+pub use preflight::{PreflightReport, check_files, peer_reachability_warning, preflight};
 pub use recover::{RecoveryPlan, RestoreTarget, StoppedNode, restore};
 use rs_registry_support::dir_lock::DirLock;
 use rs_registry_support::metrics::Metrics;

@@ -28,8 +28,9 @@ pub struct PreflightReport {
     pub is_running: bool,
 }
 
-/// Runs all checks. Leaves the data directory unchanged, but briefly binds the ports.
-pub async fn preflight(config: &Config) -> PreflightReport {
+/// Loads the certificates, the auth file and the other files that the configuration names, as a starting node does.
+/// Returns the errors, and those about certificates that clients or peers would reject.
+pub fn check_files(config: &Config) -> Vec<anyhow::Error> {
     let mut problems = Vec::new();
     let metrics = Arc::new(Metrics::with_traces(Traces::default()));
     if let Some(files) = config.client_tls() {
@@ -49,6 +50,12 @@ pub async fn preflight(config: &Config) -> PreflightReport {
     problems.extend(EurekaPeers::new(&config.eureka_peer).err().map(anyhow::Error::from));
     let webhooks = Webhooks::new(&config.webhook, &config.cluster_name, None, &metrics);
     problems.extend(webhooks.err().map(anyhow::Error::from));
+    problems
+}
+
+/// Runs all checks. Leaves the data directory unchanged, but briefly binds the ports.
+pub async fn preflight(config: &Config) -> PreflightReport {
+    let mut problems = check_files(config);
     problems.extend(traces(config).err());
     let expected_marker = Marker::new(&config.cluster_name, config.node_id);
     let availability = marker::check_available(&config.data_dir, &expected_marker, config.formats);

@@ -13,11 +13,15 @@ use toml_edit::DocumentMut;
 
 /// `None` if the file does not exist.
 pub(super) fn read_optional(path: &Path) -> anyhow::Result<Option<String>> {
-    let context = || format!("cannot read {}", path.display());
+    let Some(contents) = read_optional_bytes(path)? else { return Ok(None) };
+    Ok(Some(decode(&contents).with_context(|| format!("cannot read {}", path.display()))?.into_owned()))
+}
+
+pub(super) fn read_optional_bytes(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
     match read_file(path, MAX_FILE_BYTES) {
-        Ok(contents) => Ok(Some(decode(&contents).with_context(context)?.into_owned())),
+        Ok(contents) => Ok(Some(contents)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).with_context(context),
+        Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
     }
 }
 

@@ -54,7 +54,15 @@ pub(super) fn entry_names(dir: &Path) -> anyhow::Result<Vec<String>> {
 }
 
 pub(super) fn load_config(node_dir: &Path) -> anyhow::Result<Config> {
-    Ok(Config::load(&ConfigFlags::default(), Some(&node_dir.join(CONFIG_FILE)), [])?)
+    load_config_file(&node_dir.join(CONFIG_FILE))
+}
+
+pub(super) fn load_config_file(file: &Path) -> anyhow::Result<Config> {
+    let config = Config::load(&ConfigFlags::default(), Some(file), [])?;
+    if config.uses_single_node_defaults && config.auth_file.is_none() {
+        bail!("{} is empty or incomplete: it has no node_id; restore it from a copy", file.display());
+    }
+    Ok(config)
 }
 
 impl Membership {

@@ -1,18 +1,22 @@
 //! Sets up a secure cluster: [`init`] writes each node's files on the operator's machine, and [`install`] puts one
 //! node's files in place on its own machine. In the Helm chart, [`kubernetes`] writes the same keys and users to Secrets.
 //!
-//! All compare the desired files with those that exist, and compute every change before they make the first. An
-//! invalid request therefore changes nothing, and a run can be repeated.
+//! All compare the desired files with those that exist, and compute every change before they make the first.
+//! [`staging`] checks the result as a starting node would. An invalid request or file therefore changes nothing, and a
+//! run can be repeated.
 
 mod authority;
 mod deployment;
+mod drop_in;
 mod files;
 mod host;
 pub(crate) mod init;
 pub(crate) mod install;
 pub(crate) mod kubernetes;
 mod members;
+mod named_files;
 mod operator;
+mod staging;
 mod system;
 
 pub(crate) use authority::RotationStep;
@@ -27,6 +31,7 @@ pub(crate) const KEY_FILE: &str = "node.key";
 pub(crate) const AUTH_FILE: &str = "auth.toml";
 
 const INSTALLED_CONFIG_DIR: &str = "/etc/rs-registry";
+const STATE_DIR: &str = "/var/lib/rs-registry";
 const INSTALLED_DATA_DIR: &str = "/var/lib/rs-registry/node";
 
 /// Every certificate covers these, for health checks and port forwarding.

@@ -91,9 +91,7 @@ impl ConfigLayer {
             return Err(ConfigError::unknown_key(path, key, file.line_of_key(key).unwrap_or(1), &known_keys));
         }
         for value in values.values_mut() {
-            if let Some(relative) = value.as_str().and_then(|text| text.strip_prefix(CONFIG_DIR_PREFIX)) {
-                *value = Value::from(&*path.with_file_name(relative).to_string_lossy());
-            }
+            expand_config_dir(value, &path);
         }
         Ok(Self::new(values, settings, move |key| format!("{key} in the config file {}", path.display())))
     }
@@ -110,6 +108,19 @@ impl ConfigLayer {
     pub(crate) fn flags(flags: &ConfigFlags, settings: &Command) -> Self {
         let values = flags.values.iter().map(|(key, text)| (key.clone(), Value::from(text.as_str())));
         Self::new(values, settings, |key| format!("flag --{}", flag_name(key)))
+    }
+}
+
+fn expand_config_dir(value: &mut Value, config_file: &Path) {
+    match value {
+        Value::String(_, text) => {
+            if let Some(relative) = text.strip_prefix(CONFIG_DIR_PREFIX) {
+                *text = config_file.with_file_name(relative).to_string_lossy().into_owned();
+            }
+        }
+        Value::Dict(_, table) => table.values_mut().for_each(|value| expand_config_dir(value, config_file)),
+        Value::Array(_, values) => values.iter_mut().for_each(|value| expand_config_dir(value, config_file)),
+        _ => {}
     }
 }
 

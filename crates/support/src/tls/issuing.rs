@@ -11,7 +11,7 @@ use rustls::crypto::ring;
 use rustls::sign::CertifiedKey;
 use yasna::tags::{TAG_IA5STRING, TAG_PRINTABLESTRING};
 
-use super::fields::{CertificateFields, attributes};
+use super::fields::{CertificateFields, attributes, common_names};
 use super::own_certificate::chain_expiry;
 use super::pem::certificates;
 use super::{CertKeyFiles, TlsError};
@@ -21,6 +21,7 @@ const CA_VALIDITY: Duration = Duration::from_secs(3650 * DAY_SECS);
 const NODE_VALIDITY: Duration = Duration::from_secs(365 * DAY_SECS);
 /// A new certificate must be valid on a machine whose clock is behind.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(3600);
+const CA_NAME_PREFIX: &str = "rs-registry CA";
 const NODE_COMMON_NAME: &str = "rs-registry";
 
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +47,7 @@ pub fn generate_key() -> Result<String, IssuingError> {
 
 pub fn create_ca(key: &str) -> Result<String, IssuingError> {
     // Some clients find an issuer by its name alone, so the CAs of a rotation need different names.
-    let name = format!("rs-registry CA {:08x}", rand::random::<u32>());
+    let name = format!("{CA_NAME_PREFIX} {:08x}", rand::random::<u32>());
     let mut params = certificate_params(&name, Vec::new(), CA_VALIDITY)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     // Strict clients, such as Python 3.13, reject a CA without a key usage.
@@ -62,6 +63,16 @@ pub fn certificate_hosts(file: &Path, contents: &[u8]) -> Result<Vec<String>, Is
 /// When the first of the certificates in a file expires, in seconds since the epoch.
 pub fn certificate_expiry(file: &Path, contents: &[u8]) -> Result<u64, IssuingError> {
     Ok(chain_expiry(&certificates(file, contents)?).unwrap_or(0))
+}
+
+/// Whether a certificate is from a CA that [`create_ca`] made, judging by the issuer's name.
+pub fn has_generated_issuer(file: &Path, contents: &[u8]) -> Result<bool, IssuingError> {
+    Ok(common_names(&issuer_name(file, contents)?)?.iter().any(|name| name.starts_with(CA_NAME_PREFIX)))
+}
+
+/// The DER encoding of the issuer's name in the first certificate of a file.
+pub fn issuer_name(file: &Path, contents: &[u8]) -> Result<Vec<u8>, IssuingError> {
+    Ok(CertificateFields::parse(&certificates(file, contents)?[0])?.issuer)
 }
 
 /// Whether two versions of a CA file have a certificate in common.
