@@ -79,7 +79,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
     tokio::pin!(stop);
     let peer_addr = tokio::select! {
         biased;
-        resolved = peer_listen_addr(&config) => resolved?,
+        resolved = await_peer_listen_addr(&config) => resolved?,
         // DNS may be unresponsive, and there is nothing to shut down yet.
         () = &mut stop => return Ok(NodeExit::Stop),
     };
@@ -351,6 +351,20 @@ pub(crate) async fn listen_for_dns(config: &Config) -> anyhow::Result<Option<dns
     let bound = dns::DnsSockets::bind(addr).await;
     let message = || format!("dns_addr: cannot listen on {addr}; is another DNS server using the port?");
     bound.map(Some).with_context(message)
+}
+
+/// systemd starts a node at boot, perhaps before DNS works, and gives up after a few quick exits.
+async fn await_peer_listen_addr(config: &Config) -> anyhow::Result<SocketAddr> {
+    const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+    loop {
+        match peer_listen_addr(config).await {
+            Err(error) if systemd::is_supervised() => {
+                tracing::warn!(error = format!("{error:#}"), "peer_addr does not resolve; retrying");
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
 }
 
 /// The address to bind for peer traffic: `peer_listen_addr` if set, otherwise the resolved `peer_addr`.

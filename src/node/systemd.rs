@@ -52,7 +52,7 @@ pub(crate) async fn notify_stopping() {
     }
 }
 
-fn is_supervised() -> bool {
+pub(super) fn is_supervised() -> bool {
     env::var_os("NOTIFY_SOCKET").is_some()
 }
 
