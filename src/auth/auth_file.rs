@@ -71,6 +71,8 @@ struct UserEntry {
     name: String,
     #[serde(deserialize_with = "hash")]
     password_hash: String,
+    #[serde(default, deserialize_with = "optional_hash")]
+    previous_password_hash: Option<String>,
     #[serde(deserialize_with = "word")]
     role: Role,
     applications: Option<Spanned<AllowedApplications>>,
@@ -92,19 +94,27 @@ struct AccountEntry {
     kind: CredentialKind,
     name: String,
     hash: String,
+    previous_hash: Option<String>,
     role: Role,
     applications: Option<Spanned<AllowedApplications>>,
 }
 
 impl From<UserEntry> for AccountEntry {
-    fn from(UserEntry { name, password_hash: hash, role, applications }: UserEntry) -> Self {
-        Self { kind: CredentialKind::User, name, hash, role, applications }
+    fn from(user: UserEntry) -> Self {
+        let UserEntry {
+            name,
+            password_hash: hash,
+            previous_password_hash: previous_hash,
+            role,
+            applications,
+        } = user;
+        Self { kind: CredentialKind::User, name, hash, previous_hash, role, applications }
     }
 }
 
 impl From<TokenEntry> for AccountEntry {
     fn from(TokenEntry { name, token_hash: hash, role, applications }: TokenEntry) -> Self {
-        Self { kind: CredentialKind::Token, name, hash, role, applications }
+        Self { kind: CredentialKind::Token, name, hash, previous_hash: None, role, applications }
     }
 }
 
@@ -119,6 +129,10 @@ fn hash<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
         toml::Value::String(hash) => Ok(hash.trim().to_owned()),
         _ => Err(D::Error::custom("this must be a hash in quotes; generate one with `rs-registry hash`")),
     }
+}
+
+fn optional_hash<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    hash(deserializer).map(Some)
 }
 
 /// Parses the auth file. Errors are logged, so they give the line number and quote nothing: a password or token
@@ -138,10 +152,12 @@ fn read(contents: &[u8], dir: &Path, phase: LoadPhase) -> anyhow::Result<Account
     let tokens =
         file.token.into_iter().map(|token| (token.span().start, AccountEntry::from(token.into_inner())));
     let mut by_name = HashMap::new();
-    for (start, AccountEntry { kind, name, hash, role, applications }) in users.chain(tokens) {
+    for (start, AccountEntry { kind, name, hash, previous_hash, role, applications }) in users.chain(tokens) {
         let (line, label) = (text.line(start), format!("this {}", kind.as_str()));
         check_name(kind, &name).with_context(|| format!("line {line}: {label}"))?;
-        check_hash_without_quoting(&hash).with_context(|| format!("line {line}: the hash of {label}"))?;
+        for hash in previous_hash.iter().chain([&hash]) {
+            check_hash_without_quoting(hash).with_context(|| format!("line {line}: the hash of {label}"))?;
+        }
         let scope = applications.map(|applications| {
             let line = text.line(applications.span().start);
             WriteScope::new(role, applications.into_inner(), is_enforced)
@@ -150,7 +166,7 @@ fn read(contents: &[u8], dir: &Path, phase: LoadPhase) -> anyhow::Result<Account
         let scope = scope.transpose()?;
         let source = if kind == CredentialKind::User { IdentitySource::User } else { IdentitySource::Token };
         let principal = Arc::new(Principal { scope, ..Principal::new(&name, role, source) });
-        if by_name.insert((kind, name), Account { principal, hash }).is_some() {
+        if by_name.insert((kind, name), Account { principal, hash, previous_hash }).is_some() {
             bail!("line {line}: two {}s have the same name", kind.as_str());
         }
     }

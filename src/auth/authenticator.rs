@@ -147,11 +147,12 @@ impl Authenticator {
         }
         let credentials = Credentials::parse(header).ok_or(AuthError::MalformedCredentials)?;
         let account = accounts.get(&credentials);
-        let secret = account.map_or(&accounts.dummy_secret, |account| &account.secret);
-        if Some(secret.tag(&credentials)) != secret.valid_tag() {
+        let secrets =
+            account.map_or(std::slice::from_ref(&accounts.dummy_secret), |account| &account.secrets);
+        if !secrets.iter().any(|secret| Some(secret.tag(&credentials)) == secret.valid_tag()) {
             let quota = account.map(|account| &account.quota);
             // Boxed, because every connection holds this future and few requests get here.
-            Box::pin(self.verify(secret, quota, Arc::new(credentials), from)).await?;
+            Box::pin(self.verify_any(secrets, quota, Arc::new(credentials), from)).await?;
         }
         account.map(|account| account.principal.clone()).ok_or(AuthError::InvalidCredentials)
     }
@@ -181,6 +182,25 @@ impl Authenticator {
             tls: self.tls.as_ref().map(|tls| (tls.clone(), tls.current())),
             principal: None,
         }
+    }
+
+    /// Reports wrong credentials only if every secret has been checked.
+    async fn verify_any(
+        &self,
+        secrets: &[Arc<StoredSecret>],
+        quota: Option<&Arc<AccountQuota>>,
+        credentials: Arc<Credentials>,
+        from: IpAddr,
+    ) -> Result<(), AuthError> {
+        let mut failure = AuthError::InvalidCredentials;
+        for secret in secrets {
+            match self.verify(secret, quota, credentials.clone(), from).await {
+                Ok(()) => return Ok(()),
+                Err(AuthError::InvalidCredentials) => {}
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
     }
 
     async fn verify(
@@ -227,12 +247,14 @@ impl AuthVersion {
 pub(super) struct Account {
     pub principal: Arc<Principal>,
     pub hash: String,
+    /// Also accepted, while the clients change their password.
+    pub previous_hash: Option<String>,
 }
 
 #[derive(Clone)]
 struct LoadedAccount {
     principal: Arc<Principal>,
-    secret: Arc<StoredSecret>,
+    secrets: Vec<Arc<StoredSecret>>,
     quota: Arc<AccountQuota>,
 }
 
@@ -261,9 +283,12 @@ impl Accounts {
         issuers: Issuers,
     ) -> Result<Self, SecretError> {
         let mut by_name: HashMap<_, HashMap<_, _>> = HashMap::new();
-        for ((kind, name), Account { principal, hash }) in entries {
-            let (secret, quota) = (Arc::new(StoredSecret::new(hash)?), Arc::new(AccountQuota::new()));
-            by_name.entry(kind).or_default().insert(name, LoadedAccount { principal, secret, quota });
+        for ((kind, name), Account { principal, hash, previous_hash }) in entries {
+            let hashes = [hash].into_iter().chain(previous_hash);
+            let secrets =
+                hashes.map(|hash| StoredSecret::new(hash).map(Arc::new)).collect::<Result<_, _>>()?;
+            let quota = Arc::new(AccountQuota::new());
+            by_name.entry(kind).or_default().insert(name, LoadedAccount { principal, secrets, quota });
         }
         Ok(Self {
             by_name,
@@ -326,9 +351,14 @@ impl Accounts {
         }
         for (kind, accounts) in &mut self.by_name {
             for (name, account) in accounts {
-                let old = previous.by_name.get(kind).and_then(|accounts| accounts.get(name));
-                if let Some(old) = old.filter(|old| old.secret.has_same_hash(&account.secret)) {
-                    (account.secret, account.quota) = (old.secret.clone(), old.quota.clone());
+                let Some(old) = previous.by_name.get(kind).and_then(|accounts| accounts.get(name)) else {
+                    continue;
+                };
+                for secret in &mut account.secrets {
+                    if let Some(same) = old.secrets.iter().find(|old| old.has_same_hash(secret)) {
+                        *secret = same.clone();
+                        account.quota = old.quota.clone();
+                    }
                 }
             }
         }

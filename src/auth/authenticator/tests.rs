@@ -196,3 +196,19 @@ async fn only_requests_without_credentials_are_anonymous() {
     assert_eq!(fixture.role(basic("eve", "wrong")).await, Err(AuthError::InvalidCredentials));
     assert_eq!(fixture.role(b"Digest x".to_vec()).await, Err(AuthError::MalformedCredentials));
 }
+
+#[tokio::test]
+async fn previous_password_works_until_it_is_removed() {
+    let fixture = Fixture::new("none");
+    let accepts = async |secret| {
+        let header = basic("eve", secret);
+        let presented =
+            PresentedCredentials { authorization: Some(&header), ..PresentedCredentials::default() };
+        fixture.authenticator.authenticate(presented, FROM).await.is_ok()
+    };
+    let changed = user("eve", &hash(b"new").unwrap(), "write");
+    fixture.reload(&format!("{changed}previous_password_hash = \"{}\"\n", fixture.hash)).await;
+    assert_eq!([accepts(SECRET).await, accepts("new").await, accepts("other").await], [true, true, false]);
+    fixture.reload(&changed).await;
+    assert_eq!([accepts(SECRET).await, accepts("new").await], [false, true]);
+}
