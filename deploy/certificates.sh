@@ -2,13 +2,14 @@
 # Runs `rs-registry init`, with the operator's files directly in DIR, and lets the image's user read the node directories.
 # Run it again with the same DIR to renew the certificates or add nodes.
 # Usage: certificates.sh [STEP] DIR NODE...; NODE is the host name that clients and peers use, or a list of names: NAME,NAME.
-# STEP is one step of a CA rotation, in this order: --add-ca, --switch-ca, --remove-old-ca. See docs/security.md.
+# STEP is one step of a CA rotation, in this order: --add-ca, --switch-ca, --remove-old-ca. A password change has
+# --add-passwords and --remove-old-passwords. See docs/security.md.
 # Requires either rs-registry (in the PATH or in RS_REGISTRY) or docker.
 set -euo pipefail
 step=
-case ${1:-} in --add-ca | --switch-ca | --remove-old-ca) step=$1 && shift ;; esac
+case ${1:-} in --add-ca | --switch-ca | --remove-old-ca | --add-passwords | --remove-old-passwords | --renew) step=$1 && shift ;; esac
 if [ $# -lt 2 ] || [[ $1 == -* ]]; then
-    echo "usage: certificates.sh [--add-ca | --switch-ca | --remove-old-ca] DIR NODE..." >&2
+    echo "usage: certificates.sh [--add-ca | --switch-ca | --remove-old-ca | --add-passwords | --remove-old-passwords] DIR NODE..." >&2
     exit 2
 fi
 dir=$1

@@ -32,9 +32,8 @@ pub use authenticator::{Accounts, AuthError, AuthVersion, Authenticator, Present
 use authorizer::AllowedApplications;
 pub use authorizer::{Forbidden, WriteAuthorizer, WriteIntent};
 pub use certificate::ClientCertificate;
-pub(crate) use credentials::bearer_token;
-pub(crate) use credentials::random;
 pub use credentials::{GrpcToken, SecretError, hash};
+pub(crate) use credentials::{bearer_token, random, verify};
 pub use denied_writes::DeniedWrite;
 pub use jwt::TokenWitness;
 pub use rate_limiter::RateLimiter;

@@ -13,9 +13,10 @@ use super::print_to_stderr;
 use crate::config::check_cluster_name;
 use crate::setup::init::{InitRequest, Operation, init};
 use crate::setup::kubernetes::{SecretsRequest, update_secrets};
-use crate::setup::{HostName, NodeNames, RotationStep, parse_certificate_name};
+use crate::setup::{HostName, NodeNames, PasswordStep, RotationStep, parse_certificate_name};
 
 const MEMBERSHIP: &str = "Membership changes";
+const PASSWORDS: &str = "Password change, in this order";
 const ROTATION: &str = "CA rotation, in this order";
 
 /// Create the CA, certificates, users and configurations of a secure cluster
@@ -46,6 +47,10 @@ pub(crate) struct InitArgs {
     #[command(flatten)]
     output: OutputArgs,
 
+    /// Renew the certificates, as a run without other options does
+    #[arg(long, group = "operation")]
+    renew: bool,
+
     /// Add the hosts as new nodes, which join the running cluster
     #[arg(long, help_heading = MEMBERSHIP, group = "operation", requires = "hosts")]
     add: bool,
@@ -73,6 +78,14 @@ pub(crate) struct InitArgs {
     /// Stop trusting the old CA, and delete its key
     #[arg(long, help_heading = ROTATION, group = "operation")]
     remove_old_ca: bool,
+
+    /// Give admin and apps new passwords, and keep accepting the old ones
+    #[arg(long, help_heading = PASSWORDS, group = "operation")]
+    add_passwords: bool,
+
+    /// Stop accepting the old passwords
+    #[arg(long, help_heading = PASSWORDS, group = "operation")]
+    remove_old_passwords: bool,
 
     /// Use the host syntax and the layout of deploy/certificates.sh
     #[arg(long, hide = true)]
@@ -105,6 +118,7 @@ impl InitArgs {
             check_cluster_name(name).map_err(|problem| anyhow!("--cluster-name: {problem}"))?;
         }
         let operations = [
+            self.renew.then_some(Operation::Renew),
             self.add.then_some(Operation::Add),
             self.remove.then_some(Operation::Remove),
             self.replace.clone().map(Operation::Replace),
@@ -115,10 +129,15 @@ impl InitArgs {
             self.switch_ca.then_some(RotationStep::Switch),
             self.remove_old_ca.then_some(RotationStep::RemoveOld),
         ];
+        let password_steps = [
+            self.add_passwords.then_some(PasswordStep::Add),
+            self.remove_old_passwords.then_some(PasswordStep::RemoveOld),
+        ];
         Ok(InitRequest {
             out: self.out.clone(),
             operation: operations.into_iter().flatten().next(),
             rotation: steps.into_iter().flatten().next(),
+            password_step: password_steps.into_iter().flatten().next(),
             nodes,
             extra_names: self.san.clone(),
             cluster_name: self.cluster_name.clone(),
@@ -156,6 +175,7 @@ pub(crate) fn run(args: &InitArgs) -> anyhow::Result<()> {
         "operator_dir": outcome.operator_dir.to_string_lossy(),
         "hosts": outcome.hosts.iter().map(HostName::as_str).collect::<Vec<_>>(),
         "affected_node_ids": outcome.affected_ids,
+        "updated_files": outcome.updated_files.iter().map(|file| file.to_string_lossy()).collect::<Vec<_>>(),
         "warnings": outcome.warnings,
         "next_steps": next_steps,
     });

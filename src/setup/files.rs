@@ -99,6 +99,19 @@ impl FileChanges {
         Ok(contents)
     }
 
+    /// The existing files that get other contents.
+    pub(super) fn updated_files(&self) -> Vec<PathBuf> {
+        let is_updated = |path: &Path, change: &FileChange| match (change, fs::read(path)) {
+            (FileChange::Write(contents), Ok(existing)) => existing != contents.as_bytes(),
+            _ => false,
+        };
+        self.0
+            .iter()
+            .filter(|(path, change)| is_updated(path, change))
+            .map(|(path, _)| path.clone())
+            .collect()
+    }
+
     pub(super) fn apply(self) -> anyhow::Result<()> {
         for (path, change) in self.0 {
             let result = match change {

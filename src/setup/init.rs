@@ -1,17 +1,28 @@
 //! Creates or updates the directories of a cluster's nodes and of its operator.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::path::{self, Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
-use rs_registry_support::tls::issuing::{certificate_hosts, generate_key};
+use rs_registry_support::dir_lock::DirError;
+use rs_registry_support::tls::issuing::{
+    NODE_VALIDITY, certificate_hosts, generate_key, has_generated_issuer,
+};
 
 use super::authority::Authority;
+use super::copies::{CHECKSUMS_FILE, NodeCopies};
 use super::files::{FileChanges, read_optional};
 use super::members::{Membership, existing_hosts, load_config};
-use super::operator::{OPERATOR_DIR, cli_variables, prepare_users};
+use super::named_files::named_files;
+use super::operator::{OPERATOR_DIR, cli_variables, password_warnings, prepare_users};
+use super::staging::{check_auth_file, parse};
 use super::{
-    AUTH_FILE, CA_FILE, CERT_FILE, Deployment, HostName, KEY_FILE, LOCAL_NAMES, NodeNames, RotationStep,
+    AUTH_FILE, CA_FILE, CERT_FILE, Deployment, HostName, INSTALLED_CONFIG_DIR, KEY_FILE, LOCAL_NAMES,
+    NodeNames, PasswordStep, RotationStep,
 };
+use crate::storage::marker::{self, Marker, MarkerError};
 
 pub(crate) const ENV_FILE: &str = "env";
 
@@ -30,6 +41,7 @@ pub(crate) struct InitRequest {
     /// `None` creates a cluster, or renews the certificates of an existing one.
     pub operation: Option<Operation>,
     pub rotation: Option<RotationStep>,
+    pub password_step: Option<PasswordStep>,
     pub nodes: Vec<NodeNames>,
     pub extra_names: Vec<String>,
     pub cluster_name: Option<String>,
@@ -46,6 +58,12 @@ pub(crate) struct InitOutcome {
     pub client_addrs: Vec<String>,
     /// The nodes that joined, left or moved.
     pub affected_ids: Vec<u64>,
+    /// The nodes that got a new certificate.
+    pub certified_hosts: Vec<HostName>,
+    /// When those certificates or their CA expire.
+    pub valid_until: SystemTime,
+    /// The existing files that were changed, apart from the nodes' certificates.
+    pub updated_files: Vec<PathBuf>,
     pub warnings: Vec<String>,
 }
 
@@ -58,13 +76,18 @@ pub(crate) fn init(request: &InitRequest) -> anyhow::Result<InitOutcome> {
         existing,
         changes: FileChanges::default(),
         affected_ids: Vec::new(),
+        certified_hosts: Vec::new(),
         warnings: Vec::new(),
     };
     if run.operation == Operation::Create {
         run.warnings.extend(check_founders(request)?);
     }
     let authority = Authority::prepare(&run.operator_dir, request.rotation, &mut run.changes)?;
-    let auth_file = prepare_users(&run.operator_dir, &mut run.changes)?;
+    let valid_until = run.check_validity(&authority)?;
+    let auth_file = prepare_users(&run.operator_dir, request.password_step, &mut run.changes)?;
+    if request.password_step.is_none() {
+        run.warnings.extend(password_warnings(&run.operator_dir)?);
+    }
     let membership = run.change_membership()?;
     let hosts = membership.as_ref().map_or_else(|| run.existing.clone(), Membership::hosts);
     for host in &hosts {
@@ -73,7 +96,9 @@ pub(crate) fn init(request: &InitRequest) -> anyhow::Result<InitOutcome> {
     if let Some(membership) = membership {
         membership.write(&mut run.changes);
     }
-    let InitRun { operation, operator_dir, changes, affected_ids, warnings, .. } = run;
+    let InitRun { operation, operator_dir, changes, affected_ids, certified_hosts, warnings, .. } = run;
+    let mut updated_files = changes.updated_files();
+    updated_files.retain(|file| !file.ends_with(CERT_FILE) && !file.ends_with(CHECKSUMS_FILE));
     changes.apply()?;
 
     let has_script_layout = request.is_script || operator_dir == request.out;
@@ -84,7 +109,18 @@ pub(crate) fn init(request: &InitRequest) -> anyhow::Result<InitOutcome> {
     let mut variables = FileChanges::default();
     variables.write(operator_dir.join(ENV_FILE), cli_variables(&operator_dir, &client_addrs)?);
     variables.apply()?;
-    Ok(InitOutcome { operation, operator_dir, hosts, deployment, client_addrs, affected_ids, warnings })
+    Ok(InitOutcome {
+        operation,
+        operator_dir,
+        hosts,
+        deployment,
+        client_addrs,
+        affected_ids,
+        certified_hosts,
+        valid_until,
+        updated_files,
+        warnings,
+    })
 }
 
 fn client_addr(out: &Path, host: &HostName) -> String {
@@ -95,7 +131,7 @@ fn client_addr(out: &Path, host: &HostName) -> String {
 fn choose_operation(request: &InitRequest, existing: &[HostName]) -> anyhow::Result<Operation> {
     let out = request.out.display();
     if existing.is_empty() {
-        if request.operation.is_some() || request.nodes.is_empty() {
+        if request.operation.is_some() || request.password_step.is_some() || request.nodes.is_empty() {
             bail!(
                 "there is no cluster in {out}; choose its directory with --out, or create one, as in \
                  `rs-registry init node1 node2 node3`"
@@ -103,13 +139,16 @@ fn choose_operation(request: &InitRequest, existing: &[HostName]) -> anyhow::Res
         }
         return Ok(Operation::Create);
     }
-    if let Some(operation) = &request.operation {
+    if let Some(operation) = request.operation.as_ref().filter(|operation| **operation != Operation::Renew) {
         return Ok(operation.clone());
     }
     let listed: Vec<&HostName> = request.nodes.iter().map(|node| &node.host).collect();
     let Some(new) = listed.iter().find(|host| !existing.contains(host)) else { return Ok(Operation::Renew) };
     let omitted: Vec<&HostName> = existing.iter().filter(|host| !listed.contains(host)).collect();
-    if request.is_script && (omitted.is_empty() || omitted.len() == existing.len()) {
+    if request.is_script
+        && request.operation.is_none()
+        && (omitted.is_empty() || omitted.len() == existing.len())
+    {
         return Ok(Operation::Add);
     }
     let old = if let [only] = omitted[..] { only.as_str() } else { "OLD_HOST" };
@@ -175,10 +214,60 @@ struct InitRun<'r> {
     existing: Vec<HostName>,
     changes: FileChanges,
     affected_ids: Vec<u64>,
+    certified_hosts: Vec<HostName>,
     warnings: Vec<String>,
 }
 
 impl InitRun<'_> {
+    /// Returns when a new certificate stops working.
+    fn check_validity(&mut self, authority: &Authority) -> anyhow::Result<SystemTime> {
+        let now = SystemTime::now();
+        let ca_expiry = UNIX_EPOCH.checked_add(Duration::from_secs(authority.signer.expires_at()));
+        let Some(ca_expiry) = ca_expiry.filter(|expiry| *expiry < now + NODE_VALIDITY) else {
+            return Ok(now + NODE_VALIDITY);
+        };
+        // Adding a CA is the remedy.
+        if self.request.rotation.is_none() {
+            let date = httpdate::fmt_http_date(ca_expiry);
+            let remedy = "replace it with --add-ca, as docs/security.md#rotate-the-ca describes";
+            if ca_expiry <= now {
+                bail!("the CA expired on {date}, so nothing was changed; {remedy}");
+            }
+            self.warnings.push(format!("the CA expires on {date}, and every certificate with it; {remedy}"));
+        }
+        Ok(ca_expiry)
+    }
+
+    /// A node rejects data with another cluster's name, so a new name is only for a restore.
+    fn check_cluster_name(&mut self, name: &str) -> anyhow::Result<()> {
+        let mut previous_name = None;
+        for host in &self.existing {
+            let config = load_config(&self.request.out.join(host.as_str()))?;
+            if config.cluster_name == name {
+                continue;
+            }
+            let marker = Marker::new(&config.cluster_name, config.node_id);
+            if config.data_dir.starts_with(&self.request.out)
+                && let Err(MarkerError::Dir(DirError::InUse { .. })) =
+                    marker::check_available(&config.data_dir, &marker, config.formats)
+            {
+                bail!(
+                    "{host} is running in the cluster {:?}, which cannot be renamed, so nothing was changed. Pass \
+                     --cluster-name only for a restore, after stopping the nodes",
+                    config.cluster_name
+                );
+            }
+            previous_name = Some(config.cluster_name);
+        }
+        if let Some(previous) = previous_name {
+            self.warnings.push(format!(
+                "the cluster name is now {name:?}. A node that has data of {previous:?} will not start, and `install` \
+                 rejects it, until you restore a backup there. To undo this, pass --cluster-name {previous}"
+            ));
+        }
+        Ok(())
+    }
+
     /// `None` if the configurations stay as they are.
     fn change_membership(&mut self) -> anyhow::Result<Option<Membership>> {
         let InitRequest { out, nodes, cluster_name, is_script, .. } = self.request;
@@ -210,6 +299,7 @@ impl InitRun<'_> {
             self.affected_ids.push(id);
         }
         if let Some(name) = cluster_name {
+            self.check_cluster_name(name)?;
             membership.set_cluster_name(name);
         }
         Ok(Some(membership))
@@ -221,28 +311,55 @@ impl InitRun<'_> {
         authority: &Authority,
         auth_file: &str,
     ) -> anyhow::Result<()> {
-        let InitRequest { out, nodes, rotation, .. } = self.request;
+        let InitRequest { out, nodes, rotation, password_step, .. } = self.request;
         let listed = nodes.iter().find(|node| node.host == *host);
-        // A rotation includes every node.
-        if listed.is_none() && !nodes.is_empty() && rotation.is_none() {
+        // A change of the CA or the passwords includes every node.
+        if listed.is_none() && !nodes.is_empty() && rotation.is_none() && password_step.is_none() {
             return Ok(());
         }
-        let dir = out.join(host.as_str());
+        if host.as_str().contains('_') {
+            self.warnings.push(format!(
+                "Java clients cannot send a user and password to {host}, because it has an underscore; give them \
+                 another name, which --san adds to the certificates"
+            ));
+        }
         let previous_host = match &self.operation {
             Operation::Rename(old) if listed.is_some() => {
-                self.existing.iter().find(|host| *host == old).unwrap_or(old)
+                self.existing.iter().find(|host| *host == old).unwrap_or(old).clone()
             }
-            _ => host,
+            _ => host.clone(),
         };
-        let previous_dir = out.join(previous_host.as_str());
+        // The reason for a replacement may be a leaked key.
+        let is_replacement = self.operation == Operation::Replace(host.clone());
+        let mut copies = NodeCopies::load((!is_replacement).then(|| out.join(previous_host.as_str())))?;
+        if has_foreign_certificate(&copies, authority)? {
+            self.warnings.push(format!(
+                "kept {}, which is from another CA, with its key and CA file; renew it there, or delete it to get one \
+                 from this cluster's CA",
+                copies.path(CERT_FILE).display()
+            ));
+        } else {
+            self.prepare_certificate(host, &previous_host, authority, &mut copies)?;
+        }
+        self.prepare_auth_file(host, auth_file, &mut copies)?;
+        copies.write_checksums(&out.join(host.as_str()), &mut self.changes)?;
+        self.warnings.append(&mut copies.warnings);
+        Ok(())
+    }
 
-        // The reason for a rotation or a replacement may be a leaked key.
-        let needs_new_key =
-            *rotation == Some(RotationStep::Switch) || self.operation == Operation::Replace(host.clone());
-        let key = match read_optional(&previous_dir.join(KEY_FILE))? {
-            Some(key) if !needs_new_key => key,
+    fn prepare_certificate(
+        &mut self,
+        host: &HostName,
+        previous_host: &HostName,
+        authority: &Authority,
+        copies: &mut NodeCopies,
+    ) -> anyhow::Result<()> {
+        let key = match copies.read(KEY_FILE)? {
+            // The reason for a rotation may be a leaked key.
+            Some(key) if self.request.rotation != Some(RotationStep::Switch) => key,
             _ => generate_key()?,
         };
+        let listed = self.request.nodes.iter().find(|node| node.host == *host);
         let aliases = match listed.and_then(|node| node.aliases.clone()) {
             Some(aliases) => aliases,
             None => self.current_aliases(previous_host)?,
@@ -258,13 +375,72 @@ impl InitRun<'_> {
         let cert = authority
             .signer
             .issue(&key, names)
-            .with_context(|| format!("cannot issue the certificate of {host}"))?;
-        self.changes.write(dir.join(CA_FILE), &authority.trusted);
+            .with_context(|| format!("cannot issue a certificate for {}", copies.path(KEY_FILE).display()))?;
+        let dir = self.request.out.join(host.as_str());
+        copies.record(CERT_FILE, &cert);
+        self.changes
+            .write(dir.join(CA_FILE), copies.update(&self.operator_dir, CA_FILE, &authority.trusted)?);
         self.changes.write(dir.join(KEY_FILE), key);
         self.changes.write(dir.join(CERT_FILE), cert);
-        let auth_file = self.node_auth_file(&previous_dir, auth_file)?;
-        self.changes.write(dir.join(AUTH_FILE), auth_file);
+        self.certified_hosts.push(host.clone());
         Ok(())
+    }
+
+    /// Copies the operator's auth file, and the files beside it that it names.
+    fn prepare_auth_file(
+        &mut self,
+        host: &HostName,
+        original: &str,
+        copies: &mut NodeCopies,
+    ) -> anyhow::Result<()> {
+        let dir = self.request.out.join(host.as_str());
+        let contents = copies.update(&self.operator_dir, AUTH_FILE, original)?;
+        let source =
+            if contents == original { self.operator_dir.join(AUTH_FILE) } else { copies.path(AUTH_FILE) };
+        let source = path::absolute(source)?;
+        let source_dir = source.parent().unwrap_or(&source);
+
+        let mut available = BTreeMap::new();
+        let named = parse(contents.as_bytes()).map(|document| named_files(&document, source_dir));
+        for file in named.unwrap_or_default() {
+            // Any other path is one of the node's machine.
+            let is_beside = [source_dir, Path::new(INSTALLED_CONFIG_DIR)].map(Some).contains(&file.parent());
+            let (true, Some(name)) = (is_beside, file.file_name().and_then(OsStr::to_str)) else { continue };
+            if let Some(contents) = self.prepare_named_file(host, name, copies)? {
+                available.insert(file, contents.into_bytes());
+            }
+        }
+        check_auth_file(&source, &contents, |file| Ok(available.get(file).cloned()))
+            .with_context(|| format!("{host} would not start, so nothing was changed"))?;
+        self.changes.write(dir.join(AUTH_FILE), contents);
+        Ok(())
+    }
+
+    /// Returns the node's copy of a file that the auth file names, unless it is only on the node's machine.
+    fn prepare_named_file(
+        &mut self,
+        host: &HostName,
+        name: &str,
+        copies: &mut NodeCopies,
+    ) -> anyhow::Result<Option<String>> {
+        // The CA file has been copied, and the CA's key must never be.
+        let original =
+            if name.starts_with("ca.") { None } else { read_optional(&self.operator_dir.join(name))? };
+        if let Some(original) = original {
+            let contents = copies.update(&self.operator_dir, name, &original)?;
+            self.changes.write(self.request.out.join(host.as_str()).join(name), &contents);
+            return Ok(Some(contents));
+        }
+        let copy = copies.read(name)?;
+        if copy.is_none() {
+            let missing = self.operator_dir.join(name);
+            let problem = format!("the auth file names {}, which does not exist", missing.display());
+            if host.loopback_ip().is_some() {
+                bail!("{problem}, so nothing was changed");
+            }
+            self.warnings.push(format!("{problem}; {host} starts only if its machine has that file"));
+        }
+        Ok(copy)
     }
 
     /// The other names in a node's certificate. A new node gets those that all nodes share, such as a load balancer's.
@@ -281,23 +457,13 @@ impl InitRun<'_> {
         }
         Ok(shared.unwrap_or_default())
     }
+}
 
-    /// The operator's auth file, unless the node's copy was edited more recently.
-    fn node_auth_file(&mut self, node_dir: &Path, original: &str) -> anyhow::Result<String> {
-        let copy_path = node_dir.join(AUTH_FILE);
-        let original_path = self.operator_dir.join(AUTH_FILE);
-        if let Some(copy) = read_optional(&copy_path)?
-            && copy != original
-            && original_path.exists()
-            && copy_path.metadata()?.modified()? > original_path.metadata()?.modified()?
-        {
-            self.warnings.push(format!(
-                "kept {}, which has newer edits; make them in {} so that every node gets them",
-                copy_path.display(),
-                original_path.display()
-            ));
-            return Ok(copy);
-        }
-        Ok(original.to_owned())
-    }
+fn has_foreign_certificate(copies: &NodeCopies, authority: &Authority) -> anyhow::Result<bool> {
+    let Some(cert) = copies.read(CERT_FILE)? else { return Ok(false) };
+    let file = copies.path(CERT_FILE);
+    let is_own = copies.is_recorded(CERT_FILE, &cert)
+        || has_generated_issuer(&file, cert.as_bytes())?
+        || authority.signer.has_issued(&file, cert.as_bytes())?;
+    Ok(!is_own)
 }

@@ -6,6 +6,7 @@
 //! run can be repeated.
 
 mod authority;
+mod copies;
 mod deployment;
 mod drop_in;
 mod files;
@@ -22,6 +23,7 @@ mod system;
 pub(crate) use authority::RotationStep;
 pub(crate) use deployment::Deployment;
 pub(crate) use host::{HostName, NodeNames, parse_certificate_name};
+pub(crate) use operator::PasswordStep;
 
 // The files of a node, both in its generated directory and once installed.
 pub(crate) const CONFIG_FILE: &str = "node.toml";

@@ -1,10 +1,12 @@
 //! The operator's files, apart from the CA: the users, their passwords, and the variables for the CLI.
 
-use std::path::{self, Path};
+use std::path::{self, Path, PathBuf};
 
+use anyhow::{Context, bail};
 use rs_registry_support::ownership::shell_word;
+use toml_edit::{DocumentMut, Item, Table, value};
 
-use super::files::{FileChanges, read_optional};
+use super::files::{FileChanges, read_optional, read_toml};
 use super::{AUTH_FILE, CA_FILE};
 use crate::auth;
 
@@ -12,15 +14,112 @@ pub(super) const OPERATOR_DIR: &str = "operator";
 /// Names and roles.
 const USERS: [(&str, &str); 2] = [("admin", "admin"), ("apps", "write")];
 
+const HASH_KEY: &str = "password_hash";
+const PREVIOUS_HASH_KEY: &str = "previous_password_hash";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PasswordStep {
+    Add,
+    RemoveOld,
+}
+
 /// Returns the auth file, which is created only if it does not exist.
-pub(super) fn prepare_users(dir: &Path, changes: &mut FileChanges) -> anyhow::Result<String> {
+pub(super) fn prepare_users(
+    dir: &Path,
+    step: Option<PasswordStep>,
+    changes: &mut FileChanges,
+) -> anyhow::Result<String> {
+    if let Some(step) = step {
+        return change_passwords(dir, step, changes);
+    }
     if let Some(existing) = read_optional(&dir.join(AUTH_FILE))? {
         return Ok(existing);
     }
     let contents = create_auth_file(|name| {
-        changes.read_or_create(dir.join(format!("{name}.password")), || Ok(generate_password()? + "\n"))
+        changes.read_or_create(password_file(dir, name), || Ok(generate_password()? + "\n"))
     })?;
     changes.write(dir.join(AUTH_FILE), &contents);
+    Ok(contents)
+}
+
+fn password_file(dir: &Path, user: &str) -> PathBuf {
+    dir.join(format!("{user}.password"))
+}
+
+/// The entries of the users that `init` created, by name.
+fn generated_users(document: &mut DocumentMut) -> Vec<(&'static str, &mut Table)> {
+    let users = document.get_mut("user").and_then(Item::as_array_of_tables_mut);
+    let mut generated = Vec::new();
+    for user in users.into_iter().flat_map(|users| users.iter_mut()) {
+        if let Some((name, _)) =
+            USERS.iter().find(|(name, _)| user.get("name").and_then(Item::as_str) == Some(name))
+        {
+            generated.push((*name, user));
+        }
+    }
+    generated
+}
+
+/// Whether the user has a password file that its entry does not accept.
+fn has_wrong_password_file(dir: &Path, name: &str, user: &Table) -> anyhow::Result<bool> {
+    let Some(password) = read_optional(&password_file(dir, name))? else { return Ok(false) };
+    let hash = user.get(HASH_KEY).and_then(Item::as_str).unwrap_or_default();
+    Ok(!auth::verify(hash.trim(), password.trim_end_matches(['\r', '\n']).as_bytes()))
+}
+
+/// The nodes know only the hashes, so editing a password file changes nothing.
+pub(super) fn password_warnings(dir: &Path) -> anyhow::Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    let Ok(mut document) = read_toml(&dir.join(AUTH_FILE)) else { return Ok(warnings) };
+    for (name, user) in generated_users(&mut document) {
+        if has_wrong_password_file(dir, name, user)? {
+            warnings.push(format!(
+                "the nodes do not accept the password in {}: it does not match the hash in {AUTH_FILE}. Restore it, \
+                 or get new passwords with --add-passwords",
+                password_file(dir, name).display()
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+fn change_passwords(dir: &Path, step: PasswordStep, changes: &mut FileChanges) -> anyhow::Result<String> {
+    let file = dir.join(AUTH_FILE);
+    let mut document = read_toml(&file)?;
+    let users = generated_users(&mut document);
+    if users.is_empty() {
+        bail!(
+            "{} has neither admin nor apps; change other passwords as docs/identity.md describes",
+            file.display()
+        );
+    }
+    let is_changing = users.iter().any(|(_, user)| user.contains_key(PREVIOUS_HASH_KEY));
+    if is_changing == (step == PasswordStep::Add) {
+        bail!(
+            "this step is out of order: run --add-passwords and --remove-old-passwords, and deploy the files after each"
+        );
+    }
+    for (name, user) in users {
+        match step {
+            // The password files are written first, so an interrupted step can be repeated.
+            PasswordStep::Add => {
+                let password = generate_password()?;
+                let hash = user.get(HASH_KEY).and_then(Item::as_str).map(str::to_owned);
+                user[PREVIOUS_HASH_KEY] = value(hash.with_context(|| format!("{name} has no {HASH_KEY}"))?);
+                user[HASH_KEY] = value(auth::hash(password.as_bytes())?);
+                changes.write(password_file(dir, name), password + "\n");
+            }
+            PasswordStep::RemoveOld if has_wrong_password_file(dir, name, user)? => {
+                bail!(
+                    "{} does not have the new password; restore it from a copy",
+                    password_file(dir, name).display()
+                )
+            }
+            PasswordStep::RemoveOld => drop(user.remove(PREVIOUS_HASH_KEY)),
+        }
+    }
+    let contents = document.to_string();
+    changes.write(file, &contents);
     Ok(contents)
 }
 

@@ -6,7 +6,7 @@ use rs_registry_support::ownership::shell_word;
 
 use crate::setup::init::{ENV_FILE, InitOutcome, InitRequest, Operation};
 use crate::setup::{
-    AUTH_FILE, CA_FILE, CERT_FILE, CONFIG_FILE, Deployment, HostName, KEY_FILE, RotationStep,
+    AUTH_FILE, CA_FILE, CERT_FILE, CONFIG_FILE, Deployment, HostName, KEY_FILE, PasswordStep, RotationStep,
 };
 
 const CRASH_DETECTION: &str = "With the defaults, callers use a crashed instance for minutes. To cut that to seconds:\n\n  \
@@ -15,6 +15,10 @@ const CRASH_DETECTION: &str = "With the defaults, callers use a crashed instance
 
 pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String {
     let mut paragraphs = vec![summary(request, outcome)];
+    if !outcome.updated_files.is_empty() {
+        let files: Vec<String> = outcome.updated_files.iter().map(|file| shell_word(file)).collect();
+        paragraphs[0] += &format!("\nUpdated {}.", files.join(", "));
+    }
     match &outcome.deployment {
         Deployment::InPlace => paragraphs.push(serve_commands(&request.out, &outcome.hosts)),
         Deployment::Systemd => paragraphs.push(install_commands(&outcome.hosts)),
@@ -42,8 +46,18 @@ pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String
 }
 
 fn summary(request: &InitRequest, outcome: &InitOutcome) -> String {
-    let hosts = outcome.hosts.iter().map(HostName::as_str).collect::<Vec<_>>().join(", ");
+    let hosts = list(&outcome.hosts);
     let ca_file = shell_word(&outcome.operator_dir.join(CA_FILE));
+    match request.password_step {
+        Some(PasswordStep::Add) => {
+            return "Added new passwords. Deploy them, and give them to every client before --remove-old-passwords."
+                .to_owned();
+        }
+        Some(PasswordStep::RemoveOld) => {
+            return "Removed the old passwords. They work until you deploy the files.".to_owned();
+        }
+        None => {}
+    }
     match (request.rotation, &outcome.operation) {
         (Some(RotationStep::Add), _) => {
             format!("Added a CA. Every node and client must trust {ca_file} before --switch-ca.")
@@ -59,9 +73,20 @@ fn summary(request: &InitRequest, outcome: &InitOutcome) -> String {
             outcome.hosts.len(),
             shell_word(&outcome.operator_dir)
         ),
-        (None, Operation::Renew) => "Renewed the certificates for one year.".to_owned(),
+        (None, Operation::Renew) if outcome.certified_hosts.is_empty() => {
+            "Renewed no certificate.".to_owned()
+        }
+        (None, Operation::Renew) => format!(
+            "Renewed the certificates of {} until {}.",
+            list(&outcome.certified_hosts),
+            httpdate::fmt_http_date(outcome.valid_until)
+        ),
         (None, _) => format!("Updated the member lists. The nodes are now: {hosts}."),
     }
+}
+
+fn list(hosts: &[HostName]) -> String {
+    hosts.iter().map(HostName::as_str).collect::<Vec<_>>().join(", ")
 }
 
 fn serve_commands(out: &Path, hosts: &[HostName]) -> String {

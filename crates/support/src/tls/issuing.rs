@@ -18,7 +18,7 @@ use super::{CertKeyFiles, TlsError};
 
 const DAY_SECS: u64 = 86_400;
 const CA_VALIDITY: Duration = Duration::from_secs(3650 * DAY_SECS);
-const NODE_VALIDITY: Duration = Duration::from_secs(365 * DAY_SECS);
+pub const NODE_VALIDITY: Duration = Duration::from_secs(365 * DAY_SECS);
 /// A new certificate must be valid on a machine whose clock is behind.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(3600);
 const CA_NAME_PREFIX: &str = "rs-registry CA";
@@ -84,6 +84,7 @@ pub fn share_a_certificate(file: &Path, first: &[u8], second: &[u8]) -> Result<b
 pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
     subject: Vec<u8>,
+    expires_at: u64,
 }
 
 impl CertificateAuthority {
@@ -91,6 +92,7 @@ impl CertificateAuthority {
     pub fn parse(files: &CertKeyFiles, certs: &[u8], key: &[u8]) -> Result<Self, IssuingError> {
         let pair = files.parse(certs, key)?;
         let fields = CertificateFields::parse(&pair.certs[0])?;
+        let expires_at = chain_expiry(&pair.certs[..1]).unwrap_or(u64::MAX);
         let signing_key = KeyPair::try_from(&pair.key).map_err(IssuingError::UnsupportedKey)?;
         CertifiedKey::from_der(pair.certs, pair.key, &ring::default_provider())
             .map_err(|error| files.mismatch(&error))?;
@@ -100,7 +102,17 @@ impl CertificateAuthority {
         if let Some(key_id) = fields.key_id()? {
             params.key_identifier_method = KeyIdMethod::PreSpecified(key_id);
         }
-        Ok(Self { issuer: Issuer::new(params, signing_key), subject: fields.subject })
+        Ok(Self { issuer: Issuer::new(params, signing_key), subject: fields.subject, expires_at })
+    }
+
+    /// In seconds since the epoch. The certificates that it has issued stop working then too.
+    pub fn expires_at(&self) -> u64 {
+        self.expires_at
+    }
+
+    /// Judges by the issuer's name.
+    pub fn has_issued(&self, file: &Path, contents: &[u8]) -> Result<bool, IssuingError> {
+        Ok(issuer_name(file, contents)? == self.subject)
     }
 
     /// Issues a certificate for both ends of a connection.
