@@ -38,8 +38,11 @@ pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String
         paragraphs
             .push("On the Compose network, use node1:8761, node2:8761 and node3:8761 instead.".to_owned());
     }
-    if outcome.operation == Operation::Create {
+    let changes_trust = matches!(request.rotation, Some(RotationStep::Add | RotationStep::RemoveOld));
+    if outcome.operation == Operation::Create || changes_trust {
         paragraphs.push(jvm_trust(&outcome.operator_dir.join(CA_FILE)));
+    }
+    if outcome.operation == Operation::Create {
         paragraphs.push(CRASH_DETECTION.to_owned());
     }
     paragraphs.join("\n\n") + "\n"
@@ -171,12 +174,15 @@ fn spring_properties(outcome: &InitOutcome) -> String {
     )
 }
 
+/// `keytool` imports one certificate at a time, and `cp` would keep the mode of a read-only `cacerts`.
 fn jvm_trust(ca_file: &Path) -> String {
+    let ca_file = shell_word(ca_file);
     format!(
-        "To make a JVM trust the CA, in addition to the public ones:\n\n  \
-         cp \"$JAVA_HOME/lib/security/cacerts\" trust.jks &&\n  \
-         keytool -importcert -noprompt -alias rs-registry -file {} -keystore trust.jks -storepass changeit &&\n  \
-         java -Djavax.net.ssl.trustStore=trust.jks -Djavax.net.ssl.trustStorePassword=changeit -jar app.jar",
-        shell_word(ca_file)
+        r#"To make a JVM trust the CA, in addition to the public ones:
+
+  cat "$JAVA_HOME/lib/security/cacerts" > trust.jks &&
+  awk -v add='keytool -importcert -noprompt -keystore trust.jks -storepass changeit -alias rs-registry-' \
+    '/-BEGIN/ {{cmd = add NR}} /-BEGIN/,/-END/ {{print | cmd}} /-END/ && close(cmd) {{exit 1}}' {ca_file} &&
+  java -Djavax.net.ssl.trustStore=trust.jks -Djavax.net.ssl.trustStorePassword=changeit -jar app.jar"#
     )
 }

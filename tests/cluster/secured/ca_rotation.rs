@@ -44,8 +44,9 @@ fn wait_for_lines(log_file: &Path, text: &str, count: usize) {
 #[ignore = "waits for nine reloads"]
 fn documented_rotation_fails_no_heartbeat() {
     let manual = fs::read_to_string(Path::new(ROOT).join("docs/security.md")).expect("read the manual");
-    let steps: Vec<&str> =
-        manual.lines().filter(|line| line.trim().starts_with(&format!("{INIT} --"))).collect();
+    let section = manual.split("\n##").find(|section| section.starts_with("# Rotate the CA"));
+    let lines = section.expect("the rotation's section").lines();
+    let steps: Vec<&str> = lines.filter(|line| line.trim().starts_with(&format!("{INIT} --"))).collect();
     assert_eq!(steps.len(), 3, "{steps:?}");
     let dir = tempfile::tempdir().expect("create temp dir");
     let (secrets, client_ca) = (dir.path().join("secrets"), dir.path().join("client-ca.pem"));
