@@ -51,6 +51,8 @@ pub enum InjectedBug {
     WithholdsHeartbeatsEarly,
     /// A vote request times out within one election timeout.
     AbandonsSlowVotes,
+    /// A follower forwards a batch without checking its clients again after a wait for the connection.
+    ForwardsAfterSlowConnection,
     /// An empty node that reaches no peer votes as a founder.
     BootstrapsOnSilence,
     /// A path fault holds no lease.

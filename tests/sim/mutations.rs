@@ -4,7 +4,7 @@ use rs_registry::injected_bugs::InjectedBug;
 
 use super::bug_injection::BugInjection;
 use super::disk::DiskBug;
-use super::fault_kinds::{ClientGroup, Corruption, FaultKind, TargetNodes};
+use super::fault_kinds::{self, ClientGroup, Corruption, FaultKind, TargetNodes};
 use super::world;
 
 /// Each bug must be detected within this many seeds. Some surface only if a power cut hits at the right time.
@@ -52,6 +52,15 @@ fn invariants_detect_a_lost_tail_after_a_truncation() {
         (1..=SEEDS).find_map(|seed| world::run_with(seed, bug, &kinds).violations.first().cloned());
     let violation = violation.expect("a violation");
     assert!(violation.contains("lost committed entry"), "{violation}");
+}
+
+/// A partition must end just after the clients have given up on a follower, which few seeds arrange.
+#[test]
+fn invariants_detect_a_write_that_was_abandoned_while_its_follower_connected() {
+    const SEED: u64 = 930_038;
+    let bug = BugInjection::AllNodes(InjectedBug::ForwardsAfterSlowConnection);
+    let violations = world::run_with(SEED, bug, &fault_kinds::selected()).violations;
+    assert!(violations.iter().any(|text| text.contains("by an abandoned request")), "{violations:?}");
 }
 
 #[test]

@@ -116,10 +116,23 @@ impl Peers {
 pub enum ForwardError {
     #[error("node {0} is not the leader, is unreachable, or received the batch late; nothing was proposed")]
     NotProposed(NodeId),
+    #[error(
+        "connecting to node {0} took so long that the batch's clients may have left; nothing was proposed"
+    )]
+    SlowConnection(NodeId),
     #[error("node {0} is overloaded; nothing was proposed")]
     Overloaded(NodeId),
     #[error("node {node} may or may not have proposed the batch: {reason}")]
     Unknown { node: NodeId, reason: String },
+}
+
+/// How long a batch may wait for its stream to open before its clients must be checked again.
+fn max_unchecked_wait() -> Duration {
+    #[cfg(feature = "injected-bugs")]
+    if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::ForwardsAfterSlowConnection) {
+        return Duration::MAX;
+    }
+    Duration::from_millis(20)
 }
 
 impl Peers {
@@ -136,11 +149,15 @@ impl Peers {
         use peer::forward_response::Result as ResponseResult;
         let not_proposed = |_| ForwardError::NotProposed(leader);
         let unknown = |reason: &str| ForwardError::Unknown { node: leader, reason: reason.to_owned() };
-        let deadline = Instant::now() + timeout;
+        let started_at = Instant::now();
+        let deadline = started_at + timeout;
         let Ok(opened) = tokio::time::timeout_at(deadline, self.forward_stream(leader)).await else {
             self.reconnect(leader);
             return Err(ForwardError::NotProposed(leader));
         };
+        if opened.is_ok() && started_at.elapsed() > max_unchecked_wait() {
+            return Err(ForwardError::SlowConnection(leader));
+        }
         let response_rx =
             opened.and_then(|stream| stream.send(forwarded, checked_at)).map_err(not_proposed)?;
         let response = match tokio::time::timeout_at(deadline, response_rx).await {

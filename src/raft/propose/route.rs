@@ -255,7 +255,7 @@ impl BatchRouter {
             response = forward => response,
             () = self.until_deposed(leader) => return AttemptOutcome::Failed(ProposeError::Unknown),
         };
-        if response.is_err() {
+        if !matches!(response, Ok(_) | Err(ForwardError::SlowConnection(_))) {
             self.peers.record_failed_forward();
         }
         match response {
@@ -266,7 +266,7 @@ impl BatchRouter {
                 }
                 applied
             }
-            Err(ForwardError::NotProposed(_)) => AttemptOutcome::NotWritten,
+            Err(ForwardError::NotProposed(_) | ForwardError::SlowConnection(_)) => AttemptOutcome::NotWritten,
             Err(ForwardError::Overloaded(_)) => AttemptOutcome::Failed(ProposeError::Overloaded),
             Err(ForwardError::Unknown { .. }) => AttemptOutcome::Failed(ProposeError::Unknown),
         }
