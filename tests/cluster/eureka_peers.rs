@@ -1,8 +1,11 @@
 //! Status and metrics for replication to and from Eureka servers.
 
-use std::net::SocketAddr;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::thread;
+use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, free_addr, run_ok, until};
 use serde_json::{Value, json};
 
 /// URL of an unreachable Eureka server.
@@ -125,4 +128,43 @@ fn replicated_items_are_counted_by_result() {
         if status == 503 { Ok(()) } else { Err(status.to_string()) }
     });
     assert_eq!(count("unavailable"), 1.0);
+}
+
+/// Responds as Eureka does if Spring Security protects `/error`: a missing instance gets a 401. Returns the body.
+fn respond_like_protected_eureka(mut stream: &TcpStream) -> std::io::Result<String> {
+    let mut reader = BufReader::new(stream);
+    let head: Vec<String> =
+        reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    let mut body = String::new();
+    reader.take(length.unwrap_or(0)).read_to_string(&mut body)?;
+    let status = if head.first().is_some_and(|line| line.starts_with("POST")) { 200 } else { 401 };
+    write!(stream, "HTTP/1.1 {status} Status\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")?;
+    Ok(body)
+}
+
+#[test]
+fn late_deregistration_is_dropped_if_the_peer_fails_only_its_read() {
+    let peer = free_addr();
+    let cluster = Cluster::start_with(1, &["--eureka-peer", &format!("http://{peer}/eureka")]);
+    let addr = cluster.addrs()[0];
+    let document = Document::new("ORDERS", "orders-1");
+    assert_eq!(document.register().expect(addr).status, 204);
+    assert_eq!(Request::delete("/eureka/apps/ORDERS/orders-1").expect(addr).status, 200);
+    // A successor could have started by now.
+    thread::sleep(Duration::from_secs(1));
+    let listener = TcpListener::bind(peer).unwrap();
+    let (body_tx, bodies) = std::sync::mpsc::channel();
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            drop(body_tx.send(respond_like_protected_eureka(&stream).unwrap_or_default()));
+        }
+    });
+
+    let state = until("the queue is empty", || {
+        let state = peers(addr).remove(0);
+        if state["queue"] == 0 && state["reachable"] == true { Ok(state) } else { Err(state.to_string()) }
+    });
+    assert!(state["last_error"].as_str().is_some_and(|error| error.contains("401")), "{state}");
+    assert!(bodies.try_iter().all(|body| !body.contains("Cancel")));
 }

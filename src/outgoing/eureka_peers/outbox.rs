@@ -84,6 +84,10 @@ impl OutboxEntry {
         self.pending.cancelled && (self.since_ms <= resumed_ms || self.since.elapsed() >= MIN_RESTART_TIME)
     }
 
+    pub(crate) fn age(&self) -> Duration {
+        self.since.elapsed()
+    }
+
     fn is_change(&self) -> bool {
         self.is_initial_sync || self.pending.is_change()
     }

@@ -9,7 +9,7 @@ use hyper::{Method, StatusCode};
 use rs_registry_client_cli::import::instance_path;
 use rs_registry_core::eureka::{MAX_BATCH_BYTES, decode_listed_instance};
 use rs_registry_core::registry::{InstanceKey, Status};
-use rs_registry_support::http_client::{ClientRequest, HttpClient, ServerUrl};
+use rs_registry_support::http_client::{ClientRequest, ClientResponse, HttpClient, ServerUrl};
 use tokio::time::sleep;
 
 const MAX_CONCURRENT_READS: usize = 4;
@@ -33,27 +33,40 @@ impl PeerCopy {
     }
 }
 
-/// Omits the instances that could not be read within `timeout`, which covers all reads together.
+/// The results of reading several instances. One that is in neither map got no usable response.
+#[derive(Debug, Default)]
+pub(super) struct PeerCopies {
+    pub copies: BTreeMap<InstanceKey, PeerCopy>,
+    /// The status of each response that had no instance. Spring Security can turn a 404 into a 401.
+    pub errors: BTreeMap<InstanceKey, StatusCode>,
+}
+
+/// `timeout` covers all reads together.
 pub(super) async fn read_copies(
     client: &HttpClient,
     url: &ServerUrl,
     keys: Vec<InstanceKey>,
     timeout: Duration,
-) -> BTreeMap<InstanceKey, PeerCopy> {
-    let reads = stream::iter(keys)
-        .map(|key| async move { read_copy(client, url, &key, timeout).await.map(|copy| (key, copy)) });
+) -> PeerCopies {
+    let reads = stream::iter(keys).map(|key| async move {
+        let request =
+            ClientRequest::new(Method::GET, url, instance_path(&key)).header(ACCEPT, "application/json");
+        (client.send(request, timeout, MAX_BATCH_BYTES).await, key)
+    });
     let reads = reads.buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(timeout));
-    reads.collect::<Vec<_>>().await.into_iter().flatten().collect()
+    let mut results = PeerCopies::default();
+    for (response, key) in reads.collect::<Vec<_>>().await {
+        let Ok(response) = response else { continue };
+        if let Some(copy) = parse_copy(&response, &key) {
+            results.copies.insert(key, copy);
+        } else {
+            results.errors.insert(key, response.status);
+        }
+    }
+    results
 }
 
-async fn read_copy(
-    client: &HttpClient,
-    url: &ServerUrl,
-    key: &InstanceKey,
-    timeout: Duration,
-) -> Option<PeerCopy> {
-    let request = ClientRequest::new(Method::GET, url, instance_path(key)).header(ACCEPT, "application/json");
-    let response = client.send(request, timeout, MAX_BATCH_BYTES).await.ok()?;
+fn parse_copy(response: &ClientResponse, key: &InstanceKey) -> Option<PeerCopy> {
     if response.status == StatusCode::NOT_FOUND {
         return Some(PeerCopy::Missing);
     }

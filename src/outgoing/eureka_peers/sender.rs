@@ -1,13 +1,12 @@
 //! Replicates changes to one Eureka peer. Only one batch is in flight at a time, which preserves ordering.
 
-use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use hyper::Method;
 use hyper::header::{ACCEPT, HeaderName};
+use hyper::{Method, StatusCode};
 use rs_registry_core::command::Command;
 use rs_registry_core::eureka::{
     BatchAction, ItemResponse, MAX_BATCH_BYTES, MAX_OUTGOING_ITEMS, OutgoingBatch,
@@ -22,7 +21,7 @@ use tokio::time::{Instant, timeout_at};
 use super::drains::{DrainTracker, drained_instances};
 use super::items::{ClientAction, items};
 use super::outbox::{BacklogSnapshot, Outbox, OutboxEntry, StatusAction};
-use super::peer_copy::{PeerCopy, read_copies};
+use super::peer_copy::{PeerCopies, read_copies};
 use super::renewals::RenewalScanner;
 use super::response::{BatchResult, FollowUp, SentItem, follow_up};
 use super::{EurekaPeer, QueueStatus};
@@ -53,6 +52,9 @@ const PRUNE_THRESHOLD: usize = 100_000;
 const MAX_DRAIN_READS: usize = 20;
 /// Short, because replication waits for those reads, and a later scan repeats them.
 const DRAIN_READS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a deregistration waits for a peer that responds to reads, but not with the instance. It is then dropped,
+/// because it might remove a successor, and any lease that it was meant to end expires on the peer.
+const MAX_UNREADABLE_WAIT: Duration = Duration::from_secs(10);
 
 struct PeerSender<'s> {
     peer: &'s EurekaPeer,
@@ -87,6 +89,28 @@ struct PreparedBatch {
     entries: Vec<OutboxEntry>,
     sent: Vec<SentItem>,
     body: Vec<u8>,
+    /// To drop if the peer accepts this batch, which shows that it is running and that the credentials work.
+    unreadable: Vec<UncheckedCancellation>,
+}
+
+struct UncheckedCancellation {
+    entry: OutboxEntry,
+    /// The status of the peer's response to the read, if it sent one.
+    status: Option<StatusCode>,
+}
+
+impl UncheckedCancellation {
+    fn has_waited_too_long(&self) -> bool {
+        self.status.is_some() && self.entry.age() > MAX_UNREADABLE_WAIT
+    }
+
+    fn problem(&self) -> String {
+        let key = &self.entry.key;
+        match self.status {
+            Some(status) => format!("cannot read {key} from the peer: it responds with {status}"),
+            None => format!("cannot read {key} from the peer: it does not respond"),
+        }
+    }
 }
 
 impl ChangeSink for EurekaPeer {
@@ -282,7 +306,7 @@ impl<'s> PeerSender<'s> {
             }
         }
         let keys = self.drains.select_reads(MAX_DRAIN_READS);
-        let mut copies = self.read_copies(keys, DRAIN_READS_TIMEOUT).await;
+        let mut copies = self.read_copies(keys, DRAIN_READS_TIMEOUT).await.copies;
         self.enqueue_changes().await;
         copies.retain(|key, _| !self.outbox.has_change(key));
         let inherited = self.machine.with_registry(|registry| self.drains.reconcile(registry, &copies));
@@ -302,22 +326,21 @@ impl<'s> PeerSender<'s> {
         }
     }
 
-    async fn read_copies(
-        &self,
-        keys: Vec<InstanceKey>,
-        timeout: Duration,
-    ) -> BTreeMap<InstanceKey, PeerCopy> {
+    async fn read_copies(&self, keys: Vec<InstanceKey>, timeout: Duration) -> PeerCopies {
         match self.peer.urls.current().get(self.url_index) {
             Some(url) if !self.peer.is_site && !keys.is_empty() => {
                 read_copies(&self.peer.client, url, keys, timeout).await
             }
-            _ => BTreeMap::new(),
+            _ => PeerCopies::default(),
         }
     }
 
     /// Eureka applies a cancellation to whichever process has the ID, so a late one must not reach a successor.
     /// Removes and returns the entries that could not be checked.
-    async fn skip_superseded_cancellations(&self, entries: &mut Vec<OutboxEntry>) -> Vec<OutboxEntry> {
+    async fn skip_superseded_cancellations(
+        &self,
+        entries: &mut Vec<OutboxEntry>,
+    ) -> Vec<UncheckedCancellation> {
         if self.peer.is_site {
             return Vec::new();
         }
@@ -325,10 +348,13 @@ impl<'s> PeerSender<'s> {
             .iter()
             .filter(|entry| entry.is_late_cancellation(self.resumed_ms) && !entry.pending.registered);
         let keys: Vec<InstanceKey> = late.map(|entry| entry.key.clone()).collect();
-        let copies = self.read_copies(keys.clone(), RESPONSE_TIMEOUT).await;
+        let PeerCopies { copies, errors } = self.read_copies(keys.clone(), RESPONSE_TIMEOUT).await;
         let is_unchecked =
             |entry: &mut OutboxEntry| keys.contains(&entry.key) && !copies.contains_key(&entry.key);
-        let unchecked = entries.extract_if(.., is_unchecked).collect();
+        let unchecked = entries
+            .extract_if(.., is_unchecked)
+            .map(|entry| UncheckedCancellation { status: errors.get(&entry.key).copied(), entry })
+            .collect();
         for entry in entries {
             let Some(copy) = copies.get(&entry.key) else { continue };
             let last = self.machine.with_registry(|registry| registry.delta().deleted(&entry.key).cloned());
@@ -358,19 +384,20 @@ impl<'s> PeerSender<'s> {
     async fn prepare(&mut self) -> Option<PreparedBatch> {
         let mut entries = self.outbox.take(self.batch_limit);
         let unchecked = self.skip_superseded_cancellations(&mut entries).await;
-        if let Some(first) = unchecked.first() {
+        let (unreadable, postponed): (Vec<_>, Vec<_>) =
+            unchecked.into_iter().partition(UncheckedCancellation::has_waited_too_long);
+        if let Some(first) = postponed.first() {
             let reason = format!(
-                "cannot read {} from the peer, so its deregistration is postponed; check that the peer is running \
-                 and allows reads",
-                first.key
+                "{}, so its deregistration is postponed; check that the peer is running and allows reads",
+                first.problem()
             );
-            if entries.is_empty() {
+            if entries.is_empty() && unreadable.is_empty() {
                 self.fail_over(&reason).await;
             } else {
                 self.peer.health().record_error(reason, Instant::now());
             }
         }
-        self.outbox.postpone(unchecked);
+        self.postpone(postponed);
         let current: Vec<Option<Arc<Registration>>> = self.machine.with_registry(|registry| {
             entries.iter().map(|entry| registry.get(&entry.key).cloned()).collect()
         });
@@ -393,10 +420,30 @@ impl<'s> PeerSender<'s> {
             included.push(entry);
         }
         self.outbox.requeue(overflow);
-        (!batch.is_empty()).then(|| PreparedBatch { entries: included, sent, body: batch.finish() })
+        if batch.is_empty() && unreadable.is_empty() {
+            return None;
+        }
+        Some(PreparedBatch { entries: included, sent, body: batch.finish(), unreadable })
     }
 
-    async fn send_batch(&mut self, PreparedBatch { entries, sent, body }: PreparedBatch) {
+    fn postpone(&mut self, cancellations: Vec<UncheckedCancellation>) {
+        self.outbox.postpone(cancellations.into_iter().map(|cancellation| cancellation.entry).collect());
+    }
+
+    fn drop_unreadable(&self, cancellations: &[UncheckedCancellation]) {
+        let Some(first) = cancellations.first() else { return };
+        let reason = format!(
+            "{}, so its deregistration was dropped, and its lease expires there. If the peer uses Spring Security, \
+             permit /error",
+            first.problem()
+        );
+        tracing::warn!(peer = %self.peer.name, count = cancellations.len(), reason, "dropping deregistrations that cannot be checked");
+        let mut health = self.peer.health();
+        health.update_counts(|counts| counts.rejected += cancellations.len() as u64);
+        health.record_error(reason, Instant::now());
+    }
+
+    async fn send_batch(&mut self, PreparedBatch { entries, sent, body, unreadable }: PreparedBatch) {
         let urls = self.peer.urls.current();
         let Some(url) = urls.get(self.url_index) else { return };
         let request = ClientRequest::new(Method::POST, url, BATCH_PATH)
@@ -406,7 +453,15 @@ impl<'s> PeerSender<'s> {
             .body("application/json", body)
             .accept_gzip();
         let result = self.peer.client.send(request, RESPONSE_TIMEOUT, MAX_BATCH_BYTES).await;
-        match BatchResult::from_response(result, sent.len()) {
+        let result = BatchResult::from_response(result, sent.len());
+        // A peer that rejects an empty batch has still shown that it is running.
+        let is_running = !matches!(result, BatchResult::Retry(_));
+        if is_running {
+            self.drop_unreadable(&unreadable);
+        } else {
+            self.postpone(unreadable);
+        }
+        match result {
             BatchResult::Accepted(responses) => {
                 self.on_accepted(sent.len());
                 let adopted = self.handle_responses(&sent, &responses);
@@ -463,6 +518,7 @@ impl<'s> PeerSender<'s> {
     fn on_rejected(&mut self, entries: Vec<OutboxEntry>, reason: &str) {
         self.peer.health().record_error(reason.to_owned(), Instant::now());
         match &entries[..] {
+            [] => {}
             [one] => {
                 tracing::warn!(
                     peer = %self.peer.name, instance = %one.key, reason,
