@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use rs_registry_support::tls::issuing::certificate_hosts;
-use rs_registry_testkit::{ChildProcess, SERVER};
+use rs_registry_testkit::{ChildProcess, SERVER, until};
 use tempfile::TempDir;
 
 /// The operator's working directory. Its name needs quoting.
@@ -104,11 +104,34 @@ fn cluster_runs_in_place_through_a_replacement_a_restore_and_a_recovery() {
     let mut nodes = Vec::from([&a, &b, &c].map(|host| workspace.serve(host)));
     cli("cluster wait-healthy");
 
-    nodes.pop();
     cli(&format!("init --replace {c} {d}"));
     nodes.push(workspace.serve(&d));
+    until("wait-healthy names the node that blocks the replacement", || {
+        let output =
+            workspace.run(". operator/env; $RS_REGISTRY cluster wait-healthy --member 4 --timeout 2s");
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        if stderr.contains("node 3 is still responding") { Ok(()) } else { Err(stderr) }
+    });
+    nodes.remove(2);
     cli("cluster wait-healthy --member 4");
     cli("backup --out backup");
+    let rename = workspace.run("$RS_REGISTRY init --cluster-name second");
+    assert!(String::from_utf8_lossy(&rename.stderr).contains("cannot be renamed"), "{rename:?}");
+
+    workspace.ok("cp operator/admin.password old.password");
+    for (step, accepts_old) in [("--add-passwords", true), ("--remove-old-passwords", false)] {
+        cli(&format!("init {step}"));
+        until(&format!("{step} takes effect"), || {
+            let accepts = |file| {
+                workspace
+                    .run(&format!(". operator/env; $RS_REGISTRY whoami --password-file {file}"))
+                    .status
+                    .success()
+            };
+            let accepted = ["operator/admin.password", "old.password"].map(accepts);
+            if accepted == [true, accepts_old] { Ok(()) } else { Err(format!("{accepted:?}")) }
+        });
+    }
 
     nodes.clear();
     let failure = workspace.run(". operator/env; $RS_REGISTRY get");

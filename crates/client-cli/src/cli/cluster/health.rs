@@ -45,7 +45,15 @@ pub(crate) fn first_problem(survey: &ClusterSurvey, committed: u64) -> Option<St
 pub(crate) fn missing_member(survey: &ClusterSurvey, expected: &[NodeId]) -> Option<String> {
     let leader = survey.members.get(&survey.status.leader_id?)?.as_ref().ok()?;
     let missing = expected.iter().find(|id| !leader.members.contains_key(id))?;
-    Some(format!("node {missing} is not a member yet"))
+    let own_status = survey
+        .urls
+        .iter()
+        .find_map(|(_, status)| status.as_ref().ok().filter(|status| status.node_id == *missing));
+    let blocker =
+        own_status.and_then(|status| status.blockers.iter().find(|blocker| blocker.code == "cannot_join"));
+    Some(
+        blocker.map_or_else(|| format!("node {missing} is not a member yet"), |blocker| blocker.text.clone()),
+    )
 }
 
 /// Reports two members whose state diverges at the same log index. Under load, members are rarely at the same
