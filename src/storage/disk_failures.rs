@@ -6,9 +6,10 @@ use std::future::Future;
 use std::io;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
+use rs_registry_support::runtime::lock;
 use tokio::sync::watch;
 
 /// Parts of the data directory that can fail independently.
@@ -44,20 +45,30 @@ pub struct DiskFailure {
 }
 
 /// The active disk failures, shared between clones.
-#[derive(Debug, Clone)]
-pub struct DiskFailures(Arc<watch::Sender<BTreeMap<DiskPart, DiskFailure>>>);
-
-impl Default for DiskFailures {
-    fn default() -> Self {
-        Self(Arc::new(watch::Sender::default()))
-    }
+#[derive(Debug, Clone, Default)]
+pub struct DiskFailures {
+    active: Arc<watch::Sender<BTreeMap<DiskPart, DiskFailure>>>,
+    /// When the write to the log that is in flight began.
+    log_write_started_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl DiskFailures {
+    /// Runs a write to the log, so that [`Self::log_write_age`] reveals if it hangs.
+    pub fn time_log_write<T>(&self, write: impl FnOnce() -> T) -> T {
+        *lock(&self.log_write_started_at) = Some(Instant::now());
+        let result = write();
+        *lock(&self.log_write_started_at) = None;
+        result
+    }
+
+    pub fn log_write_age(&self) -> Duration {
+        lock(&self.log_write_started_at).map_or(Duration::ZERO, |started_at| started_at.elapsed())
+    }
+
     /// Records and logs a write failure for `part` in `dir`. Does nothing if `part` is already failing.
     pub fn report(&self, part: DiskPart, dir: &Path, error: &io::Error) {
         let reason = message(part, dir, error);
-        let is_new = self.0.send_if_modified(|failures| {
+        let is_new = self.active.send_if_modified(|failures| {
             let is_new = !failures.contains_key(&part);
             failures.entry(part).or_insert_with(|| DiskFailure {
                 reason: reason.clone(),
@@ -72,7 +83,7 @@ impl DiskFailures {
 
     /// Records that `part` was written successfully.
     pub fn clear(&self, part: DiskPart) {
-        if self.0.send_if_modified(|failures| failures.remove(&part).is_some()) {
+        if self.active.send_if_modified(|failures| failures.remove(&part).is_some()) {
             let recovery_message =
                 if part == DiskPart::Files { "files can be opened again" } else { "disk writes recovered" };
             tracing::info!(part = part.as_str(), "{recovery_message}");
@@ -81,17 +92,17 @@ impl DiskFailures {
 
     /// The failure message for `part`, or `None` if it is healthy.
     pub fn reason(&self, part: DiskPart) -> Option<String> {
-        self.0.borrow().get(&part).map(|failure| failure.reason.clone())
+        self.active.borrow().get(&part).map(|failure| failure.reason.clone())
     }
 
     /// Whether `part` is failing for lack of a resource, so that the disk needs no repair.
     pub fn is_transient(&self, part: DiskPart) -> bool {
-        self.0.borrow().get(&part).is_some_and(|failure| failure.is_transient)
+        self.active.borrow().get(&part).is_some_and(|failure| failure.is_transient)
     }
 
     /// Subscribes to changes in the set of failures.
     pub fn watch(&self) -> watch::Receiver<BTreeMap<DiskPart, DiskFailure>> {
-        self.0.subscribe()
+        self.active.subscribe()
     }
 }
 

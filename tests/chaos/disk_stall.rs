@@ -66,6 +66,23 @@ fn single_node_reports_its_stalled_disk_and_expires_no_lease() {
 
 #[test]
 #[ignore = "needs strace: tests/chaos/run.sh"]
+fn follower_blames_its_stalled_disk_instead_of_the_network() {
+    let mut cluster = Cluster::start(3);
+    let leader = cluster.leader();
+    let follower = cluster.follower();
+    let addrs = cluster.addrs();
+    let stall = delay_syncs(&cluster, follower, "delay_enter=120s");
+    assert_eq!(Document::new("ORDERS", "orders-1").register().expect(addrs[leader]).status, 204);
+    cluster.nodes[follower].wait_unready("the disk is stalled");
+    let status = Request::get("/api/cluster").expect(addrs[follower]).text();
+    assert!(!status.contains("can connect"), "{status}");
+
+    end_stall(stall);
+    cluster.nodes[follower].wait_ready();
+}
+
+#[test]
+#[ignore = "needs strace: tests/chaos/run.sh"]
 fn slow_disks_keep_their_leader_and_elect_a_successor() {
     let mut cluster = Cluster::start_with(3, &["--write-timeout-ms=8000"]);
     let leader = cluster.leader();

@@ -54,6 +54,16 @@ impl Consensus {
         self.failures_of(part).reason(part)
     }
 
+    /// Set while a write to the log hangs. Raft may be waiting for it, so the node can appear to be cut off.
+    pub(in crate::raft) fn disk_stall(&self) -> Option<String> {
+        (self.log_failures.log_write_age() > self.write_timeout).then(|| {
+            format!(
+                "the disk is stalled: a write to the log has taken over {} ms; check the disk of this node",
+                self.write_timeout.as_millis()
+            )
+        })
+    }
+
     fn failures_of(&self, part: DiskPart) -> &DiskFailures {
         if part == DiskPart::Log { &self.log_failures } else { self.machine().failures() }
     }

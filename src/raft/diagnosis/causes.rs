@@ -21,7 +21,7 @@ struct DiagnosisInput {
     /// This node's configured peer address.
     peer_addr: String,
     local_report: NodeReport,
-    /// The failure that keeps this node out of the cluster until it is restarted, if any.
+    /// The local failure that keeps this node out of the cluster, if any.
     failure: Option<String>,
     /// Each peer's address and latest poll result.
     peers: BTreeMap<NodeId, (String, PeerPollResult)>,
@@ -72,7 +72,10 @@ pub fn readiness_blockers(consensus: &Consensus, peers: &Peers) -> Vec<Readiness
         node_id: consensus.node_id(),
         peer_addr: introduction.peer_addr,
         local_report: consensus.report(peers),
-        failure: consensus.failure().or_else(|| consensus.unsupported_format().map(ToString::to_string)),
+        failure: consensus
+            .failure()
+            .or_else(|| consensus.unsupported_format().map(ToString::to_string))
+            .or_else(|| consensus.disk_stall().filter(|_| !consensus.knows_leader())),
         peers: peers.poll_results(),
         caller_addresses: peers.caller_addresses(),
     };

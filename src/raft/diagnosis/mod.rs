@@ -67,7 +67,7 @@ impl Consensus {
 
     pub fn not_ready_reason(&self) -> Option<String> {
         self.local_fault()
-            .or_else(|| self.missing_leader())
+            .or_else(|| self.missing_leader().map(|reason| self.disk_stall().unwrap_or(reason)))
             .or_else(|| self.stalled_writes())
             .or_else(|| self.catch_up_pending())
             .or_else(|| self.import_pending())
@@ -117,8 +117,9 @@ impl Consensus {
     fn stalled_writes(&self) -> Option<String> {
         let age = self.oldest_write_age();
         (age > self.write_timeout).then(|| {
+            let cause = self.disk_stall().unwrap_or_else(|| "check the disk of each voter".to_owned());
             format!(
-                "writes are stalled: the oldest has waited {} ms for its commit; check the disk of each voter",
+                "writes are stalled: the oldest has waited {} ms for its commit; {cause}",
                 age.as_millis()
             )
         })

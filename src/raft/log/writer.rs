@@ -187,11 +187,12 @@ struct WriterThread {
 
 impl WriterThread {
     fn run(mut self, queue: &WriteQueue) {
+        let failures = self.failures.clone();
         let mut spare = PendingWrites::default();
         loop {
             let (mut pending, is_closed) = queue.next(spare);
             queue.taken.notify_waiters();
-            self.handle(&mut pending, is_closed);
+            failures.time_log_write(|| self.handle(&mut pending, is_closed));
             if is_closed {
                 return;
             }
