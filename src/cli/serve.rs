@@ -74,7 +74,11 @@ pub(crate) fn run(args: ServeArgs, formats: StorageFormatRange) -> anyhow::Resul
 /// Runs the same command again under the same process ID, so that no supervisor is needed. Returns only on failure.
 fn restart() -> io::Result<()> {
     logging::flush();
-    Err(Command::new(env::current_exe()?).args(env::args_os().skip(1)).exec())
+    // If the file was replaced, Linux reports a path that does not exist, but still has the running version.
+    let binary =
+        env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
+    let mut arguments = env::args_os();
+    Err(Command::new(binary).arg0(arguments.next().unwrap_or_default()).args(arguments).exec())
 }
 
 async fn serve(config: Config, stop_on_stdin_eof: bool) -> anyhow::Result<NodeExit> {
