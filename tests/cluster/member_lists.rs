@@ -154,3 +154,15 @@ fn stopped_member_still_limits_the_format_under_the_first_leader() {
         });
     }
 }
+
+#[test]
+fn new_leader_does_not_guess_the_lag_of_a_dead_node() {
+    let mut cluster = Cluster::start(3);
+    let dead = cluster.leader();
+    register(&cluster.nodes[dead], "first");
+    cluster.nodes[dead].kill();
+    let leader = cluster.leader();
+    let status = Request::get("/api/cluster").expect(cluster.addrs()[leader]).value();
+    let matched = |index: usize| &status["nodes"][(index + 1).to_string()]["matched_index"];
+    assert!(matched(dead).is_null() && matched(leader).is_u64(), "{status}");
+}

@@ -53,9 +53,12 @@ pub(crate) fn cluster_state(state: &AppState) -> ClusterStatus {
         let is_self = *id == consensus.node_id();
         let (peer, polled) = (peer_descriptions.get(id), poll_results.get(id).map(|(_, polled)| polled));
         let own_addr = is_self.then(|| state.config.advertised_http_addr().to_string());
-        let matched = is_self.then_some(status.last_log_index).or(status.matched.get(id).copied());
         let since_last_response =
             if is_self { Some(Duration::ZERO) } else { status.last_ack.get(id).copied().flatten() };
+        // A new leader assumes 0 until the node responds.
+        let reported =
+            status.matched.get(id).copied().filter(|index| *index > 0 || since_last_response.is_some());
+        let matched = is_self.then_some(status.last_log_index).or(reported);
         MemberStatus {
             peer_addr: peer_addr.clone(),
             http_addr: own_addr.or_else(|| peer.map(|peer| peer.http_addr.clone())),
