@@ -31,8 +31,7 @@ pub(crate) fn detail(
     let instance_view = app.instance(key.id.as_str())?;
     let mut registration = instance_view.registration().redacted();
     registration.lease.renewed_ms = instance_view.renewed_ms();
-    let mut detail = base_detail(key, &registration, owner);
-    detail.lease.effective_duration_ms = clock.lifetime_ms(instance_view);
+    let detail = base_detail(key, &registration, owner, clock.lifetime_ms(instance_view));
     Some(InstanceDetail {
         now_ms: Some(clock.now_ms),
         health: Some(clock.health(instance_view)),
@@ -44,11 +43,20 @@ pub(crate) fn detail(
 }
 
 /// Describes an instance at the time of a change, without live fields or history. Secrets are not redacted.
-pub(crate) fn detail_at_change(key: &InstanceKey, registration: &Registration) -> InstanceDetail {
-    base_detail(key, registration, Some(registration.lease.owner))
+pub(crate) fn detail_at_change(
+    key: &InstanceKey,
+    registration: &Registration,
+    lifetime_ms: u64,
+) -> InstanceDetail {
+    base_detail(key, registration, Some(registration.lease.owner), lifetime_ms)
 }
 
-fn base_detail(key: &InstanceKey, registration: &Registration, owner: Option<LeaseOwner>) -> InstanceDetail {
+fn base_detail(
+    key: &InstanceKey,
+    registration: &Registration,
+    owner: Option<LeaseOwner>,
+    lifetime_ms: u64,
+) -> InstanceDetail {
     let instance = registration.instance.decode();
     let metadata = instance.metadata.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
     let origin = registration.override_origin.as_deref();
@@ -65,7 +73,7 @@ fn base_detail(key: &InstanceKey, registration: &Registration, owner: Option<Lea
         overridden_by,
         override_reason,
         override_expires_ms: None,
-        lease: lease(registration, owner),
+        lease: lease(registration, owner, lifetime_ms),
         probe: None,
         updated_ms: registration.last_updated_ms,
         last_dirty_ms: registration.last_dirty_ms,
@@ -102,7 +110,7 @@ fn usual(app: &AppView, instance: &Instance) -> BTreeMap<String, Option<String>>
     usual
 }
 
-fn lease(registration: &Registration, owner: Option<LeaseOwner>) -> LeaseDetail {
+fn lease(registration: &Registration, owner: Option<LeaseOwner>, lifetime_ms: u64) -> LeaseDetail {
     let (lease, terms) = (&registration.lease, registration.lease_terms());
     let owner = owner.and_then(|owner| match owner {
         LeaseOwner::Client | LeaseOwner::MigratedClient => Some("client"),
@@ -113,7 +121,7 @@ fn lease(registration: &Registration, owner: Option<LeaseOwner>) -> LeaseDetail 
     LeaseDetail {
         owner: owner.map(Cow::Borrowed),
         duration_ms: lease.duration_ms,
-        effective_duration_ms: terms.effective_ms(),
+        effective_duration_ms: lifetime_ms,
         overdue_after_ms: terms.overdue_after_ms(),
         renewal_interval_ms: terms.interval_ms,
         registered_ms: lease.registered_ms,

@@ -118,7 +118,7 @@ impl AppState {
         let client_writes = AuditedProposer::new(proposer.clone(), audit);
         let subscriptions = SubscriptionState {
             long_polls: LongPolls::new(config.max_held_requests),
-            snapshots: WatchSnapshots::default(),
+            snapshots: WatchSnapshots::new(config.expiry_policy()),
             xds: XdsService::new(
                 state_machine.clone(),
                 readers.clone(),

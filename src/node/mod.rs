@@ -154,7 +154,13 @@ impl Node {
         let dashboard_url = guard.access_control.authenticator().map(security::dashboard_url_source);
         let outgoing = Outgoing {
             eureka_peers: Arc::new(EurekaPeers::new(&config.eureka_peer)?),
-            webhooks: Webhooks::new(&config.webhook, &config.cluster_name, dashboard_url.as_ref(), &metrics)?,
+            webhooks: Webhooks::new(
+                &config.webhook,
+                &config.cluster_name,
+                config.expiry_policy(),
+                dashboard_url.as_ref(),
+                &metrics,
+            )?,
         };
         let opened = data_dir::open(config, lessor.clone(), metrics.clone())?;
         let has_data = opened.has_data();

@@ -48,7 +48,8 @@ pub fn check_files(config: &Config) -> Vec<anyhow::Error> {
     }
     problems.extend(expired.into_iter().map(anyhow::Error::msg));
     problems.extend(EurekaPeers::new(&config.eureka_peer).err().map(anyhow::Error::from));
-    let webhooks = Webhooks::new(&config.webhook, &config.cluster_name, None, &metrics);
+    let webhooks =
+        Webhooks::new(&config.webhook, &config.cluster_name, config.expiry_policy(), None, &metrics);
     problems.extend(webhooks.err().map(anyhow::Error::from));
     problems
 }

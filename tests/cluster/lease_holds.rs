@@ -101,6 +101,12 @@ fn double_leases_doubles_only_renewed_leases() {
 
     let detail = Request::get("/api/instances/ORDERS/renewed").expect(addr).value();
     assert_eq!(detail["lease"]["effective_duration_ms"], 12_000, "{detail}");
+    let snapshot = Request::get("/api/watch").expect(addr).value();
+    assert_eq!(snapshot["events"][0]["instance"]["lease"]["effective_duration_ms"], 12_000, "{snapshot}");
+    assert_eq!(Request::put("/eureka/apps/ORDERS/renewed/metadata?a=b").expect(addr).status, 200);
+    let position = snapshot["position"].as_str().unwrap();
+    let change = Request::get(&format!("/api/watch?position={position}")).expect(addr).value();
+    assert_eq!(change["events"][0]["instance"]["lease"]["effective_duration_ms"], 12_000, "{change}");
     renewed.read().expect_eventually(addr, 404);
     assert!(started_at.elapsed() >= Duration::from_secs(12), "expired after {:?}", started_at.elapsed());
 }

@@ -310,7 +310,7 @@ mod tests {
     fn deliveries_of_removed_webhooks_are_stale() {
         let mut configured = "http://a/,http://b/".parse::<config::Webhooks>().unwrap().to_vec();
         configured[0].events = config::WebhookEvents::Alerts;
-        let webhooks = Webhooks::new(&configured, "shop", None, &Arc::default()).unwrap();
+        let webhooks = Webhooks::new(&configured, "shop", Default::default(), None, &Arc::default()).unwrap();
         let [alerts, changes] = [0, 1].map(|index| webhooks.0[index].progress_key.to_string());
         let delivery = AlertDelivery { notified_ms: 1, severity: Severity::Critical, is_confirmed: true };
         let deliveries =

@@ -2,8 +2,8 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rs_registry_core::registry::{
-    AlertEvent, AlertTransition, InstanceKey, Notification, OverdueStats, PreservationScope, Registration,
-    SelfPreservation, Severity,
+    AlertEvent, AlertTransition, ExpiryPolicy, InstanceKey, Notification, OverdueStats, PreservationScope,
+    Registration, SelfPreservation, Severity,
 };
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
@@ -25,6 +25,7 @@ const MISSED_ID_PREFIX: &str = "missed-";
 pub(crate) struct WebhookSubscription {
     pub events: WebhookEvents,
     pub include_secrets: bool,
+    pub expiry_policy: ExpiryPolicy,
 }
 
 impl WebhookSubscription {
@@ -36,7 +37,7 @@ impl WebhookSubscription {
 #[cfg(test)]
 impl From<WebhookEvents> for WebhookSubscription {
     fn from(events: WebhookEvents) -> Self {
-        Self { events, include_secrets: false }
+        Self { events, include_secrets: false, expiry_policy: ExpiryPolicy::default() }
     }
 }
 
@@ -89,10 +90,13 @@ impl WebhookEvent {
             let text = describe_change(key, before, after);
             events.push(match after {
                 Some(after) => {
+                    let lifetime_ms = subscription
+                        .expiry_policy
+                        .lifetime_ms(after.lease_terms(), after.lease.has_renewed());
                     let instance = if subscription.include_secrets {
-                        detail_at_change(key, after)
+                        detail_at_change(key, after, lifetime_ms)
                     } else {
-                        detail_at_change(key, &after.redacted())
+                        detail_at_change(key, &after.redacted(), lifetime_ms)
                     };
                     Self::new("put", id, at_ms, text, json!({"instance": instance}))
                 }
@@ -372,7 +376,7 @@ mod tests {
         registration.instance =
             registration.instance.with_metadata(&Metadata::from_pairs([("user.password", "hunter2")]));
         for include_secrets in [false, true] {
-            let subscription = WebhookSubscription { events: WebhookEvents::All, include_secrets };
+            let subscription = WebhookSubscription { include_secrets, ..WebhookEvents::All.into() };
             let events = WebhookEvent::from_instance_change(
                 "7-1",
                 5,

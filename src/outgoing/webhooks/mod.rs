@@ -20,7 +20,7 @@ use std::{io, slice};
 
 use format::{PayloadFormat, SecretError, SigningSecrets};
 use message::WebhookSubscription;
-use rs_registry_core::registry::WEBHOOK_PROGRESS_PREFIX;
+use rs_registry_core::registry::{ExpiryPolicy, WEBHOOK_PROGRESS_PREFIX};
 use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
 use rs_registry_support::input::{self, NamePattern};
 use rs_registry_support::metrics::{Metrics, WebhookCounts};
@@ -78,6 +78,7 @@ impl Webhooks {
     pub fn new(
         configured: &[config::Webhook],
         cluster_name: &str,
+        expiry_policy: ExpiryPolicy,
         dashboard_url: Option<&DashboardUrlSource>,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, WebhooksError> {
@@ -88,7 +89,8 @@ impl Webhooks {
                 0 => webhook.name(),
                 earlier => format!("{} #{}", webhook.name(), earlier + 1),
             };
-            Webhook::new(webhook, name, cluster_name, dashboard_url.cloned(), metrics).map(Arc::new)
+            Webhook::new(webhook, name, cluster_name, expiry_policy, dashboard_url.cloned(), metrics)
+                .map(Arc::new)
         });
         Ok(Self(webhooks.collect::<Result<_, _>>()?))
     }
@@ -103,6 +105,7 @@ impl Webhook {
         configured: &config::Webhook,
         name: String,
         cluster_name: &str,
+        expiry_policy: ExpiryPolicy,
         dashboard_url: Option<DashboardUrlSource>,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, WebhooksError> {
@@ -139,6 +142,7 @@ impl Webhook {
             subscription: WebhookSubscription {
                 events: configured.events,
                 include_secrets: configured.include_secrets,
+                expiry_policy,
             },
             applications: configured.applications.iter().cloned().collect(),
             format: PayloadFormat::resolve(configured.format, &configured.url),

@@ -3,7 +3,7 @@
 
 use axum::body::Bytes;
 use rs_registry_api::InstanceRef;
-use rs_registry_core::registry::{InstanceKey, Registration};
+use rs_registry_core::registry::{ExpiryPolicy, InstanceKey, Registration};
 
 use super::snapshot::EncodedInstance;
 use crate::changes::{ChangeKind, ChangeRecord, QualifiedPosition, WatchAction};
@@ -45,7 +45,7 @@ pub(crate) fn snapshot(instances: &[EncodedInstance]) -> Bytes {
 }
 
 /// The frame for a change. It is encoded once and shared by all watchers that see the same event.
-pub(crate) fn change(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
+pub(crate) fn change(recorded: &ChangeRecord, seen: WatchAction, policy: ExpiryPolicy) -> Bytes {
     let ChangeKind::Instance { key, after, .. } = &recorded.kind else {
         return Bytes::new();
     };
@@ -55,7 +55,9 @@ pub(crate) fn change(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
     };
     match (seen, after) {
         (WatchAction::Put, Some(registration)) => {
-            recorded.text(|| frame("put", &instance(key, registration))).clone()
+            let lifetime_ms =
+                policy.lifetime_ms(registration.lease_terms(), registration.lease.has_renewed());
+            recorded.text(|| frame("put", &instance(key, registration, lifetime_ms))).clone()
         }
         (_, None) => recorded.text(|| frame("delete", &deleted(key))).clone(),
         // The instance still exists but no longer matches the filter.
@@ -71,9 +73,9 @@ pub(crate) fn data(frame: &Bytes) -> Bytes {
 }
 
 /// Encodes an instance in the format of `/api/instances/{app}/{id}`.
-pub(crate) fn instance(key: &InstanceKey, registration: &Registration) -> Bytes {
+pub(crate) fn instance(key: &InstanceKey, registration: &Registration, lifetime_ms: u64) -> Bytes {
     // Serializing plain data cannot fail.
-    serde_json::to_vec(&detail_at_change(key, registration)).unwrap_or_default().into()
+    serde_json::to_vec(&detail_at_change(key, registration, lifetime_ms)).unwrap_or_default().into()
 }
 
 fn deleted(key: &InstanceKey) -> Vec<u8> {
@@ -88,8 +90,8 @@ pub(crate) fn poll_head(position: QualifiedPosition, reset: bool) -> Bytes {
     format!("{{\"position\":\"{position}\",\"reset\":{reset},\"events\":[").into()
 }
 
-pub(crate) fn poll_event(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
-    let data = data(&change(recorded, seen));
+pub(crate) fn poll_event(recorded: &ChangeRecord, seen: WatchAction, policy: ExpiryPolicy) -> Bytes {
+    let data = data(&change(recorded, seen, policy));
     match seen {
         WatchAction::Put => poll_put(&data),
         // Splice an `event` field into the payload object.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode, header};
 use futures_util::{Stream, StreamExt, stream};
-use rs_registry_core::registry::InstanceKey;
+use rs_registry_core::registry::{ExpiryPolicy, InstanceKey};
 use rs_registry_support::metrics::GaugeGuard;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
@@ -63,7 +63,9 @@ pub(crate) async fn handle(state: &Arc<AppState>, request: WatchRequest) -> Http
         return snapshot_response(state, &request, progress, started_at).await;
     };
     state.metrics.watch.events.inc_by(seen.len() as u64);
-    let events: Vec<Bytes> = seen.iter().map(|(recorded, seen)| poll_event(recorded, *seen)).collect();
+    let policy = state.config.expiry_policy();
+    let events: Vec<Bytes> =
+        seen.iter().map(|(recorded, seen)| poll_event(recorded, *seen, policy)).collect();
     let body = [&poll_head(marked(state, position), false)[..], &events.join(&b","[..]), BODY_END].concat();
     progress.mark_taken(position.complete_index());
     finish(text(StatusCode::OK, "application/json", body), progress, started_at)
@@ -112,8 +114,14 @@ async fn snapshot_response(
         state.metrics.watch.resets.inc();
     }
     let chunks = state.subscriptions.snapshots.get(&state.state_machine, &request.filter);
-    let snapshot =
-        SnapshotBody::new(chunks, state.state_machine.changes(), &request.filter, progress.clone()).await;
+    let snapshot = SnapshotBody::new(
+        chunks,
+        state.state_machine.changes(),
+        &request.filter,
+        state.config.expiry_policy(),
+        progress.clone(),
+    )
+    .await;
     let response = streaming("application/json", Body::from_stream(snapshot.into_parts().fuse()));
     finish(response, progress, started_at)
 }
@@ -160,6 +168,7 @@ impl ChangesSinceSnapshot {
         snapshot: FeedPosition,
         changes: &ChangeFeed,
         filter: &InstanceFilter,
+        policy: ExpiryPolicy,
     ) -> Result<Self, PositionOutOfRange> {
         let (mut position, mut instances) = (snapshot, BTreeMap::new());
         loop {
@@ -169,8 +178,8 @@ impl ChangesSinceSnapshot {
             }
             for (recorded, seen) in seen {
                 if let ChangeKind::Instance { key, .. } = &recorded.kind {
-                    let text =
-                        (seen == WatchAction::Put).then(|| frames::data(&frames::change(&recorded, seen)));
+                    let text = (seen == WatchAction::Put)
+                        .then(|| frames::data(&frames::change(&recorded, seen, policy)));
                     instances.insert(key.clone(), text);
                 }
             }
@@ -185,14 +194,14 @@ impl SnapshotBody {
         chunks: SnapshotCursor,
         changes: &ChangeFeed,
         filter: &InstanceFilter,
+        policy: ExpiryPolicy,
         progress: WatchProgress,
     ) -> Self {
         let end = chunks.end().position;
         // If the history was just replaced, the next poll gets another full snapshot.
-        let recent =
-            ChangesSinceSnapshot::after(end, changes, filter).await.unwrap_or_else(|PositionOutOfRange| {
-                ChangesSinceSnapshot { position: end, instances: BTreeMap::new() }
-            });
+        let recent = ChangesSinceSnapshot::after(end, changes, filter, policy).await.unwrap_or_else(
+            |PositionOutOfRange| ChangesSinceSnapshot { position: end, instances: BTreeMap::new() },
+        );
         Self { chunks, recent, progress, stage: BodyStage::Start }
     }
 

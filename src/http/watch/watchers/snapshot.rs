@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use axum::body::Bytes;
-use rs_registry_core::registry::{AppName, InstanceKey};
+use rs_registry_core::registry::{AppName, ExpiryPolicy, InstanceKey};
 use rs_registry_core::view::{AppView, NamedInstance, View};
 use rs_registry_support::runtime::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -31,6 +31,7 @@ const MAX_SCANNED_PER_CHUNK: usize = 5000;
 pub struct WatchSnapshots {
     by_filter: Mutex<HashMap<InstanceFilter, Weak<WatchSnapshot>>>,
     permits: Arc<Semaphore>,
+    policy: ExpiryPolicy,
 }
 
 pub(crate) struct WatchSnapshot {
@@ -43,6 +44,7 @@ pub(crate) struct WatchSnapshot {
     created_at: Instant,
     chunks: Mutex<ChunkCache>,
     permits: Arc<Semaphore>,
+    policy: ExpiryPolicy,
 }
 
 #[derive(Default)]
@@ -81,13 +83,11 @@ pub struct SnapshotCursor {
     is_done: bool,
 }
 
-impl Default for WatchSnapshots {
-    fn default() -> Self {
-        Self { by_filter: Mutex::default(), permits: Arc::new(Semaphore::new(MAX_CACHED_CHUNKS)) }
-    }
-}
-
 impl WatchSnapshots {
+    pub fn new(policy: ExpiryPolicy) -> Self {
+        Self { by_filter: Mutex::default(), permits: Arc::new(Semaphore::new(MAX_CACHED_CHUNKS)), policy }
+    }
+
     /// Returns a snapshot of the current state, or reuses one that is a few seconds old.
     pub fn get(&self, machine: &StateMachine, filter: &InstanceFilter) -> SnapshotCursor {
         let mut snapshots = lock(&self.by_filter);
@@ -112,6 +112,7 @@ impl WatchSnapshots {
             created_at: Instant::now(),
             chunks: Mutex::default(),
             permits: self.permits.clone(),
+            policy: self.policy,
         });
         snapshots.retain(|_, snapshot| snapshot.strong_count() > 0);
         snapshots.insert(filter.clone(), Arc::downgrade(&snapshot));
@@ -137,7 +138,9 @@ impl WatchSnapshot {
         for (scanned, (app, id, instance)) in candidates(&self.view, &self.filter, after).enumerate() {
             let key = || InstanceKey::new(app.clone(), id.clone());
             if self.filter.matches(app, instance.registration()) {
-                let text = frames::instance(&key(), instance.registration());
+                let registration = instance.registration();
+                let lifetime_ms = self.policy.lifetime_ms(registration.lease_terms(), instance.has_renewed());
+                let text = frames::instance(&key(), registration, lifetime_ms);
                 bytes += text.len();
                 instances.push(EncodedInstance { key: key(), text });
             }
@@ -243,6 +246,7 @@ mod tests {
         };
         let changes: Vec<Change> = (0..chunks).map(put).collect();
         Arc::new(WatchSnapshot {
+            policy: ExpiryPolicy::default(),
             filter: InstanceFilter::default(),
             view: Arc::new(View::default().update(&changes, 1)),
             position: FeedPosition::end_of(1),

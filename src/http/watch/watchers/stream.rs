@@ -150,7 +150,9 @@ impl StreamWatcher {
             Err(PositionOutOfRange) => self.reset(),
             Ok(seen) if !seen.is_empty() => {
                 self.state.metrics.watch.events.inc_by(seen.len() as u64);
-                self.ready.extend(seen.iter().map(|(recorded, seen)| frames::change(recorded, *seen)));
+                let policy = self.state.config.expiry_policy();
+                self.ready
+                    .extend(seen.iter().map(|(recorded, seen)| frames::change(recorded, *seen, policy)));
                 self.bookmark_at = Instant::now() + BOOKMARK_INTERVAL;
             }
             // The watcher is caught up. A watch can always start on this node, which may have the newest
