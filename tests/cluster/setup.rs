@@ -1,5 +1,7 @@
 //! `init` and `install`. `tests/install/manual.sh` runs them on machines with systemd.
 
+mod sequences;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -22,6 +24,11 @@ impl Workspace {
         let workspace = Self::new();
         workspace.ok("$RS_REGISTRY init a b c --san lb.example");
         workspace
+    }
+
+    /// A machine image that has the service's user.
+    fn prepare_root(&self) {
+        self.ok("mkdir -p root/etc; echo rs-registry:x:990:990::/: >root/etc/passwd");
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -297,7 +304,82 @@ fn install_is_repeatable_and_keeps_what_is_not_its_own() {
     assert!(workspace.read("root/etc/rs-registry/node.toml").contains("d:9761"));
     assert_eq!(workspace.read("root/etc/rs-registry/node.pem"), workspace.read("a/node.pem"));
 
+    workspace.ok("mkdir -p stray/usr/bin; touch stray/usr/bin/rs-registry");
+    assert!(
+        workspace
+            .ok("$RS_REGISTRY install --dry-run --root stray a")
+            .contains("write /usr/local/bin/rs-registry")
+    );
     workspace.ok("mkdir -p deb/usr/{bin,lib/systemd/system}; touch deb/usr/{bin/rs-registry,lib/systemd/system/rs-registry.service}");
     let steps = workspace.ok("$RS_REGISTRY install --dry-run --root deb a");
-    assert!(steps.contains("node.toml") && !steps.contains("/usr") && !steps.contains(".service"), "{steps}");
+    assert!(
+        steps.contains("node.toml") && !steps.contains("write /usr") && !steps.contains(".service"),
+        "{steps}"
+    );
+    assert!(steps.contains("this binary was not installed"), "{steps}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "creates a Linux user")]
+fn install_follows_links_inside_its_root() {
+    let workspace = Workspace::with_cluster();
+    workspace.prepare_root();
+    workspace.ok("mkdir outside; ln -s $PWD/outside root/etc/rs-registry; ln -s ../../outside root/var");
+    workspace.ok("$RS_REGISTRY install --root root a; test -f root/$PWD/outside/node.toml; rmdir outside");
+    workspace.ok("ln -sfn /var root/var");
+    workspace.assert_rejected("$RS_REGISTRY install --root root a", "links form a loop");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "creates a Linux user")]
+fn drop_in_has_what_the_configuration_needs_and_no_more() {
+    let workspace = Workspace::with_cluster();
+    workspace.prepare_root();
+    let drop_in = "root/etc/systemd/system/rs-registry.service.d/10-install.conf";
+    workspace.ok(r#"sed -i 's|^data_dir = .*|data_dir = "/my data"|; s|]:8761|]:443|' a/node.toml"#);
+    workspace.ok("$RS_REGISTRY install --root root a");
+    let text = workspace.read(drop_in);
+    assert!(text.contains("ReadWritePaths=\"/my data\"") && text.contains("CAP_NET_BIND_SERVICE"), "{text}");
+    assert_eq!(workspace.mode("root/my data"), 0o700);
+
+    workspace.ok("sed -i 's|]:443|]:8761|' a/node.toml; $RS_REGISTRY install --root root a");
+    assert!(!workspace.read(drop_in).contains("CAP_"));
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn reruns_report_what_they_did_and_keep_a_certificate_from_another_ca() {
+    let workspace = Workspace::with_cluster();
+    workspace
+        .ok("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=Company \
+                  -keyout b/node.key -out b/node.pem; echo other >operator/apps.password");
+    let company = workspace.read("b/node.pem");
+    let printed = workspace.ok("$RS_REGISTRY init --renew --cluster-name second");
+    for part in [
+        "certificates of a, c until",
+        "kept ./b/node.pem",
+        "apps.password",
+        "Updated ./a/node.toml",
+        "\"second\"",
+    ] {
+        assert!(printed.contains(part), "{part}: {printed}");
+    }
+    assert_eq!(workspace.read("b/node.pem"), company);
+    assert!(workspace.ok("$RS_REGISTRY init --out other a_1").contains("underscore"));
+
+    workspace.ok(
+        "openssl req -x509 -key operator/ca.key -subj '/CN=rs-registry CA' -days 30 -out operator/ca.pem; \
+                  rm ?/ca.pem",
+    );
+    assert!(workspace.ok("$RS_REGISTRY init").contains("the CA expires on"));
+}
+
+#[test]
+fn directories_without_checksums_accept_only_additions() {
+    let workspace = Workspace::with_cluster();
+    workspace.ok("rm ?/.generated.json; sed -n '1,4{s/admin/more/; s/role = .*/role = \"read\"/; p}' operator/auth.toml >user");
+    workspace.ok("cat user >>a/auth.toml");
+    workspace.assert_rejected("$RS_REGISTRY init", "a/auth.toml has contents that");
+    workspace.ok("cat user >>operator/auth.toml; $RS_REGISTRY init");
+    assert!(workspace.read("c/auth.toml").contains("more"));
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the manual's commands as printed, on containers that boot systemd: the installation, a Spring client over TLS,
-# a replacement and a renewal without a failed heartbeat, and then a restore and a recovery.
+# a replacement and a renewal without a failed heartbeat, and then a CA rotation, a restore, a recovery, and a node with
+# another data disk and port 443.
 # Only ssh, scp and sudo are stand-ins. Needs root, systemd-nspawn, a JDK and Maven.
 #
 # Usage: tests/install/manual.sh RS_REGISTRY
@@ -97,6 +98,7 @@ java() {
     command java -Deureka.instance.lease-renewal-interval-in-seconds=5 \
         -Dlogging.level.com.netflix.discovery.DiscoveryClient=debug "$@" 10.93.0.254 "$zone" 1000 \
         <<<"start orders-1 orders 8080" >$work/spring.log 2>&1 &
+    spring=$!
 }
 
 hosts="node1 node2 node3"
@@ -131,7 +133,7 @@ ip link set lo up
 ip link add lan up address 02:00:00:00:00:fe type bridge
 ip addr add 10.93.0.254/24 dev lan
 echo "127.0.0.1 localhost $(hostname)" >$work/hosts
-for number in 1 2 3 4; do
+for number in 1 2 3 4 5; do
     echo "10.93.0.$number node$number" >>$work/hosts
 done
 mount --bind $work/hosts /etc/hosts
@@ -174,6 +176,24 @@ await_heartbeats
     fail "a heartbeat failed"
 echo "manual: $(heartbeats) heartbeats, and none failed"
 
+for step in 1 2 3; do
+    follow security.md "Rotate the CA" $step
+    follow install.md systemd 1
+    for host in $hosts; do
+        eventually serves_current_certificate "$host"
+    done
+    # After the switch, a new connection must work with the trust store of the first step.
+    pkill --parent "$spring" || kill "$spring"
+    wait "$spring" || true
+    if [ $step -eq 2 ]; then
+        eval "$(block install.md "Connect a Spring application" 1 | tail -n 1)"
+    else
+        follow install.md "Connect a Spring application" 1
+    fi
+    sleep 1
+    await_heartbeats
+done
+
 follow backup.md "Back up" 1
 for host in $hosts; do
     ssh "$host" systemctl stop rs-registry
@@ -198,4 +218,21 @@ follow install.md systemd 1
 eval "$(block backup.md "Permanent quorum loss" 4 | tr 45 56)"
 [[ $(rs-registry cluster status) == *"3 voters"* ]] || fail "the recovered cluster lacks a voter"
 await_heartbeats
+
+# A node of another cluster, whose name does not resolve when it first starts again.
+boot 5
+mkdir $work/other
+cd $work/other
+rs-registry init node5
+ssh node5 "mount --mkdir -t tmpfs tmpfs /mnt/ssd"
+eval "$(block install.md "Another disk or port" 1 | sed s/node1/node5/)"
+sed -i /peer_listen_addr/d node5/node.toml
+hosts=node5
+follow install.md systemd 1
+eventually rs-registry health --urls https://node5:443 --ca-file operator/ca.pem
+ssh node5 test -e /mnt/ssd/rs-registry/MARKER
+ssh node5 "sed -i /node5/d /etc/hosts && systemctl restart --no-block rs-registry"
+sleep 15
+ssh node5 "echo 10.93.0.5 node5 >>/etc/hosts"
+eventually rs-registry health --urls https://node5:443 --ca-file operator/ca.pem
 echo "manual: passed"
