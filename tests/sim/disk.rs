@@ -104,6 +104,17 @@ impl DiskContents {
 }
 
 impl DiskState {
+    /// Makes the oldest unsynced writes durable.
+    fn sync_writes(&mut self, count: usize) {
+        let drops_votes = self.bug == Some(DiskBug::DropsVotes);
+        let unsynced: Vec<LogWrite> = self.unsynced.drain(..count).collect();
+        for write in unsynced {
+            if !(drops_votes && matches!(write, LogWrite::Vote(_))) {
+                self.persist(write);
+            }
+        }
+    }
+
     /// Makes a write durable.
     fn persist(&mut self, write: LogWrite) {
         if let LogWrite::Truncate(from) = write {
@@ -219,8 +230,10 @@ impl SimDisk {
         self.state().lost_from.take()
     }
 
-    /// Opens the log for a process.
+    /// Opens the log for a process. Like the real log, it first syncs what the previous process left.
     pub fn open(&self) -> SimLog {
+        let writes = self.state().unsynced.len();
+        self.state().sync_writes(writes);
         let (syncs, requests) = mpsc::unbounded_channel();
         tokio::spawn(sync(self.clone(), requests));
         SimLog { disk: self.clone(), syncs, failures: DiskFailures::default() }
@@ -245,15 +258,7 @@ async fn sync(disk: SimDisk, mut requests: mpsc::UnboundedReceiver<SyncWaiter>) 
         while disk.state().stalled {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        let mut state = disk.state();
-        let drops_votes = state.bug == Some(DiskBug::DropsVotes);
-        let unsynced: Vec<LogWrite> = state.unsynced.drain(..writes).collect();
-        for write in unsynced {
-            if !(drops_votes && matches!(write, LogWrite::Vote(_))) {
-                state.persist(write);
-            }
-        }
-        drop(state);
+        disk.state().sync_writes(writes);
         for waiter in waiting.drain(..) {
             match waiter {
                 SyncWaiter::Append(flushed) => flushed.io_completed(Ok(())),
