@@ -97,7 +97,7 @@ java() {
     zone=$(block install.md "Connect a Spring application" 1 properties | cut -d= -f2)
     command java -Deureka.instance.lease-renewal-interval-in-seconds=5 \
         -Dlogging.level.com.netflix.discovery.DiscoveryClient=debug "$@" 10.93.0.254 "$zone" 1000 \
-        <<<"start orders-1 orders 8080" >$work/spring.log 2>&1 &
+        <<<"start orders-1 orders 8080 true" >$work/spring.log 2>&1 &
     spring=$!
 }
 
