@@ -55,6 +55,7 @@ struct Deliveries {
     /// The readers with a cookie that have received the index from some node.
     were_sent: BTreeSet<ReaderId>,
     fetches: Vec<(NodeId, ReaderFetches)>,
+    unresponsive: Vec<NodeId>,
 }
 
 /// One node's response.
@@ -167,7 +168,16 @@ impl Peers {
         if request.were_sent.is_empty() && request.fetches_of.is_empty() {
             return result;
         }
-        let Deliveries { were_sent, fetches } = self.deliveries(readers, request, &result).await;
+        let Deliveries { were_sent, fetches, unresponsive } =
+            self.deliveries(readers, request, &result).await;
+        if !result.undecided.is_empty() {
+            // Without a node's fetches, a reader that is behind can go unnoticed.
+            for id in unresponsive {
+                let max_interval = lock(&self.max_poll_intervals).get(&id).map(|interval| interval.get());
+                result.unresponsive.push((id, max_interval));
+                result.frozen.insert(id);
+            }
+        }
         result.retain(|_, reader| !were_sent.contains(&reader.reader));
         let mut combined = result.clone();
         let readers = readers.clone();
@@ -175,7 +185,10 @@ impl Peers {
             combined.apply_fetches(fetches, &readers, &query);
             combined
         });
-        combining.await.unwrap_or(result)
+        combining.await.unwrap_or_else(|_| {
+            result.unresponsive.push((self.describe_request().node_id, None));
+            result
+        })
     }
 
     /// Sends a request about particular readers to the nodes that have just responded.
@@ -192,13 +205,17 @@ impl Peers {
             async move {
                 let response =
                     timeout(CONNECT_TIMEOUT + REQUEST_TIMEOUT, send_readers_request(&connection, request));
-                Some((id, response.await.ok()?.ok()?))
+                (id, response.await.ok().and_then(Result::ok))
             }
         });
-        let responses = join_all(queries).await.into_iter().flatten();
-        let local = (self.describe_request().node_id, handle_readers_request(readers, request));
+        let responses = join_all(queries).await.into_iter();
+        let local = (self.describe_request().node_id, Some(handle_readers_request(readers, request)));
         let mut deliveries = Deliveries::default();
         for (node, response) in responses.chain([local]) {
+            let Some(response) = response else {
+                deliveries.unresponsive.push(node);
+                continue;
+            };
             deliveries.were_sent.extend(response.were_sent.into_iter().map(ReaderId::from_u64));
             deliveries.fetches.extend(
                 response.fetches.into_iter().filter_map(from_fetches_message).map(|part| (node, part)),
