@@ -85,8 +85,10 @@ impl ReaderTracker {
     /// The log index that a reader of this node needs in order not to match the query. A provisional registration can
     /// put a drained instance back in service, so no index suffices while there is one.
     pub fn required_index(&self, query: &ReaderQuery) -> u64 {
-        let is_blocked = query.drained.iter().any(&self.has_provisional_change);
-        query.behind.filter(|_| !is_blocked).unwrap_or(u64::MAX)
+        if query.drained.iter().any(&self.has_provisional_change) {
+            return u64::MAX;
+        }
+        query.behind.unwrap_or(u64::MAX)
     }
 
     /// Time since a restart, or `None` on the first start. Earlier readers are unknown until they read again.

@@ -178,7 +178,9 @@ impl CallerModel {
                 cache.polls.clear();
             }
             if let Ok((version, was_full_fetch)) = &result {
-                if let Some(node) = transport.current_node().filter(|_| transport.has_cookie_jars()) {
+                if transport.has_cookie_jars()
+                    && let Some(node) = transport.current_node()
+                {
                     visits.record(node, transport.now_ms(), *was_full_fetch);
                 }
                 cache.polls.push(version.clone());

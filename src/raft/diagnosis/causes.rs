@@ -68,6 +68,7 @@ impl ConfigMismatch {
 /// Returns the reasons why this node is not ready or there is no leader. Empty if the node is healthy.
 pub fn readiness_blockers(consensus: &Consensus, peers: &Peers) -> Vec<ReadinessBlocker> {
     let introduction = peers.describe_request();
+    let disk_stall = if consensus.knows_leader() { None } else { consensus.disk_stall() };
     let input = DiagnosisInput {
         node_id: consensus.node_id(),
         peer_addr: introduction.peer_addr,
@@ -75,7 +76,7 @@ pub fn readiness_blockers(consensus: &Consensus, peers: &Peers) -> Vec<Readiness
         failure: consensus
             .failure()
             .or_else(|| consensus.unsupported_format().map(ToString::to_string))
-            .or_else(|| consensus.disk_stall().filter(|_| !consensus.knows_leader())),
+            .or(disk_stall),
         peers: peers.poll_results(),
         caller_addresses: peers.caller_addresses(),
     };
