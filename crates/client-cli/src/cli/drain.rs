@@ -336,6 +336,13 @@ pub(crate) struct MetadataMatch {
     value: String,
 }
 
+impl MetadataMatch {
+    fn is_met_by(&self, instance: &ListedInstance) -> bool {
+        let value = if self.name == "zone" { instance.zone() } else { instance.metadata(&self.name) };
+        value == Some(&self.value)
+    }
+}
+
 impl std::str::FromStr for MetadataMatch {
     type Err = &'static str;
 
@@ -394,7 +401,7 @@ pub(crate) fn select(
         let app = instance.app.clone();
         let is_selected = match id {
             Some(id) => instance.id() == id,
-            None => matches.iter().all(|it| instance.metadata(&it.name) == Some(&it.value)),
+            None => matches.iter().all(|condition| condition.is_met_by(instance)),
         };
         let is_up = instance.status == "UP";
         if is_selected {
@@ -447,6 +454,17 @@ mod tests {
         assert_eq!(ids(&select(&document(), None, &matches(&["zone=b"]))), ["c-2", "o-2", "o-3"]);
         assert!(ids(&select(&document(), None, &matches(&["zone=b", "version=2"]))).is_empty());
         assert!("zone".parse::<MetadataMatch>().is_err() && "=a".parse::<MetadataMatch>().is_err());
+    }
+
+    #[test]
+    fn zone_matches_the_availability_zone_unless_the_metadata_has_one() {
+        let amazon = json!({"name": "Amazon", "metadata": {"availability-zone": "b"}});
+        let document = json!({"application": {"instance": [
+            {"app": "A", "instanceId": "1", "status": "UP", "dataCenterInfo": amazon},
+            {"app": "A", "instanceId": "2", "status": "UP", "dataCenterInfo": amazon, "metadata": {"zone": "a"}},
+        ]}});
+        let listed = listing::instances(&document).unwrap();
+        assert_eq!(ids(&select(&listed, None, &matches(&["zone=b"]))), ["1"]);
     }
 
     #[test]

@@ -77,6 +77,13 @@ impl ListedInstance {
         self.metadata.as_ref()?.get(name)?.as_str()
     }
 
+    /// The zone that alerts and the dashboard show.
+    pub(crate) fn zone(&self) -> Option<&str> {
+        let candidates =
+            [self.metadata("zone"), self.data_center_info["metadata"]["availability-zone"].as_str()];
+        candidates.into_iter().flatten().map(str::trim).find(|zone| !zone.is_empty())
+    }
+
     pub(crate) fn last_dirty_ms(&self) -> i64 {
         unquoted(&self.last_dirty_timestamp).parse().unwrap_or_default()
     }
@@ -111,8 +118,7 @@ pub(crate) fn application_table(instances: &[ListedInstance]) -> String {
 fn line(instance: &ListedInstance) -> [String; 5] {
     let status = format!("{}{}", instance.status, if instance.is_overridden() { " (set)" } else { "" });
     let address = format!("{}:{}", instance.host_name.as_deref().unwrap_or_default(), instance.port());
-    [&instance.app, instance.id(), &status, &address, instance.metadata("zone").unwrap_or_default()]
-        .map(plain)
+    [&instance.app, instance.id(), &status, &address, instance.zone().unwrap_or_default()].map(plain)
 }
 
 #[cfg(test)]
