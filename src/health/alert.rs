@@ -1,6 +1,6 @@
 //! Alert types.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use rs_registry_core::registry::{APPLICATION_LABEL, Author, Notification, Severity, redact_text};
@@ -9,6 +9,9 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(crate) const MAX_KEY_BYTES: usize = 400;
 /// Size limit for each text and label in a notification, because notifications are replicated.
 const MAX_TEXT_BYTES: usize = 1024;
+/// Keeps a next step within [`MAX_TEXT_BYTES`], so that no command is cut off.
+const MAX_ARGUMENT_BYTES: usize = 200;
+const MAX_LISTED_HOSTS: usize = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Category {
@@ -113,6 +116,7 @@ pub struct Alert {
     pub subject: String,
     pub summary: String,
     pub description: String,
+    /// Backticks enclose its commands, and occur nowhere else.
     pub next_step: String,
     /// This node's estimate of when the condition began. For display, use [`super::ActiveAlert`].
     pub observed_since_ms: i64,
@@ -176,6 +180,32 @@ pub(super) fn list_up_to(max_names: usize, names: impl ExactSizeIterator<Item = 
     let more = names.len().saturating_sub(max_names);
     let listed = names.take(max_names).map(|name| name.to_string()).collect::<Vec<_>>().join(", ");
     if more == 0 { listed } else { format!("{listed} and {more} more") }
+}
+
+/// A sentence to append to a description, or nothing if there are no hosts.
+pub(super) fn describe_hosts(hosts: &BTreeSet<&str>) -> String {
+    match hosts.len() {
+        0 => String::new(),
+        1 => format!(" Host: {}.", list_up_to(1, hosts.iter())),
+        _ => format!(" Hosts: {}.", list_up_to(MAX_LISTED_HOSTS, hosts.iter())),
+    }
+}
+
+/// A name as an argument of a command in a next step, or else `placeholder`. Operators paste these commands into a
+/// shell, and clients choose the names.
+pub(super) fn argument<'a>(name: &'a str, placeholder: &'a str) -> &'a str {
+    let is_word =
+        name.starts_with(|first: char| first.is_ascii_alphanumeric()) && name.chars().all(is_shell_safe);
+    if is_word && name.len() <= MAX_ARGUMENT_BYTES { name } else { placeholder }
+}
+
+pub(crate) fn is_shell_safe(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "-_.:=/".contains(character)
+}
+
+/// The arguments that select an instance in a command.
+pub(super) fn instance_arguments(app: &str, id: &str) -> String {
+    format!("{} {}", argument(app, "APP"), argument(id, "INSTANCE"))
 }
 
 impl Alert {

@@ -4,14 +4,18 @@
 //! expires still counts as missing, so losing it does not either.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
+use rs_registry_api::applications::Counts;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{AppHistory, HealthState, RECENT_WINDOW_MS, STARTUP_GRACE_MS, Severity};
 
-use super::alert::{Alert, AlertKind, Inhibition, abbreviated_list, key, plural};
+use super::alert::{
+    Alert, AlertKind, Inhibition, abbreviated_list, argument, describe_hosts, instance_arguments, key, plural,
+};
 use super::configuration::{DRAIN_NEXT_STEP, is_drain};
 use super::failure_domains::FailureDomains;
-use super::scan::{HealthClock, ScannedApplication, ScannedInstance};
+use super::scan::{HealthClock, ScannedApplication, ScannedInstance, has_failed_together};
 
 /// An application is degraded when at least one in N instances is unhealthy.
 const DEGRADED_THRESHOLD_DIVISOR: usize = 5;
@@ -57,7 +61,8 @@ pub(crate) fn alerts(
         until_ms: alert.until_ms.or_else(|| domains.held_until_ms(app.instances.iter())),
         ..alert
     });
-    availability.into_iter().chain(instances_expired(app, domains)).collect()
+    // One loss raises one alert.
+    availability.or_else(|| instances_expired(app, domains)).into_iter().collect()
 }
 
 /// Whether the application's new instances must send a heartbeat before they count as healthy.
@@ -117,9 +122,15 @@ fn out_of_service(app: &ScannedApplication<'_>, was_critical: bool, now_ms: i64)
         return None;
     }
     let is_drain = disabled().all(|scanned| is_drain(scanned.registration()));
-    let next_step =
-        if is_drain { DRAIN_NEXT_STEP } else { "Return the instances to service when the work is done." };
-    let description = format!("0 of {} UP; {}.", app.total(), app.counts.describe());
+    let next_step = if is_drain {
+        DRAIN_NEXT_STEP.to_owned()
+    } else {
+        let instance = instance_arguments(app.name, newest.id.as_str());
+        format!(
+            "When the work is done, return each instance to service, as in `rs-registry put-status {instance} remove`."
+        )
+    };
+    let description = format!("{}.", Counts { expired: 0, ..app.counts }.describe());
     let alert =
         Alert::for_application(AlertKind::OutOfService, Severity::Info, app.name, "is out of service");
     Some(alert.explain(description, next_step).since(Some(since_ms)).by(newest.override_author()))
@@ -146,11 +157,12 @@ fn without_instances(app: &ScannedApplication<'_>, was_critical: bool, now_ms: i
         (true, true) => "The lease of its last instance expired, and none has been UP since.",
         (true, false) => "Its last instance deregistered, and none has been UP since.",
     };
-    let next_step = if may_be_job(history) {
-        "Start it again. If it is retired, clear the alert; if it is a job, set the metadata min-instances to 0."
-    } else {
-        "Start it again. If it is retired, clear the alert; if it is a job, also set the metadata min-instances to 0."
-    };
+    let description = format!("{description}{}", LatestFailure::of(app).hosts);
+    let clear = clear_command(app);
+    let also = if may_be_job(history) { "" } else { "also " };
+    let next_step = format!(
+        "Start it again. If it is retired, run {clear}; if it is a job, {also}set the metadata min-instances to 0."
+    );
     let predicate = if app.instances.is_empty() { "has no instances" } else { "has no instances in service" };
     let alert = Alert::for_application(AlertKind::Outage, severity, app.name, predicate);
     Some(alert.explain(description, next_step).since(history.down_since_ms))
@@ -165,7 +177,8 @@ fn no_healthy_instances(
     let was_critical = recorded == Some(Severity::Critical);
     let changed_ms = app.in_service.iter().map(|scanned| scanned.changed_ms()).max();
     let since_ms = app.history.and_then(|history| history.down_since_ms).or(changed_ms);
-    let description = format!("0 of {} UP; {}.", app.total(), app.counts.describe());
+    let LatestFailure { counts, hosts } = LatestFailure::of(app);
+    let description = format!("{}.{hosts}", counts.describe());
     let alert = |kind, severity, predicate: &str, next_step: &str| {
         Alert::for_application(kind, severity, app.name, predicate)
             .explain(&description, next_step)
@@ -183,20 +196,58 @@ fn no_healthy_instances(
         };
     }
     if !was_critical && (app.pending() > 0 || is_shutting_down(app, since_ms.unwrap_or(now_ms), now_ms)) {
-        let predicate = format!("has 0 of {} instances UP", app.total());
         let next_step =
             "Wait. Instances are starting or shutting down; this becomes critical if they stay unhealthy.";
-        return alert(AlertKind::Degraded, recorded.unwrap_or(Severity::Info), &predicate, next_step);
+        return alert(
+            AlertKind::Degraded,
+            recorded.unwrap_or(Severity::Info),
+            "has no instance UP",
+            next_step,
+        );
     }
-    let next_step = "Check the instances' logs and health checks. If a release caused this, roll it back.";
+    let next_step = format!(
+        "Check the instances' logs and health checks. If a release caused this, roll it back. To see what changed, run \
+         `rs-registry get changes {}`.",
+        argument(app.name, "APP")
+    );
     Alert {
         inhibition: app
             .in_service
             .iter()
             .map(|scanned| domains.explains_silence(scanned))
             .fold(Inhibition::None, Ord::max),
-        ..alert(AlertKind::Outage, Severity::Critical, "has no healthy instances", next_step)
+        ..alert(AlertKind::Outage, Severity::Critical, "has no healthy instances", &next_step)
     }
+}
+
+/// The instances of an application that is down, without those that died before its latest failure.
+struct LatestFailure {
+    counts: Counts,
+    /// A sentence to append to the description, or nothing.
+    hosts: String,
+}
+
+impl LatestFailure {
+    fn of(app: &ScannedApplication<'_>) -> Self {
+        let changes_ms = app.in_service.iter().map(|scanned| scanned.changed_ms());
+        let expiries_ms = app.missing.iter().map(|vacancy| vacancy.expired_ms);
+        let exit_ms = app.history.and_then(|history| history.last_exit).map(|exit| exit.at_ms);
+        let last_failure_ms = changes_ms.chain(expiries_ms).chain(exit_ms).max();
+        let mut counts = Counts { expired: 0, ..app.counts };
+        let mut hosts: BTreeSet<&str> =
+            app.in_service.iter().map(|scanned| scanned.summary.host_name.as_str()).collect();
+        for vacancy in &app.missing {
+            if has_failed_together(vacancy.expired_ms, last_failure_ms) {
+                counts.expired += 1;
+                hosts.insert(&vacancy.ip_addr);
+            }
+        }
+        Self { counts, hosts: describe_hosts(&hosts) }
+    }
+}
+
+fn clear_command(app: &ScannedApplication<'_>) -> String {
+    format!("`rs-registry alert clear {}`", argument(app.name, "APP"))
 }
 
 /// Whether the last healthy instance has only just reported `DOWN`, as it does before it deregisters.
@@ -291,7 +342,8 @@ fn below_minimum(
     let predicate = format!("has {serving} of {minimum} required instances UP");
     let last_departure_ms = app.history.map(|it| it.departures.1).filter(|ms| *ms > 0);
     let since_ms = app.instances.iter().map(ScannedInstance::changed_ms).chain(last_departure_ms).max();
-    let next_step = "Start more instances, lower the metadata min-instances, or clear the alert.";
+    let next_step =
+        format!("Start more instances, lower the metadata min-instances, or run {}.", clear_command(app));
     let alert = Alert::for_application(AlertKind::BelowMinimum, severity, app.name, predicate);
     Some(Alert { inhibition, ..alert.explain(describe(app), next_step).since(since_ms) })
 }
@@ -311,12 +363,16 @@ fn degraded(
     let severity =
         if is_failure || recorded > Some(Severity::Info) { Severity::Warning } else { Severity::Info };
     let predicate = format!("has {} of {expected} instances UP", app.serving());
-    let next_step = if unhealthy.is_empty() {
-        "Replace the expired instances. If they were stopped on purpose, clear the alert.".to_owned()
+    let mut description = describe(app);
+    let next_step = if let Some(first) = unhealthy.first() {
+        description +=
+            &format!(" Unhealthy: {}.", abbreviated_list(unhealthy.iter().map(|scanned| scanned.id)));
+        let instance = instance_arguments(app.name, first.id.as_str());
+        format!("Check the unhealthy instances, starting with `rs-registry describe {instance}`.")
     } else {
-        format!("Check {}.", abbreviated_list(unhealthy.iter().map(|scanned| scanned.id)))
+        format!("Replace the expired instances. If they were stopped on purpose, run {}.", clear_command(app))
     };
-    let description = describe(app) + &describe_shared_attribute(app, unhealthy).unwrap_or_default();
+    description.extend(describe_shared_attribute(app, unhealthy));
     let alert = Alert::for_application(AlertKind::Degraded, severity, app.name, predicate);
     Some(Alert {
         inhibition: inhibitions[threshold - 1],
@@ -344,8 +400,9 @@ fn instances_expired(app: &ScannedApplication<'_>, domains: &FailureDomains<'_>)
     })
 }
 
+/// Expired instances count only until they are replaced, as in the alert's summary.
 fn describe(app: &ScannedApplication<'_>) -> String {
-    let states = app.counts.describe();
+    let states = Counts { expired: app.missing.len(), ..app.counts }.describe();
     if states.is_empty() { "No other instance is registered.".to_owned() } else { format!("{states}.") }
 }
 

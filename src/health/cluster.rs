@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use rs_registry_core::registry::Severity;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
-use super::alert::{Alert, AlertKind, abbreviated_list, key, plural};
+use super::alert::{Alert, AlertKind, abbreviated_list, key, list_up_to};
 use crate::raft::NodeId;
 
 /// A peer is reported as unreachable after this long without a response.
@@ -13,8 +13,8 @@ const UNREACHABLE_AFTER_MS: i64 = 2000;
 /// Startup grace period: a node that has been unready for less than this may still be starting.
 const NOT_READY_AFTER_MS: i64 = 15_000;
 const LEADER_CHANGE_WINDOW_MS: i64 = 600_000;
-const HOLDS_HINT: &str = "rs-registry get holds lists any leases that wait for this node.";
 const MAX_LEADER_CHANGES: usize = 3;
+const MAX_LISTED_NODES: usize = 6;
 pub(crate) const NODE_LABEL: &str = "node";
 
 /// The cluster as this node sees it.
@@ -35,6 +35,7 @@ pub(crate) struct NodeSnapshot {
     pub is_unreachable: bool,
     pub version: Option<String>,
     pub http_addr: Option<String>,
+    pub peer_addr: Option<String>,
     /// The current leader as seen by this node; `None` if it has no contact with one.
     pub leader: Option<NodeId>,
     pub not_ready: Option<String>,
@@ -54,7 +55,16 @@ impl ClusterSnapshot {
         if self.advice.is_empty() {
             return default.to_owned();
         }
-        self.advice.iter().map(|advice| sentence(advice)).collect::<Vec<_>>().join(" ")
+        // The advice quotes other nodes, and a backtick in a next step must delimit a command.
+        self.advice.iter().map(|advice| sentence(advice)).collect::<Vec<_>>().join(" ").replace('`', "'")
+    }
+
+    /// Such as "node 3 (node3:9761)".
+    fn describe_node(&self, id: NodeId) -> String {
+        match self.nodes.get(&id).and_then(|node| node.peer_addr.as_ref()) {
+            Some(addr) => format!("node {id} ({addr})"),
+            None => format!("node {id}"),
+        }
     }
 }
 
@@ -142,23 +152,29 @@ fn node_alerts(cluster: &ClusterSnapshot, id: NodeId, node: &NodeSnapshot) -> Ve
     readiness.into_iter().chain(warnings).collect()
 }
 
+pub(super) fn quorum_lost(cluster: &ClusterSnapshot) -> Alert {
+    let id = cluster.node_id;
+    let unreachable = cluster.unreachable();
+    let cause = if unreachable.is_empty() {
+        format!("Node {id} knows no leader; an election may be in progress.")
+    } else {
+        let nodes = unreachable.iter().map(|other| cluster.describe_node(*other));
+        format!("Node {id} cannot reach {}.", list_up_to(MAX_LISTED_NODES, nodes))
+    };
+    let mut description = format!("{cause} Reads continue, and no lease expires.");
+    if cluster.voters.intersection(&unreachable).count() > cluster.voters.len() / 2 {
+        description.push_str(" If those nodes are running, they may have a quorum without it.");
+    }
+    let advice = cluster.advice_or("Bring back a majority of the voters.");
+    let alert = Alert::new(AlertKind::QuorumLost, Severity::Critical, "Cluster", "").keyed("no_quorum");
+    let alert =
+        alert.explain(description, format!("{advice} For details, run `rs-registry cluster status`."));
+    Alert { summary: "Quorum lost: registry is read-only".to_owned(), ..alert }
+}
+
 fn own_readiness(cluster: &ClusterSnapshot, node: &NodeSnapshot) -> Option<Alert> {
     let leader_of_others = cluster.nodes.values().filter(|it| !it.is_unreachable).find_map(|it| it.leader);
-    let Some(leader) = leader_of_others else {
-        let unreachable = cluster.unreachable();
-        let cause = match unreachable.len() {
-            0 => "No leader is known; an election may be in progress.".to_owned(),
-            count => {
-                format!("{} unreachable: {}.", plural(count, "node"), abbreviated_list(unreachable.iter()))
-            }
-        };
-        let alert = Alert::new(AlertKind::QuorumLost, Severity::Critical, "Cluster", "").keyed("no_quorum");
-        let alert = alert.explain(
-            format!("{cause} Reads continue, and no lease expires."),
-            cluster.advice_or("Bring back a majority of the voters."),
-        );
-        return Some(Alert { summary: "Quorum lost: registry is read-only".to_owned(), ..alert });
-    };
+    let Some(leader) = leader_of_others else { return Some(quorum_lost(cluster)) };
     let reason = node.not_ready.as_ref()?;
     let address =
         cluster.nodes.get(&leader).and_then(|it| it.http_addr.as_ref()).map(|addr| format!(" ({addr})"));
@@ -188,14 +204,18 @@ fn peer_readiness(cluster: &ClusterSnapshot, id: NodeId, node: &NodeSnapshot) ->
             if node.is_unreachable { format!("{} {tolerance}", sentence(reason)) } else { sentence(reason) };
         return Some(alert.explain(description, cluster.advice_or("Check that node's log and /readyz.")));
     }
-    let next_step = cluster.advice_or(&format!(
+    if !node.is_unreachable {
+        return None;
+    }
+    let advice = cluster.advice_or(&format!(
         "Restart node {id}. If its data is lost, see \"Rebuild a node that lost its disk\" in membership.md."
     ));
     let alert =
         node_alert(AlertKind::NodeUnreachable, Severity::Warning, id, "is unreachable").keyed("node_lost");
-    node.is_unreachable.then(|| {
-        alert.explain(format!("The cluster still has a quorum; {HOLDS_HINT} {tolerance}"), next_step)
-    })
+    Some(alert.explain(
+        format!("The cluster still has a quorum without {}. {tolerance}", cluster.describe_node(id)),
+        format!("{advice} To list the leases that wait for it, run `rs-registry get holds`."),
+    ))
 }
 
 fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_node: bool) -> Alert {
@@ -215,7 +235,7 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             AlertKind::InvalidFile,
             Severity::Warning,
             "cannot use a file",
-            "Correct the file before that node restarts. rs-registry config check finds most errors.",
+            "Correct the file before that node restarts. `rs-registry config check` finds most errors.",
         ),
         WarningKind::Disk => (
             AlertKind::DiskFailure,
@@ -252,7 +272,7 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             Severity::Warning,
             "cannot reach an identity provider",
             "Check the provider, and the issuer's url, ca_file and proxy_url. Until then, sign in with a password. \
-             rs-registry get holds lists the clients that cannot renew.",
+             `rs-registry get holds` lists the clients that cannot renew.",
         ),
         WarningKind::History => (
             AlertKind::NodeWarning,
@@ -276,7 +296,7 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             AlertKind::NodeWarning,
             Severity::Info,
             "serves provisional changes",
-            "They end automatically once that node has a quorum. rs-registry get provisional lists them.",
+            "They end automatically once that node has a quorum. `rs-registry get provisional` lists them.",
         ),
         WarningKind::Other => {
             (AlertKind::NodeWarning, Severity::Warning, "reports a warning", "Check that node's log.")

@@ -7,7 +7,7 @@ use rs_registry_core::registry::{
     OverrideOrigin, RECENT_WINDOW_MS, Registration, Severity, Status, duplicate_addresses,
 };
 
-use super::alert::{Alert, AlertKind, abbreviated_list, key, plural};
+use super::alert::{Alert, AlertKind, abbreviated_list, instance_arguments, key, plural};
 use super::failure_domains::FailureDomains;
 use super::reachability::{is_local, warnings};
 use super::scan::{ScannedApplication, ScannedInstance};
@@ -85,15 +85,16 @@ fn override_alert(app: &str, overrides: &[Override<'_>], now_ms: i64) -> Option<
         }) && now_ms.saturating_sub(it.since_ms) >= RECENT_WINDOW_MS
     };
     let first = overrides.iter().min_by_key(|it| (!is_forgotten(it), it.is_drain, it.since_ms))?;
+    let remove = format!("`rs-registry put-status {} remove`", instance_arguments(app, first.id.as_str()));
     let (severity, next_step) = if is_forgotten(first) {
-        (
-            Severity::Warning,
-            "This may have been forgotten. Remove it, or set it again with a reason or an expiry.",
-        )
+        let next_step = format!(
+            "This may have been forgotten. Set it again with a reason or an expiry, or remove it with {remove}."
+        );
+        (Severity::Warning, next_step)
     } else if first.is_drain {
-        (Severity::Info, DRAIN_NEXT_STEP)
+        (Severity::Info, DRAIN_NEXT_STEP.to_owned())
     } else {
-        (Severity::Info, "Remove it when the work is done: rs-registry put-status APP INSTANCE remove")
+        (Severity::Info, format!("When the work is done, remove it with {remove}."))
     };
     let listed = overrides.iter().map(|it| {
         format!("{} ({}{})", it.id, it.status, if it.is_registered { "" } else { ", not registered" })

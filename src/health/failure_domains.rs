@@ -16,15 +16,20 @@ use rs_registry_core::registry::{
     APPLICATION_LABEL, HealthState, InstanceKey, PreservationScope, SelfPreservation, Severity, Vacancy,
 };
 
-use super::alert::{ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, key, list_up_to, plural, scope};
+use super::alert::{
+    ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, argument, describe_hosts, instance_arguments, key,
+    list_up_to, plural, scope,
+};
 use super::holds::{HoldEstimator, TrappedClient};
-use super::scan::{ScannedApplication, ScannedInstance};
+use super::scan::{ScannedApplication, ScannedInstance, has_failed_together};
 use super::steady::Digest;
 
 /// Minimum number of failed instances for a correlated failure. Fewer could be a coincidence.
 const MIN_FAILED_INSTANCES: usize = 3;
 const MAX_LISTED_APPLICATIONS: usize = 20;
 const HOST_KEY_PREFIX: &str = "host_lost";
+/// The label `host` has the address.
+pub(super) const HOST_NAME_LABEL: &str = "host_name";
 
 /// The scopes in which self-preservation is active, and the leases that are held.
 #[derive(Debug, Clone, Default)]
@@ -51,8 +56,8 @@ struct Domain<'s> {
     /// Excludes those of steady applications, which are only counted.
     instances: Vec<&'s ScannedInstance<'s>>,
     counts: Counts,
-    first_app: &'s str,
-    spans_applications: bool,
+    failed_applications: BTreeSet<&'s str>,
+    expiries_ms: Vec<i64>,
     last_failure_ms: Option<i64>,
     /// False while instances are only late, or have not hung on a node for long.
     is_confirmed: bool,
@@ -80,16 +85,29 @@ impl<'s> Domain<'s> {
 
     fn add_expired(&mut self, app: &'s str, at_ms: i64) {
         self.counts.expired += 1;
+        self.expiries_ms.push(at_ms);
         self.is_confirmed = true;
         self.add_failure(app, at_ms);
     }
 
     fn add_failure(&mut self, app: &'s str, at_ms: i64) {
-        if self.last_failure_ms.is_none() {
-            self.first_app = app;
-        }
-        self.spans_applications |= self.first_app != app;
+        self.failed_applications.insert(app);
         self.last_failure_ms = self.last_failure_ms.max(Some(at_ms));
+    }
+
+    fn spans_applications(&self) -> bool {
+        self.failed_applications.len() > 1
+    }
+
+    /// Counts the instances by state, without those that died before this failure.
+    fn describe(&self) -> String {
+        let expiries_ms = self.expiries_ms.iter();
+        let expired = expiries_ms.filter(|at_ms| has_failed_together(**at_ms, self.last_failure_ms)).count();
+        let states = Counts { expired, ..self.counts }.describe();
+        match self.counts.up {
+            0 => format!("{states}."),
+            up => format!("{states}; {up} still UP."),
+        }
     }
 
     /// Expired instances count only if no instance is UP or drained; otherwise they may be left over from deployments.
@@ -99,12 +117,17 @@ impl<'s> Domain<'s> {
             + if self.counts.up + self.counts.out_of_service == 0 { self.counts.expired } else { 0 }
     }
 
-    /// A domain is down if at least 90% of its instances failed while most instances outside it are healthy.
+    /// Whether at least 90% of its instances have failed or are late.
+    fn has_mostly_failed(&self) -> bool {
+        self.failed() >= 9 * (self.counts.up + self.counts.starting + self.counts.unknown)
+    }
+
+    /// A domain is down if it has mostly failed while most instances outside it are healthy.
     fn is_down(&self, all: &Self) -> bool {
         let others_failed = all.counts.down + all.counts.overdue - self.counts.down - self.counts.overdue;
-        self.spans_applications
+        self.spans_applications()
             && self.is_confirmed
-            && self.failed() >= 9 * (self.counts.up + self.counts.starting + self.counts.unknown)
+            && self.has_mostly_failed()
             && all.counts.up - self.counts.up > others_failed
     }
 }
@@ -152,7 +175,7 @@ impl<'s> FailureDomains<'s> {
         }
         if all.counts.overdue >= MIN_FAILED_INSTANCES
             && all.counts.overdue >= 9 * all.counts.up
-            && all.spans_applications
+            && all.spans_applications()
             && all.instances.iter().any(|scanned| found.is_lost(scanned))
         {
             found.report_lost_heartbeats(&all);
@@ -166,7 +189,7 @@ impl<'s> FailureDomains<'s> {
             }
             found.check_hosts(applications, &all);
         }
-        found.report_self_preservation(applications);
+        found.report_self_preservation(applications, &zones);
         found
     }
 
@@ -304,7 +327,8 @@ impl<'s> FailureDomains<'s> {
         Some(deadline.0)
     }
 
-    fn outage(&self, alert: Alert, domain: &Domain<'_>, next_step: &str) -> Alert {
+    /// `details` are sentences about what has failed, each with a leading space.
+    fn outage(&self, alert: Alert, domain: &Domain<'_>, details: &str, next_step: &str) -> Alert {
         let until_ms = self.held_until_ms(domain.instances.iter().copied());
         let held = if until_ms.is_some() {
             " Self-preservation keeps overdue instances listed, so clients still call them."
@@ -312,7 +336,7 @@ impl<'s> FailureDomains<'s> {
             ""
         };
         let node = self.describe_node_outage(domain).unwrap_or_default();
-        let description = format!("{} UP; {}.{node}{held}", domain.counts.up, domain.counts.describe());
+        let description = format!("{}{node}{details}{held}", domain.describe());
         Alert {
             until_ms,
             expired: domain.counts.expired,
@@ -331,13 +355,13 @@ impl<'s> FailureDomains<'s> {
         let mut next_step = "Check the network, DNS and load balancer between the clients and this cluster.";
         if let Some(node_id) = self.trapping_node(all) {
             alert.summary = format!("Instances are missing heartbeats since the outage of node {node_id}");
-            next_step = "Restart or stop that node so that its clients fail over, and check the instances that do not return.";
+            next_step = "Restart or stop that node so that its clients fail over, and check the instances that do not return. `rs-registry get holds` lists them.";
         }
-        self.alerts.push(Alert { affected: 0, ..self.outage(alert.keyed("all_silent"), all, next_step) });
+        self.alerts.push(Alert { affected: 0, ..self.outage(alert.keyed("all_silent"), all, "", next_step) });
         self.failed.insert(ALL_INSTANCES, Inhibition::Inhibited);
     }
 
-    fn check_zone(&mut self, zone: &'s str, domain: &Domain<'_>, all: &Domain<'_>, is_down: bool) {
+    fn check_zone(&mut self, zone: &'s str, domain: &Domain<'s>, all: &Domain<'_>, is_down: bool) {
         let alert = |kind, severity, predicate| {
             Alert::new(kind, severity, format!("Zone {zone}"), predicate).label("zone", zone)
         };
@@ -349,10 +373,15 @@ impl<'s> FailureDomains<'s> {
         {
             let first = domain.instances.iter().min_by_key(|it| it.changed_ms());
             let renewing = domain.instances.iter().filter(|scanned| !scanned.is_late).count();
-            let description = format!("{renewing} of its {size} instances still send heartbeats.");
+            let description = match renewing {
+                0 => format!("None of its {size} instances sends heartbeats."),
+                _ => format!("{renewing} of its {size} instances still send heartbeats."),
+            };
             let alert =
                 alert(AlertKind::ZoneOutOfService, Severity::Info, "is out of service").keyed("zone_out");
-            let alert = alert.explain(description, "Return the zone to service when it has recovered.");
+            let next_step = "When it has recovered, return it to service in the dashboard, or remove each override \
+                             that `rs-registry get overrides` lists.";
+            let alert = alert.explain(description, next_step);
             let alert =
                 alert.since(first.map(|it| it.changed_ms())).by(first.and_then(|it| it.override_author()));
             self.alerts.push(Alert { affected: size, ..alert });
@@ -360,14 +389,33 @@ impl<'s> FailureDomains<'s> {
         } else if is_down {
             let alert = alert(AlertKind::ZoneOutage, Severity::Critical, "is down").keyed("zone_lost");
             let next_step = if domain.counts.down > domain.counts.overdue {
-                "Check the dependencies that the zone's instances share: they reach the registry, but report DOWN."
+                "Check the dependencies that the zone's instances share: they reach the registry, but report DOWN.".to_owned()
             } else {
-                "Check the zone, and take its instances out of service until it recovers."
+                zone_next_step(zone, domain.counts.overdue)
             };
+            let hosts = describe_hosts(&self.failed_hosts(zone, domain));
             let inhibition = self.inhibition(ALL_INSTANCES);
-            self.alerts.push(Alert { inhibition, ..self.outage(alert, domain, next_step) });
+            self.alerts.push(Alert { inhibition, ..self.outage(alert, domain, &hosts, &next_step) });
             self.failed.insert(("zone", zone), Inhibition::Inhibited);
         }
+    }
+
+    fn failed_hosts(&self, zone: &str, domain: &Domain<'s>) -> BTreeSet<&'s str> {
+        let mut hosts = BTreeSet::new();
+        for scanned in &domain.instances {
+            if scanned.is_late || scanned.health == InstanceHealth::Down {
+                hosts.insert(scanned.summary.host_name.as_str());
+            }
+        }
+        // Only the address of an expired instance is known.
+        for vacancy in self.applications.iter().flat_map(|app| &app.missing) {
+            if vacancy.zone.as_deref() == Some(zone)
+                && has_failed_together(vacancy.expired_ms, domain.last_failure_ms)
+            {
+                hosts.insert(&vacancy.ip_addr);
+            }
+        }
+        hosts
     }
 
     fn check_hosts(&mut self, applications: &[ScannedApplication<'s>], all: &Domain<'s>) {
@@ -403,18 +451,21 @@ impl<'s> FailureDomains<'s> {
                 legacy_key: Some(key(HOST_KEY_PREFIX, &subject)),
                 ..Alert::new(AlertKind::HostOutage, Severity::Warning, subject, "is down")
                     .label("host", address)
+                    .label(HOST_NAME_LABEL, name)
             };
-            self.alerts.push(self.outage(
-                alert,
-                domain,
-                "Check the host, and take its instances out of service until it recovers.",
-            ));
+            let applications = list_up_to(MAX_LISTED_APPLICATIONS, domain.failed_applications.iter());
+            let details = format!(" Applications: {applications}.");
+            self.alerts.push(self.outage(alert, domain, &details, &host_next_step(domain)));
             self.failed.insert(("host", address), Inhibition::Inhibited);
         }
     }
 
-    fn report_self_preservation(&mut self, applications: &[ScannedApplication<'_>]) {
-        for (scope, SelfPreservation { since_ms, stats: silence }) in &self.preservation.scopes {
+    fn report_self_preservation(
+        &mut self,
+        applications: &[ScannedApplication<'_>],
+        zones: &BTreeMap<&str, Domain<'_>>,
+    ) {
+        for (scope, SelfPreservation { since_ms, .. }) in &self.preservation.scopes {
             let mut in_scope = applications
                 .iter()
                 .filter(|app| scope.application().is_none_or(|own| own.as_str() == app.name));
@@ -443,14 +494,66 @@ impl<'s> FailureDomains<'s> {
                     alert.inhibition = Inhibition::Inhibited;
                 }
             }
+            let (description, next_step) = explain_self_preservation(&held, zones);
             alert.until_ms = self.held_until_ms(held.into_iter());
-            let description = format!(
-                "{} of {} stopped renewing together. They stay listed, so clients still call them.",
-                silence.overdue,
-                plural(silence.leases as usize, "lease")
-            );
-            let next_step = "Check the network to these instances. Deregister those that you know are dead.";
             self.alerts.push(alert.explain(description, next_step).since(Some(*since_ms)));
         }
     }
+}
+
+/// `listed` is the number of failed instances that callers still get.
+fn zone_next_step(zone: &str, listed: usize) -> String {
+    if listed == 0 {
+        return "Check the zone. Its failed instances have already been removed.".to_owned();
+    }
+    format!(
+        "Check the zone, and take it out of service until it recovers: `rs-registry drain --match zone={}`.",
+        argument(zone, "ZONE")
+    )
+}
+
+fn host_next_step(host: &Domain<'_>) -> String {
+    let Some(listed) = host.instances.first() else {
+        return "Check the host. Its instances have already been removed.".to_owned();
+    };
+    let instance = instance_arguments(listed.app.as_str(), listed.id.as_str());
+    format!(
+        "Check the host. If it is dead, deregister each of its instances, as in `rs-registry delete {instance}`."
+    )
+}
+
+/// The description and the next step. This may be the first message about a zone's failure, which is not confirmed
+/// until the instances with the longest intervals are late too.
+fn explain_self_preservation(
+    held: &[&ScannedInstance<'_>],
+    zones: &BTreeMap<&str, Domain<'_>>,
+) -> (String, String) {
+    let consequence = "They stay listed, so clients still call them.";
+    let cleanup = "`rs-registry get holds` lists the instances; deregister those that you know are dead.";
+    let main_zone = if zones.len() > 1 { main_zone(held) } else { None };
+    let Some((zone, in_zone)) = main_zone else {
+        let instances = if held.len() < 2 { "Instances".to_owned() } else { plural(held.len(), "instance") };
+        let description = format!("{instances} stopped renewing together. {consequence}");
+        return (description, format!("Check the network. {cleanup}"));
+    };
+    let instances = plural(in_zone.len(), "instance");
+    let hosts = describe_hosts(&in_zone.iter().map(|scanned| scanned.summary.host_name.as_str()).collect());
+    let description = format!("{instances} in zone {zone} stopped renewing together. {consequence}{hosts}");
+    if zones.get(zone).is_some_and(Domain::has_mostly_failed) {
+        return (description, zone_next_step(zone, in_zone.len()));
+    }
+    (description, format!("Check that zone. {cleanup}"))
+}
+
+/// The zone that has most of these instances, and its share of them.
+fn main_zone<'i, 's>(
+    instances: &[&'i ScannedInstance<'s>],
+) -> Option<(&'i str, Vec<&'i ScannedInstance<'s>>)> {
+    let mut by_zone: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for scanned in instances {
+        if let Some(zone) = &scanned.summary.zone {
+            by_zone.entry(zone).or_default().push(*scanned);
+        }
+    }
+    by_zone.into_iter().find(|(_, in_zone)| 2 * in_zone.len() > instances.len())
 }

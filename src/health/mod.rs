@@ -19,12 +19,13 @@ mod monitor;
 mod notifier;
 mod overview;
 pub(crate) mod reachability;
+mod recovery;
 pub(crate) mod scan;
 mod steady;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use alert::{Alert, AlertKind, MAX_KEY_BYTES, application_silence_key};
+pub(crate) use alert::{Alert, AlertKind, MAX_KEY_BYTES, application_silence_key, is_shell_safe};
 pub(crate) use evaluation::Evaluation;
 pub(crate) use monitor::{HealthMonitor, MAX_TOLERATED_STALL_MS, update_command};
 pub(crate) use steady::DigestCache;

@@ -9,8 +9,8 @@ use rs_registry_api::cluster::NodeReport;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{ClusterEvent, Command};
 use rs_registry_core::registry::{
-    AlertUpdate, CommandOutcome, ExpiryPolicy, HealthState, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES,
-    PathFaultCause, Registry,
+    AlertUpdate, CommandOutcome, ExpiryPolicy, HealthState, LegacyAlertDetails,
+    MAX_LEGACY_ALERT_FIELD_BYTES, PathFaultCause, Registry,
 };
 use rs_registry_support::metrics::{Warning, WarningKind};
 use rs_registry_support::runtime::{WallClock, blocking, lock};
@@ -24,7 +24,10 @@ use super::notifier::Notifier;
 use super::scan::HealthClock;
 use super::steady::DigestCache;
 use crate::raft::propose::{Proposer, Submission};
-use crate::raft::{Consensus, Peers, QuorumLossDetector, Role, StateComparison, readiness_blockers};
+use crate::raft::{
+    BlockerKind, Consensus, Peers, QuorumLossDetector, ReadinessBlocker, Role, StateComparison,
+    readiness_blockers,
+};
 use crate::state_machine::StateMachine;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -194,6 +197,7 @@ impl HealthMonitor {
                 is_unreachable,
                 version: descriptions.get(id).map(|it| it.version.clone()),
                 http_addr: descriptions.get(id).map(|it| it.http_addr.clone()),
+                peer_addr: status.nodes.get(id).map(|node| node.peer_addr.clone()),
                 leader: report.and_then(|it| it.leader_id),
                 not_ready: report.and_then(|it| it.not_ready.clone()),
                 warnings: report.map(typed_warnings).unwrap_or_default(),
@@ -216,7 +220,7 @@ impl HealthMonitor {
                 .collect(),
             voters: status.voters.clone(),
             diverged: self.comparison.borrow().differing.clone(),
-            advice: readiness_blockers(consensus, &self.peers).into_iter().map(|it| it.text).collect(),
+            advice: advice(readiness_blockers(consensus, &self.peers)),
         }
     }
 
@@ -383,6 +387,14 @@ pub(crate) fn update_command(format: StorageFormat, key: &str, update: AlertUpda
         }
         _ => None,
     }
+}
+
+/// Without a quorum, one blocker lists all missing voters. `cluster status` adds the connection error of each.
+fn advice(mut blockers: Vec<ReadinessBlocker>) -> Vec<String> {
+    if blockers.iter().any(|blocker| blocker.kind == BlockerKind::NoQuorum) {
+        blockers.retain(|blocker| blocker.kind != BlockerKind::Unreachable);
+    }
+    blockers.into_iter().map(|blocker| blocker.text).collect()
 }
 
 fn typed_warnings(report: &NodeReport) -> Vec<Warning> {

@@ -13,12 +13,13 @@ use super::alert::{Alert, AlertKind, Inhibition, scope};
 use super::availability::availability_key;
 use super::cluster::NODE_LABEL;
 use super::evaluation::{ActiveAlert, Evaluation, Tally};
+use super::recovery::recovery_summary;
 
 /// How long a condition must persist before notifying. Warnings wait longer, to outlast a graceful shutdown.
 const CRITICAL_DELAY_MS: i64 = 5_000;
 const WARNING_DELAY_MS: i64 = 15_000;
 /// How long a recovery must persist before notifying, because a crash-looping instance is briefly UP.
-const RECOVERY_DELAY_MS: i64 = 30_000;
+pub(super) const RECOVERY_DELAY_MS: i64 = 30_000;
 /// How long a node may be unreachable or not ready before notifying, to outlast its restart.
 const NODE_RESTART_DELAY_MS: i64 = 120_000;
 /// An alert that fires again within this time of a recovery must recover for as long.
@@ -206,7 +207,7 @@ impl Notifier {
     /// Returns the recovery summary, or `None` if there is no evidence of a recovery.
     fn resolution(&self, key: &str, last: &Notification, evaluation: &Evaluation) -> Option<String> {
         let Some(scope) = scope(last).or(last.application().map(|app| (APPLICATION_LABEL, app))) else {
-            return Some(last.summary.clone());
+            return Some(recovery_summary(last));
         };
         let (tally, kind) = (evaluation.instances.tally(scope), AlertKind::from_name(&last.kind));
         // A leader that never saw the alert fire knows its worst point only if it was an outage.
@@ -227,7 +228,7 @@ impl Notifier {
             (_, app) if key == availability_key(app) => {
                 format!("{app} has {} of {} instances UP", tally.healthy, tally.registered)
             }
-            _ => last.summary.clone(),
+            _ => recovery_summary(last),
         })
     }
 }
@@ -246,7 +247,7 @@ fn change(active: &ActiveAlert, has_halved: bool, evaluation: &Evaluation) -> Op
         }
         None => alert.keys().all(|key| evaluation.notification(key).is_none()),
     };
-    // A quorum loss could only be committed once it is over.
+    // A quorum loss could only be committed once it is over, so `quorum` announces it.
     let can_fire = active.needs_attention()
         && active.inhibition == Inhibition::None
         && alert.kind != AlertKind::QuorumLost;

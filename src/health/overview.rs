@@ -77,6 +77,10 @@ pub(super) fn row(group: &ScannedApplication<'_>) -> ApplicationRow {
             *versions.entry(version).or_default() += 1;
         }
     }
+    for zone in group.missing.iter().filter_map(|vacancy| vacancy.zone.as_deref()) {
+        let (_, total) = zones.entry(zone).or_default();
+        *total += 1;
+    }
     let mut versions: Vec<(String, usize)> =
         versions.into_iter().map(|(version, count)| (version.to_owned(), count)).collect();
     versions.sort_by_key(|(_, count)| std::cmp::Reverse(*count));

@@ -19,6 +19,14 @@ const MAX_EARLIER_PERIODS: usize = 6;
 /// A heartbeat is late once its interval has been exceeded by this fraction.
 const JITTER_DIVISOR: u64 = 20;
 
+/// Leases that stop together expire within a renewal interval of each other. This allows for two default intervals.
+const MAX_FAILURE_SPREAD_MS: i64 = 60_000;
+
+/// Whether an expired instance belongs to the failure that was last observed at `last_failure_ms`, or died earlier.
+pub(super) fn has_failed_together(expired_ms: i64, last_failure_ms: Option<i64>) -> bool {
+    Some(expired_ms.saturating_add(MAX_FAILURE_SPREAD_MS)) >= last_failure_ms
+}
+
 /// When an instance has missed a heartbeat, and is at most one interval from being overdue. Once a fault makes the
 /// first instance overdue, all others that it affects are late.
 pub(super) fn late_after_ms(terms: LeaseTerms) -> u64 {

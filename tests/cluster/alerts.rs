@@ -9,12 +9,11 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use rs_registry_testkit::users::{PASSWORD, bearer, enable_auth, hash_secret};
+use rs_registry_testkit::webhook::{WebhookReceiver, read_request};
 use rs_registry_testkit::{
     Cluster, Document, Request, SERVER, TestDir, run, run_err, run_ok, until, until_within,
 };
 use serde_json::{Value, json};
-
-use super::webhooks::{WebhookReceiver, read_request};
 
 fn register(addr: SocketAddr, app: &str, id: u8, status: &str) {
     let document =
@@ -171,7 +170,7 @@ fn webhooks_hear_an_alert_start_escalate_and_resolve_across_a_leader_change() {
     cluster.nodes[leader].kill();
     cluster.leader();
     (2..=4).for_each(|id| register(addr, "LEDGER", id, "DOWN"));
-    until_last("Now critical: LEDGER has no healthy instances. 0 of 4 UP; 4 DOWN.");
+    until_last("Now critical: LEDGER has no healthy instances. 4 DOWN. Host");
     (1..=4).for_each(|id| register(addr, "LEDGER", id, "UP"));
     until_last("Resolved: LEDGER has 4 of 4 instances UP");
     let (head, body) = alerts.requests.lock().unwrap()[0].clone();

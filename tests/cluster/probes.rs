@@ -4,12 +4,11 @@ use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::webhook::WebhookReceiver;
 use rs_registry_testkit::{
     Cluster, Connection, Document, MetricSamples, Request, applications, run_err, run_ok, until,
 };
 use serde_json::{Value, json};
-
-use super::webhooks::WebhookReceiver;
 
 /// No other test listens here, so a port that is closed stays closed.
 const PROBED_ADDRESS: &str = "127.77.0.1";

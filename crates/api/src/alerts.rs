@@ -70,6 +70,7 @@ pub struct Alert {
     pub subject: String,
     pub summary: String,
     pub description: String,
+    /// Commands are enclosed in backticks.
     pub next_step: String,
     pub since_ms: i64,
     /// The latest time at which the condition will end or change.

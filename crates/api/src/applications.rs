@@ -106,7 +106,7 @@ pub struct ApplicationRow {
     /// The N in "2 of N UP". An application that is down keeps the size that it had.
     pub total: usize,
     pub counts: Counts,
-    /// `[up, registered]` instance counts per zone.
+    /// `[up, total]` instance counts per zone. The total includes expired instances that nothing has replaced.
     pub zones: BTreeMap<String, (usize, usize)>,
     /// The most common versions, with their instance counts.
     pub versions: Vec<(String, usize)>,

@@ -20,6 +20,7 @@ mod registry;
 pub mod test_ca;
 pub mod test_issuer;
 pub mod users;
+pub mod webhook;
 
 pub use arbitrary::search_size;
 pub use clients::{ClientResponse, FailoverClient, Operation, OperationLoad, ReaderPool, client_runtime};

@@ -124,7 +124,7 @@ fn next_step_uses_cluster_status_advice() {
         node(it, 3).is_unreachable = true;
         it.advice = vec!["Start node 3.".to_owned()];
     });
-    assert_eq!(alerts[0].next_step, "Start node 3.");
+    assert!(alerts[0].next_step.starts_with("Start node 3. To list"), "{}", alerts[0].next_step);
     assert!(alerts[0].description.ends_with("Fault tolerance: 0."), "{}", alerts[0].description);
 }
 

@@ -84,6 +84,7 @@ impl Fleet {
             self.world.registry.set_client_path(ClientPath { node_id: zone, issuer: None });
             self.world.start_with(app, key.id.as_str(), status, |instance| {
                 instance.ip_addr = format!("10.0.0.{letter}").into();
+                instance.host_name = format!("host-{}", key.id).into();
                 instance.port.number = app.bytes().map(i32::from).sum();
                 instance.metadata = Metadata::from_pairs(metadata.clone());
             });

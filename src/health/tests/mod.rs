@@ -3,6 +3,7 @@
 mod cluster;
 mod fleet;
 mod ground_truth;
+mod messages;
 mod model;
 mod scenarios;
 mod situations;

@@ -196,7 +196,7 @@ const RULES: &[Scenario] = &[
             (NOTHING, 10 * MINUTE, &["critical zone_outage Zone west"]),
             (two_zones, MINUTE, &[]),
         ],
-        notifications: &["Started critical: Zone west is down", "Resolved critical: Zone west is down"],
+        notifications: &["Started critical: Zone west is down", "Resolved critical: Zone west has recovered"],
     },
     Scenario {
         name: "host outage",
@@ -205,7 +205,7 @@ const RULES: &[Scenario] = &[
             w.start_with(app, "c", Up, |it| (it.ip_addr, it.host_name, it.port.number) = ("10.9.9.9".into(), "box".into(), port));
             w.kill(app, "c");
         }, 80, &["warning host_outage Host box"]),
-            (NOTHING, 5 * MINUTE, &["warning host_outage Host 10.9.9.9", "info instances_expired A", "info instances_expired B"]),
+            (NOTHING, 5 * MINUTE, &["warning host_outage Host 10.9.9.9"]),
         ],
         notifications: &["Started warning: Host box is down"],
     },
@@ -296,8 +296,8 @@ const REALISTIC_SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "crashed instances are missing until each is replaced",
         steps: &[
-            (|w| { w.start("A", "abcde", Up); w.kill("A", "abcd"); }, 3 * MINUTE, &["warning degraded A", "info instances_expired A"]),
-            (|w| w.start("A", "abx", Up), 3 * MINUTE, &["warning degraded A", "info instances_expired A"]),
+            (|w| { w.start("A", "abcde", Up); w.kill("A", "abcd"); }, 3 * MINUTE, &["warning degraded A"]),
+            (|w| w.start("A", "abx", Up), 3 * MINUTE, &["warning degraded A"]),
             (|w| w.start("A", "y", Up), MINUTE, &["info instances_expired A"]),
             (|w| w.deregister("A", "xy"), MINUTE, &["info instances_expired A"]),
         ],
@@ -350,7 +350,7 @@ const OVERLAPPING_INCIDENTS: &[Scenario] = &[
         ],
         notifications: &[
             "Started critical: All instances are missing heartbeats",
-            "Resolved critical: All instances are missing heartbeats",
+            "Resolved critical: Instances send heartbeats again",
             "Started critical: A has no healthy instances",
         ],
     },
@@ -377,7 +377,7 @@ const ENDINGS: &[Scenario] = &[
         name: "five of six die and expire",
         steps: &[
             (|w| { w.start("A", "abcdef", Up); w.kill("A", "abcde"); w.holds_leases = true; }, 3 * MINUTE, &["warning degraded A"]),
-            (|w| w.holds_leases = false, 59 * MINUTE, &["warning degraded A", "info instances_expired A"]),
+            (|w| w.holds_leases = false, 59 * MINUTE, &["warning degraded A"]),
             (NOTHING, 5 * MINUTE, &[]),
         ],
         notifications: &["Started warning: A has 1 of 6 instances UP", "Dropped warning: A has 1 of 6 instances UP"],
@@ -558,7 +558,7 @@ fn scaling_out_does_not_postpone_the_end_of_a_wide_alert() {
         world.start("A", id, Up);
     }
     assert_eq!(world.notifications.len(), 2, "{:?}", world.notifications);
-    assert_eq!(world.notifications[1], "Resolved critical: All instances are missing heartbeats");
+    assert_eq!(world.notifications[1], "Resolved critical: Instances send heartbeats again");
 }
 
 fn silence(world: &mut World, key: &str, max_severity: Option<Severity>) {

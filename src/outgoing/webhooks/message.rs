@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::changes::{ChangeKind, ChangeRecord};
 use crate::config::WebhookEvents;
 use crate::dashboard::detail_at_change;
+use crate::health::is_shell_safe;
 
 /// Maximum lines in the text summary. Chat services do not display more.
 const MAX_TEXT_LINES: usize = 20;
@@ -166,19 +167,17 @@ impl WebhookEvent {
         let Notification { kind, severity, labels, since_ms, summary, description, next_step } = notification;
         // Hash the key: it may contain characters that are invalid in a request ID.
         let id = &format!("alert-{at_ms}-{:016x}", xxh3_64(format!("{key} {transition:?}").as_bytes()));
-        let mut text = escape_for_chat(
-            match transition {
-                AlertTransition::Started => {
-                    format!("{}: {summary}. {description} {next_step}", capitalized(*severity))
-                }
-                AlertTransition::Escalated | AlertTransition::Downgraded => {
-                    format!("Now {}: {summary}. {description} {next_step}", severity.as_str())
-                }
-                AlertTransition::Resolved => format!("Resolved: {summary}"),
-                AlertTransition::Dropped => format!("Closed without recovery: {summary}"),
+        let mut text = escape_for_chat(&match transition {
+            AlertTransition::Started => format!("{}: {summary}. {description}", capitalized(*severity)),
+            AlertTransition::Escalated | AlertTransition::Downgraded => {
+                format!("Now {}: {summary}. {description}", severity.as_str())
             }
-            .trim_end(),
-        );
+            AlertTransition::Resolved => format!("Resolved: {summary}"),
+            AlertTransition::Dropped => format!("Closed without recovery: {summary}"),
+        });
+        if !matches!(transition, AlertTransition::Resolved | AlertTransition::Dropped) {
+            text = format!("{text} {}", escape_except_commands(next_step)).trim_end().to_owned();
+        }
         let app = notification.application();
         if subscription.events == WebhookEvents::Troubles {
             // The `trouble` event can only express firing or resolved.
@@ -208,6 +207,10 @@ impl WebhookEvent {
     ) -> Self {
         let scope_name = escape_for_chat(&scope.to_string());
         let text = match active {
+            // A new leader has yet to find any lease overdue.
+            Some(SelfPreservation { stats, .. }) if stats.overdue == 0 => {
+                format!("Self-preservation is active in {scope_name}")
+            }
             Some(SelfPreservation { stats: silence, .. }) => {
                 let OverdueStats { overdue: silent, leases } = silence;
                 format!(
@@ -253,6 +256,25 @@ fn capitalized(severity: Severity) -> &'static str {
         Severity::Warning => "Warning",
         Severity::Critical => "Critical",
     }
+}
+
+/// Leaves each command of a next step as a code span, so that it can be copied. Older versions also store
+/// client-supplied backticks there, so a command is checked too.
+fn escape_except_commands(next_step: &str) -> String {
+    let mut safe = String::new();
+    let mut rest = next_step;
+    while let Some((before, command, after)) = split_at_command(rest) {
+        safe += &format!("{}`{command}`", escape_for_chat(before));
+        rest = after;
+    }
+    safe + &escape_for_chat(rest)
+}
+
+fn split_at_command(text: &str) -> Option<(&str, &str, &str)> {
+    let (before, rest) = text.split_once('`')?;
+    let (command, after) = rest.split_once('`')?;
+    let is_plain = command.chars().all(|character| character == ' ' || is_shell_safe(character));
+    (is_plain && command.starts_with("rs-registry ")).then_some((before, command, after))
 }
 
 /// Sanitizes client-supplied text for chat services: a single line, without mentions or Markdown.
@@ -410,6 +432,19 @@ mod tests {
             escape_for_chat("[pay](http://x) *a* _b_ my_app"),
             r"\[pay\](http://x) \*a\* \_b\_ my_app"
         );
+    }
+
+    #[test]
+    fn only_plain_commands_remain_code_in_chat() {
+        for (next_step, expected) in [
+            ("Run `rs-registry get A_` or *b*.", r"Run `rs-registry get A_` or \*b\*."),
+            ("`rs-registry a`, `rs-registry b`", "`rs-registry a`, `rs-registry b`"),
+            ("Check `rs-registry <!channel>`.", r"Check \`rs-registry ‹!channel›\`."),
+            ("Check `x`.", r"Check \`x\`."),
+            ("Run `rs-registry get", r"Run \`rs-registry get"),
+        ] {
+            assert_eq!(escape_except_commands(next_step), expected);
+        }
     }
 
     #[test]

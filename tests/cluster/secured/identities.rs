@@ -10,12 +10,12 @@ use std::{fs, thread};
 use rs_registry_testkit::test_ca::{CertFiles, IssuedCert, TestCa, tls_client_config};
 use rs_registry_testkit::test_issuer::{TestIssuer, epoch_secs};
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
+use rs_registry_testkit::webhook::WebhookReceiver;
 use rs_registry_testkit::{Cluster, Connection, Credentials, Document, Request, Response, TestDir, until};
 use rustls::ClientConfig;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use crate::webhooks::WebhookReceiver;
 use crate::xds::{XdsClient, XdsConnectOptions};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
