@@ -444,6 +444,9 @@ pub struct DescribeResponse {
     /// the leader from which it receives the log, but to which it cannot forward
     #[prost(uint64, optional, tag = "16")]
     pub unreachable_leader: ::core::option::Option<u64>,
+    /// the webhooks that it has notified of a lost quorum, and not yet of its return
+    #[prost(string, repeated, tag = "17")]
+    pub quorum_alerts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeLogRequest {

@@ -4,7 +4,7 @@
 //! Everything except [`HealthMonitor`] is a pure function of typed input. `steady` selects the instances to
 //! decode; `scan` classifies them; `availability`, `failure_domains`, `configuration` and `cluster` turn conditions into
 //! alerts; `evaluation` joins those with the replicated acknowledgments and silences; and `notifier` reconciles the records
-//! with the result.
+//! with the result. `quorum` decides on the one alert that cannot be recorded.
 //!
 //! Limits apply only when alerts are displayed, never while they are evaluated.
 
@@ -18,6 +18,7 @@ pub(crate) mod holds;
 mod monitor;
 mod notifier;
 mod overview;
+mod quorum;
 pub(crate) mod reachability;
 mod recovery;
 pub(crate) mod scan;
@@ -28,4 +29,6 @@ mod tests;
 pub(crate) use alert::{Alert, AlertKind, MAX_KEY_BYTES, application_silence_key, is_shell_safe};
 pub(crate) use evaluation::Evaluation;
 pub(crate) use monitor::{HealthMonitor, MAX_TOLERATED_STALL_MS, update_command};
+pub(crate) use quorum::{QuorumNotifier, QuorumState};
+pub(crate) use recovery::QUORUM_RESTORED;
 pub(crate) use steady::DigestCache;

@@ -1,7 +1,7 @@
 //! Runs health evaluations on a live node and caches the instance scan. On the leader, also records alert
 //! transitions and cluster events.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use rs_registry_api::cluster::NodeReport;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{ClusterEvent, Command};
 use rs_registry_core::registry::{
-    AlertUpdate, CommandOutcome, ExpiryPolicy, HealthState, LegacyAlertDetails,
+    AlertEvent, AlertTransition, AlertUpdate, CommandOutcome, ExpiryPolicy, HealthState, LegacyAlertDetails,
     MAX_LEGACY_ALERT_FIELD_BYTES, PathFaultCause, Registry,
 };
 use rs_registry_support::metrics::{Warning, WarningKind};
@@ -18,9 +18,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::alert::{Alert, truncated};
-use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
+use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot, quorum_lost};
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
+use super::quorum::QuorumObservation;
 use super::scan::HealthClock;
 use super::steady::DigestCache;
 use crate::raft::propose::{Proposer, Submission};
@@ -172,6 +173,30 @@ impl HealthMonitor {
     fn has_alert(&self, cause: &PathFaultCause) -> bool {
         let PathFaultCause::IssuerUnreachable(url) = cause else { return true };
         self.machine.metrics().warnings.contains(WarningKind::IdentityProvider, url)
+    }
+
+    /// `receiver` identifies the webhook that the peers may have notified.
+    pub(crate) fn observe_quorum(&self, receiver: &str) -> QuorumObservation {
+        let node_id = self.consensus.node_id();
+        let status = self.consensus.status();
+        let own_leader = if self.consensus.knows_leader() { status.leader_id } else { None };
+        let mut leaders = BTreeMap::from([(node_id, own_leader)]);
+        for (id, (_, result)) in self.peers.poll_results() {
+            leaders.extend(result.report().map(|report| (id, report.leader_id)));
+        }
+        QuorumObservation {
+            node_id,
+            is_member: status.nodes.contains_key(&node_id),
+            leaders,
+            is_announced_by_peer: self.peers.has_quorum_alert(receiver),
+        }
+    }
+
+    /// The start of the `quorum_lost` alert, as this node sees the cluster now. Blocking.
+    pub(crate) fn quorum_lost_event(&self, since_ms: i64) -> AlertEvent {
+        let alert = quorum_lost(&self.cluster_snapshot());
+        let notification = alert.notification(since_ms);
+        AlertEvent { key: alert.key.into(), transition: AlertTransition::Started, notification }
     }
 
     fn observe_cluster(&self) -> (ClusterSnapshot, Vec<Alert>) {

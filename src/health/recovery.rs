@@ -6,6 +6,8 @@ use super::alert::AlertKind;
 use super::cluster::NODE_LABEL;
 use super::failure_domains::HOST_NAME_LABEL;
 
+pub(crate) const QUORUM_RESTORED: &str = "The registry has a quorum again";
+
 pub(super) fn recovery_summary(last: &Notification) -> String {
     describe_recovery(last).unwrap_or_else(|| format!("The alert \"{}\" has ended", last.summary))
 }

@@ -23,7 +23,7 @@ use crate::config::Config;
 use crate::health::HealthMonitor;
 use crate::http::AppState;
 use crate::lessor::{self, Lessor};
-use crate::outgoing::{Outgoing, checkpoint_progress};
+use crate::outgoing::{ChangeSink, Outgoing, checkpoint_progress};
 use crate::raft::propose::Proposer;
 use crate::raft::{
     Comparer, Consensus, Peers, check_forwarding, log_readiness_blockers, sync_peers_with_membership,
@@ -116,7 +116,8 @@ impl BackgroundTasks {
         tasks.spawn(self.clone().expire_leases().boxed());
     }
 
-    /// Spawns the tasks that deliver changes to Eureka peers and webhooks while this node is the leader.
+    /// Spawns the tasks that deliver changes to Eureka peers and webhooks while this node is the leader, and those
+    /// that announce a lost quorum.
     pub(crate) fn start_delivery_tasks(
         &self,
         outgoing: &Outgoing,
@@ -132,6 +133,13 @@ impl BackgroundTasks {
                     let send = || receiver.run(&node.state_machine, &node.proposer, &health);
                     node.consensus.while_leading(send).await;
                 }
+            });
+        }
+        for webhook in outgoing.webhooks.iter() {
+            let (node, webhook, health) = (self.clone(), webhook.clone(), health.clone());
+            parts.spawn(webhook.kind(), move || {
+                let (node, webhook, health) = (node.clone(), webhook.clone(), health.clone());
+                async move { webhook.announce_quorum_losses(&health, &node.peers, &node.config.data_dir).await }
             });
         }
         let (node, webhooks) = (self.clone(), outgoing.webhooks.clone());

@@ -1,4 +1,5 @@
-//! Delivers instance changes to [Eureka peers](eureka_peers) and [webhooks]. Runs only on the leader.
+//! Delivers instance changes to [Eureka peers](eureka_peers) and [webhooks]. Runs on the leader, except to
+//! announce that there is none.
 //!
 //! The progress of each [`ChangeSink`] is checkpointed in the log under its key. A new leader resumes from
 //! the checkpoint, so changes after it may be delivered twice.

@@ -254,6 +254,7 @@ impl Peer for PeerService {
             longest_interval_ms: u64::try_from(max_poll_interval.as_millis()).ok(),
             token_ages_ms: self.peers.local_token_ages_ms(),
             unreachable_leader: self.peers.unreachable_leader(),
+            quorum_alerts: self.peers.local_quorum_alerts(),
             first_term: self.consensus.first_term(),
         }))
     }

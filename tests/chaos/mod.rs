@@ -29,6 +29,7 @@ mod network;
 mod no_quorum;
 mod partition;
 mod pause;
+mod quorum_alert;
 mod recorder;
 mod registration_load;
 mod rolling_restart;

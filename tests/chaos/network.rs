@@ -70,6 +70,11 @@ impl NamespaceNetwork {
         }
     }
 
+    /// The address at which the nodes reach the test process.
+    pub fn client_ip(&self) -> IpAddr {
+        self.addr(CLIENT_HOST)
+    }
+
     /// Drops everything that `from` sends to `to`.
     pub fn cut(&self, from: usize, to: usize) {
         let to = self.node_ip(to).to_string();

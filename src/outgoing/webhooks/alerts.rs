@@ -22,7 +22,7 @@ use crate::outgoing::run_blocking;
 use crate::raft::propose::{Proposer, Submission};
 use crate::state_machine::StateMachine;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// With jitter and the timeout of a hung request, a retry follows well within a minute.
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
 /// A request is rebuilt if recording the attempt took longer, such as during a quorum loss.
@@ -219,6 +219,12 @@ impl Webhooks {
     }
 }
 
+/// The delay after a failed attempt, with jitter.
+pub(super) fn backoff(earlier_failures: u32) -> Duration {
+    let backoff = POLL_INTERVAL.saturating_mul(2u32.saturating_pow(earlier_failures)).min(MAX_BACKOFF);
+    backoff.mul_f64(rand::random_range(0.5..1.0))
+}
+
 /// Backs off each application separately, so that one whose messages are rejected cannot block the others.
 #[derive(Default)]
 struct RetrySchedule {
@@ -250,8 +256,7 @@ impl RetrySchedule {
         self.max_applications = applications.len() / 2;
         let back_off = |application: &Option<String>| {
             let attempts = self.failed.get(application).map_or(0, |(attempts, _)| *attempts);
-            let backoff = POLL_INTERVAL.saturating_mul(2u32.saturating_pow(attempts)).min(MAX_BACKOFF);
-            let at = Instant::now() + backoff.mul_f64(rand::random_range(0.5..1.0));
+            let at = Instant::now() + backoff(attempts);
             self.failed.insert(application.clone(), (attempts + 1, at));
             attempts + 1
         };

@@ -1,13 +1,14 @@
 //! Delivers instance changes and alerts to the configured webhooks, and never contacts any other URL.
 //!
 //! For instance changes, the change feed serves as the delivery queue. Alerts have no queue: `reconcile`
-//! computes what a receiver lacks, and `alerts` sends it.
+//! computes what a receiver lacks, and `alerts` sends it. Only `quorum` also runs on nodes that do not lead.
 
 mod alerts;
 mod delivery;
 mod format;
 mod format_7;
 mod message;
+mod quorum;
 pub(crate) mod reconcile;
 mod resume;
 mod sender;

@@ -3,10 +3,11 @@
 mod callers;
 mod newest_tokens;
 mod polling;
+mod quorum_alerts;
 mod reader_messages;
 mod readers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -45,6 +46,7 @@ pub struct Peers {
     peer_fault_at: Mutex<Instant>,
     local_settings: Mutex<SharedSettings>,
     local_tokens: Mutex<BTreeMap<String, Instant>>,
+    local_quorum_alerts: Mutex<BTreeSet<String>>,
     callers: DescribeCallers,
     /// Whether a forwarded batch has failed since the leader was last checked.
     has_failed_forward: AtomicBool,
@@ -72,6 +74,7 @@ impl Peers {
             peer_fault_at: Mutex::new(Instant::now()),
             local_settings: Mutex::default(),
             local_tokens: Mutex::default(),
+            local_quorum_alerts: Mutex::default(),
             callers: DescribeCallers::default(),
             has_failed_forward: AtomicBool::new(false),
             unreachable_leader: Mutex::default(),

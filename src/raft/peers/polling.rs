@@ -251,6 +251,8 @@ pub struct PeerDescription {
     pub newest_tokens: BTreeMap<String, Instant>,
     /// The leader to which the peer cannot forward writes; always `None` for older versions.
     pub unreachable_leader: Option<NodeId>,
+    /// The webhooks that the peer has notified of a lost quorum, and not yet of its return.
+    pub quorum_alerts: Vec<String>,
 }
 
 /// Empty for older versions.
@@ -337,6 +339,7 @@ pub(crate) async fn describe(
     Ok(PeerDescription {
         newest_tokens: newest_tokens.collect(),
         unreachable_leader: response.unreachable_leader,
+        quorum_alerts: response.quorum_alerts,
         http_addr: response.http_addr,
         version: response.version,
         formats: StorageFormatRange::from_stored(response.oldest_format, response.newest_format),
