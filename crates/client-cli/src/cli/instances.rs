@@ -52,8 +52,8 @@ pub struct GetArgs {
 
 /// Override an instance's status until the override is removed, even across restarts and lease expiry
 ///
-/// The override takes precedence over the client and its lifecycle hooks. The exception is up, which only
-/// replaces an out-of-service status reported by the client itself.
+/// The override takes precedence over the client and its lifecycle hooks. The exception is up: it applies
+/// immediately, but gives way to a later drain, and to a later registration as down or starting.
 #[derive(Debug, Args)]
 pub struct PutStatusArgs {
     #[command(flatten)]
@@ -245,9 +245,9 @@ pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
                 .duration
                 .as_ref()
                 .map_or("until the override is removed".to_owned(), |it| format!("for {it}"));
-            // An UP override does not apply while the client or its hook reports itself unavailable.
+            // An UP override gives way when the client or its hook next reports that it is unavailable.
             let caveat =
-                if status == "UP" { ", unless it reports that it is not accepting traffic" } else { "" };
+                if status == "UP" { ", unless it later reports that it is not accepting traffic" } else { "" };
             args.output
                 .print(&format!("{}/{} is {status} {period}{caveat}\n", args.app, args.instance), &json)
         }
