@@ -193,6 +193,7 @@ fn each_profile_of_a_peer_aware_file_becomes_one_node_of_the_same_cluster() {
     for (profile, id) in [("east", 1), ("north", 2), ("west", 3)] {
         let node = Translation::of_fixture(&format!("peer-aware/application.yml --profile {profile}"));
         node.assert_has(&format!("node_id = {id}\ninitial_cluster = '1=east:9761,2=north:9761,3=west:9761'"));
+        node.assert_has("bootstrap_requires_all = true");
     }
     assert!(Translation::of_fixture("peer-aware/application.yml").stderr.contains("rerun with --node-id"));
 }

@@ -75,6 +75,12 @@ pub(crate) fn write_members(topology: &Topology, servers: &EurekaServers, output
     let members: Vec<String> =
         nodes.iter().zip(1..).map(|(node, id)| format!("{id}={}", address(node))).collect();
     output.setting("initial_cluster", members.join(","));
+    if nodes.len() > 1 {
+        output.comment(
+            "Nodes that lose their disks wait for the others, instead of starting an empty registry.",
+        );
+        output.setting("bootstrap_requires_all", true);
+    }
     if !topology.is_node_id_unknown {
         output.setting("peer_addr", address(this_node));
     }
