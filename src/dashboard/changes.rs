@@ -6,7 +6,8 @@ use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
 use rs_registry_api::changes::{
-    self as api, ChangeDetails, ChangeKind, ChangeList, ChangeRow, ChangedAlert, FieldDiff, HistoryGap,
+    self as api, ChangeDetails, ChangeKind, ChangeList, ChangeRow, ChangedAlert, Deployment, DeploymentState,
+    FieldDiff, HistoryGap,
 };
 use rs_registry_core::registry::{Author, redact_text};
 use rs_registry_core::view::View;
@@ -147,23 +148,81 @@ pub(crate) fn changes(
         until_ms: query.until_ms.unwrap_or(i64::MAX),
         before_seq: query.before.unwrap_or(u64::MAX),
     };
-    let mut rows = RowBuilder::new(query.limit.unwrap_or(DEFAULT_LIMIT), query.by_cause);
-    let (mut next, mut oldest_ms) = (None, range.since_ms);
-    history.read(range, |event| {
-        if !query.matches(&event) || rows.add(&event) {
-            return ControlFlow::Continue(());
-        }
-        // `before` is exclusive, so the next page starts with this event.
-        (next, oldest_ms) = (Some(event.seq + 1), event.at_ms);
-        ControlFlow::Break(())
-    });
-    let changes = rows.finish();
-    let newest_ms = query.before.and(changes.first()).map_or(range.until_ms, |row| row.at_ms);
-    let gaps = api_gaps(history.gaps(oldest_ms, newest_ms));
-    let page = EventRange { since_ms: oldest_ms, until_ms: newest_ms, ..range };
+    let mut page = Page::read(&mut history, query, range, &[]);
+    let newest_ms = query.before.and(page.rows.first()).map_or(range.until_ms, |row| row.at_ms);
+    let period = EventRange { since_ms: page.oldest_ms, until_ms: newest_ms, ..range };
     let deployments =
-        if query.with_deployments { deployments(&mut history, page, view, now_ms) } else { Vec::new() };
-    ChangeList { now_ms, since_ms: history.since_ms(), next, changes, gaps, is_disabled: false, deployments }
+        if query.with_deployments { deployments(&mut history, period, view, now_ms) } else { Vec::new() };
+    // A row that spans applications belongs to no single deployment. The deployments are known only now, because
+    // they depend on the page's period.
+    if page.rows.iter().any(|row| may_mix_deployments(row, &deployments)) {
+        page = Page::read(&mut history, query, range, &deployments);
+    }
+    ChangeList {
+        now_ms,
+        since_ms: history.since_ms(),
+        next: page.next,
+        changes: page.rows,
+        gaps: api_gaps(history.gaps(page.oldest_ms, newest_ms)),
+        is_disabled: false,
+        deployments,
+    }
+}
+
+struct Page {
+    rows: Vec<ChangeRow>,
+    next: Option<u64>,
+    oldest_ms: i64,
+}
+
+impl Page {
+    /// The routine events of `deployments` are not grouped across applications.
+    fn read(
+        history: &mut HistoryReader,
+        query: &ChangesQuery,
+        range: EventRange<'_>,
+        deployments: &[Deployment],
+    ) -> Self {
+        let mut rows = RowBuilder::new(query.limit.unwrap_or(DEFAULT_LIMIT));
+        let mut next = None;
+        let mut oldest_ms = range.since_ms;
+        history.read(range, |event| {
+            if !query.matches(&event) {
+                return ControlFlow::Continue(());
+            }
+            let spans_applications = query.by_cause && !is_part_of_deployment(&event, deployments);
+            if rows.add(&event, spans_applications) {
+                return ControlFlow::Continue(());
+            }
+            // `before` is exclusive, so the next page starts with this event.
+            next = Some(event.seq + 1);
+            oldest_ms = event.at_ms;
+            ControlFlow::Break(())
+        });
+        Self { rows: rows.finish(), next, oldest_ms }
+    }
+}
+
+/// Failures stay grouped by cause, even in an application that is being deployed.
+fn is_failure(kind: &ChangeKind) -> bool {
+    matches!(kind, ChangeKind::Overdue | ChangeKind::Expired)
+}
+
+fn overlaps(deployment: &Deployment, since_ms: i64, until_ms: i64) -> bool {
+    let is_in_progress = deployment.state == DeploymentState::InProgress;
+    deployment.started_ms <= until_ms && (is_in_progress || since_ms <= deployment.updated_ms)
+}
+
+fn may_mix_deployments(row: &ChangeRow, deployments: &[Deployment]) -> bool {
+    row.application_count > 1
+        && !is_failure(&row.kind)
+        && deployments.iter().any(|deployment| overlaps(deployment, row.first_ms, row.at_ms))
+}
+
+fn is_part_of_deployment(event: &Event, deployments: &[Deployment]) -> bool {
+    let mut own = deployments.iter().filter(|deployment| deployment.app == event.app);
+    own.any(|deployment| overlaps(deployment, event.at_ms, event.at_ms))
+        && !is_failure(&event.kind().api_kind())
 }
 
 /// `(kind, application, author, reason, details)`. The application is `None` when grouping by cause.
@@ -173,7 +232,6 @@ type GroupKey = (ChangeKind, Option<String>, Option<String>, Option<String>, Cha
 #[derive(Debug, Default)]
 pub(super) struct RowBuilder {
     limit: usize,
-    by_cause: bool,
     /// Each row, and the applications that it has counted.
     rows: Vec<(ChangeRow, HashSet<String>)>,
     /// The last row for each key. Earlier ones with that key accept no more events.
@@ -183,16 +241,16 @@ pub(super) struct RowBuilder {
 }
 
 impl RowBuilder {
-    pub(super) fn new(limit: usize, by_cause: bool) -> Self {
-        Self { limit, by_cause, ..Self::default() }
+    pub(super) fn new(limit: usize) -> Self {
+        Self { limit, ..Self::default() }
     }
 
     /// Returns false if the event needs a new row, and the limit is reached.
-    pub(super) fn add(&mut self, event: &Event) -> bool {
+    pub(super) fn add(&mut self, event: &Event, spans_applications: bool) -> bool {
         let row = row(event);
         let instance = (event.app.clone(), event.id.clone());
         let key = (!event.id.is_empty() && row.repeats.is_none()).then(|| {
-            let app = row.app.clone().filter(|_| !self.by_cause);
+            let app = if spans_applications { None } else { row.app.clone() };
             (row.kind.clone(), app, row.who.clone(), row.reason.clone(), row.details.clone())
         });
         // If the instance has changed again since that row began, this event belongs to an earlier incident.

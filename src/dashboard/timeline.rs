@@ -88,10 +88,10 @@ pub(crate) fn timeline(
         return Timeline { since_ms: now_ms, is_disabled: true, ..empty };
     };
     // Later events are read too: they lead to the current counts, and an expiry reveals an earlier failure.
-    let (mut events, mut marks, mut has_more_marks) = (Vec::new(), RowBuilder::new(MAX_LIMIT, false), false);
+    let (mut events, mut marks, mut has_more_marks) = (Vec::new(), RowBuilder::new(MAX_LIMIT), false);
     history.read(EventRange { app: Some(app.as_str()), since_ms: from_ms, ..EventRange::ALL }, |event| {
         if is_mark(&event) && event.first_ms() <= period.end && !has_more_marks {
-            has_more_marks = !marks.add(&event);
+            has_more_marks = !marks.add(&event, false);
         }
         events.extend(CountChange::new(event));
         ControlFlow::Continue(())

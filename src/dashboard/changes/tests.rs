@@ -81,6 +81,28 @@ fn causes_parameter_groups_across_applications() {
 }
 
 #[test]
+fn events_of_deployments_are_not_grouped_across_applications() {
+    let node = TestNode::new();
+    let start = |app, id, version| register(app, id, Status::Up, &[("version", version)]);
+    for app in ["A", "B", "C", "D"] {
+        node.apply(0, "", ["1", "2", "3"].map(|id| start(app, id, "1")));
+    }
+    node.apply(100_000, "", [start("A", "4", "2"), cancel("A", "1")]);
+    node.apply(110_000, "", [start("B", "4", "2"), cancel("B", "1")]);
+    node.apply(120_000, "", [cancel("C", "1"), cancel("D", "1")]);
+    for app in ["A", "B"] {
+        node.expire(300_000, app, "2");
+    }
+    let grouping = |query: &str| -> Value {
+        let rows = listed(&node, query)["changes"].as_array().unwrap().clone();
+        rows.iter().map(|row| json!([row["app"], row["application_count"]])).collect()
+    };
+    assert_eq!(grouping("kind=cancelled&causes=yes"), json!([[null, 4]]));
+    assert_eq!(grouping("kind=cancelled&causes=yes&deployments=yes"), json!([[null, 2], ["B", 1], ["A", 1]]));
+    assert_eq!(grouping("kind=gone&causes=yes&deployments=yes")[0], json!([null, 2]), "the expiries");
+}
+
+#[test]
 fn separate_incidents_are_not_merged() {
     let node = node();
     for (at_ms, id) in [(300_000, "5"), (310_000, "6"), (320_000, "6")] {

@@ -13,6 +13,8 @@ await browse(async (page) => {
   page.on("request", async (request) => {
     if (!/api\/changes|\/timeline\?|api\/instances\//.test(request.url())) return request.continue();
     const body = await (await fetch(request.url())).json();
+    // The overview shows only twelve rows, and the gap is older than all events.
+    if (request.url().includes("causes=yes")) body.changes.splice(5);
     Object.assign(body.history ?? body, overrides);
     return request.respond({ contentType: "application/json", body: JSON.stringify(body) });
   });
