@@ -1,5 +1,6 @@
-//! Static dashboard assets, embedded verbatim from `web/`. There is no build step, and the page loads nothing from
-//! other origins. `page.js` routes between the modules in `pages/`; those in `shared/` never import a page.
+//! Static dashboard assets, embedded from `web/` and served without their JSDoc comments. There is no build step,
+//! and the page loads nothing from other origins. `page.js` routes between the modules in `pages/`; those in
+//! `shared/` never import a page.
 
 use std::io::Write;
 use std::sync::LazyLock;
@@ -16,12 +17,16 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(crate) struct Asset {
     pub path: &'static str,
     pub media_type: &'static str,
-    pub text: &'static str,
+    text: LazyLock<String>,
     tag: LazyLock<String>,
     packed: LazyLock<Vec<u8>>,
 }
 
 impl Asset {
+    pub(crate) fn text(&self) -> &str {
+        &self.text
+    }
+
     /// The content hash used in the `ETag` header.
     pub(crate) fn tag(&self) -> &str {
         &self.tag
@@ -31,6 +36,24 @@ impl Asset {
     pub(crate) fn packed(&self) -> &[u8] {
         &self.packed
     }
+}
+
+/// Removes the JSDoc comments that start a line, which only the type checker needs. Line numbers are preserved for
+/// stack traces.
+fn strip_jsdoc(source: &str) -> String {
+    let mut stripped = String::with_capacity(source.len());
+    let mut is_in_comment = false;
+    for line in source.lines() {
+        is_in_comment |= line.trim_start().starts_with("/**");
+        if !is_in_comment {
+            stripped.push_str(line);
+        } else if let Some((_, code)) = line.split_once("*/") {
+            stripped.push_str(code);
+            is_in_comment = false;
+        }
+        stripped.push('\n');
+    }
+    stripped
 }
 
 fn pack(text: &str) -> Vec<u8> {
@@ -44,9 +67,9 @@ macro_rules! asset {
         Asset {
             path: $path,
             media_type: $media_type,
-            text: include_str!(concat!("web/", $file)),
+            text: LazyLock::new(|| strip_jsdoc(include_str!(concat!("web/", $file)))),
             tag: LazyLock::new(|| format!("{:016x}", xxh3_64(include_bytes!(concat!("web/", $file))))),
-            packed: LazyLock::new(|| pack(include_str!(concat!("web/", $file)))),
+            packed: LazyLock::new(|| pack(&strip_jsdoc(include_str!(concat!("web/", $file))))),
         }
     };
 }
@@ -57,7 +80,7 @@ macro_rules! script {
     };
 }
 
-pub(crate) static ASSETS: [Asset; 60] = [
+pub(crate) static ASSETS: [Asset; 63] = [
     asset!("/", "text/html; charset=utf-8", "page.html"),
     asset!("/dashboard/style.css", "text/css; charset=utf-8", "style.css"),
     asset!("/favicon.svg", "image/svg+xml", "favicon.svg"),
@@ -66,6 +89,7 @@ pub(crate) static ASSETS: [Asset; 60] = [
     script!("page.js"),
     script!("pages/alerts_page.js"),
     script!("pages/application_page.js"),
+    script!("pages/application_query.js"),
     script!("pages/application_table.js"),
     script!("pages/compare.js"),
     script!("pages/detail.js"),
@@ -83,9 +107,11 @@ pub(crate) static ASSETS: [Asset; 60] = [
     script!("pages/sheet.js"),
     script!("pages/timeline_chart.js"),
     script!("pages/timeline_panel.js"),
+    script!("pages/trend.js"),
     script!("shared/actions.js"),
     script!("shared/address.js"),
     script!("shared/alert_actions.js"),
+    script!("shared/alert_text.js"),
     script!("shared/alerts.js"),
     script!("shared/api.js"),
     script!("shared/clipboard.js"),
@@ -149,6 +175,13 @@ mod tests {
                 assert!(asset_paths.contains(&path.as_str()), "{}: {path}", asset.path);
             }
         }
+    }
+
+    #[test]
+    fn jsdoc_is_stripped_without_moving_code() {
+        let source =
+            "/** One line. */\na();\n  /**\n   * @param b\n   */\n/** @type {C} */ (c).d();\ne(\"/**\");\n";
+        assert_eq!(strip_jsdoc(source), "\na();\n\n\n\n (c).d();\ne(\"/**\");\n");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Live dashboard stats: per-second rates derived from the metrics counters, and the cluster summary.
+//! Live dashboard stats: per-second rates derived from the metrics counters, the trend of healthy instances, and
+//! the cluster summary.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -87,6 +88,26 @@ impl RateHistory {
     }
 }
 
+/// The number of healthy instances over the last hour, oldest first. `None` if this node was not ready.
+#[derive(Debug, Default)]
+pub(crate) struct HealthyTrend(VecDeque<Option<usize>>);
+
+impl HealthyTrend {
+    /// `trend.js` has the same value.
+    pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
+
+    pub(crate) fn add(&mut self, healthy: Option<usize>) {
+        if self.0.len() == MAX_SAMPLES {
+            self.0.pop_front();
+        }
+        self.0.push_back(healthy);
+    }
+
+    pub(crate) fn to_vec(&self) -> Vec<Option<usize>> {
+        self.0.iter().copied().collect()
+    }
+}
+
 /// Pass all alerts: a silence or a display limit must not hide a failed node.
 pub(crate) fn cluster_summary<'a>(
     alerts: impl Iterator<Item = &'a Alert>,
@@ -129,6 +150,18 @@ mod tests {
         let totals = CounterTotals::from_metrics(&metrics);
         let idle = totals.rates_since(&totals, Duration::from_secs(1));
         assert_eq!(idle.commit_ms, None);
+    }
+
+    #[test]
+    fn healthy_trend_drops_its_oldest_sample() {
+        let mut trend = HealthyTrend::default();
+        for healthy in 0..MAX_SAMPLES {
+            trend.add(Some(healthy));
+        }
+        trend.add(None);
+        let samples = trend.to_vec();
+        assert_eq!(samples.len(), MAX_SAMPLES);
+        assert_eq!((samples.first(), samples.last()), (Some(&Some(1)), Some(&None)));
     }
 
     #[test]

@@ -65,7 +65,10 @@ fn overview_reports_application_faults() {
     let half_expired = start_with_fault(&[], |addr| {
         register(addr, &instance("PRICING", 1));
         register(addr, &instance("PRICING", 2).lease_secs(1));
-        wait_for_alert(addr, "instances_expired");
+        until("the expiry", || {
+            let health = Request::get("/api/alerts?app=PRICING").expect(addr).value();
+            (health["alerts"][0]["expired"] == 1).then_some(()).ok_or_else(|| health.to_string())
+        });
     });
     let misspelled_vip = start_with_fault(&[], |addr| {
         for (number, vip) in [(1, "mailer"), (2, "mialer"), (3, "mailer")] {
@@ -89,7 +92,7 @@ fn overview_reports_application_faults() {
         scenario(
             "half expired",
             addr(&half_expired),
-            &["PRICING lost 1 instance", "Expired: pricing-2", "1 still UP"],
+            &["PRICING has 1 of 2 instances UP", "1 expired", "rs-registry alert clear PRICING"],
         ),
         scenario("VIP misspelt", addr(&misspelled_vip), &["MAILER", "1 of 3", "mialer"]),
         scenario("port off", addr(&no_port), &["MAILER", "cannot call 1 of 2", "the port is disabled"]),
@@ -101,7 +104,6 @@ fn overview_reports_application_faults() {
         ),
     ];
     wait_for_warning(addr(&bad_version), "GEO");
-    scenarios[1]["isInfo"] = true.into();
     scenarios[5]["isInfo"] = (age != FORGOTTEN_OVERRIDE_TEXT).into();
     scenarios[1]["asks"] =
         json!(["Clear expired instances", "PRICING. The cluster forgets its 1 expired instance"]);
@@ -136,7 +138,7 @@ fn forgotten_override() -> (Cluster, &'static str) {
     assert_eq!(Request::put(drain).expect(addr).status, 200);
     if library.is_none() {
         println!("libfaketime not found; not backdating the override");
-        return (cluster, "Remove it when the work is done");
+        return (cluster, "When the work is done, remove it");
     }
     cluster.nodes[0].terminate();
     cluster.nodes[0].spec.environment.clear();
@@ -173,7 +175,7 @@ fn overview_reports_a_zone_outage() {
         let _stop_guard = StopOnDrop(&should_stop);
         wait_for_alert(addr, "zone_outage");
         // The leases may be either overdue or expired by the time the page loads.
-        let words = ["Zone eu-west-1a is down", "0 UP; 4 ", "Check the zone"];
+        let words = ["Zone eu-west-1a is down", "is down 4 ", "Check the zone"];
         run_browser_script(
             "situations.js",
             &json!({"situations": [scenario("a zone silent", addr, &words)]}),
@@ -220,5 +222,5 @@ fn overview_reports_node_faults() {
     assert_overview("a dead follower", &["Node 3 is unreachable", "Fault tolerance: 0", "Next step: "]);
     cluster.nodes[1].kill();
     wait_for_alert(addr, "quorum_lost");
-    assert_overview("no quorum", &["Quorum lost: registry is read-only", "2 nodes unreachable: 2, 3"]);
+    assert_overview("no quorum", &["Quorum lost: registry is read-only", "cannot reach node 2", "node 3"]);
 }

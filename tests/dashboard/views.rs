@@ -38,6 +38,30 @@ fn overview_stays_compact_and_views_take_the_focus() {
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn three_hundred_applications_are_filtered_sorted_and_paged() {
+    run_on_empty_registry("application_table.js");
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn an_outage_is_reported_once_and_with_consistent_counts() {
+    run_on_empty_registry("outage.js");
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn alert_details_fold_and_commands_can_be_copied() {
+    run_on_empty_registry("alert_details.js");
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn concurrent_deployments_are_one_recent_event_each() {
+    run_on_empty_registry("recent_events.js");
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn the_demo_shows_a_healthy_fleet_and_a_deployment() {
     let dev = DevCluster::start("--demo");
     run_browser_script("demo.js", &json!({"url": format!("http://127.0.0.1:{}/", dev.first_port)}));

@@ -89,6 +89,9 @@ pub struct NodeState {
     /// By application, the `silent` instances that started during a failure, and have not missed a heartbeat yet.
     #[serde(default)]
     pub awaiting_heartbeat: BTreeMap<String, usize>,
+    /// The number of healthy instances every 30 s for up to an hour, oldest first. Null while this node was not ready.
+    #[serde(default)]
+    pub healthy_trend: Vec<Option<usize>>,
     pub health: AlertList,
     pub cluster_summary: ClusterSummary,
     pub cluster: ClusterStatus,

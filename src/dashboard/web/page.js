@@ -36,11 +36,11 @@ const HIDDEN_MS = 30_000;
 const SIGN_IN_PATH = "api/dashboard/sign-in";
 const ICONS = { warning: "dashboard/warn.svg", critical: "dashboard/bad.svg" };
 
-const now = new OverviewPage(showHeadline);
+const now = new OverviewPage(showHeadline, address.note);
 const application = new ApplicationPage((how) => {
   showInstances();
   address.note(how);
-});
+}, () => now.overview);
 const applicationNames = () => now.overview?.applications.map(({ name }) => name) ?? [];
 const alertsPage = new AlertsPage(applicationNames);
 const clusterAlerts = new alerts.AlertList(byId("cluster-alerts"));
@@ -138,7 +138,7 @@ function showHeadline({ severity, text, count: number }) {
 
 function describe() {
   const of = {
-    now: () => ({}),
+    now: () => now.table.urlParameters(),
     alerts: () => ({ alerts: "" }),
     instances: () => ({ ...instances.described(), ...application.urlParameters() }),
     changes: eventsPage.urlParameters,
@@ -155,6 +155,7 @@ function viewOf(given) {
   if ("changes" in given) return "changes";
   if ("alerts" in given) return "alerts";
   if ("cluster" in given) return "cluster";
+  if ("applications" in given) return "now";
   const isList = Object.keys(given).some((name) => instances.PARAMETERS.includes(name) || name.startsWith("meta."));
   return isList ? "instances" : "now";
 }
@@ -162,6 +163,7 @@ function viewOf(given) {
 function show({ instance, ...given }) {
   const wanted = viewOf(given);
   instances.open(wanted === "instances" ? given : {});
+  if (wanted === "now") now.table.open(given);
   if (wanted === "changes") eventsPage.open(given);
   application.open(wanted === "instances" ? instances.application() : "", given);
   choose(wanted);

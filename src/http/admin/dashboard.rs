@@ -30,7 +30,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::auth::audit::Requester;
 use crate::auth::{AuthVersion, IdentitySource, Principal, Role};
-use crate::dashboard::{Asset, CounterTotals, RateHistory, cluster_summary, inline_script_hash};
+use crate::dashboard::{
+    Asset, CounterTotals, HealthyTrend, RateHistory, cluster_summary, inline_script_hash,
+};
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary};
 use crate::http::admin::{cluster, probes, sign_in};
 use crate::http::rejection::with_reason;
@@ -63,7 +65,7 @@ pub(crate) fn serve_asset(asset: &'static Asset, headers: &HeaderMap) -> HttpRes
             let compressed = text(StatusCode::OK, asset.media_type, asset.packed());
             with_header(compressed, header::CONTENT_ENCODING, HeaderValue::from_static("gzip"))
         }
-        _ => text(StatusCode::OK, asset.media_type, asset.text),
+        _ => text(StatusCode::OK, asset.media_type, asset.text()),
     };
     let security_headers = [
         (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY.clone()),
@@ -118,17 +120,32 @@ pub async fn send_dashboard_events(state: Arc<AppState>) {
     let metrics = state.metrics.clone();
     let (mut previous_totals, mut previous_tick) =
         (CounterTotals::from_metrics(&metrics), ticks.tick().await);
+    let mut next_trend_sample = previous_tick + HealthyTrend::SAMPLE_INTERVAL;
     loop {
         let now = ticks.tick().await;
         let totals = CounterTotals::from_metrics(&metrics);
         let rates =
             state.operators.dashboard_feed.add(totals.rates_since(&previous_totals, now - previous_tick));
         (previous_totals, previous_tick) = (totals, now);
+        if now >= next_trend_sample {
+            next_trend_sample += HealthyTrend::SAMPLE_INTERVAL;
+            sample_healthy_instances(&state).await;
+        }
         if state.operators.dashboard_feed.latest.receiver_count() > 0 {
             let node_state = current_state(&state).await;
             state.operators.dashboard_feed.send(event("tick", &Tick { rates, state: node_state }));
         }
     }
+}
+
+async fn sample_healthy_instances(state: &Arc<AppState>) {
+    let mut healthy = None;
+    if probes::not_ready_reason(state).is_none() {
+        let shared = state.clone();
+        healthy =
+            blocking(move || shared.health.evaluate_in_background().instances.overview.counts.up).await.ok();
+    }
+    lock(&state.operators.dashboard_feed.healthy_trend).add(healthy);
 }
 
 /// Responds with the current state, followed by one event per second.
@@ -266,6 +283,7 @@ fn node_state(state: &AppState) -> NodeState {
         leases_run_since_ms: clock.leases_restarted_ms,
         not_ready: probes::not_ready_reason(state),
         awaiting_heartbeat: awaiting_heartbeat(&evaluation.instances.overview, &view),
+        healthy_trend: lock(&state.operators.dashboard_feed.healthy_trend).to_vec(),
         troubles: legacy_summary(&evaluation, &health),
         health,
         cluster_summary,
@@ -301,6 +319,7 @@ const MAX_VIEWERS: usize = 100;
 pub struct DashboardFeed {
     pub latest: watch::Sender<FeedState>,
     pub series: Mutex<RateHistory>,
+    healthy_trend: Mutex<HealthyTrend>,
     pub permits: Arc<Semaphore>,
 }
 
@@ -317,6 +336,7 @@ impl Default for DashboardFeed {
         Self {
             latest: watch::Sender::new(FeedState::Empty),
             series: Mutex::default(),
+            healthy_trend: Mutex::default(),
             permits: Arc::new(Semaphore::new(MAX_VIEWERS)),
         }
     }

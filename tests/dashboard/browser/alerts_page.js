@@ -42,7 +42,7 @@ await browse(async (page) => {
   await page.click("#silence-rows button");
   await seen(page, "#firing-summary", "2 critical");
   assert.deepEqual(await silences(), []);
-  assert.equal((await page.$$("#firing-alerts .next-step:not(:empty)")).length, 1);
+  assert.deepEqual(await page.$$eval("#firing-alerts .next-step", (steps) => steps.map((step) => step.checkVisibility())), [false, false]);
   await page.type("#alerts-search", "cart");
   await seen(page, "#firing-note", "The filters hide 1 of 2 alerts.");
   await page.select("#alerts-severity", "info");

@@ -139,6 +139,21 @@ export async function accessible(page) {
 
 export const picture = (page, name) => page.screenshot({ path: `${process.env.PICTURES}/${name}.png` });
 
+/** Checks and photographs the page at both widths and in both themes. */
+export async function reviewLayouts(page, name) {
+  const original = page.viewport();
+  for (const [size, { width, height }] of [["desktop", DESKTOP], ["phone", PHONE]]) {
+    await page.setViewport({ ...original, width, height });
+    for (const theme of ["dark", "light"]) {
+      await page.emulateMediaFeatures([{ name: "prefers-color-scheme", value: theme }]);
+      await accessible(page);
+      await fits(page);
+      await picture(page, `${name}-${size}-${theme}`);
+    }
+  }
+  await page.setViewport(original);
+}
+
 /** Checks that no part of the page is wider than the screen. */
 export async function fits(page) {
   const [wide, screen] = await page.evaluate(() => [document.documentElement.scrollWidth, window.innerWidth]);

@@ -19,6 +19,6 @@ await browse(async (page) => {
     return new Map(metadata).get("min-instances") === "0";
   });
   await seen(page, "#headline", "All instances healthy");
-  await seen(page, "#counts", "Up 1");
+  await seen(page, "#tile-instances", "1/1");
   await page.waitForSelector("#first-steps[hidden]");
 });

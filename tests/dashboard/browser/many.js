@@ -24,7 +24,7 @@ async function busy(page) {
 
 await browse(async (page) => {
   await seen(page, "#headline", "All instances healthy");
-  await seen(page, "#counts", `Up ${given.instances.toLocaleString("en")}`);
+  await seen(page, "#tile-instances .number", given.instances.toLocaleString("en"));
   const now = await busy(page);
   assert.ok(now < MOST_BUSY, `Now: ${now}`);
   await go(page, "#instances");

@@ -1,7 +1,7 @@
 // The page of a follower while the other follower is killed, then the leader, then the node itself.
 
 import assert from "node:assert/strict";
-import { accessible, browse, given, go, picture, seen } from "./browse.js";
+import { browse, given, go, picture, reviewLayouts, seen } from "./browse.js";
 
 const follower = given.nodes[given.follower];
 const leader = given.nodes[given.leader];
@@ -13,7 +13,8 @@ await browse(
     await seen(page, "#cluster-summary", `leader: node ${leader.id},`);
     await seen(page, "#health", "3 of 3 nodes · Fault tolerance: 1");
     kill(third);
-    await seen(page, "#alerts li", `Node ${third.id} is unreachable The cluster still has a quorum; rs-registry get holds lists any leases that wait for this node. Fault tolerance: 0.`);
+    await seen(page, "#alerts li", `Node ${third.id} is unreachable The cluster still has a quorum without node ${third.id}`);
+    await seen(page, "#alerts code", "rs-registry get holds");
     await seen(page, "#nodes tr[data-state='silent']", "unreachable from this node");
     await seen(page, "#health", "2 of 3 nodes · Fault tolerance: 0");
     await picture(page, "node-lost");
@@ -22,8 +23,13 @@ await browse(
     await seen(page, "#headline", "Quorum lost: registry is read-only");
     await seen(page, "#health", "Quorum lost");
     assert.match(await page.title(), /Quorum lost/);
-    await accessible(page);
-    await picture(page, "no-quorum");
+    await seen(page, "#tile-cluster", "1/3");
+    await seen(page, "#health", "1 of 3 nodes");
+    const dots = await page.$$eval("#dots i", (all) => all.map((dot) => dot.dataset.state));
+    assert.deepEqual(dots, given.nodes.map((node) => (node === follower ? "good" : "bad")));
+    await seen(page, "#notices", "Showing data");
+    assert.doesNotMatch(await page.$eval("#alerts", (list) => list.textContent), /os error/);
+    await reviewLayouts(page, "no-quorum");
     await go(page, "#instances");
     await seen(page, "#rows [data-column=renewed]", "expiry paused: no quorum");
     await seen(page, "#matched", "18 instances");
@@ -40,8 +46,9 @@ await browse(
     await go(page, "#");
     // The advice of `cluster status`.
     await page.waitForFunction(async () => {
-      const advice = (await (await fetch("api/cluster")).json()).obstacles.map(({ text }) => `${text[0].toUpperCase()}${text.slice(1).replace(/\.+$/, "")}.`).join(" ");
-      return advice !== "" && document.querySelector("#alerts .next-step").textContent === `Next step: ${advice}`;
+      const { obstacles } = await (await fetch("api/cluster")).json();
+      const advice = obstacles.find(({ code }) => code === "no_quorum")?.text;
+      return advice && document.querySelector("#alerts .next-step").textContent.startsWith(`Next step: ${advice[0].toUpperCase()}${advice.slice(1)}`);
     }, { polling: 300 });
     await picture(page, "advice");
     await go(page, "#instances");

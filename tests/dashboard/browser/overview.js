@@ -29,10 +29,10 @@ await browse(async (page) => {
   await showInfo(page);
   await seen(page, "#alerts li[data-severity=info]", "PAUSED-0");
 
-  assert.deepEqual(await columns(page), ["Application", "Healthy", "States"]);
+  assert.deepEqual(await columns(page), ["Application", "Healthy", "Status"]);
   await start("CART", "cart-1", { metadata: { version: "1.0", zone: "a" } });
   await seen(page, "#applications-head th:not([hidden])", "Versions");
-  assert.deepEqual(await columns(page), ["Application", "Healthy", "States", "a", "Other", "Versions"]);
+  assert.deepEqual(await columns(page), ["Application", "Healthy", "Status", "a", "Other", "Versions"]);
 
   for (const [view, heading] of [["alerts", "firing-title"], ["instances", "instances-title"], ["changes", "changes-title"], ["cluster", "cluster-title"], ["now", "headline"]]) {
     await page.click(`#views [data-view=${view}]`);

@@ -61,6 +61,7 @@ function readOverview() {
   });
   probe.remove();
   const counts = [...document.querySelectorAll("#counts a")].map((chip) => [chip.firstChild.textContent, Number(chip.lastChild.textContent)]);
+  counts.push(["Up", Number(document.querySelector("#tile-instances .number").textContent)]);
   return { text: headline.textContent, label: label.hidden ? null : label.textContent, color, counts: Object.fromEntries(counts) };
 }
 

@@ -24,9 +24,9 @@ await browse(async (page) => {
   assert.equal(await page.$$eval("#application-links a", (links) => links.length), 1);
   await go(page, "#");
   await showInfo(page);
-  await seen(page, "#alerts li", "ROLES is out of service 0 of 1 UP; 1 OUT_OF_SERVICE.");
+  await seen(page, "#alerts li", "ROLES is out of service 1 OUT_OF_SERVICE.");
   await seen(page, "#alerts li", "by writer: “ticket 4711”");
-  await seen(page, "#latest li", "ROLES: i-1 taken out of service by writer “ticket 4711”");
+  await seen(page, "#latest li", "ROLES: taken out of service by writer · i-1 “ticket 4711”");
   assert.deepEqual(await page.$$eval("#alerts li:first-child .note a", (links) => links.map((link) => link.textContent)), ["Metrics", "Preceding events"]);
   // The node knows who it is.
   await pressOnAlert(page, "ROLES is out of service", "Silence");
@@ -41,7 +41,7 @@ await browse(async (page) => {
   await showInfo(page);
   await seen(page, "#alerts li", "by writer: “maintenance”");
   assert.ok(await page.$("#alerts .alert-actions [disabled][title='Requires the write role.']"));
-  assert.equal(await page.$("#alerts button:enabled:not(.close)"), null);
+  assert.equal(await page.$("#alerts button:enabled:not(.close, .disclosure)"), null);
   await go(page, "#alerts");
   await seen(page, "#silence-rows", "maintenance");
   assert.deepEqual(await page.$$eval("#silences button", (all) => all.map(({ disabled, title }) => disabled && title)), Array(2).fill("Requires the write role."));

@@ -9,11 +9,13 @@ const LIMIT_MS = 3000;
 /** Another process may take the processor away: then the time is not the page's. */
 const TRIES = 3;
 
-/** Whether one alert has all words, and is on the screen without scrolling. */
+/** Whether one alert shows all words once it is expanded, and is on the screen without scrolling. */
 const isOnScreen = (words) =>
   [...document.querySelectorAll("#alerts li")].some((line) => {
+    if (!words.every((word) => line.textContent.includes(word))) return false;
+    line.querySelector(".disclosure[aria-expanded=false]")?.click();
     const { bottom, height } = line.getBoundingClientRect();
-    return height > 0 && bottom <= innerHeight && words.every((word) => line.textContent.includes(word));
+    return height > 0 && bottom <= innerHeight && words.every((word) => line.innerText.replace(/\s+/g, " ").includes(word));
   });
 
 async function timed(page, url, words, isInfo) {

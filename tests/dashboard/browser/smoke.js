@@ -22,7 +22,7 @@ async function overview(page) {
   await replace(1);
   await seen(page, "#deployments", "ORDERS 1.4.0 → 1.5.0, 2 of 3, ");
   await seen(page, "#latest", "ORDERS: deploying 1.4.0 → 1.5.0");
-  await seen(page, "#tile-instances", "3 of 5 registered");
+  await seen(page, "#tile-instances", "3/5");
   await seen(page, "#tile-alerts", "1 critical");
   await seen(page, "#applications-rows [data-severity=critical]", "CART");
   await seen(page, "#applications-rows [data-severity='']", "REPORT");

@@ -30,10 +30,10 @@ async function anAlertOffersWhatHelps(page, sent) {
     { key: "zone", kind: "zone_outage", summary: "Zone z is down", labels: { zone: "z" }, expired: 3 },
     { key: "back", kind: "zone_out_of_service", summary: "Zone y is out of service", labels: { zone: "y" }, affected: 90, acknowledgment: { who: "Bob", since_ms: Date.now() } });
   await seen(page, "#headline", "The node's own words");
-  assert.deepEqual(await offers(page, "VAULT has no instances"), ["Preceding events", "Acknowledge", "Silence", "Clear alert", "×"]);
+  assert.deepEqual(await offers(page, "VAULT has no instances"), ["Acknowledge", "Silence", "Clear alert", "Details", "×", "Preceding events"]);
   // No instance is left to take out of service.
-  assert.deepEqual(await offers(page, "Zone z is down"), ["Preceding events", "Acknowledge", "Silence", "×"]);
-  assert.deepEqual(await offers(page, "Zone y is out of service"), ["Preceding events", "Unacknowledge", "Silence", "Return to service", "×"]);
+  assert.deepEqual(await offers(page, "Zone z is down"), ["Acknowledge", "Silence", "Details", "×", "Preceding events"]);
+  assert.deepEqual(await offers(page, "Zone y is out of service"), ["Unacknowledge", "Silence", "Return to service", "Details", "×", "Preceding events"]);
   await seen(page, "#alerts li", "Acknowledged by Bob at");
   assert.equal(await page.$eval("#alerts li:nth-child(2) a", (link) => link.hash), "#changes&zone=z");
   await accessible(page);

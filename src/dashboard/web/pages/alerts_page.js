@@ -92,8 +92,7 @@ export class AlertsPage {
     const totals = /** @type {const} */ (["critical", "warning", "info"]).filter((severity) => counts[severity] > 0);
     setText(required("firing-summary"), totals.map((severity) => `${count(counts[severity])} ${severity}`).join(", "));
     const matching = alerts.filter((alert) => this.#matchesFilters(alert));
-    const shownAdvice = new Set();
-    this.#groups.show([...groupAlerts(matching)].map(([name, group]) => [name, { alerts: group, now, shownAdvice }]));
+    this.#groups.show([...groupAlerts(matching)].map(([name, group]) => [name, { alerts: group, now }]));
     const filtered = matching.length < alerts.length ? `The filters hide ${count(alerts.length - matching.length)} of ${count(alerts.length)} alerts.` : "";
     const overflow = more > 0 ? `and ${count(more)} more. Open an application to see all of its alerts.` : "";
     setText(required("firing-note"), alerts.length === 0 ? "No alerts are firing." : `${overflow} ${filtered}`.trim());
@@ -128,10 +127,10 @@ class AlertGroup {
     this.element = create("div", { className: "alert-group" }, create("h3", {}, create("b", {}, name), " ", this.#size), this.#list);
   }
 
-  /** @param {{alerts: Alert[], now: number, shownAdvice: Set<string>}} group */
-  show({ alerts, now, shownAdvice }) {
+  /** @param {{alerts: Alert[], now: number}} group */
+  show({ alerts, now }) {
     setText(this.#size, plural(alerts.length, "alert", "alerts"));
-    this.#alerts.show(alerts, now, shownAdvice);
+    this.#alerts.show(alerts, now, { expandsFirst: false });
   }
 }
 

@@ -6,8 +6,9 @@ import { Question } from "../shared/api.js";
 import { create, required } from "../shared/dom.js";
 import { KeyedChildren, setText } from "../shared/elements.js";
 import { FailureLine } from "../shared/failure.js";
-import { count, momentNear, plural, span } from "../shared/format.js";
+import { count, momentNear, plural, shortId, span } from "../shared/format.js";
 import { linksFor, toolLinks } from "../shared/links.js";
+import { registered } from "../shared/marks.js";
 import * as selection from "../shared/selection.js";
 import { TimelinePanel } from "./timeline_panel.js";
 
@@ -68,9 +69,14 @@ export class ApplicationPage {
   #node = null;
   #requestedIndex = -1;
   #onChange;
+  #getOverview;
 
-  /** @param {(options: {isStep: boolean}) => void} onChange Called when the user changes a URL parameter. */
-  constructor(onChange) {
+  /**
+   * @param {(options: {isStep: boolean}) => void} onChange Called when the user changes a URL parameter.
+   * @param {() => import("./application_table.js").Overview | null} getOverview
+   */
+  constructor(onChange, getOverview) {
+    this.#getOverview = getOverview;
     this.#onChange = onChange;
     this.#timeline = new TimelinePanel(onChange, () => this.#showTab("events"));
     required("application-alerts").before(this.#failureLine.element);
@@ -111,6 +117,7 @@ export class ApplicationPage {
     if (this.app === "") return;
     this.#timeline.tick(state);
     this.#drawStatus();
+    this.#drawMatrix(this.#detail?.cells ?? []);
     if (this.#detailRequest.isDue(this.#requestedIndex !== state.view_index)) this.#refresh();
     if (this.#clientsRequest.isDue(false)) this.#refreshClients();
   }
@@ -213,7 +220,8 @@ export class ApplicationPage {
 
   /** @param {Cell[]} cells */
   #drawMatrix(cells) {
-    const zones = distinct(cells.map(({ zone }) => zone));
+    const expired = this.#expiredByZone();
+    const zones = distinct([...cells.map(({ zone }) => zone), ...expired.keys()]);
     const versions = distinct(cells.map(({ version }) => version)).reverse();
     required("matrix-part").hidden = cells.length === 0;
     const headings = ["Version", ...zones].map((name) => create("th", { scope: "col" }, name ?? "no zone"));
@@ -221,7 +229,25 @@ export class ApplicationPage {
       create("th", { scope: "row" }, version ?? "none"),
       ...zones.map((zone) => create("td", {}, this.#matrixButton(cells.find((cell) => cell.zone === zone && cell.version === version)))),
     ]);
+    if (expired.size > 0) {
+      const counts = zones.map((zone) => create("td", {}, expired.has(zone) ? create("span", { className: "expired" }, `0/${count(expired.get(zone))}`) : "–"));
+      rows.push([create("th", { scope: "row" }, "Expired"), ...counts]);
+    }
     this.#matrix.show([headings, ...rows]);
+  }
+
+  /** Expired instances that nothing has replaced have no version, so only the overview's zone totals include them. */
+  #expiredByZone() {
+    /** @type {Map<string | null, number>} */
+    const expired = new Map();
+    const detail = this.#detail;
+    if (detail === null || detail.more_cells > 0 || detail.total === registered(detail.counts)) return expired;
+    const row = this.#getOverview()?.applications.find(({ name }) => name === this.app.toUpperCase());
+    for (const [zone, [, total]] of Object.entries(row?.zones ?? {})) {
+      const present = detail.cells.filter((cell) => cell.zone === zone).reduce((sum, cell) => sum + cell.total, 0);
+      if (total > present) expired.set(zone, total - present);
+    }
+    return expired;
   }
 
   /** @param {Cell | undefined} cell */
@@ -302,6 +328,6 @@ const distinct = (names) => [...new Set(names)].sort((left, right) => (left ?? "
 
 /** @param {Detail} detail */
 function summarize({ counts, total, gone, now_ms: now }) {
-  const expired = gone.slice(0, MAX_LISTED_NAMES).map(({ id, at_ms: at }) => `${id} at ${momentNear(now, at)}`).join(", ");
+  const expired = gone.slice(0, MAX_LISTED_NAMES).map(({ id, at_ms: at }) => `${shortId(id)} at ${momentNear(now, at)}`).join(", ");
   return `${count(counts.up)} of ${count(total)} healthy${expired && `; expired in the last hour: ${expired}${andMore(counts.gone - MAX_LISTED_NAMES)}`}`;
 }

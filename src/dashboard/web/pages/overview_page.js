@@ -1,7 +1,8 @@
 // The Overview page: summary tiles, the headline with its alerts, applications, deployments and recent events.
 
-import { AlertList, headlineOf, isClusterAlert, needsAttention, showSeverity } from "../shared/alerts.js";
+import { AlertList, PHONE, headlineOf, isClusterAlert, needsAttention, showSeverity } from "../shared/alerts.js";
 import { Question } from "../shared/api.js";
+import { availability } from "../shared/cluster.js";
 import { DeploymentList } from "../shared/deployments.js";
 import { bringBack, dismiss, isDismissed } from "../shared/dismissed.js";
 import { create, required } from "../shared/dom.js";
@@ -13,17 +14,18 @@ import { STANDINGS, registered } from "../shared/marks.js";
 import { withPending } from "../shared/pending.js";
 import { ApplicationTable } from "./application_table.js";
 import { firstSteps } from "./first_steps.js";
+import { showTrend } from "./trend.js";
 
 /**
  * @typedef {import("../shared/alerts.js").Alert} Alert
  * @typedef {import("../shared/alerts.js").Health} Health
  * @typedef {import("../shared/history.js").NodeState} NodeState
+ * @typedef {import("./application_query.js").Row} Row
  * @typedef {import("./application_table.js").Overview} Overview
  */
 
 /** More alerts would push the applications off the first screen. */
 const MAX_COLLAPSED_ALERTS = { desktop: 5, phone: 3 };
-const PHONE = matchMedia("(max-width: 46rem)");
 const MAX_NAMED_ALERTS = 3;
 const EVENT_QUERY = { filters: { causes: "yes" }, emptyText: "No events" };
 
@@ -36,8 +38,8 @@ export class OverviewPage {
     dismiss(alert, this.#health?.alerts);
     this.#draw();
   });
-  #table = new ApplicationTable();
   #onHeadline;
+  table;
 
   /** @type {Overview | null} */
   overview = null;
@@ -50,13 +52,18 @@ export class OverviewPage {
   /** @type {Alert[]} */
   #announced = [];
 
-  /** @param {(headline: ReturnType<typeof headlineOf>) => void} onHeadline Called on every page, for the title. */
-  constructor(onHeadline) {
+  /**
+   * @param {(headline: ReturnType<typeof headlineOf>) => void} onHeadline Called on every page, for the title.
+   * @param {(options: {isStep: boolean}) => void} onChange Called when the user changes a URL parameter.
+   */
+  constructor(onHeadline, onChange) {
+    this.table = new ApplicationTable(onChange);
     this.#onHeadline = onHeadline;
     required("alerts").before(this.#failureLine.element);
     this.#onClick("more-alerts", () => { this.#showsAll = !this.#showsAll; });
     this.#onClick("show-info", () => { this.#showsInfo = !this.#showsInfo; });
     this.#onClick("bring-back", bringBack);
+    PHONE.addEventListener("change", () => this.#draw());
   }
 
   /** @type {(id: string, update: () => void) => void} */
@@ -99,7 +106,7 @@ export class OverviewPage {
   }
 
   connectionLost() {
-    this.#onHeadline({ severity: "critical", text: "Connection lost", count: 1 });
+    this.#onHeadline({ severity: "critical", text: "Connection lost", count: 1, critical: 1 });
     if (this.#request.isDue(true)) this.refresh();
   }
 
@@ -129,27 +136,32 @@ export class OverviewPage {
     this.#announceChanges(health.alerts);
     if (!this.#isShown) return;
     const counts = withPending(health.instances, this.#node);
-    const states = [...STANDINGS.map(([, , name]) => name), "overridden"].filter((name) => counts[name] > 0 || name === "up");
+    const states = [...STANDINGS.map(([, , name]) => name), "overridden"].filter((name) => counts[name] > 0 && name !== "up");
     this.#counts.show(states.map((name) => [name, counts[name]]));
-    this.#drawAlerts(health, headline.count);
-    showAlertTile(health);
-    if (this.#node) showClusterTile(this.#node);
+    this.#drawAlerts(health, headline);
+    showAlertTile(headline);
+    if (this.#node) {
+      showClusterTile(this.#node);
+      showTrend(this.#node.healthy_trend ?? [], this.#node.not_ready === null ? health.instances.up : null);
+    }
+    if (this.overview) this.table.show(this.overview, health, this.#node);
+    showInstanceTile(health, this.table.rows);
     if (this.overview === null) return;
-    this.#table.show(this.overview, health, this.#node);
-    showFleetTiles(this.overview, health, this.#table.severities);
+    showApplicationTile(this.overview, this.table.rows);
     firstSteps(required("first-steps"), this.overview.applications.length === 0 && this.overview.instances === 0, this.#node);
   }
 
-  /** @type {(health: Health, urgentCount: number) => void} */
-  #drawAlerts({ alerts, more, now_ms: now }, urgentCount) {
+  /** @type {(health: Health, headline: ReturnType<typeof headlineOf>) => void} */
+  #drawAlerts({ alerts, more, now_ms: now }, headline) {
     const listed = alerts.filter((alert) => !isDismissed(alert));
     const urgent = listed.filter(needsAttention);
     const others = listed.filter((alert) => !needsAttention(alert));
     const limit = MAX_COLLAPSED_ALERTS[PHONE.matches ? "phone" : "desktop"];
     const isCollapsed = !this.#showsAll && urgent.length > limit;
     this.#alerts.show([...(isCollapsed ? urgent.slice(0, limit) : urgent), ...(this.#showsInfo ? others : [])], now);
-    required("alerts").classList.toggle("compact", !this.#showsAll && !this.#showsInfo);
-    showButton("more-alerts", urgent.length > limit, isCollapsed ? `and ${count(urgentCount - limit)} more` : "Show fewer");
+    // If the headline is the summary of the first alert, that row takes its place.
+    required("now-heading").classList.toggle("hidden", urgent[0]?.summary === headline.text);
+    showButton("more-alerts", urgent.length > limit, isCollapsed ? `and ${count(headline.count - limit)} more` : "Show fewer");
     showButton("bring-back", listed.length < alerts.length, `Show ${count(alerts.length - listed.length)} dismissed`);
 
     const silenced = others.filter(({ silence }) => silence !== null).length;
@@ -189,39 +201,50 @@ function showButton(id, isShown, label) {
   setText(required(id), label);
 }
 
-/** @type {(name: string, value: string, note: string, severity: string) => void} */
-function showTile(name, value, note, severity) {
+/** @type {(name: string, severity: string, texts: {number: string, total?: string, note?: string}) => void} */
+function showTile(name, severity, texts) {
   const tile = required(`tile-${name}`);
   tile.dataset.severity = severity;
-  setText(tile.querySelector(".number"), value);
-  setText(tile.querySelector(".note"), note);
+  for (const [part, text] of Object.entries(texts)) setText(tile.querySelector(`.${part}`), text);
 }
 
-/** @type {(overview: Overview, health: Health, severities: string[]) => void} */
-function showFleetTiles({ applications, more_applications: more }, { instances }, severities) {
-  const [critical, degraded, silenced] = ["critical", "warning", "silenced"].map((name) => severities.filter((severity) => severity === name).length);
-  const worst = ["critical", "warning", "ok"].find((severity) => severities.includes(severity)) ?? "";
+/** @param {Row[]} rows */
+const worstSeverity = (rows) => ["critical", "warning", "ok"].find((name) => rows.some(({ severity }) => severity === name)) ?? "";
+
+/** @type {(overview: Overview, rows: Row[]) => void} */
+function showApplicationTile({ more_applications: more }, rows) {
+  const [critical, degraded, silenced] = ["critical", "warning", "silenced"].map((name) => rows.filter(({ severity }) => severity === name).length);
   const note = describeCounts({ critical, degraded, silenced }) || "None degraded";
-  showTile("applications", count(applications.length + more), note, worst);
-  const total = registered(instances);
-  const expired = instances.gone > 0 ? `, ${count(instances.gone)} expired` : "";
-  showTile("instances", count(instances.up), `of ${count(total)} registered${expired}`, worst);
+  showTile("applications", worstSeverity(rows), { number: count(rows.length + more), note });
 }
 
-/** @param {Health} health */
-function showAlertTile({ counts: { critical, warning, info } }) {
-  const severity = critical > 0 ? "critical" : warning > 0 ? "warning" : info > 0 ? "info" : "ok";
-  showTile("alerts", count(critical + warning + info), describeCounts({ critical, warning, info }) || "None need attention", severity);
+/** @type {(health: Health, rows: Row[]) => void} */
+function showInstanceTile({ instances }, rows) {
+  // As in the table, the total includes missing instances, except those of a finished job or a retired application.
+  let total = registered(instances);
+  for (const { application, severity } of rows) {
+    const present = registered(application.counts);
+    if (present > 0 || severity === "critical" || severity === "warning") total += application.total - present;
+  }
+  showTile("instances", worstSeverity(rows), { number: count(instances.up), total: `/${count(total)}` });
+}
+
+/**
+ * Counts the same alerts as the badge in the header.
+ * @param {ReturnType<typeof headlineOf>} headline
+ */
+function showAlertTile({ count: total, critical }) {
+  const warning = total - critical;
+  const severity = critical > 0 ? "critical" : warning > 0 ? "warning" : "ok";
+  showTile("alerts", severity, { number: count(total), note: describeCounts({ critical, warning }) || "None need attention" });
 }
 
 /** @param {NodeState} state */
-function showClusterTile({ cluster, cluster_summary: { unavailable, fault_tolerance: tolerance }, health }) {
-  const nodes = Object.keys(cluster.nodes);
-  const available = nodes.filter((id) => !(id in unavailable)).length;
-  const worst = health.alerts.find((alert) => isClusterAlert(alert) && alert.silence === null);
-  // Without a leader, this node cannot tell which of its peers work.
-  if (tolerance === null) showTile("cluster", "–", worst?.summary ?? "This node is not ready", worst?.severity ?? "");
-  else showTile("cluster", `${available}/${nodes.length}`, worst?.summary ?? `Fault tolerance: ${tolerance}`, worst?.severity ?? (available === nodes.length ? "ok" : ""));
+function showClusterTile(state) {
+  const { states, available, text } = availability(state);
+  const worst = state.health.alerts.find((alert) => isClusterAlert(alert) && alert.silence === null);
+  const severity = worst?.severity ?? (available === states.length ? "ok" : "");
+  showTile("cluster", severity, { number: `${available ?? "–"}`, total: `/${states.length}`, note: text });
 }
 
 class StateCount {

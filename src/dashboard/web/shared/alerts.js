@@ -2,9 +2,10 @@
 
 import { linkTo } from "./address.js";
 import { confirmClear, toggleAcknowledgment, toggleSilence } from "./alert_actions.js";
+import { AlertText } from "./alert_text.js";
 import { isDismissed } from "./dismissed.js";
 import { KeyedChildren, element, setText } from "./elements.js";
-import { shortMomentNear, span } from "./format.js";
+import { shortId, shortMomentNear, span } from "./format.js";
 import { linksFor, toolLinks } from "./links.js";
 import { alertDenial } from "./permissions.js";
 
@@ -18,7 +19,7 @@ import { alertDenial } from "./permissions.js";
  * @property {string} key
  * @property {string} kind
  * @property {Severity} severity
- * @property {{application?: string, zone?: string, host?: string, site?: string, address?: string}} labels
+ * @property {{application?: string, zone?: string, host?: string, site?: string, address?: string, instance_id?: string}} labels
  * @property {string} summary
  * @property {string} description
  * @property {string} next_step
@@ -56,6 +57,8 @@ const INSTANCE_ACTIONS = new Map([
   ["zone_out_of_service", ["back", "Return to service"]],
   ["override", ["back", "Return to service"]],
 ]);
+
+export const PHONE = matchMedia("(max-width: 46rem)");
 
 /** @type {Hooks} */
 let hooks;
@@ -96,16 +99,18 @@ export function applicationSeverities(applications, { alerts, silences, counts: 
 /**
  * The headline without the alerts dismissed in this browser, and how many alerts still need attention.
  * @param {Health} health
- * @returns {Headline & {count: number}}
+ * @returns {Headline & {count: number, critical: number}}
  */
 export function headlineOf({ headline, baseline, counts, alerts }) {
   const listed = alerts.filter(needsAttention);
+  const dismissed = listed.filter(isDismissed);
   const remaining = listed.filter((alert) => !isDismissed(alert));
-  const count = counts.critical + counts.warning - (listed.length - remaining.length);
-  if (count === 0) return { ...baseline, count };
+  const count = counts.critical + counts.warning - dismissed.length;
+  const critical = counts.critical - dismissed.filter(({ severity }) => severity === "critical").length;
+  if (count === 0) return { ...baseline, count, critical };
   // Alerts beyond the list's limit cannot be dismissed, so the node's headline stands for them.
-  if (remaining.length === listed.length || remaining.length === 0) return { ...headline, count };
-  return { severity: remaining[0].severity, text: remaining[0].summary, count };
+  if (dismissed.length === 0 || remaining.length === 0) return { ...headline, count, critical };
+  return { severity: remaining[0].severity, text: remaining[0].summary, count, critical };
 }
 
 /**
@@ -133,13 +138,12 @@ export class AlertList {
   /**
    * @param {Alert[]} alerts
    * @param {number} now
-   * @param {Set<string>} shownAdvice Lists that share this set do not repeat each other's advice.
+   * @param {{expandsFirst?: boolean}} options
    */
-  show(alerts, now, shownAdvice = new Set()) {
-    this.#rows.show(alerts.map((alert) => {
-      const advice = shownAdvice.has(alert.next_step) ? "" : alert.next_step;
-      shownAdvice.add(advice);
-      return [alert.key, { alert, advice, now }];
+  show(alerts, now, { expandsFirst = !PHONE.matches } = {}) {
+    this.#rows.show(alerts.map((alert, index) => {
+      const isExpandedByDefault = expandsFirst && index === 0 && needsAttention(alert);
+      return [alert.key, { alert, isExpandedByDefault, now }];
     }));
   }
 }
@@ -150,8 +154,9 @@ const button = (className = "", text = "") => /** @type {HTMLButtonElement} */ (
 class AlertRow {
   #severity = element("span", { className: "severity" });
   #summary = link({ className: "summary", data: { stop: "" } });
-  #description = element("span", { className: "description" });
-  #nextStep = element("p", { className: "next-step" });
+  #description = new AlertText(element("span", { className: "description" }));
+  #age = element("span", { className: "age" });
+  #nextStep = new AlertText(element("p", { className: "next-step" }));
   #acknowledgment = element("p", { className: "acknowledgment" });
   #silence = element("p", { className: "silence" });
   #origin = element("span", {});
@@ -164,13 +169,17 @@ class AlertRow {
   #changeInstances = button("instance-action");
   #dismiss = button("close", "×");
   #isDismissible;
+  #toggleDetails = button("disclosure", "Details");
+  #details = element("div", { className: "details" },
+    this.#nextStep.element,
+    element("p", { className: "note" }, this.#origin, this.#toolsElement, this.#events));
   element = element("li", {}, this.#severity,
-    element("div", {},
-      element("p", {}, this.#summary, " ", this.#description),
-      this.#nextStep, this.#acknowledgment, this.#silence,
-      element("p", { className: "note" }, this.#origin, this.#toolsElement, this.#events)),
+    element("div", { className: "problem" }, element("p", {}, this.#summary, " ", this.#description.element), this.#acknowledgment, this.#silence),
+    this.#age,
     element("span", { className: "alert-actions" }, this.#acknowledge, this.#toggleSilence, this.#clear, this.#changeInstances),
-    this.#dismiss);
+    this.#toggleDetails, this.#dismiss, this.#details);
+  /** Once the user has toggled or used the details, a change in the order of the alerts no longer folds them. */
+  #hasUserChoice = false;
   /** @type {Alert | null} */
   #alert = null;
 
@@ -183,6 +192,17 @@ class AlertRow {
     this.#onClick(this.#clear, (alert) => confirmClear(alert, clearLabel(alert)));
     this.#onClick(this.#changeInstances, (alert) => hooks.changeInstances(instanceAction(alert)[0], filtersOf(alert), alert));
     if (onDismiss) this.#onClick(this.#dismiss, onDismiss);
+    this.#toggleDetails.addEventListener("click", () => {
+      this.#hasUserChoice = true;
+      this.#setExpanded(this.#details.hidden);
+    });
+    for (const type of ["pointerdown", "focusin"]) this.#details.addEventListener(type, () => { this.#hasUserChoice = true; });
+  }
+
+  /** @param {boolean} isExpanded */
+  #setExpanded(isExpanded) {
+    this.#details.hidden = !isExpanded;
+    this.#toggleDetails.setAttribute("aria-expanded", `${isExpanded}`);
   }
 
   /**
@@ -193,17 +213,20 @@ class AlertRow {
     target.addEventListener("click", () => this.#alert && handler(this.#alert));
   }
 
-  /** @param {{alert: Alert, advice: string, now: number}} shown */
-  show({ alert, advice, now }) {
-    const { severity, summary, acknowledgment, silence, labels: { application: app, zone } } = alert;
+  /** @param {{alert: Alert, isExpandedByDefault: boolean, now: number}} shown */
+  show({ alert, isExpandedByDefault, now }) {
+    const { severity, summary, acknowledgment, silence, labels: { application: app, zone, instance_id: id } } = alert;
     const target = targetOf(alert);
     this.#alert = alert;
     Object.assign(this.element.dataset, { severity, silenced: silence !== null });
     showSeverity(this.#severity, severity);
-    setText(this.#summary, summary);
+    setText(this.#summary, id ? summary.replace(id, shortId) : summary);
     this.#summary.href = linkTo(target);
-    setText(this.#description, alert.description);
-    setText(this.#nextStep, advice && `Next step: ${advice}`);
+    const hasIds = !isClusterAlert(alert) && alert.kind !== "undiscoverable";
+    this.#description.show(alert.description, { hasIds });
+    this.#nextStep.show(alert.next_step && `Next step: ${alert.next_step}`, { hasIds, hasCommands: true });
+    setText(this.#age, span(now - alert.since_ms));
+    if (!this.#hasUserChoice) this.#setExpanded(isExpandedByDefault);
     setText(this.#acknowledgment, acknowledgment ? `Acknowledged by ${acknowledgment.who} at ${shortMomentNear(now, acknowledgment.since_ms)}` : "");
     setText(this.#silence, silence ? `Silenced until ${shortMomentNear(now, silence.until_ms)}${attribution(silence)}` : "");
     setText(this.#origin, originOf(alert, now));
@@ -283,5 +306,5 @@ const attribution = ({ who, reason }) => `${who ? ` by ${who}` : ""}${reason ? `
  * @param {number} now
  */
 function originOf(alert, now) {
-  return `Since ${shortMomentNear(now, alert.since_ms)} (${span(now - alert.since_ms)})${alert.who || alert.reason ? `, set${attribution(alert)}` : ""}`;
+  return `Since ${shortMomentNear(now, alert.since_ms)}${alert.who || alert.reason ? `, set${attribution(alert)}` : ""}`;
 }

@@ -15,11 +15,12 @@ export function quoted(text) {
 
 /** A text with a button that copies it. */
 export class Copyable {
-  #text = element("pre", { tabIndex: 0 });
+  #text;
   #button = element("button", { type: "button" }, "Copy");
-  element = element("div", { className: "copyable" }, this.#text, this.#button);
 
-  constructor() {
+  constructor({ isInline = false } = {}) {
+    this.#text = isInline ? element("code") : element("pre", { tabIndex: 0 });
+    this.element = element(isInline ? "span" : "div", { className: isInline ? "command" : "copyable" }, this.#text, this.#button);
     this.#button.addEventListener("click", async () => {
       const isCopied = await copy(this.#text);
       setText(this.#button, isCopied ? "Copied" : "Selected");

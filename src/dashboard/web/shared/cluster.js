@@ -28,13 +28,25 @@ export function show(state) {
 
 export const hasNoQuorum = (state) => state.cluster_summary.quorum_lost;
 
-/** The header's node indicator. Without a leader, this node cannot tell which of its peers work. */
-function showHealth({ cluster, cluster_summary: { quorum_lost: isQuorumLost, unavailable, fault_tolerance: tolerance } }) {
-  const ids = Object.keys(cluster.nodes);
-  const available = `${ids.filter((id) => !(id in unavailable)).length} of ${plural(ids.length, "node", "nodes")}`;
-  const withoutLeader = isQuorumLost ? "Quorum lost" : "This node is not ready";
-  setText(byId("health-text"), tolerance === null ? withoutLeader : `${available} · Fault tolerance: ${tolerance}`);
-  dots.show(ids.map((id) => [id, isQuorumLost || id in unavailable ? "bad" : tolerance === null ? "unknown" : "good"]));
+/**
+ * The state of each node, and what the header and the overview's tile say about them. A node that is not ready cannot tell
+ * which of its peers work. Without a quorum, the nodes that it reaches count as available.
+ */
+export function availability({ cluster, cluster_summary: { quorum_lost: isQuorumLost, unavailable, fault_tolerance: tolerance } }) {
+  const isKnown = isQuorumLost || tolerance !== null;
+  const states = Object.entries(cluster.nodes).map(([id, node]) => {
+    if (id in unavailable || (isQuorumLost && isSilent(node))) return [id, "bad"];
+    return [id, isKnown ? "good" : "unknown"];
+  });
+  const available = isKnown ? states.filter(([, state]) => state === "good").length : null;
+  if (!isKnown) return { states, available, text: "This node is not ready" };
+  return { states, available, text: isQuorumLost ? "Quorum lost" : `Fault tolerance: ${tolerance}` };
+}
+
+function showHealth(state) {
+  const { states, available, text } = availability(state);
+  setText(byId("health-text"), available === null ? text : `${available} of ${plural(states.length, "node", "nodes")} · ${text}`);
+  dots.show(states);
 }
 
 /** Whether a peer last reported to this node that it is ready, so that its dashboard is worth a link. */
@@ -93,7 +105,8 @@ class NodeRow {
       this.#place.replaceChildren(url === null ? "" : linkToSameView(url, node.http_addr));
     }
     this.#isHere.hidden = id !== cluster.node_id;
-    const problem = UNAVAILABLE[state.cluster_summary.unavailable[id]] ?? (isSilent(node) ? "–" : null);
+    const unresponsive = hasNoQuorum(state) ? UNAVAILABLE.node_unreachable : "–";
+    const problem = UNAVAILABLE[state.cluster_summary.unavailable[id]] ?? (isSilent(node) ? unresponsive : null);
     this.element.dataset.state = problem === null ? "" : "silent";
     const texts = [problem ?? role(id, cluster), log(id, node, cluster), answered(id, node, cluster), node.peer_addr];
     this.#cells.forEach((cell, place) => setText(cell, texts[place]));

@@ -6,7 +6,7 @@ import { deploymentKey, deploymentsOf, describeProgress, describeState } from ".
 import { create } from "./dom.js";
 import { KeyedChildren, setText } from "./elements.js";
 import { describeEvent, isAlertEnd } from "./event_text.js";
-import { count, dayAndSeconds, moment, shortened } from "./format.js";
+import { count, dayAndSeconds, moment, shortId } from "./format.js";
 import { describeGap } from "./history.js";
 
 /**
@@ -23,7 +23,6 @@ import { describeGap } from "./history.js";
  */
 
 const MAX_LISTED_NAMES = 3;
-const MAX_ID_LENGTH = 18;
 
 /**
  * One sentence per event, for narrow panels.
@@ -105,7 +104,8 @@ class GapItem {
 
 class EventItem {
   #parts = new EventParts();
-  #sentence = create("p", {}, this.#parts.app, this.#parts.text, this.#parts.user, this.#parts.reason);
+  #instance = create("span", { className: "quiet" });
+  #sentence = create("p", {}, this.#parts.app, this.#parts.text, this.#parts.user, this.#instance, this.#parts.reason);
   element = create("li", {}, this.#parts.time, this.#sentence);
 
   /** @param {EventRow} event */
@@ -113,10 +113,11 @@ class EventItem {
     this.#parts.show(event, this.element, (text) => {
       // An alert's summary repeats the application.
       const brief = text.replace(`: ${event.app} has `, ": ");
-      const predicate = `${event.instances === 1 ? `${shortened(event.ids[0], MAX_ID_LENGTH)} ` : ""}${brief}${event.who === null ? "" : " by "}`;
+      const predicate = `${brief}${event.who === null ? "" : " by "}`;
       return this.#parts.app.hidden ? predicate.charAt(0).toUpperCase() + predicate.slice(1) : `: ${predicate}`;
     });
-    // The line may be cut off.
+    setText(this.#instance, event.instances === 1 ? ` · ${shortId(event.ids[0])}` : "");
+    // The sentence shortens an instance ID, and a long one is cut off.
     this.#sentence.title = `${this.#sentence.textContent}\n${this.#parts.names.textContent}`.trim();
   }
 }
@@ -128,7 +129,6 @@ class DeploymentSentence {
   /** @param {DeploymentGroup} group */
   show(group) {
     this.#parts.showDeployment(group);
-    this.element.title = this.#parts.text.textContent;
   }
 }
 

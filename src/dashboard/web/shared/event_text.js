@@ -104,8 +104,10 @@ function describeAlertTransition(event) {
 /** @param {EventRow} event */
 function describeAlertAction({ action = "", alert }) {
   if (!alert) return action === "cleared" ? "alerts and expired instances cleared" : action;
-  const subject = alert.key.startsWith("all ") ? "all alerts" : `alert “${alert.summary ?? alert.key}”`;
-  return action === "silence_expired" ? `${ALERT_ACTIONS.get(action)} ${subject}` : `${subject} ${ALERT_ACTIONS.get(action) ?? action}`;
+  const verb = ALERT_ACTIONS.get(action) ?? action;
+  const isForAllAlerts = alert.key.startsWith("all ");
+  const subject = isForAllAlerts ? "all alerts" : `alert “${alert.summary ?? alert.key}”`;
+  return isForAllAlerts && action !== "silence_expired" ? `${subject} ${verb}` : `${verb} ${subject}`;
 }
 
 /** @param {EventRow} event */

@@ -88,6 +88,12 @@ export function shortened(text, most = 40) {
   return letters.length > most ? `${letters.slice(0, half).join("")}…${letters.slice(-half).join("")}` : text;
 }
 
+const MAX_ID_LENGTH = 36;
+const DNS_DOMAIN = /(\.[a-z][\w-]*){2,}/i;
+
+/** Shortens a long instance ID. The DNS domain goes first, because the instances of an application share it. */
+export const shortId = (id) => (id.length > MAX_ID_LENGTH ? shortened(id.replace(DNS_DOMAIN, "…"), MAX_ID_LENGTH + 1) : id);
+
 /** The statuses of Eureka, in the order in which they are shown. */
 export const STATUSES = ["UP", "OUT_OF_SERVICE", "DOWN", "STARTING", "UNKNOWN"];
 

@@ -78,8 +78,10 @@ import { moment } from "./format.js";
  * @property {number} view_index
  * @property {import("./alerts.js").Health} health
  * @property {Record<string, number>} [awaiting_heartbeat]
+ * @property {(number | null)[]} [healthy_trend]
+ * @property {string | null} not_ready
  * @property {{nodes: object}} cluster
- * @property {{unavailable: object, fault_tolerance: number | null}} cluster_summary
+ * @property {{quorum_lost: boolean, unavailable: object, fault_tolerance: number | null}} cluster_summary
  */
 
 export const HISTORY_DISABLED = "Event history is disabled on this node.";
