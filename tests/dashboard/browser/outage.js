@@ -1,7 +1,7 @@
 // Instances crash. The overview states each fact once, with the same numbers and colors everywhere, also on a phone.
 
 import assert from "node:assert/strict";
-import { PHONE, browse, go, reviewLayouts, seen } from "./browse.js";
+import { PHONE, browse, go, hear, reviewLayouts, seen } from "./browse.js";
 import { crashAll, pressOnAlert, request, start } from "./registry.js";
 
 async function startSix(app) {
@@ -84,4 +84,8 @@ await browse(async (page) => {
   assert.equal(await countVisible(page, "Acknowledge"), 0);
   await page.tap("#alerts .disclosure");
   assert.equal(await countVisible(page, "Acknowledge"), 1);
+
+  await hear(page, "(state) => { state.health.instances.up = 1_000_000; }");
+  await seen(page, "#tile-instances .number", "1,000,000");
+  assert.deepEqual(await page.$$eval(".summary-tiles .tile", (tiles) => tiles.map((tile) => tile.scrollWidth - tile.clientWidth)), [0, 0, 0, 0]);
 }, { viewport: PHONE });
