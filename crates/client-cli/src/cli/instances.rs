@@ -246,8 +246,11 @@ pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
                 .as_ref()
                 .map_or("until the override is removed".to_owned(), |it| format!("for {it}"));
             // An UP override gives way when the client or its hook next reports that it is unavailable.
-            let caveat =
-                if status == "UP" { ", unless it later reports that it is not accepting traffic" } else { "" };
+            let caveat = if status == "UP" {
+                ", unless it later reports that it is not accepting traffic"
+            } else {
+                ""
+            };
             args.output
                 .print(&format!("{}/{} is {status} {period}{caveat}\n", args.app, args.instance), &json)
         }
