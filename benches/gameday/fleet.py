@@ -16,6 +16,7 @@ CLIENTS_JAR = Path("target/gameday/clients/application/clients.jar").resolve()
 CALLER_COUNT = 12
 CALL_INTERVAL_SECS = 2
 FETCH_INTERVAL_SECS = 30
+RENEWAL_INTERVAL_SECS = 30
 
 
 @dataclass
@@ -51,6 +52,13 @@ class Fleet:
     async def start_services(self, host: Host, applications: list[str]) -> None:
         for application in applications:
             self.services.append(await self._start(host, application))
+
+    async def start_staggered_services(self, host: Host, applications: list[str]) -> None:
+        """Spreads their heartbeats over one interval, because the last one decides when a lease expires."""
+        for application in applications:
+            next_start = time.monotonic() + RENEWAL_INTERVAL_SECS / len(applications)
+            await self.start_services(host, [application])
+            await asyncio.sleep(next_start - time.monotonic())
 
     async def start_bystanders(self, host: Host, count: int) -> None:
         """Each is the only instance of its application."""

@@ -12,6 +12,8 @@ class Metrics:
 
     total_calls: int
     failed_calls: int
+    # Has an entry for every application that was called.
+    failures_by_application: dict[str, int]
     failures_by_exception: dict[str, int]
     missing_secs: float
     listed_dead_secs: float
@@ -42,9 +44,14 @@ def measure(events: list[Event], services: set[str], callers: set[str], start: f
 
     calls = [event for event in events if event.kind in ("succeeded", "failed") and start <= event.unix_secs < end]
     failures = Counter(call.details[1] for call in calls if call.kind == "failed")
+    failures_by_application = dict.fromkeys(sorted({call.details[0] for call in calls}), 0)
+    for call in calls:
+        if call.kind == "failed":
+            failures_by_application[call.details[0]] += 1
     return Metrics(
         total_calls=len(calls),
         failed_calls=failures.total(),
+        failures_by_application=failures_by_application,
         failures_by_exception=dict(failures),
         missing_secs=missing_secs / len(callers),
         listed_dead_secs=listed_dead_secs / len(callers),

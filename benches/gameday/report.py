@@ -1,43 +1,52 @@
-"""Print game day results as a Markdown table. For the same scenario and target, the last file wins."""
+"""Print game day results as a Markdown table. Several results of the same scenario and target share a cell."""
 
 import argparse
 from pathlib import Path
+from statistics import median
 
 from results import Result, load_result
 from scenarios import SCENARIOS
 from targets import TARGETS
 
 LEGEND = (
-    "Each cell is failed calls of total / seconds missing / seconds listed while dead. "
-    "**Bold** exceeds Eureka with the same clients by more than one polling phase. "
+    "Each cell has the failed calls of one application: the median, and the range over applications and runs. "
+    "**Bold** means that the whole range is above that of Eureka with the same clients. "
     "† means that a caller's cache was still wrong at the end."
 )
 
 
-def render_cell(result: Result | None, eureka: Result | None) -> str:
-    if result is None:
+def failed_calls(results: list[Result]) -> list[int]:
+    return [failed for result in results for failed in result.metrics.failures_by_application.values()]
+
+
+def render_cell(results: list[Result], eureka: list[Result]) -> str:
+    if not results:
         return "not run"
-    metrics = result.metrics
-    failed = f"{metrics.failed_calls:,}"
-    if eureka and metrics.failed_calls > eureka.metrics.failed_calls + result.polling_phase_calls:
-        failed = f"**{failed}**"
-    cell = f"{failed} of {metrics.total_calls:,} / {metrics.missing_secs:,.0f} / {metrics.listed_dead_secs:,.0f}"
-    return f"{cell} †" if metrics.stale_callers_at_end else cell
+    failed = failed_calls(results)
+    cell = f"{median(failed):,.0f}"
+    if eureka and min(failed) > max(failed_calls(eureka)):
+        cell = f"**{cell}**"
+    if min(failed) < max(failed):
+        cell += f" ({min(failed):,}\N{EN DASH}{max(failed):,})"
+    has_stale_callers = any(result.metrics.stale_callers_at_end for result in results)
+    return f"{cell} †" if has_stale_callers else cell
 
 
 def render(results: list[Result]) -> str:
     targets = [target for target in TARGETS if any(result.target == target for result in results)]
     rows = [
-        ["Scenario", *(f"`{target}`" for target in targets), "Polling phase, calls"],
-        ["---", *("---:" for _ in targets), "---:"],
+        ["Scenario", "Applications", "Calls to each", *(f"`{target}`" for target in targets)],
+        ["---", "---:", "---:", *("---:" for _ in targets)],
     ]
     for scenario in SCENARIOS:
-        by_target = {result.target: result for result in results if result.scenario == scenario.name}
-        if not by_target:
+        in_row = [result for result in results if result.scenario == scenario.name]
+        if not in_row:
             continue
-        cells = [render_cell(by_target.get(target), by_target.get(TARGETS[target].baseline)) for target in targets]
-        polling_phase_calls = next(iter(by_target.values())).polling_phase_calls
-        rows.append([f"`{scenario.name}`", *cells, str(polling_phase_calls)])
+        by_target = {target: [result for result in in_row if result.target == target] for target in TARGETS}
+        cells = [render_cell(by_target[target], by_target[TARGETS[target].baseline]) for target in targets]
+        applications = len(in_row[0].metrics.failures_by_application)
+        calls = in_row[0].metrics.total_calls / applications
+        rows.append([f"`{scenario.name}`", str(applications), f"{calls:,.0f}", *cells])
     table = "\n".join(f"| {' | '.join(row)} |" for row in rows)
     return f"{LEGEND}\n\n{table}"
 

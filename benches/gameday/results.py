@@ -14,8 +14,6 @@ class Result:
     settings: dict[str, object]
     fault_unix_secs: float
     duration_secs: float
-    # The calls that the affected instances receive in one fetch interval.
-    polling_phase_calls: int
     metrics: Metrics
 
     def save(self, path: Path) -> None:

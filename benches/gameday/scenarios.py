@@ -1,6 +1,7 @@
 """The faults. To add one, subclass `Scenario` and list it in `SCENARIOS`.
 
 A scenario runs on a fixed schedule and never waits for the registry, so every target gets the same number of calls.
+It has several applications, each of which is one sample of the result.
 """
 
 from abc import ABC, abstractmethod
@@ -15,13 +16,12 @@ from registries import Registry, default_zone
 MINUTE = 60
 # Covers the clients' maximum backoff (300 s), Eureka's cache (30 s), a fetch (30 s) and the load balancer (35 s).
 RECOVERY_SECS = 7 * MINUTE
+APPLICATIONS = ["orders", "payments", "stock"]
 SINGLE_INSTANCE_APPLICATIONS = [f"service{number}" for number in range(18)]
 
 
 class Scenario(ABC):
     name: str
-    # The share of calls that goes to the instances that the fault hits, or to one instance if it hits none.
-    affected_share = 1.0
 
     def __init__(self, network: Network, registry: Registry, fleet: Fleet) -> None:
         self.network = network
@@ -43,7 +43,6 @@ class Scenario(ABC):
 
 class PowerLoss(Scenario):
     name = "power-loss"
-    affected_share = 1 / len(SINGLE_INSTANCE_APPLICATIONS)
 
     async def deploy(self) -> None:
         await self.fleet.start_services(self.caller_host, SINGLE_INSTANCE_APPLICATIONS)
@@ -59,12 +58,10 @@ class PowerLoss(Scenario):
 
 class HostLoss(Scenario):
     name = "host-loss"
-    affected_share = 1 / 3
 
     async def deploy(self) -> None:
-        applications = ["orders", "payments", "stock"]
-        await self.fleet.start_services(self.leader, applications)
-        await self.fleet.start_services(self.caller_host, applications * 2)
+        await self.fleet.start_services(self.caller_host, APPLICATIONS * 2)
+        await self.fleet.start_staggered_services(self.leader, APPLICATIONS)
 
     async def run(self) -> None:
         self.network.isolate(self.leader)
@@ -76,7 +73,7 @@ class CutOffCallers(Scenario):
     name = "cut-off-callers"
 
     async def deploy(self) -> None:
-        await self.fleet.start_services(self.spare_host, ["orders"])
+        await self.fleet.start_services(self.spare_host, APPLICATIONS)
 
     async def run(self) -> None:
         self.network.cut(self.caller_host, self.registry.nodes)
@@ -90,7 +87,6 @@ class CutOffCallers(Scenario):
 
 class FrozenNode(Scenario):
     name = "frozen-node"
-    affected_share = 1 / len(SINGLE_INSTANCE_APPLICATIONS)
 
     async def deploy(self) -> None:
         await start_nginx(self.spare_host, self.registry.nodes, self.registry.directory)
@@ -105,10 +101,13 @@ class FrozenNode(Scenario):
 
 
 class Pause(Scenario):
+    """The bystanders keep the paused instances below the threshold of Eureka's self-preservation."""
+
     name = "pause"
 
     async def deploy(self) -> None:
-        await self.fleet.start_services(self.spare_host, ["orders"])
+        await self.fleet.start_staggered_services(self.spare_host, APPLICATIONS)
+        await self.fleet.start_bystanders(self.caller_host, 8)
 
     async def run(self) -> None:
         self.spare_host.signal(SIGSTOP)
@@ -118,12 +117,14 @@ class Pause(Scenario):
 
 
 class Crash(Scenario):
+    """The bystanders keep the crashed instances below the threshold of Eureka's self-preservation."""
+
     name = "crash"
-    affected_share = 1 / 3
 
     async def deploy(self) -> None:
-        await self.fleet.start_services(self.spare_host, ["orders"])
-        await self.fleet.start_services(self.caller_host, ["orders"] * 2)
+        await self.fleet.start_services(self.caller_host, APPLICATIONS * 2)
+        await self.fleet.start_staggered_services(self.spare_host, APPLICATIONS)
+        await self.fleet.start_bystanders(self.caller_host, 2)
 
     async def run(self) -> None:
         await self.fleet.kill(self.spare_host)
@@ -134,12 +135,11 @@ class CrashInLargeFleet(Scenario):
     """Too few of the fleet's heartbeats stop for the self-preservation of a whole registry."""
 
     name = "crash-in-large-fleet"
-    affected_share = 2 / 6
 
     async def deploy(self) -> None:
-        await self.fleet.start_services(self.spare_host, ["orders"] * 2)
-        await self.fleet.start_services(self.caller_host, ["orders"] * 4)
-        await self.fleet.start_bystanders(self.caller_host, 12)
+        await self.fleet.start_services(self.caller_host, APPLICATIONS * 4)
+        await self.fleet.start_staggered_services(self.spare_host, sorted(APPLICATIONS * 2))
+        await self.fleet.start_bystanders(self.network.add_host(), 18)
 
     async def run(self) -> None:
         await self.fleet.kill(self.spare_host)
@@ -150,13 +150,11 @@ class ZoneLoss(Scenario):
     """One host stands for a zone with 12 of the 36 registered instances, and without a registry node."""
 
     name = "zone-loss"
-    affected_share = 1 / 3
 
     async def deploy(self) -> None:
-        applications = ["orders", "payments", "stock"] * 2
-        await self.fleet.start_services(self.spare_host, applications)
+        await self.fleet.start_services(self.caller_host, APPLICATIONS * 4)
+        await self.fleet.start_staggered_services(self.spare_host, sorted(APPLICATIONS * 2))
         await self.fleet.start_bystanders(self.spare_host, 6)
-        await self.fleet.start_services(self.caller_host, applications * 2)
 
     async def run(self) -> None:
         self.network.isolate(self.spare_host)
@@ -168,7 +166,6 @@ class MajorityPowerLoss(Scenario):
     """Only five instances register, which is too few for rs-registry's self-preservation."""
 
     name = "majority-power-loss"
-    affected_share = 1 / 5
 
     async def deploy(self) -> None:
         self.fleet.callers_register = False
@@ -190,7 +187,7 @@ class QuorumLoss(Scenario):
     name = "quorum-loss"
 
     async def deploy(self) -> None:
-        await self.fleet.start_services(self.caller_host, ["orders"] * 3)
+        await self.fleet.start_services(self.caller_host, APPLICATIONS * 2)
 
     async def run(self) -> None:
         majority = self.registry.nodes[:2]
@@ -211,7 +208,7 @@ class PartitionWithAllUrls(Scenario):
 
     async def deploy(self) -> None:
         self.caller_host = self.follower
-        await self.fleet.start_services(self.follower, ["orders"] * 3)
+        await self.fleet.start_services(self.follower, APPLICATIONS * 2)
 
     async def run(self) -> None:
         self.network.isolate(self.follower)

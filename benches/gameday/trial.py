@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 from events import EventLog
-from fleet import CALL_INTERVAL_SECS, CALLER_COUNT, FETCH_INTERVAL_SECS, Fleet
+from fleet import FETCH_INTERVAL_SECS, Fleet
 from metrics import Metrics, measure
 from network import Network
 from polling import wait_until
@@ -80,14 +80,12 @@ class Trial:
         end = time.time()
         await asyncio.sleep(MAX_CALL_SECS)
         self._check_processes()
-        calls_per_fetch_interval = CALLER_COUNT * FETCH_INTERVAL_SECS / CALL_INTERVAL_SECS
         return Result(
             scenario=self._scenario.name,
             target=self._target,
             settings=self._registry.settings,
             fault_unix_secs=start,
             duration_secs=end - start,
-            polling_phase_calls=round(calls_per_fetch_interval * self._scenario.affected_share),
             metrics=self._measure(start, end),
         )
 
