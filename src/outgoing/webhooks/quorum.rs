@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_core::registry::{AlertEvent, AlertTransition};
+use rs_registry_support::dir_lock::sync_dir;
 use tokio::time::{Instant, sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -186,5 +187,6 @@ fn write_since_ms(file: &Path, since_ms: Option<i64>) -> io::Result<()> {
     let Some(since_ms) = since_ms else { return fs::remove_file(file) };
     let mut created = File::create(file)?;
     writeln!(created, "{since_ms}")?;
-    created.sync_all()
+    created.sync_all()?;
+    file.parent().map_or(Ok(()), sync_dir)
 }
