@@ -136,9 +136,13 @@ impl BackgroundTasks {
             });
         }
         for webhook in outgoing.webhooks.iter() {
-            let (node, webhook, health) = (self.clone(), webhook.clone(), health.clone());
+            let node = self.clone();
+            let webhook = webhook.clone();
+            let health = health.clone();
             parts.spawn(webhook.kind(), move || {
-                let (node, webhook, health) = (node.clone(), webhook.clone(), health.clone());
+let node = node.clone();
+let webhook = webhook.clone();
+let health = health.clone();
                 async move { webhook.announce_quorum_losses(&health, &node.peers, &node.config.data_dir).await }
             });
         }
