@@ -21,6 +21,7 @@ use super::nodes::NodesArgs;
 use super::output::OutputArgs;
 use super::{load_node_config, print_to_stderr};
 use crate::config::{InitialCluster, check_cluster_name};
+use crate::health::plural;
 use crate::node::{self, RestoreTarget};
 use crate::storage::{Backup, read_backup};
 
@@ -216,17 +217,21 @@ fn bar() -> ProgressBar {
         .with_finish(ProgressFinish::AndClear)
 }
 
+fn count_instances(backup: &Backup) -> String {
+    plural(usize::try_from(backup.header.registrations).unwrap_or(usize::MAX), "instance")
+}
+
 fn summarize(file: &Path, backup: &Backup) -> String {
     let Backup { metadata: head, header, bytes, sha256, .. } = backup;
     let applied = header.applied.unwrap_or_default();
     format!(
-        "{}: cluster {:?}, log index {}, term {}, {} instances, {bytes} bytes, taken at {} by node {} (version {})\n\
+        "{}: cluster {:?}, log index {}, term {}, {}, {bytes} bytes, taken at {} by node {} (version {})\n\
          sha256 {sha256}\n",
         file.display(),
         head.cluster,
         applied.index,
         applied.term,
-        header.registrations,
+        count_instances(backup),
         format_time(head.taken_ms),
         head.node_id,
         head.program_version,
@@ -342,19 +347,22 @@ pub(crate) fn restore(mut args: RestoreArgs) -> anyhow::Result<()> {
         "log_index": start_log_id.index,
         "backup": summary_json(&args.file, &backup),
     });
+    let next_step = match target.members.len() {
+        1 => "start the node".to_owned(),
+        _ => format!("restore the other nodes in {initial_cluster} from the same file, then start all nodes"),
+    };
     let text = format!(
-        "{}: restored node {} of cluster {:?} ({} voters, {} instances) at log index {}\n\
+        "{}: restored node {} of cluster {:?} ({}, {}) at log index {}\n\
          from {}, sha256 {}\n\
-         restore the other nodes in {} from the same file, then start all nodes with rs-registry serve --cluster-name {}\n",
+         {next_step} with rs-registry serve --cluster-name {}\n",
         target.data_dir.display(),
         target.node_id,
         target.cluster_name,
-        target.members.len(),
-        backup.header.registrations,
+        plural(target.members.len(), "voter"),
+        count_instances(&backup),
         start_log_id.index,
         args.file.display(),
         backup.sha256,
-        initial_cluster,
         target.cluster_name,
     );
     args.output.print(&text, &json)

@@ -53,7 +53,8 @@ impl RestoredCluster {
         let specs: Vec<NodeSpec> = addrs.into_iter().map(spec).collect();
         for spec in &specs {
             let output = run_ok(&restore_args(file, spec, "restored"));
-            assert!(output.contains(&format!("{} voters", ids.len())), "{output}");
+            assert!(output.contains(&format!("({} voter", ids.len())), "{output}");
+            assert_eq!(output.contains("restore the other nodes"), ids.len() > 1, "{output}");
         }
         let mut nodes: Vec<Node> = specs.into_iter().map(Node::spawn).collect();
         nodes.iter_mut().for_each(Node::wait_ready);
@@ -228,7 +229,7 @@ fn backup_without_quorum_requires_local_consistency() {
     assert!(run_err(&backup_args).contains("--consistency local"));
     assert!(!file.exists());
     let local: Vec<&str> = backup_args.into_iter().chain(["--consistency", "local"]).collect();
-    assert!(run_ok(&local).contains(" 1 instances"));
+    assert!(run_ok(&local).contains(" 1 instance, "));
     let restored = RestoredCluster::restore(&file, &[1]);
     assert_eq!(applications(restored.nodes[0].spec.http)["DEMO"].len(), 1);
 }
