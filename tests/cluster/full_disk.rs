@@ -8,13 +8,19 @@ const MAX_FILE_KIB: u32 = 512;
 /// Metadata size per instance.
 const METADATA_BYTES: usize = 6_000;
 
+/// The node runs a copy of the binary with this name in its cluster's directory.
+const BINARY_COPY: &str = "rs-registry";
+
 /// Starts a single node and fills its log. Returns the number of acknowledged registrations too.
 fn node_with_full_disk() -> (Cluster, usize) {
-    // With SIGXFSZ ignored, a write past the limit fails as it would on a full disk.
-    let script = format!("trap '' XFSZ && ulimit -Sf {MAX_FILE_KIB} && exec \"$0\" \"$@\"");
     let cluster = Cluster::start_prepared(1, |specs| {
+        let copy = specs[0].data_dir.with_file_name(BINARY_COPY);
+        // With SIGXFSZ ignored, a write past the limit fails as it would on a full disk.
+        let script = format!(
+            "cp \"$1\" \"$0\" && shift && trap '' XFSZ && ulimit -Sf {MAX_FILE_KIB} && exec \"$0\" \"$@\""
+        );
         // The unit of `ulimit -f` in `sh` depends on which shell that is.
-        specs[0].wrapper = ["bash".to_owned(), "-c".to_owned(), script].into();
+        specs[0].wrapper = ["bash".to_owned(), "-c".to_owned(), script, copy.display().to_string()].into();
     });
     let node = &cluster.nodes[0];
     let mut number = 0;
@@ -37,9 +43,25 @@ fn node_with_full_disk() -> (Cluster, usize) {
 #[test]
 #[cfg(target_os = "linux")]
 fn single_node_recovers_without_a_supervisor() {
+    let (cluster, acknowledged) = node_with_full_disk();
+    assert_recovers_with_space(cluster, acknowledged);
+}
+
+/// `install` and package upgrades replace the binary of a running node.
+#[test]
+#[cfg(target_os = "linux")]
+fn single_node_recovers_after_its_binary_was_replaced() {
+    let (cluster, acknowledged) = node_with_full_disk();
+    let binary = cluster.nodes[0].spec.data_dir.with_file_name(BINARY_COPY);
+    std::fs::remove_file(&binary).unwrap();
+    std::fs::write(&binary, "another version").unwrap();
+    assert_recovers_with_space(cluster, acknowledged);
+}
+
+#[cfg(target_os = "linux")]
+fn assert_recovers_with_space(mut cluster: Cluster, acknowledged: usize) {
     use rustix::process::{Pid, Resource, getrlimit, prlimit};
 
-    let (mut cluster, acknowledged) = node_with_full_disk();
     let node = &mut cluster.nodes[0];
     node.wait_unready("then this node recovers automatically");
     prlimit(Pid::from_raw(node.pid() as i32), Resource::Fsize, getrlimit(Resource::Fsize)).unwrap();
