@@ -53,7 +53,8 @@ impl RestoredCluster {
         let specs: Vec<NodeSpec> = addrs.into_iter().map(spec).collect();
         for spec in &specs {
             let output = run_ok(&restore_args(file, spec, "restored"));
-            assert!(output.contains(&format!("({} voter", ids.len())), "{output}");
+            let noun = if ids.len() == 1 { "voter" } else { "voters" };
+            assert!(output.contains(&format!("({} {noun}, ", ids.len())), "{output}");
             assert_eq!(output.contains("restore the other nodes"), ids.len() > 1, "{output}");
         }
         let mut nodes: Vec<Node> = specs.into_iter().map(Node::spawn).collect();
