@@ -242,7 +242,7 @@ fn backup_to_stdout_is_complete_or_fails() {
 
     let failover = format!("--urls {},{}", serve_once(half.clone(), length), shell.urls);
     let output = shell.run(&format!("backup --out - {failover}"), 0);
-    assert!(stderr(&output).contains("1 instances"), "{}", stderr(&output));
+    assert!(stderr(&output).contains(" 1 instance, "), "{}", stderr(&output));
     shell.write("piped", &output.stdout);
     shell.run("backup verify piped", 0);
     shell.run(&format!("backup --out file --urls {},{}", serve_once(half, length), shell.urls), 0);
