@@ -82,6 +82,7 @@ for entry in amd64=cffaedfe07000001 arm64=cffaedfe0c000001; do
     python3 tests/install/licenses.py "$(machine "${entry%=*}")-apple-darwin" "$work/$name/share/doc/rs-registry"
 done
 
-tar -xzOf "$release/rs-registry-chart-$version.tgz" rs-registry/Chart.yaml | grep -qx "appVersion: \"$version\"" ||
+chart=$(tar -xzOf "$release/rs-registry-chart-$version.tgz" rs-registry/Chart.yaml)
+grep -qx "appVersion: \"$version\"" <<<"$chart" ||
     fail "the chart has the wrong appVersion"
 echo "release: $version passed: $(find "$release" -type f ! -name SHA256SUMS | wc -l) files"

@@ -23,7 +23,8 @@ one_command() {
     follow_notes "Open the dashboard" &
     follow_notes "Connect the CLI"
     eventually rs-registry cluster wait-healthy
-    curl -fsS --cacert ca.pem --user "admin:$(cat admin.password)" https://localhost:8761/ | grep -qi '<html'
+    curl -fsS --cacert ca.pem --user "admin:$(cat admin.password)" --output dashboard.html https://localhost:8761/
+    grep -qi '<html' dashboard.html
     assert_fails 401 curl -fsS --cacert ca.pem https://localhost:8761/eureka/apps
 
     connect
