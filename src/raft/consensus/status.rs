@@ -149,7 +149,7 @@ impl Consensus {
         let mut changes = self.raft.server_metrics();
         loop {
             let leader = {
-                let current = changes.borrow_and_update();
+                let current = changes.borrow_and_update().clone();
                 // The last metrics are stale once Raft has exited.
                 if self.has_raft_exited() {
                     Leader::Unknown

@@ -22,7 +22,7 @@ use crate::storage::DiskPart;
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts a single-node cluster and waits until the node is leader.
-async fn leader(dir: &Path) -> Consensus {
+pub(super) async fn leader(dir: &Path) -> Consensus {
     let config = Config::single_node(dir);
     let connector = Arc::new(TcpConnector(Resolver::system()));
     let (machine, log) = (machine(dir), log(dir));

@@ -11,6 +11,7 @@ mod skipped_snapshot;
 mod snapshots;
 mod stored_state;
 mod suite;
+mod threads;
 
 use std::path::Path;
 use std::sync::Arc;
