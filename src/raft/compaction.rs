@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{LogIdOptionExt, ServerState};
 
 use super::consensus::{Consensus, RaftHandle};
+use super::metrics_reader::MetricsReader;
 use super::transport::LogRetention;
 use crate::config::Config;
 use crate::storage::SnapshotDir;
@@ -20,6 +20,7 @@ const MAX_CATCH_UP_FACTOR: u64 = 2;
 
 pub struct Compaction {
     raft: RaftHandle,
+    raft_metrics: MetricsReader,
     log_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
     snapshots: SnapshotDir,
     retention: LogRetention,
@@ -89,6 +90,7 @@ impl Consensus {
     pub fn compaction(&self, config: &Config) -> Compaction {
         Compaction {
             raft: self.raft.clone(),
+            raft_metrics: self.raft_metrics.clone(),
             log_bytes: self.log_bytes.clone(),
             snapshots: self.machine().snapshots().clone(),
             retention: self.log_retention.clone(),
@@ -131,8 +133,7 @@ impl Compaction {
 
     fn log_status(&self) -> LogStatus {
         let (bytes, purge_limit) = ((self.log_bytes)(), self.retention.poll_purge_limit());
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.raft_metrics.snapshot();
         let index = |log_id: &Option<_>| LogIdOptionExt::index(log_id).unwrap_or(0);
         LogStatus {
             bytes,

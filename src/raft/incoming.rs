@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 use openraft::Vote;
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use rs_registry_core::encoding::DecodeError;
 
@@ -202,7 +201,7 @@ impl Consensus {
                 Err(NotAdmitted::ShortLog(entry)) => log_id_at(entry),
                 Err(error) => return Err(error.into()),
             };
-        let vote = self.raft.metrics().borrow_watched().vote;
+        let vote = self.raft_metrics.read(|metrics| metrics.vote);
         Ok(Some(rpc::vote_response_to_message(&VoteResponse::new(vote, Some(min_log_id), false))))
     }
 

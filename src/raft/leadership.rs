@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use openraft::rt::AsyncRuntime;
 use openraft::{Instant as _, ServerState};
@@ -61,13 +60,12 @@ impl Consensus {
     }
 
     fn current_vote(&self) -> RaftVote {
-        self.raft.metrics().borrow_watched().vote
+        self.raft_metrics.read(|metrics| metrics.vote)
     }
 
     /// This node's position among the voters other than `leader`; `None` if it is not a voter.
     fn campaign_rank(&self, leader: NodeId) -> Option<u32> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.raft_metrics.snapshot();
         let voters = metrics.membership_config.membership().voter_ids();
         let mut others: Vec<NodeId> = voters.filter(|id| *id != leader).collect();
         others.sort_unstable();
@@ -98,8 +96,7 @@ impl Consensus {
 
     /// Whether this node is a voter that may campaign and has seen no leader and no election since `term`.
     fn is_idle_voter(&self, term: u64) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.raft_metrics.snapshot();
         metrics.state == ServerState::Follower
             && self.admission.state().may_campaign()
             && !self.contact.has_heard_from_leader()
@@ -132,8 +129,7 @@ impl Consensus {
 
     /// Whether every follower has recently acknowledged a message other than the last heartbeat.
     fn all_followers_acked_recently(&self, last_beat: Option<Instant>, interval: Duration) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.raft_metrics.snapshot();
         let Some(sent) = &metrics.heartbeat else {
             return false;
         };
@@ -161,15 +157,14 @@ struct RoleInTerm {
 
 /// Calls `on_change` with whether this node is leader after every role change. Runs until Raft stops.
 pub async fn watch_role_changes(consensus: Consensus, mut on_change: impl FnMut(bool)) {
-    let mut metrics = consensus.raft.server_metrics();
+    let mut changes = consensus.raft_metrics.watch_role();
     let mut previous: Option<RoleInTerm> = None;
     let mut last_leader = None;
     loop {
-        let current = {
-            let metrics = metrics.borrow_and_update();
+        let current = changes.read(|metrics| {
             let term = metrics.vote.leader_id.term;
             RoleInTerm { state: metrics.state, leader: metrics.current_leader, term }
-        };
+        });
         if previous != Some(current) {
             log_change(&consensus, previous, current);
             on_change(current.state == ServerState::Leader);
@@ -180,7 +175,7 @@ pub async fn watch_role_changes(consensus: Consensus, mut on_change: impl FnMut(
             }
             previous = Some(current);
         }
-        if metrics.changed().await.is_err() {
+        if changes.changed().await.is_err() {
             on_change(false);
             return;
         }
@@ -260,8 +255,6 @@ impl Consensus {
             if let Some(id) = new_leader(self.leader()) {
                 return id;
             }
-            // Leadership changed again, or the two Raft metrics channels briefly disagree.
-            tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 }
@@ -272,7 +265,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 impl Consensus {
     /// Waits until [`Consensus::needs_restart`] reports a reason, and returns it.
     pub async fn wait_until_restart_needed(&self) -> String {
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.raft_metrics.watch_role();
         loop {
             if self.needs_restart().is_some() {
                 // A log failure also stops Raft, shortly before the failure is recorded here.
@@ -294,7 +287,7 @@ impl Consensus {
     /// Waits for a failure that keeps this node out of the cluster, then shuts down Raft.
     pub async fn withdraw_on_failure(&self) {
         let mut log_failures = self.log_failures.watch();
-        let mut roles = self.raft.server_metrics();
+        let mut roles = self.raft_metrics.watch_role();
         let failure = loop {
             if let Some(failure) = self.failure() {
                 break failure;

@@ -17,6 +17,7 @@ mod leadership;
 mod linearize;
 mod log;
 mod membership;
+mod metrics_reader;
 pub mod peer_service;
 mod peers;
 pub mod propose;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftState, Vote};
 use rs_registry_core::cluster::{ClusterId, StorageFormat};
 use rs_registry_core::command::Command;
@@ -126,8 +125,10 @@ impl Consensus {
             ..Default::default()
         };
         let log = self.raft.with_raft_state(describe).await.map_err(stopped)?;
+        // One snapshot: a leader that reported no match index would let the peer resume with a lost log.
+        let metrics = self.raft_metrics.snapshot();
         // A leader that has lost its quorum still has valid match indexes.
-        let is_leader = self.leader() == Leader::ThisNode;
+        let is_leader = self.unless_log_failed(Leader::from_metrics(&metrics)) == Leader::ThisNode;
         let mut response = peer::DescribeLogResponse {
             has_forgotten,
             leads: is_leader,
@@ -137,8 +138,6 @@ impl Consensus {
             ..log
         };
         if is_leader {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
             let acknowledged = metrics.replication.as_ref().and_then(|matched| matched.get(&request.node_id));
             response.confirmed = acknowledged.and_then(Option::as_ref).map(log_id_to_message);
             response.committed = metrics.cluster_committed.as_ref().map(log_id_to_message);

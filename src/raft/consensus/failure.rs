@@ -1,8 +1,6 @@
 //! Failures that keep this node out of the cluster: its log or Raft has failed, its history has diverged, or
 //! its version is too old.
 
-use futures_util::FutureExt;
-use openraft::async_runtime::watch::WatchReceiver;
 use rs_registry_core::cluster::FormatError;
 
 use super::Consensus;
@@ -23,19 +21,11 @@ impl Consensus {
 
     /// The reason Raft stopped on this node, if it did.
     fn raft_failure(&self) -> Option<String> {
-        let metrics = self.raft.metrics();
-        let fatal = metrics.borrow_watched().running_state.as_ref().err().map(ToString::to_string);
+        let fatal =
+            self.raft_metrics.read(|metrics| metrics.running_state.as_ref().err().map(ToString::to_string));
         let fatal = fatal.or_else(|| self.panics.has_panicked().then(|| "a Raft task panicked".to_owned()));
-        let fatal = fatal.or_else(|| self.has_raft_exited().then(|| "unknown cause".to_owned()));
+        let fatal = fatal.or_else(|| self.raft_metrics.has_raft_exited().then(|| "unknown cause".to_owned()));
         fatal.map(|reason| format!("Raft has stopped on this node: {reason}"))
-    }
-
-    /// Whether Raft has exited, cleanly or not. After a panic its metrics still show the last state, so this
-    /// checks for a closed channel.
-    pub(super) fn has_raft_exited(&self) -> bool {
-        let mut changes = self.raft.server_metrics();
-        drop(changes.borrow_and_update());
-        changes.changed().now_or_never().is_some_and(|changed| changed.is_err())
     }
 
     /// The reason this process needs a restart, if any. An unwritable log or a diverged history does not
@@ -111,11 +101,8 @@ impl Consensus {
         if let Some(diverged) = self.diverged.get() {
             return Err(diverged.clone());
         }
-        let metrics = self.raft.metrics();
-        let (term, committed) = {
-            let metrics = metrics.borrow_watched();
-            (metrics.current_term, metrics.local_committed)
-        };
+        let (term, committed) =
+            self.raft_metrics.read(|metrics| (metrics.current_term, metrics.local_committed));
         // A deposed leader may have conflicting uncommitted entries. Raft rejects its stale term.
         let Some(committed) = committed.filter(|_| vote.leader_id.term >= term).as_ref().map(position) else {
             return Ok(());

@@ -9,7 +9,6 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use openraft::EntryPayload;
-use openraft::async_runtime::watch::WatchReceiver;
 use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 
@@ -56,7 +55,7 @@ impl Consensus {
     /// The list in this node's first entry, or the one that it would write there. `None` if it may only join, or
     /// if the membership has changed since.
     pub(in crate::raft) fn founder_list(&self) -> Option<String> {
-        let stored = self.raft.metrics().borrow_watched().membership_config.clone();
+        let stored = self.raft_metrics.read(|metrics| metrics.membership_config.clone());
         match stored.log_id() {
             None => self.founders.configured.clone(),
             Some(log_id) => (log_id.index == 0).then(|| format_members(stored.membership())),
@@ -64,7 +63,7 @@ impl Consensus {
     }
 
     pub(in crate::raft) fn has_first_entry(&self) -> bool {
-        self.raft.metrics().borrow_watched().last_log_index.is_some()
+        self.raft_metrics.read(|metrics| metrics.last_log_index.is_some())
     }
 
     /// Call only for known peers, which bounds the number of records.

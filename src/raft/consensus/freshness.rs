@@ -1,11 +1,9 @@
 //! How fresh this node's state is: its last contact with the cluster, and whether it has caught up.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -40,10 +38,16 @@ impl Consensus {
     }
 
     pub fn freshness(&self) -> Freshness {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let last_contact = self.last_contact_from(&metrics);
-        let has_leader = self.leader_from_metrics(&metrics) != Leader::Unknown;
+        let (leader, quorum_ack_age) =
+            self.raft_metrics.read(|metrics| (Leader::from_metrics(metrics), quorum_ack_age(metrics)));
+        let last_contact = match quorum_ack_age {
+            Some(age) => {
+                self.contact.record_quorum_ack(age);
+                age
+            }
+            None => self.contact.since_last_contact(),
+        };
+        let has_leader = self.unless_log_failed(leader) != Leader::Unknown;
         let contact_timeout = self.leader_lease * 3 / 2;
         Freshness { last_contact, knows_leader: has_leader && last_contact <= contact_timeout }
     }
@@ -61,35 +65,17 @@ impl Consensus {
         (elapsed.as_millis() / period.as_millis()).is_multiple_of(2)
     }
 
-    fn last_contact_from(&self, metrics: &RaftMetrics<TypeConfig>) -> Duration {
-        let is_only_self = |voters: &BTreeSet<NodeId>| voters.iter().eq([&self.node_id]);
-        let is_sole_voter =
-            || metrics.membership_config.membership().get_joint_config().iter().all(is_only_self);
-        match (metrics.state, &metrics.last_quorum_acked) {
-            (ServerState::Leader, _) if is_sole_voter() => Duration::ZERO,
-            (ServerState::Leader, Some(acked)) => {
-                let ago = acked.elapsed();
-                self.contact.record_quorum_ack(ago);
-                ago
-            }
-            _ => self.contact.since_last_contact(),
-        }
-    }
-
     /// Whether this node is a member, has caught up with the commit index at some point since startup, and
     /// has not fallen far behind since.
     pub fn caught_up(&self) -> bool {
         let applied = self.machine.last_applied();
-        let is_leader = self.leader() == Leader::ThisNode;
-        let (is_member, applied_in_term) = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let is_member = metrics.membership_config.membership().get_node(&self.node_id).is_some();
+        let (leader, is_member, applied_in_term) = self.raft_metrics.read(|metrics| {
+            let is_member = metrics.membership_config.membership().get_node(&metrics.id).is_some();
             let applied_term = metrics.last_applied.map(|applied| applied.committed_leader_id().term);
-            (is_member, applied_term == Some(metrics.current_term))
-        };
+            (Leader::from_metrics(metrics), is_member, applied_term == Some(metrics.current_term))
+        });
         // A leader that has applied an entry of its own term has applied all entries of earlier terms.
-        let is_leader = is_leader && applied_in_term;
+        let is_leader = self.unless_log_failed(leader) == Leader::ThisNode && applied_in_term;
         is_member
             && (is_leader || self.contact.has_caught_up())
             && applied + MAX_CAUGHT_UP_LAG >= self.contact.leader_commit()
@@ -122,7 +108,7 @@ impl Consensus {
     /// Latches [`Consensus::was_caught_up`]. Call as soon as this node has applied a commit index observed
     /// since startup, so that it serves that state even if its disk fails right afterward.
     pub(super) fn mark_caught_up(&self) {
-        self.first_term.get_or_init(|| self.raft.metrics().borrow_watched().current_term);
+        self.first_term.get_or_init(|| self.raft_metrics.read(|metrics| metrics.current_term));
     }
 
     /// Waits for [`Consensus::was_caught_up`]. This latches the flag even if the node loses the cluster or
@@ -169,6 +155,19 @@ impl Consensus {
             is_applied = self.wait_applied(position.index, deadline) => is_applied,
         }
     }
+}
+
+/// Time since a quorum acknowledged this leader. `None` before that, and on any other node.
+fn quorum_ack_age(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> {
+    if metrics.state != ServerState::Leader {
+        return None;
+    }
+    let voter_sets = metrics.membership_config.membership().get_joint_config();
+    let is_sole_voter = voter_sets.iter().all(|voters| voters.iter().eq([&metrics.id]));
+    if is_sole_voter {
+        return Some(Duration::ZERO);
+    }
+    metrics.last_quorum_acked.map(|acked| acked.elapsed())
 }
 
 /// Lock-free because every request reads it and every append writes it. It is harmless if the timestamp and

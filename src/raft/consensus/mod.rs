@@ -43,6 +43,7 @@ use super::blockers::ReadinessBlockers;
 use super::election_timing::{ElectionTiming, TimedLog};
 use super::identity::ClusterIdentity;
 use super::log::NodeLog;
+use super::metrics_reader::MetricsReader;
 use super::runtime::PanicMonitor;
 use super::transport::{AddressBook, LogLosses, LogRetention, NetworkFactory, PeerConnector};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
@@ -60,6 +61,7 @@ const MAX_MISSED_HEARTBEATS: u32 = 10;
 #[derive(Clone)]
 pub struct Consensus {
     pub(super) raft: RaftHandle,
+    pub(super) raft_metrics: MetricsReader,
     pub(super) contact: Arc<LeaderContact>,
     pub(super) election_timing: ElectionTiming,
     pending_writes: Arc<Mutex<PendingWrites>>,
@@ -128,12 +130,14 @@ impl Consensus {
         let timed_log = TimedLog::new(log.clone(), config.node_id, election_timing.clone());
         let raft = Raft::new(config.node_id, Arc::new(settings), network, timed_log, machine.clone());
         let panics = PanicMonitor::default();
+        // A failed write, as on a full disk, is not corruption.
+        let raft = panics.watch(raft).await.map_err(|error| match log.failures().reason(DiskPart::Log) {
+            Some(reason) => ConsensusError::Start(reason),
+            None => ConsensusError::Storage(error.to_string()),
+        })?;
         Ok(Self {
-            // A failed write, as on a full disk, is not corruption.
-            raft: panics.watch(raft).await.map_err(|error| match log.failures().reason(DiskPart::Log) {
-                Some(reason) => ConsensusError::Start(reason),
-                None => ConsensusError::Storage(error.to_string()),
-            })?,
+            raft_metrics: MetricsReader::new(&raft),
+            raft,
             contact: Arc::default(),
             election_timing,
             pending_writes: Arc::default(),

@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 
@@ -53,12 +52,9 @@ impl Consensus {
     /// Records a write that is about to be proposed, and returns its key.
     pub(super) fn track_write(&self) -> LogPosition {
         let applied_index = self.machine.last_applied();
-        let position = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let last_index = metrics.last_log_index.unwrap_or(0).max(applied_index);
-            LogPosition { term: metrics.current_term, index: last_index + 1 }
-        };
+        let (term, last_index) =
+            self.raft_metrics.read(|metrics| (metrics.current_term, metrics.last_log_index.unwrap_or(0)));
+        let position = LogPosition { term, index: last_index.max(applied_index) + 1 };
         let mut pending = lock(&self.pending_writes);
         pending.remove_completed(position.term, applied_index);
         pending.add(position);
@@ -70,7 +66,7 @@ impl Consensus {
         if self.leader() != Leader::ThisNode {
             return Duration::ZERO;
         }
-        let term = self.raft.metrics().borrow_watched().current_term;
+        let term = self.raft_metrics.read(|metrics| metrics.current_term);
         let mut pending = lock(&self.pending_writes);
         pending.remove_completed(term, self.machine.last_applied());
         pending.oldest_age()

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, LogIdOptionExt, RaftMetrics, ServerState};
 use tokio::time::timeout;
 
@@ -46,6 +45,8 @@ pub struct RaftStatus {
     pub applied_index: u64,
     pub snapshot_index: u64,
     pub purged_index: u64,
+    /// The log index of the membership in the next three fields.
+    pub membership_index: u64,
     pub voters: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
     pub nodes: BTreeMap<NodeId, Node>,
@@ -70,8 +71,7 @@ impl RaftStatus {
 impl Consensus {
     pub fn status(&self) -> RaftStatus {
         let last_contact = self.last_contact();
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.raft_metrics.snapshot();
         let membership = metrics.membership_config.membership();
         let matched = metrics.replication.iter().flatten();
         let last_ack = metrics.heartbeat.iter().flatten();
@@ -89,6 +89,7 @@ impl Consensus {
             applied_index: metrics.last_applied.index().unwrap_or(0),
             snapshot_index: metrics.snapshot.index().unwrap_or(0),
             purged_index: metrics.purged.index().unwrap_or(0),
+            membership_index: metrics.membership_config.log_id().index().unwrap_or(0),
             voters: membership.voter_ids().collect(),
             learners: membership.learner_ids().collect(),
             nodes: membership.nodes().map(|(id, node)| (*id, node.clone())).collect(),
@@ -123,39 +124,37 @@ pub enum Leader {
     Unknown,
 }
 
+impl Leader {
+    /// Raft's view, which does not account for a failed log.
+    pub(in crate::raft) fn from_metrics(metrics: &RaftMetrics<TypeConfig>) -> Self {
+        match metrics.current_leader {
+            _ if metrics.running_state.is_err() => Self::Unknown,
+            Some(id) if id != metrics.id => Self::Other(id),
+            Some(_) if metrics.state == ServerState::Leader => Self::ThisNode,
+            _ => Self::Unknown,
+        }
+    }
+}
+
 impl Consensus {
     pub fn leader(&self) -> Leader {
-        self.leader_from_metrics(&self.raft.metrics().borrow_watched())
+        self.unless_log_failed(self.raft_metrics.read(Leader::from_metrics))
     }
 
-    pub(super) fn leader_from_metrics(&self, metrics: &RaftMetrics<TypeConfig>) -> Leader {
-        match metrics.running_state {
-            Ok(()) => self.leader_from_state(metrics.state, metrics.current_leader),
-            Err(_) => Leader::Unknown,
-        }
-    }
-
-    fn leader_from_state(&self, state: ServerState, leader: Option<NodeId>) -> Leader {
-        match leader {
-            _ if self.log_failures.reason(DiskPart::Log).is_some() => Leader::Unknown,
-            Some(id) if id == self.node_id() && state == ServerState::Leader => Leader::ThisNode,
-            Some(id) if id != self.node_id() => Leader::Other(id),
-            _ => Leader::Unknown,
-        }
+    pub(in crate::raft) fn unless_log_failed(&self, leader: Leader) -> Leader {
+        if self.log_failures.reason(DiskPart::Log).is_some() { Leader::Unknown } else { leader }
     }
 
     /// Waits until the leader satisfies `is_expected`. Cancel safe.
     pub async fn wait_until_leader(&self, is_expected: impl Fn(Leader) -> bool) {
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.raft_metrics.watch_role();
         loop {
-            let leader = {
-                let current = changes.borrow_and_update().clone();
-                // The last metrics are stale once Raft has exited.
-                if self.has_raft_exited() {
-                    Leader::Unknown
-                } else {
-                    self.leader_from_state(current.state, current.current_leader)
-                }
+            let reported = changes.read(Leader::from_metrics);
+            // The last metrics are stale once Raft has exited.
+            let leader = if self.raft_metrics.has_raft_exited() {
+                Leader::Unknown
+            } else {
+                self.unless_log_failed(reported)
             };
             if is_expected(leader) {
                 return;

@@ -7,7 +7,6 @@ mod forwarding;
 
 pub use causes::{log_readiness_blockers, readiness_blockers};
 pub use forwarding::check_forwarding;
-use openraft::async_runtime::watch::WatchReceiver;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
 use crate::raft::blockers::BlockerKind;
@@ -19,9 +18,6 @@ use crate::storage::DiskPart;
 impl Consensus {
     pub fn report(&self, peers: &Peers) -> NodeReport {
         let status = self.status();
-        let metrics = self.raft.metrics();
-        let membership_index =
-            metrics.borrow_watched().membership_config.log_id().as_ref().map(|id| id.index);
         let reachable = peers.poll_results().into_iter().filter(|(_, (_, result))| result.is_reachable());
         let warnings = self.warnings();
         let applied = self.machine().applied_state();
@@ -33,7 +29,7 @@ impl Consensus {
             applied_index: applied.index,
             state_hash: Some(applied.hash_hex()),
             not_ready: self.not_recovered_reason(),
-            membership_index: membership_index.unwrap_or(0),
+            membership_index: status.membership_index,
             members: status.nodes.into_iter().map(|(id, node)| (id, node.peer_addr)).collect(),
             voters: status.voters,
             reached: reachable.map(|(id, _)| id).collect(),

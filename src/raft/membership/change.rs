@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use tokio::time::{Instant, timeout};
@@ -169,8 +168,7 @@ impl Consensus {
     }
 
     fn is_membership_final(&self) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.raft_metrics.snapshot();
         metrics.membership_config == metrics.committed_membership_config
             && metrics.membership_config.membership().get_joint_config().len() == 1
     }
@@ -280,7 +278,7 @@ impl VoterChange {
 impl Consensus {
     /// The voter change in progress, if any.
     pub fn voter_change(&self) -> Option<VoterChange> {
-        VoterChange::from_membership(self.raft.metrics().borrow_watched().membership_config.membership())
+        self.raft_metrics.read(|metrics| VoterChange::from_membership(metrics.membership_config.membership()))
     }
 
     /// Executes queued membership changes one at a time, and completes those of a previous leader. Runs until
@@ -297,18 +295,15 @@ impl Consensus {
 
     /// Waits until this node is leader and an update is pending. Call only while no change is executing.
     async fn wait_for_pending(&self) -> PendingMembership {
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.raft_metrics.watch_role();
         loop {
-            let (is_leader, pending) = {
-                let metrics = changes.borrow_and_update();
-                let membership = metrics.membership_config.membership();
-                let pending = PendingMembership {
-                    change: VoterChange::from_membership(membership),
-                    new_addresses: self
-                        .addresses
-                        .unwritten(membership.nodes().map(|(id, node)| (*id, &*node.peer_addr))),
-                };
-                (metrics.state == ServerState::Leader, pending)
+            let (is_leader, stored) = changes
+                .read(|metrics| (metrics.state == ServerState::Leader, metrics.membership_config.clone()));
+            let membership = stored.membership();
+            let addresses = membership.nodes().map(|(id, node)| (*id, &*node.peer_addr));
+            let pending = PendingMembership {
+                change: VoterChange::from_membership(membership),
+                new_addresses: self.addresses.unwritten(addresses),
             };
             if is_leader && pending != PendingMembership::default() {
                 return pending;

@@ -14,34 +14,40 @@ use std::sync::Arc;
 pub use change::VoterChange;
 pub use join::auto_join;
 pub use message::{MembershipChange, MembershipError};
-use openraft::async_runtime::watch::WatchReceiver;
+use openraft::RaftMetrics;
 pub use replace::replace_lost_node;
 use rs_registry_api::cluster::{TWO_VOTERS_ADVICE, voter_count_warning};
 
 use crate::raft::consensus::Consensus;
 use crate::raft::peers::{NodeReport, Peers};
-use crate::raft::types::NodeId;
+use crate::raft::types::{NodeId, TypeConfig};
 
 /// Updates the peers on every membership change. Runs until dropped or until Raft stops.
 ///
 /// Before this node is a member, its peer list comes from the peers' reports instead.
 pub async fn sync_peers_with_membership(consensus: Consensus, peers: Arc<Peers>) {
-    let mut changes = consensus.raft.server_metrics();
+    let mut changes = consensus.raft_metrics.watch_role();
     loop {
-        drop(changes.borrow_and_update());
-        consensus.update_peers(&peers);
+        consensus.set_peers(&peers, changes.read(member_addresses));
         if changes.changed().await.is_err() {
             return;
         }
     }
 }
 
+fn member_addresses(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, String> {
+    let members = metrics.membership_config.membership().nodes();
+    members.map(|(id, node)| (*id, node.peer_addr.clone())).collect()
+}
+
 impl Consensus {
     /// Sets the peers to the other members, if this node is a member.
     pub(in crate::raft) fn update_peers(&self, peers: &Peers) {
-        let members = self.status().nodes;
+        self.set_peers(peers, self.raft_metrics.read(member_addresses));
+    }
+
+    fn set_peers(&self, peers: &Peers, members: BTreeMap<NodeId, String>) {
         if members.contains_key(&self.node_id()) {
-            let members = members.into_iter().map(|(id, node)| (id, node.peer_addr)).collect();
             let addresses = self.addresses.set_members(members).into_iter();
             peers.set(addresses.filter(|(id, _)| *id != self.node_id()));
         }
@@ -91,10 +97,10 @@ impl Peers {
 
 /// Logs the warning at startup and whenever a membership change leaves two voters. Runs until Raft stops.
 pub async fn warn_about_two_voters(consensus: Consensus) {
-    let mut changes = consensus.raft.server_metrics();
+    let mut changes = consensus.raft_metrics.watch_role();
     let mut has_warned = false;
     loop {
-        let stored = changes.borrow_and_update().membership_config.clone();
+        let stored = changes.read(|metrics| metrics.membership_config.clone());
         // A joint configuration is transient; only its outcome matters.
         if let [voters] = stored.membership().get_joint_config().as_slice() {
             let needs_warning = voter_count_warning(voters.len()).is_some();

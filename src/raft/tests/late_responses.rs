@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use hyper_util::rt::TokioIo;
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesResponse;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
@@ -23,6 +22,7 @@ use tower::service_fn;
 use super::*;
 use crate::config::Config;
 use crate::raft::consensus::{RaftHandle, openraft_config};
+use crate::raft::metrics_reader::MetricsReader;
 use crate::raft::transport::{LogLosses, LogRetention, NetworkFactory};
 use crate::raft::types::{Node, RaftLogId};
 use crate::raft::{AddressBook, ClusterIdentity, NodeId, PeerConnector, peer, rpc};
@@ -170,7 +170,7 @@ impl Fixture {
     }
 
     fn matched(&self) -> Option<RaftLogId> {
-        self.leader.metrics().borrow_watched().replication.as_ref().unwrap()[&FOLLOWER]
+        MetricsReader::new(&self.leader).snapshot().replication.unwrap()[&FOLLOWER]
     }
 
     /// Wipes the follower, and delivers its response to `in_flight` after the leader has noticed. Returns

@@ -21,6 +21,7 @@ pub(in crate::raft::membership) fn status() -> RaftStatus {
         applied_index: 5000,
         snapshot_index: 0,
         purged_index: 0,
+        membership_index: 0,
         voters: BTreeSet::from([1, 2, 3]),
         learners: BTreeSet::from([4]),
         nodes: (1..=4).map(node).collect(),
