@@ -235,6 +235,7 @@ impl HealthMonitor {
             warnings: consensus.warnings(),
             ..NodeSnapshot::default()
         };
+        let diverged = self.comparison.borrow().differing.clone();
         ClusterSnapshot {
             node_id: consensus.node_id(),
             nodes: status
@@ -244,7 +245,7 @@ impl HealthMonitor {
                 .chain([(consensus.node_id(), own)])
                 .collect(),
             voters: status.voters.clone(),
-            diverged: self.comparison.borrow().differing.clone(),
+            diverged,
             advice: advice(readiness_blockers(consensus, &self.peers)),
         }
     }

@@ -243,7 +243,8 @@ pub(crate) async fn update_marker(config: Config, machine: StateMachine) {
     let (mut format, mut cluster_ids) = (machine.watch_format(), machine.cluster_ids());
     loop {
         let dir = config.data_dir.clone();
-        let (current_format, id) = (*format.borrow_and_update(), cluster_ids.borrow_and_update().current());
+        let current_format = *format.borrow_and_update();
+        let id = cluster_ids.borrow_and_update().current();
         match blocking(move || Marker::update(&dir, current_format, id, config.formats)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::InitialImport;
@@ -29,7 +30,7 @@ pub(crate) async fn upgrade_format(
     let mut current_format = machine.watch_format();
     let upgrade = || upgrade_while_leading(consensus, machine, peers, proposer, highest);
     tokio::select! {
-        _ = current_format.wait_for(|format| *format >= highest) => {}
+        _ = current_format.wait_for(|format| *format >= highest).map(drop) => {}
         () = consensus.while_leading(upgrade) => {}
     }
 }

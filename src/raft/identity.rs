@@ -86,7 +86,7 @@ impl ClusterIdentity {
     /// The `CLUSTER_ID_HEADER` value for outgoing requests.
     pub fn id_header_value(&self) -> Option<String> {
         let proposed = || *lock(&self.proposed);
-        let ids = self.ids.borrow();
+        let ids = self.ids.borrow().clone();
         let current = ids.current().or_else(proposed)?;
         let all = std::iter::once(&current).chain(ids.previous()).map(ClusterId::to_string);
         Some(all.collect::<Vec<_>>().join(","))
@@ -111,7 +111,7 @@ impl ClusterIdentity {
             .flat_map(|ids| ids.split(','))
             .filter_map(|id| id.parse().ok())
             .collect();
-        let ours = self.ids.borrow();
+        let ours = self.ids.borrow().clone();
         let sender = match (ours.current(), theirs.first()) {
             (None, Some(_)) if self.expected.get().is_some_and(|id| !theirs.contains(id)) => None,
             (None, _) => Some(SenderIdentity::SameCluster),
@@ -121,9 +121,6 @@ impl ClusterIdentity {
             (Some(_), None) => Some(SenderIdentity::Unidentified),
             (Some(_), Some(_)) => None,
         };
-        // Building the error borrows the IDs again, which could deadlock with a writer waiting on this
-        // borrow.
-        drop(ours);
         sender.filter(|_| name == &*self.name).ok_or_else(|| ClusterMismatch {
             this: self.to_string(),
             other: describe(name, theirs.first().copied()),

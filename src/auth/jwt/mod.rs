@@ -60,6 +60,7 @@ pub(super) struct Issuer {
     pub newest_token: Mutex<Option<Instant>>,
 }
 
+#[derive(Clone)]
 struct CachedToken {
     principal: Arc<Principal>,
     issuer: usize,
@@ -105,10 +106,10 @@ impl Issuers {
             return None;
         }
         let key = cache_key(token);
-        let cache = self.cache.read().unwrap_or_else(PoisonError::into_inner);
-        let CachedToken { principal, issuer, keys } = cache.get(&key)?;
-        let has_same_keys = self.all[*issuer].key_set().is_some_and(|current| Arc::ptr_eq(&current, keys));
-        (has_same_keys && principal.source == source && !principal.is_expired()).then(|| principal.clone())
+        let cached = self.cache.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        let CachedToken { principal, issuer, keys } = cached?;
+        let has_same_keys = self.all[issuer].key_set().is_some_and(|current| Arc::ptr_eq(&current, &keys));
+        (has_same_keys && principal.source == source && !principal.is_expired()).then_some(principal)
     }
 
     /// Verifies a bearer token or a session's ID token, and caches the result if it is accepted.

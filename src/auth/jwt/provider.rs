@@ -96,7 +96,8 @@ impl Provider {
 
     /// Starts from what an earlier version of the auth file has fetched.
     pub(in crate::auth) fn inherit(&self, previous: &Self) {
-        self.state.send_modify(|state| state.loaded.clone_from(&previous.state.borrow().loaded));
+        let loaded = previous.state.borrow().loaded.clone();
+        self.state.send_modify(|state| state.loaded = loaded);
     }
 
     /// The same `Arc` for as long as the keys do not change.
@@ -220,7 +221,8 @@ impl Provider {
 
     fn report(&self, error: Option<&anyhow::Error>, metrics: &Metrics) {
         let (issuer, error) = (self.url.as_str(), error.map(|error| printable(&format!("{error:#}"))));
-        match (&error, self.state.borrow().is_failing) {
+        let was_failing = self.state.borrow().is_failing;
+        match (&error, was_failing) {
             (Some(error), false) => tracing::warn!(issuer, error, "failed to refresh the issuer's keys"),
             (None, true) => tracing::info!(issuer, "refreshed the issuer's keys again"),
             _ => {}

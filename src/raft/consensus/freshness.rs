@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -126,12 +127,12 @@ impl Consensus {
         let mut applied = self.machine().applied_index();
         while self.failure().is_none() && Instant::now() < deadline {
             let next_poll = deadline.min(Instant::now() + FAILURE_POLL_INTERVAL);
-            let result = applied.wait_for(|applied| *applied >= index);
-            if let Ok(result) = tokio::time::timeout_at(next_poll, result).await {
-                if result.is_ok() {
+            let reached = applied.wait_for(|applied| *applied >= index).map(|guard| guard.is_ok());
+            if let Ok(is_applied) = tokio::time::timeout_at(next_poll, reached).await {
+                if is_applied {
                     self.mark_caught_up();
                 }
-                return result.is_ok();
+                return is_applied;
             }
         }
         false
