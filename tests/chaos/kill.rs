@@ -40,10 +40,8 @@ fn all_nodes_are_killed_simultaneously() {
     let mut trial = Trial::start("kill -9 of all nodes simultaneously");
     for _ in 0..KILLS {
         trial.with_fault(|trial| {
-            let nodes = &mut trial.cluster.nodes;
-            nodes.iter_mut().for_each(|node| node.kill());
-            nodes.iter_mut().for_each(|node| node.start());
-            nodes.iter_mut().for_each(|node| node.wait_ready());
+            trial.cluster.kill_together(&[0, 1, 2]);
+            trial.cluster.start_nodes();
         });
     }
     trial.finish();

@@ -7,7 +7,7 @@ use std::{fs, thread};
 
 use rs_registry_testkit::{
     Cluster, Document, Node, NodeBinary, NodeSpec, Request, TestDir, Timers, applications, free_addr,
-    run_err, run_ok, until,
+    run_err, run_ok, until, worker_threads,
 };
 
 fn path_str(path: &Path) -> &str {
@@ -46,6 +46,8 @@ impl RestoredCluster {
             extra_flags: vec!["--cluster-name".to_owned(), "restored".to_owned()],
             environment: Vec::new(),
             timers: Timers::default(),
+            threads: Some(worker_threads()),
+            checks_liveness: true,
             wrapper: Vec::new(),
             binary: NodeBinary::Current,
             credentials: Default::default(),

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use rs_registry_testkit::{ChildProcess, SERVER, free_addr_at, run_ok};
+use rs_registry_testkit::{SERVER, ServerProcess, free_addr_at, run_ok};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/spring");
 const PASSWORD: &str = "hunter2";
@@ -529,10 +529,10 @@ fn nodes_on_loopback_addresses_form_a_cluster() {
         fs::write(&file, text).expect("a written file");
         let mut command = Command::new(&*SERVER);
         command.args(["serve", "--config"]).arg(&file);
-        ChildProcess::spawn(&mut command, file.with_extension("log")).expect("a process")
+        ServerProcess::spawn(&mut command, addrs[id - 1], file.with_extension("log"))
     });
-    for (process, addr) in { processes }.iter_mut().zip(addrs) {
-        process.wait_ready(addr, "/readyz", Duration::from_secs(60)).expect("a ready node");
+    for (server, addr) in { processes }.iter_mut().zip(addrs) {
+        server.process.wait_ready(addr, "/readyz", Duration::from_secs(60)).expect("a ready node");
     }
 }
 

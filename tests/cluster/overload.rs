@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rs_registry_testkit::{
     Cluster, Connection, Document, MetricSamples, Node, Request, StopOnDrop, until, until_within,
 };
+use rustix::process::Signal;
 
 const IO_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -18,9 +19,9 @@ fn starved<T>(node: &Node, work: impl FnOnce() -> T) -> T {
         let _stop = StopOnDrop(&stop);
         scope.spawn(|| {
             while !stop.load(Ordering::Relaxed) {
-                node.pause();
+                node.signal(Signal::STOP);
                 thread::sleep(Duration::from_millis(100));
-                node.resume();
+                node.signal(Signal::CONT);
                 thread::sleep(Duration::from_millis(1));
             }
         });
@@ -29,7 +30,7 @@ fn starved<T>(node: &Node, work: impl FnOnce() -> T) -> T {
 }
 
 /// Registers enough instances that a full fetch must wait for a turn.
-fn register_large_application(addr: SocketAddr) -> Vec<Document> {
+pub fn register_large_application(addr: SocketAddr) -> Vec<Document> {
     let documents: Vec<_> =
         (0..150).map(|id| Document::new("LARGE", &format!("i-{id}")).lease_secs(3600)).collect();
     for document in &documents {
@@ -40,7 +41,7 @@ fn register_large_application(addr: SocketAddr) -> Vec<Document> {
 
 #[test]
 fn linearizable_fetches_without_a_quorum_do_not_block_local_fetches() {
-    let mut cluster = Cluster::start_with(3, &["--threads", "1", "--write-timeout-ms", "60000"]);
+    let mut cluster = Cluster::start_with(3, &["--write-timeout-ms", "60000"]);
     let leader = cluster.leader();
     let addr = cluster.addrs()[leader];
     register_large_application(addr);
@@ -48,7 +49,9 @@ fn linearizable_fetches_without_a_quorum_do_not_block_local_fetches() {
         cluster.nodes[(leader + offset) % 3].kill();
     }
     let fetch = Request::get("/eureka/apps?consistency=linearizable").bytes(addr);
-    let mut waiting: Vec<_> = (0..30).map(|_| Connection::open(addr, IO_TIMEOUT).expect("connect")).collect();
+    // More than the fetch queue has slots.
+    let mut waiting: Vec<_> =
+        (0..100).map(|_| Connection::open(addr, IO_TIMEOUT).expect("connect")).collect();
     waiting.iter_mut().for_each(|it| it.send(&fetch).expect("send"));
 
     let mut local = Connection::open(addr, Duration::from_secs(20)).expect("connect");

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use rs_registry_support::tls::issuing::certificate_hosts;
-use rs_registry_testkit::{ChildProcess, SERVER, until};
+use rs_registry_testkit::{SERVER, ServerProcess, until};
 use tempfile::TempDir;
 
 /// The operator's working directory. Its name needs quoting.
@@ -93,10 +93,11 @@ impl Workspace {
         settings.map(|text| text.replace(":9761", "").replace([' ', '"'], "")).collect::<Vec<_>>().join(" ")
     }
 
-    fn serve(&self, host: &str) -> ChildProcess {
+    fn serve(&self, host: &str) -> ServerProcess {
         let mut command = Command::new(&*SERVER);
         command.arg("serve").arg("--config").arg(self.path(host).join("node.toml"));
-        ChildProcess::spawn(&mut command, self.path(&format!("{host}.log"))).unwrap()
+        let http = format!("{host}:8761").parse().unwrap();
+        ServerProcess::spawn(&mut command, http, self.path(&format!("{host}.log")))
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rs_registry_testkit::{
-    ChildProcess, Document, Request, SERVER, StopOnDrop, applications, free_addr, is_free, run, run_err,
+    Document, Request, SERVER, ServerProcess, StopOnDrop, applications, free_addr, is_free, run, run_err,
     run_ok, until,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -24,28 +24,30 @@ fn free_addr_pair() -> (SocketAddr, SocketAddr) {
     })
 }
 
-/// Runs `serve` in `dir`, with only these `RS_REGISTRY_*` variables.
-fn serve(dir: &Path, variables: &[(&str, String)]) -> ChildProcess {
+/// Runs `serve` in `dir`, with these `RS_REGISTRY_*` variables and no inherited ones.
+fn serve(dir: &Path, variables: &[(&str, String)]) -> ServerProcess {
     fs::create_dir_all(dir).expect("create directory");
     let mut command = Command::new(&*SERVER);
     command.arg("serve").current_dir(dir).env_clear();
     command.envs(variables.iter().map(|(name, value)| (format!("RS_REGISTRY_{name}"), value)));
-    ChildProcess::spawn(&mut command, dir.join("log")).expect("start the server")
+    let (_, http) = variables.iter().find(|(name, _)| name.ends_with("HTTP_ADDR")).expect("an address");
+    ServerProcess::spawn(&mut command, http.parse().expect("a socket address"), dir.join("log"))
 }
 
-fn serve_with_defaults(dir: &Path, http: SocketAddr) -> ChildProcess {
+fn serve_with_defaults(dir: &Path, http: SocketAddr) -> ServerProcess {
     serve(dir, &[("HTTP_ADDR", http.to_string())])
 }
 
-fn wait_ready(node: &mut ChildProcess, http: SocketAddr) {
-    node.wait_ready(http, "/readyz", Duration::from_secs(60)).expect("node is ready");
+fn wait_ready(node: &mut ServerProcess, http: SocketAddr) {
+    node.process.wait_ready(http, "/readyz", Duration::from_secs(60)).expect("node is ready");
 }
 
 /// Waits for the process to exit with `code`, and returns its log.
-fn wait_exit(mut node: ChildProcess, code: i32) -> String {
-    let status = until("the node exits", || node.child.try_wait().expect("poll").ok_or("running".to_owned()));
+fn wait_exit(mut node: ServerProcess, code: i32) -> String {
+    let status =
+        until("the node exits", || node.process.child.try_wait().expect("poll").ok_or("running".to_owned()));
     assert_eq!(status.code(), Some(code));
-    fs::read_to_string(&node.log_file).expect("read log")
+    fs::read_to_string(&node.process.log_file).expect("read log")
 }
 
 #[test]
@@ -57,7 +59,7 @@ fn default_node_persists_its_registry_and_logs_where() {
     assert_eq!(instance.register().expect(http).status, 204);
     let data_dir = dir.path().canonicalize().unwrap().join("rs-registry-data");
     until("the locations are logged", || {
-        let log = fs::read_to_string(&node.log_file).unwrap();
+        let log = fs::read_to_string(&node.process.log_file).unwrap();
         let parts = [data_dir.display().to_string(), format!("http://{http}/")];
         log.lines().any(|line| parts.iter().all(|part| line.contains(part))).then_some(()).ok_or(log)
     });
@@ -187,7 +189,7 @@ fn default_node_grows_into_three_under_heartbeats() {
         await_renewals();
         // No process can respond while the only node restarts, so heartbeats pause for this step alone.
         let guard = restarting.lock().unwrap();
-        kill_process(Pid::from_child(&single.child), Signal::TERM).unwrap();
+        kill_process(Pid::from_child(&single.process.child), Signal::TERM).unwrap();
         wait_exit(single, 0);
         let mut nodes = [1, 2, 3].map(start_member);
         wait_ready(&mut nodes[0], http);

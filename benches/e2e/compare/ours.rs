@@ -5,7 +5,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
-use rs_registry_testkit::{Cluster, Document, Request, Timers};
+use rs_registry_testkit::{Cluster, Document, NodeSpec, Request};
 
 use super::bare_axum::BareAxum;
 use super::config::{BenchMetric, CompareConfig, MetricGroup, Read, WRITE_WORKLOADS};
@@ -76,7 +76,7 @@ fn measure(
 fn start(output: &OutputDir) -> anyhow::Result<(Cluster, f64)> {
     let mut clock = None;
     let cluster = Cluster::start_in(output.data_dir("nodes"), NODES, |specs| {
-        specs.iter_mut().for_each(|spec| spec.timers = Timers::Production);
+        specs.iter_mut().for_each(NodeSpec::configure_for_benchmark);
         clock = Some(StartupTimer::start(specs[0].http, probe_instance().register()));
     });
     let startup_ms = clock.context("cluster has no nodes")?.wait_for_ack()?;

@@ -19,7 +19,7 @@ use std::{fs, thread};
 use anyhow::{Context, anyhow, bail, ensure};
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
 use rs_registry_testkit::users::{PASSWORD, enable_auth, write_auth_file};
-use rs_registry_testkit::{ChildProcess, Cluster, Credentials, Timers, cpu_time};
+use rs_registry_testkit::{ChildProcess, Cluster, Credentials, cpu_time};
 
 use super::spring::Spring;
 use crate::common::{LoadCommand, LoadResult, OutputDir, env_list, env_number, max_rss_mib, pids};
@@ -81,7 +81,7 @@ impl Run<'_> {
                 spec.extra_flags.extend(files.flags("--peer-tls-cert-file", "--peer-tls-key-file"));
                 spec.extra_flags.extend(["--peer-tls-ca-file".to_owned(), ca_file.display().to_string()]);
                 spec.extra_flags.extend(["--threads", "1"].map(String::from));
-                spec.timers = Timers::Production;
+                spec.configure_for_benchmark();
                 spec.credentials = credentials.clone();
                 enable_auth(spec, &auth_file);
             }

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use rs_registry_testkit::{Cluster, Connection, Document, Request, Timers, cpu_time};
+use rs_registry_testkit::{Cluster, Connection, Document, NodeSpec, Request, cpu_time};
 use serde::Serialize;
 use serde_json::json;
 
@@ -38,7 +38,7 @@ const SETTLE_DELAY: Duration = Duration::from_secs(12);
 impl SizeResult {
     pub fn measure(instances: u32, secs: u32, output: &OutputDir) -> anyhow::Result<Self> {
         let mut cluster = Cluster::start_in(output.data_dir("nodes"), 3, |specs| {
-            specs.iter_mut().for_each(|spec| spec.timers = Timers::Production);
+            specs.iter_mut().for_each(NodeSpec::configure_for_benchmark);
         });
         let addrs = cluster.addrs();
         let pids = crate::common::pids(&cluster);

@@ -52,7 +52,13 @@ pub fn run(name: &str) -> Option<()> {
     let load_average = || fs::read_to_string("/proc/loadavg").unwrap_or_default().trim().to_owned();
     println!("{name}, with flags {flags:?}");
     report("load average before", load_average());
-    scenario(&mut Cluster::start_with_production_timers(3, &flags), &client_runtime());
+    let mut cluster = Cluster::start_prepared(3, |specs| {
+        for spec in specs {
+            spec.configure_for_benchmark();
+            spec.extra_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
+        }
+    });
+    scenario(&mut cluster, &client_runtime());
     report("load average after", load_average());
     Some(())
 }

@@ -7,7 +7,7 @@ use std::{fs, thread};
 use tempfile::TempDir;
 
 use crate::http::Credentials;
-use crate::node::{ClusterView, Node, NodeBinary, NodeSpec, Timers};
+use crate::node::{ClusterView, Node, NodeBinary, NodeSpec, Timers, worker_threads};
 use crate::process::{free_addr, free_addr_at, raise_file_limit, until};
 
 pub struct Cluster {
@@ -38,7 +38,7 @@ impl Cluster {
         })
     }
 
-    /// Like [`Cluster::start_with`], for a test or benchmark that is about the server's default timeouts.
+    /// Like [`Cluster::start_with`], for a test that is about the server's default timeouts.
     pub fn start_with_production_timers(size: u64, extra_flags: &[&str]) -> Self {
         Self::start_prepared(size, |specs| {
             for spec in specs {
@@ -72,6 +72,16 @@ impl Cluster {
     pub fn start_nodes(&mut self) {
         self.nodes.iter_mut().for_each(Node::start);
         self.nodes.iter_mut().for_each(Node::wait_ready);
+    }
+
+    /// Kills the nodes with these indexes, without a liveness check between two kills.
+    pub fn kill_together(&mut self, indexes: &[usize]) {
+        for index in indexes {
+            self.nodes[*index].liveness().assert();
+        }
+        for index in indexes {
+            self.nodes[*index].kill_unchecked();
+        }
     }
 
     /// Returns the HTTP addresses of all nodes, running or not, in ID order.
@@ -156,6 +166,8 @@ fn specs(dir: &Path, size: u64) -> Vec<NodeSpec> {
             extra_flags: Vec::new(),
             environment: Vec::new(),
             timers: Timers::default(),
+            threads: Some(worker_threads()),
+            checks_liveness: true,
             wrapper: Vec::new(),
             binary: NodeBinary::Current,
             credentials: Credentials::default(),

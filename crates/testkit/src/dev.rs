@@ -1,6 +1,7 @@
 //! Runs `rs-registry dev` on free ports.
 
 use std::io::{BufRead, BufReader};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
@@ -8,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{SERVER, free_addr};
+use crate::liveness::Liveness;
+use crate::node::{THREADS_VARIABLE, worker_threads};
+use crate::{Credentials, SERVER, free_addr};
 
 const NODES: u16 = 3;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,6 +32,7 @@ impl DevCluster {
         let ports = [first_port, first_port + NODES].map(|port| port.to_string());
         let mut process = Command::new(&*SERVER)
             .args(["dev", mode, "--http-port", &ports[0], "--peer-port", &ports[1]])
+            .env(THREADS_VARIABLE, worker_threads().to_string())
             .stdout(Stdio::piped())
             .spawn()
             .expect("spawn dev");
@@ -48,8 +52,13 @@ impl DevCluster {
 
 impl Drop for DevCluster {
     fn drop(&mut self) {
+        let checks: Vec<Liveness> = (self.first_port..self.first_port + NODES)
+            .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
+            .map(|addr| Liveness::check(self.process.id(), addr, &Credentials::default()))
+            .collect();
         let _ = kill_process(Pid::from_child(&self.process), Signal::INT);
         let _ = self.process.wait();
+        checks.into_iter().for_each(Liveness::assert);
     }
 }
 

@@ -12,6 +12,7 @@ pub mod dev;
 pub mod golden;
 mod http;
 mod http2;
+mod liveness;
 pub mod night;
 mod node;
 pub mod normalize;
@@ -27,7 +28,9 @@ pub use clients::{ClientResponse, FailoverClient, Operation, OperationLoad, Read
 pub use cluster::{Cluster, TestDir, copy_dir};
 pub use http::{Connection, Credentials, Request, Response, exchange, gzip, retry_on_eintr};
 pub use http2::{Frame, FrameConnection};
-pub use node::{ClusterView, Node, NodeBinary, NodeSpec, RELEASED, SERVER, Timers};
+pub use node::{
+    ClusterView, Node, NodeBinary, NodeSpec, RELEASED, SERVER, ServerProcess, Timers, worker_threads,
+};
 pub use process::{
     ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, is_free, repository_root,
     resident_kib, run, run_err, run_ok, until, until_within, wait_for_loopback,

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, fs, thread};
 
@@ -13,7 +14,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::http::{Credentials, Request};
-use crate::process::{print_log_tail, spawn_logged, until, until_within, wait_for_log_writer};
+use crate::liveness::Liveness;
+use crate::process::{
+    ChildProcess, env_value, print_log_tail, spawn_logged, until, until_within, wait_for_log_writer,
+};
 
 /// Path of the server binary: the one built with the tests, unless `NODE_BINARY` overrides it.
 pub static SERVER: LazyLock<String> =
@@ -22,6 +26,12 @@ pub static SERVER: LazyLock<String> =
 pub static RELEASED: LazyLock<String> =
     LazyLock::new(|| env::var("RELEASED_BINARY").expect("tests/upgrade/run.sh sets RELEASED_BINARY"));
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const THREADS_VARIABLE: &str = "RS_REGISTRY_THREADS";
+
+/// The worker threads of a test server. Its own default depends on the machine, and one worker hides most races.
+pub fn worker_threads() -> usize {
+    env_value("TEST_WORKERS").unwrap_or(4)
+}
 
 /// The binary that a node runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +91,10 @@ pub struct NodeSpec {
     pub extra_flags: Vec<String>,
     pub environment: Vec<(String, String)>,
     pub timers: Timers,
+    /// Worker threads, or `None` for the server's default. A released binary always gets one.
+    pub threads: Option<usize>,
+    /// Whether the test fails if the node hangs. Disable it only while the test itself keeps the node from responding.
+    pub checks_liveness: bool,
     /// A command prefix that execs the server, such as `ip netns exec NAME`.
     pub wrapper: Vec<String>,
     pub binary: NodeBinary,
@@ -89,6 +103,13 @@ pub struct NodeSpec {
 }
 
 impl NodeSpec {
+    /// Uses the server's own defaults, and adds no request to a fault that is being timed.
+    pub fn configure_for_benchmark(&mut self) {
+        self.timers = Timers::Production;
+        self.threads = None;
+        self.checks_liveness = false;
+    }
+
     /// Builds the server command. `RS_REGISTRY_*` and `RUST_LOG` are not inherited from the test.
     pub fn command(&self) -> Command {
         let mut command = match self.binary {
@@ -118,6 +139,11 @@ impl NodeSpec {
         // A debug build under load can exceed the default timeout, which is tuned to Eureka's short one.
         command.env("RS_REGISTRY_REPLICATION_TIMEOUT_MS", "15000");
         command.envs(self.timers.variables().iter().copied());
+        // Releases up to 0.8.0 can deadlock with several workers.
+        let threads = if self.binary == NodeBinary::Released { Some(1) } else { self.threads };
+        if let Some(threads) = threads {
+            command.env(THREADS_VARIABLE, threads.to_string());
+        }
         command.envs(self.environment.iter().map(|(name, value)| (name, value))).stdin(Stdio::null());
         command
     }
@@ -158,15 +184,18 @@ impl ClusterView {
 }
 
 /// A server process. Dropping it kills the process and, if the test failed, prints the tail of its log.
+///
+/// Pausing, stopping or dropping a node fails the test if the node hangs.
 pub struct Node {
     pub spec: NodeSpec,
     child: Option<Child>,
+    is_paused: AtomicBool,
 }
 
 impl Node {
     /// Creates a node without starting it.
     pub fn new(spec: NodeSpec) -> Self {
-        Self { spec, child: None }
+        Self { spec, child: None, is_paused: AtomicBool::new(false) }
     }
 
     /// Starts the process without waiting for readiness.
@@ -246,6 +275,25 @@ impl Node {
 
     /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
+        // Another process may have the address of one that has exited.
+        let liveness = if self.is_running() { self.liveness() } else { Liveness::default() };
+        self.kill_unchecked();
+        liveness.assert();
+    }
+
+    /// Requests `/livez`, unless the test has stopped or impaired the node.
+    pub(crate) fn liveness(&self) -> Liveness {
+        let must_respond = self.spec.checks_liveness && !self.is_paused.load(Ordering::Relaxed);
+        match &self.child {
+            Some(child) if must_respond => {
+                Liveness::check(child.id(), self.spec.http, &self.spec.credentials)
+            }
+            _ => Liveness::default(),
+        }
+    }
+
+    pub(crate) fn kill_unchecked(&mut self) {
+        self.is_paused.store(false, Ordering::Relaxed);
         if let Some(mut child) = self.child.take() {
             // An error means that the process has already exited.
             let _ = child.kill();
@@ -256,6 +304,7 @@ impl Node {
     /// Sends SIGTERM and waits for the process to exit.
     /// Panics if the process is still running after ten seconds.
     pub fn terminate(&mut self) -> ExitStatus {
+        self.liveness().assert();
         self.signal(Signal::TERM);
         let id = self.spec.id;
         let status = until_within(STOP_TIMEOUT, &format!("node {id} exits after SIGTERM"), || {
@@ -267,12 +316,15 @@ impl Node {
 
     /// Sends SIGSTOP, which freezes the process but leaves its sockets open.
     pub fn pause(&self) {
+        self.liveness().assert();
+        self.is_paused.store(true, Ordering::Relaxed);
         self.signal(Signal::STOP);
     }
 
     /// Sends SIGCONT.
     pub fn resume(&self) {
         self.signal(Signal::CONT);
+        self.is_paused.store(false, Ordering::Relaxed);
     }
 
     pub fn view(&self) -> Result<ClusterView, String> {
@@ -300,7 +352,8 @@ impl Node {
         child.try_wait().unwrap_or_else(|error| panic!("waiting for node {}: {error}", self.spec.id))
     }
 
-    fn signal(&self, signal: Signal) {
+    /// Sends a signal immediately, without a liveness check.
+    pub fn signal(&self, signal: Signal) {
         let child = self.child.as_ref().unwrap_or_else(|| panic!("node {} is not running", self.spec.id));
         kill_process(Pid::from_child(child), signal)
             .unwrap_or_else(|error| panic!("{signal:?} to node {}: {error}", self.spec.id));
@@ -325,5 +378,28 @@ impl Drop for Node {
             print_log_tail(&self.spec.log_file);
         }
         self.kill();
+    }
+}
+
+/// A server whose command line the test builds itself. It has the worker threads and the liveness check of a [`Node`].
+pub struct ServerProcess {
+    pub process: ChildProcess,
+    http: SocketAddr,
+}
+
+impl ServerProcess {
+    pub fn spawn(command: &mut Command, http: SocketAddr, log_file: PathBuf) -> Self {
+        command.env(THREADS_VARIABLE, worker_threads().to_string());
+        let process = ChildProcess::spawn(command, log_file);
+        Self { process: process.unwrap_or_else(|error| panic!("cannot start the server: {error}")), http }
+    }
+}
+
+impl Drop for ServerProcess {
+    fn drop(&mut self) {
+        let child = &mut self.process.child;
+        if let Ok(None) = child.try_wait() {
+            Liveness::check(child.id(), self.http, &Credentials::default()).assert();
+        }
     }
 }

@@ -89,7 +89,7 @@ fn targets(fault: Fault, cluster: &mut Cluster) -> Vec<usize> {
 }
 
 fn kill(cluster: &mut Cluster, targets: &[usize], hold: Duration) {
-    targets.iter().for_each(|index| cluster.nodes[*index].kill());
+    cluster.kill_together(targets);
     sleep(hold);
     targets.iter().for_each(|index| cluster.nodes[*index].start());
     targets.iter().for_each(|index| cluster.nodes[*index].wait_ready());
