@@ -58,7 +58,7 @@ use crate::outgoing::Outgoing;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::outgoing::webhooks::Webhooks;
 use crate::probes::TcpInstanceConnector;
-use crate::raft::{PeerConnector, Resolver};
+use crate::raft::{AddressBook, PeerConnector, Resolver};
 use crate::serving::ClientKind;
 use crate::{dns, http};
 
@@ -172,6 +172,7 @@ impl Node {
         }
         let initial_source = initial_source::InitialSource::check(config, &state_machine, has_data).await?;
         let address_changes = data_dir::read_address_changes(&config.data_dir)?;
+        let has_address_changes = !address_changes.is_empty();
 
         let connector: Arc<dyn PeerConnector> = match &peer_tls {
             None => Arc::new(PlainPeerConnector(Resolver::system())),
@@ -186,13 +187,13 @@ impl Node {
             issuers,
             outgoing,
             connector,
+            addresses: AddressBook::with_changes(address_changes),
             instance_connector: Arc::new(TcpInstanceConnector),
             wall_clock,
             initial_source,
         };
         let mut core = NodeCore::start(config, dependencies).await?;
-        if !address_changes.is_empty() {
-            core.consensus().addresses().set_changes(address_changes);
+        if has_address_changes {
             let cleanup =
                 data_dir::remove_logged_address_changes(config.data_dir.clone(), core.consensus().clone());
             file_tasks.spawn(cleanup.boxed());

@@ -30,9 +30,9 @@ use crate::raft::peer::peer_server::PeerServer;
 use crate::raft::peer_service::{PeerService, RecipientCheck};
 use crate::raft::propose::{Batcher, ProposalTimeouts, Proposer};
 use crate::raft::{
-    BlockerKind, ClusterIdentity, Comparer, Consensus, ConsensusError, MeteredConnection, NodeLog,
-    PeerConnector, Peers, StateComparison, StateDeviation, auto_join, last_entry_ms, replace_lost_node,
-    restore, run_admission,
+    AddressBook, BlockerKind, ClusterIdentity, Comparer, Consensus, ConsensusError, MeteredConnection,
+    NodeLog, PeerConnector, Peers, StateComparison, StateDeviation, auto_join, last_entry_ms,
+    replace_lost_node, restore, run_admission,
 };
 use crate::serving::ServingMonitor;
 use crate::state_machine::StateMachine;
@@ -49,6 +49,7 @@ pub struct NodeDependencies<L> {
     pub issuers: Option<Arc<dyn TokenWitness>>,
     pub outgoing: Outgoing,
     pub connector: Arc<dyn PeerConnector>,
+    pub addresses: AddressBook,
     pub instance_connector: Arc<dyn InstanceConnector>,
     pub wall_clock: WallClock,
     pub initial_source: InitialSource,
@@ -82,6 +83,7 @@ impl NodeCore {
             issuers,
             outgoing,
             connector,
+            addresses,
             instance_connector,
             wall_clock,
             initial_source,
@@ -100,8 +102,11 @@ impl NodeCore {
         let downtime_ms = u64::try_from(wall_clock.epoch_ms().saturating_sub(last_entry_ms)).unwrap_or(0);
         lessor.set_startup_log_time(last_entry_ms);
         let consensus =
-            Consensus::start(config, identity.clone(), log, state_machine.clone(), connector).await?;
+            Consensus::start(config, identity.clone(), log, state_machine.clone(), connector, addresses)
+                .await?;
         consensus.close_admission(required_log).await;
+        // Before any task starts, because the configuration may list other peers than the membership.
+        consensus.update_peers(&peers);
         let timeouts = ProposalTimeouts {
             write: Duration::from_millis(config.write_timeout_ms),
             replication: Duration::from_millis(config.replication_timeout_ms),

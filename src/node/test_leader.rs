@@ -41,6 +41,7 @@ pub async fn single_node_leader(dir: &Path) -> NodeCore {
     let log = LogStore::open(&path("log"), LOG_FILE_BYTES, StorageFormatRange::SUPPORTED, &metrics).unwrap();
     let dependencies = NodeDependencies {
         initial_source: Default::default(),
+        addresses: Default::default(),
         issuers: None,
         log,
         state_machine: StateMachine::open(store, None, snapshots, lessor.clone(), metrics).unwrap(),

@@ -1,5 +1,8 @@
 //! `rs-registry recover` after permanent quorum loss: a majority is gone, or every address has changed.
 
+use std::io::ErrorKind;
+use std::net::TcpListener;
+
 use rs_registry_testkit::{
     Cluster, Node, NodeSpec, Request, applications, free_addr, run_err, run_ok, until,
 };
@@ -121,4 +124,25 @@ fn cluster_recovers_after_all_addresses_change() {
     let leader = cluster.leader();
     cluster.nodes[leader].restart();
     cluster.assert_states_equal();
+}
+
+/// A node that probed the old addresses would get no response, and resume without the check for a lost log.
+#[test]
+fn recovered_node_never_connects_to_an_old_address() {
+    const STARTS: usize = 30;
+    let mut cluster = Cluster::start(2);
+    cluster.kill_together(&[0, 1]);
+    let old_address = TcpListener::bind(cluster.nodes[1].spec.peer).unwrap();
+    old_address.set_nonblocking(true).unwrap();
+    let node = &mut cluster.nodes[0];
+    let members = format!("1={},2={}", node.spec.peer, free_addr());
+    run_ok(&[recover(node, &members).as_slice(), &["--yes"]].concat());
+    node.spec.initial_cluster = members;
+    for start in 0..STARTS {
+        node.start();
+        Request::get("/api/cluster").retry_until(node.spec.http, &[200]);
+        node.kill();
+        let accepted = old_address.accept().map(drop).map_err(|error| error.kind());
+        assert_eq!(accepted, Err(ErrorKind::WouldBlock), "start {start}");
+    }
 }

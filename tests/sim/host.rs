@@ -218,6 +218,7 @@ impl SimHost {
             let needs_peers = purged.is_some_and(|purged| machine.last_applied() < purged.index);
             let dependencies = NodeDependencies {
                 initial_source: Default::default(),
+                addresses: Default::default(),
                 log,
                 state_machine: machine,
                 lessor,

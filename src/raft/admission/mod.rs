@@ -50,14 +50,14 @@ const NO_CLUSTER_TO_JOIN: &str = "this node is empty and may only join a cluster
     join, auto_join and replaces on every node";
 
 /// Admits this node as soon as that is safe. Returns once it participates without restrictions, or Raft has
-/// stopped. Call on every start, after [`Consensus::close_admission`]. After an error, the node must exit.
+/// stopped. Call on every start, after [`Consensus::close_admission`] and [`Consensus::update_peers`]. After an
+/// error, the node must exit.
 pub async fn run_admission(
     consensus: &Consensus,
     peers: &Peers,
     data_dir: &Path,
     bootstrap: Option<BootstrapNodes>,
 ) -> Result<(), RequiredLogError> {
-    consensus.update_peers(peers);
     let task = AdmissionTask { consensus, peers, data_dir, bootstrap, started_at: Instant::now() };
     tokio::select! {
         biased;

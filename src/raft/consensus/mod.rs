@@ -101,6 +101,7 @@ impl Consensus {
         log: impl NodeLog,
         machine: StateMachine,
         connector: Arc<dyn PeerConnector>,
+        addresses: AddressBook,
     ) -> Result<Self, ConsensusError> {
         let settings =
             openraft_config(config).map_err(|error| ConsensusError::InvalidConfig(error.to_string()))?;
@@ -115,7 +116,6 @@ impl Consensus {
         identity.record_proposed_id(&unapplied_entries(&log, &machine).await?);
         let had_state = machine.last_applied() > 0;
         let metrics = machine.metrics().clone();
-        let addresses = AddressBook::default();
         let log_retention = LogRetention::default();
         let election_timing = ElectionTiming::default();
         let network = NetworkFactory {

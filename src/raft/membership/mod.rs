@@ -42,7 +42,7 @@ fn member_addresses(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, Strin
 
 impl Consensus {
     /// Sets the peers to the other members, if this node is a member.
-    pub(in crate::raft) fn update_peers(&self, peers: &Peers) {
+    pub fn update_peers(&self, peers: &Peers) {
         self.set_peers(peers, self.raft_metrics.read(member_addresses));
     }
 

@@ -27,7 +27,8 @@ pub(super) async fn leader(dir: &Path) -> Consensus {
     let connector = Arc::new(TcpConnector(Resolver::system()));
     let (machine, log) = (machine(dir), log(dir));
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
-    let consensus = Consensus::start(&config, identity, log, machine, connector).await.unwrap();
+    let consensus =
+        Consensus::start(&config, identity, log, machine, connector, Default::default()).await.unwrap();
     consensus.initialize(&config).await.unwrap();
     let elected = consensus.wait_until_leader(|leader| leader == Leader::ThisNode);
     timeout(TEST_TIMEOUT, elected).await.expect("node should become leader");
@@ -125,7 +126,9 @@ async fn entry_is_applied_once_leader_reports_commit() {
     append(&mut log, &[RaftEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(members) }]).await;
     let (machine, connector) = (machine(dir.path()), Arc::new(TcpConnector(Resolver::system())));
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
-    let consensus = Consensus::start(&config, identity, log, machine.clone(), connector).await.unwrap();
+    let consensus = Consensus::start(&config, identity, log, machine.clone(), connector, Default::default())
+        .await
+        .unwrap();
     let request = AppendEntriesRequest {
         vote: Vote::new_committed(1, 2),
         prev_log_id: Some(log_id(0, 0)),

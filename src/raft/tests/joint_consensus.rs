@@ -46,7 +46,8 @@ async fn next_leader_completes_joint_change() {
     let machine = machine(dir.path());
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
     let peers = Arc::new(Peers::new(&identity, [], &connector));
-    let consensus = Consensus::start(&config, identity, log, machine, connector).await.unwrap();
+    let consensus =
+        Consensus::start(&config, identity, log, machine, connector, Default::default()).await.unwrap();
     wait_for_voter_change(&consensus, |change| {
         change == Some(VoterChange { from: voters.clone(), to: voters.clone() })
     })

@@ -259,13 +259,9 @@ impl AddressChange {
 }
 
 impl AddressBook {
-    /// Sets the peer address overrides that have not been written to the Raft membership yet.
-    pub fn set_changes(&self, changes: BTreeMap<NodeId, AddressChange>) {
-        let mut inner = self.write();
-        inner.changes = changes;
-        if !inner.members.is_empty() {
-            inner.prune_persisted_overrides();
-        }
+    /// `changes` are the peer address overrides that have not been written to the Raft membership yet.
+    pub fn with_changes(changes: BTreeMap<NodeId, AddressChange>) -> Self {
+        Self(Arc::new(RwLock::new(AddressBookInner { members: BTreeMap::new(), changes })))
     }
 
     /// Updates from the latest membership, and returns each member's effective address.
@@ -326,7 +322,7 @@ mod tests {
         assert_eq!(addresses.get(1), None);
         assert_eq!(addresses.set_members(members(["a:1", "b:1"])), members(["a:1", "b:1"]));
         let change = AddressChange { from: "b:1".to_owned(), to: "b:2".to_owned() };
-        addresses.set_changes(BTreeMap::from([(2, change)]));
+        let addresses = AddressBook::with_changes(BTreeMap::from([(2, change)]));
         assert_eq!(addresses.get(2).as_deref(), Some("b:2"));
         assert_eq!(addresses.set_members(members(["a:2", "b:1"])), members(["a:2", "b:2"]), "other change");
         let unwritten = |addr| addresses.unwritten([(1, "a:2"), (2, addr)].into_iter());
