@@ -70,10 +70,7 @@ impl Peers {
         if discovered.is_empty() {
             return false;
         }
-        for (id, connection) in self.connections() {
-            discovered.entry(id).or_insert_with(|| connection.addr().to_owned());
-        }
-        self.set(discovered);
+        self.merge(discovered);
         true
     }
 

@@ -85,8 +85,24 @@ impl Peers {
 
     /// Replaces the peer set, reusing connections whose address is unchanged.
     pub fn set(&self, addresses: impl IntoIterator<Item = (NodeId, String)>) {
+        self.replace(&mut lock(&self.connections), addresses);
+    }
+
+    /// Adds these peers or changes their addresses. Keeps all others, even one that [`Self::set`] adds concurrently.
+    pub(in crate::raft) fn merge(&self, mut addresses: BTreeMap<NodeId, String>) {
         let mut connections = lock(&self.connections);
-        let mut previous = std::mem::take(&mut *connections);
+        for (id, connection) in connections.iter() {
+            addresses.entry(*id).or_insert_with(|| connection.addr().to_owned());
+        }
+        self.replace(&mut connections, addresses);
+    }
+
+    fn replace(
+        &self,
+        connections: &mut BTreeMap<NodeId, PeerConnection>,
+        addresses: impl IntoIterator<Item = (NodeId, String)>,
+    ) {
+        let mut previous = std::mem::take(connections);
         for (id, addr) in addresses {
             let reused = previous.remove(&id).filter(|connection| connection.addr() == addr);
             if reused.is_none() {
@@ -236,5 +252,30 @@ impl Peers {
                 None
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::transport::{Resolver, TcpConnector};
+
+    #[test]
+    fn discovery_keeps_a_member_that_is_added_concurrently() {
+        let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
+        let peers = Peers::new(&ClusterIdentity::named("test"), [], &connector);
+        let address = |id: NodeId| (id, format!("node{id}.test:1"));
+        std::thread::scope(|scope| {
+            let membership = scope.spawn(|| {
+                for id in 3..200 {
+                    peers.set([address(id)]);
+                    std::thread::sleep(Duration::from_millis(1));
+                    assert!(peers.connection(id).is_some(), "node {id} was lost");
+                }
+            });
+            while !membership.is_finished() {
+                peers.merge(BTreeMap::from([address(2)]));
+            }
+        });
     }
 }
