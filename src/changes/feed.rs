@@ -97,7 +97,24 @@ impl ChangeFeed {
 
     /// Records the changes of the next log entry. `registry` is the state after the entry.
     pub fn record(&self, index: u64, changes: &[Change], registry: &Registry) {
-        if self.history().record(index, changes, registry) {
+        self.record_and_publish(index, changes, registry, || {});
+    }
+
+    /// Like [`Self::record`], for an entry with a new view. Subscribers start from a view and continue with the feed,
+    /// or fetch after an event, so neither may lag the other. `publish_view` therefore runs with the feed locked, and
+    /// must only store a pointer.
+    pub fn record_and_publish(
+        &self,
+        index: u64,
+        changes: &[Change],
+        registry: &Registry,
+        publish_view: impl FnOnce(),
+    ) {
+        let mut history = self.history();
+        let has_changes = history.record(index, changes, registry);
+        publish_view();
+        drop(history);
+        if has_changes {
             self.notify_changed();
         }
     }
@@ -119,9 +136,14 @@ impl ChangeFeed {
         lock(&self.change_times).last.elapsed()
     }
 
-    /// Clears the history after a snapshot has replaced the state. All subscribers must resync.
-    pub fn reset(&self, index: u64, registry: &Registry) {
-        *self.history() = ChangeHistory::after_entry(index, registry);
+    /// Clears the history after a snapshot has replaced the state. All subscribers must resync. See
+    /// [`Self::record_and_publish`] for `publish_view`.
+    pub fn reset(&self, index: u64, registry: &Registry, publish_view: impl FnOnce()) {
+        let empty = ChangeHistory::after_entry(index, registry);
+        let mut history = self.history();
+        *history = empty;
+        publish_view();
+        drop(history);
         self.notify_changed();
     }
 

@@ -341,10 +341,10 @@ impl StateMachine {
             let MachineState { delta_horizon, registry, .. } = &mut *state;
             delta_horizon.record(position.index, &changes, registry);
             self.publish_delta_horizon(&state);
-            let view = view.update(&changes, position.index);
-            // Subscribers start from a view and continue with the feed, so the feed must never lag the view.
-            self.0.changes.record(position.index, &changes, &state.registry);
-            self.0.view.store(Arc::new(view));
+            let updated = Arc::new(view.update(&changes, position.index));
+            self.0
+                .changes
+                .record_and_publish(position.index, &changes, &state.registry, || self.0.view.store(updated));
         } else {
             self.0.changes.record(position.index, &changes, &state.registry);
             view.apply_renewals(&changes);
@@ -429,9 +429,10 @@ impl StateMachine {
         *current = MachineState { dirty: DirtySet::all_dirty(), ..state };
         self.0.log_clock.reset(current.registry.now_ms());
         self.0.observer.replaced(&current.registry);
-        self.0.changes.reset(index, &current.registry);
         self.publish_delta_horizon(&current);
-        self.0.view.store(Arc::new(view));
+        // Freeing a large view is slow, so that must not happen while the feed is locked.
+        let _previous_view = self.view();
+        self.0.changes.reset(index, &current.registry, || self.0.view.store(Arc::new(view)));
         self.publish_format(&current);
         self.0.import_gate.update(&current.registry);
         self.publish_cluster_ids(&current);

@@ -5,8 +5,10 @@ use std::thread;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use rs_registry_core::registry::Status;
 
 use super::failures::leader;
+use crate::history::tests::{TestNode, register};
 
 /// A reader that borrows a channel twice deadlocks once Raft queues for its write lock in between.
 #[test]
@@ -39,4 +41,24 @@ fn reading_the_leader_never_blocks_raft() {
     for _ in 0..PUBLICATIONS {
         reports.recv_timeout(PROGRESS_TIMEOUT).expect("Raft is deadlocked");
     }
+}
+
+/// A watcher that has received an event may fetch next, and one that has a view continues with the feed.
+#[test]
+fn feed_and_view_advance_together() {
+    let node = TestNode::new();
+    node.apply(0, "", [register("ORDERS", "orders-1", Status::Down, &[])]);
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for status in [Status::Up, Status::Down].into_iter().cycle().take(2000) {
+                node.apply(0, "", [register("ORDERS", "orders-1", status, &[])]);
+            }
+        });
+        while !writer.is_finished() {
+            let feed_before = node.machine.changes().end().index();
+            let view = node.machine.view().index();
+            let feed_after = node.machine.changes().end().index();
+            assert!((feed_before..=feed_after).contains(&view), "{feed_before}, {view}, {feed_after}");
+        }
+    });
 }
