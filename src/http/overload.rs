@@ -43,7 +43,7 @@ pub(crate) enum Work {
 #[derive(Clone, Copy)]
 pub(crate) struct InFlightLimitReached;
 
-/// A view, and the log index that was applied when it was loaded.
+/// A view, and the log index up to which it includes every entry.
 #[derive(Clone)]
 pub(crate) struct ViewSnapshot {
     pub index: u64,

@@ -165,7 +165,7 @@ impl HttpService {
     ) -> Option<SemaphorePermit<'_>> {
         let state = &*self.state;
         let has_view = read.discard_view();
-        let index = state.state_machine.last_applied();
+        let index = current_snapshot(state).index;
         let slot = state.load_shedder.admit(work).await?;
         // A view from the time of arrival suffices only if this node could have served the request then.
         if has_view {

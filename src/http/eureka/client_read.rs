@@ -39,7 +39,7 @@ pub(crate) struct ClientRead {
 
 /// What a read is served from.
 pub(crate) struct SelectedView {
-    /// The log index that was applied before the view was loaded.
+    /// The view includes every entry up to this log index.
     pub index: u64,
     pub view: Arc<View>,
     /// Set if `view` is derived from this one.
@@ -256,8 +256,10 @@ pub(crate) fn is_linearizable(uri: &Uri) -> bool {
 
 pub(crate) fn current_snapshot(state: &AppState) -> ViewSnapshot {
     // Load the index before the view, so that the header is never ahead of the body.
-    let index = state.state_machine.last_applied();
-    ViewSnapshot { index, view: state.state_machine.view() }
+    let applied = state.state_machine.last_applied();
+    let view = state.state_machine.view();
+    // A view is published before its entry counts as applied.
+    ViewSnapshot { index: applied.max(view.index()), view }
 }
 
 fn delta_source(state: &AppState, provisional: Option<&ProvisionalView>) -> DeltaSource {
