@@ -1,8 +1,10 @@
 //! The node's serving state: the single source of truth for which kinds of clients it may serve.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use rs_registry_support::runtime::lock;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -57,6 +59,8 @@ pub struct ServingInputs {
 pub struct ServingMonitor {
     freshness: Box<dyn Fn() -> ServingInputs + Send + Sync>,
     is_stopping: AtomicBool,
+    /// Held from sampling to publishing, so that older inputs never overwrite newer ones.
+    refresh_lock: Mutex<()>,
     state: watch::Sender<ServingState>,
 }
 
@@ -96,6 +100,7 @@ impl ServingMonitor {
         Self {
             freshness: Box::new(freshness),
             is_stopping: AtomicBool::new(false),
+            refresh_lock: Mutex::default(),
             state: watch::Sender::new(ServingState::Empty),
         }
     }
@@ -124,7 +129,9 @@ impl ServingMonitor {
     }
 
     fn refresh(&self) -> ServingState {
-        let (freshness, is_stopping) = ((self.freshness)(), self.is_stopping());
+        let _refreshing = lock(&self.refresh_lock);
+        let freshness = (self.freshness)();
+        let is_stopping = self.is_stopping();
         self.state.send_if_modified(|state| {
             let next = state.next(freshness, is_stopping);
             std::mem::replace(state, next) != next
@@ -199,6 +206,26 @@ mod tests {
         assert_eq!(states(Empty, restarted, &[0, 19, 20, 0]), [CatchingUp, CatchingUp, Isolated, CatchingUp]);
         let new = ServingInputs { has_state: false, ..restarted };
         assert_eq!(states(Empty, new, &[0, 30]), [Empty, Empty]);
+    }
+
+    #[test]
+    fn slow_refresh_does_not_overwrite_a_later_one() {
+        let (sampling, has_sampled) = std::sync::mpsc::channel();
+        let is_first = AtomicBool::new(true);
+        let monitor = ServingMonitor::new(move || {
+            if !is_first.swap(false, Ordering::Relaxed) {
+                return HEALTHY;
+            }
+            sampling.send(()).unwrap();
+            std::thread::sleep(Duration::from_millis(100));
+            ServingInputs { was_caught_up: false, ..HEALTHY }
+        });
+        std::thread::scope(|scope| {
+            scope.spawn(|| monitor.refresh());
+            has_sampled.recv().unwrap();
+            assert_eq!(monitor.refresh(), ServingState::Current);
+        });
+        assert_eq!(*monitor.state.borrow(), ServingState::Current);
     }
 
     #[test]
