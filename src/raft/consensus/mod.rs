@@ -263,6 +263,8 @@ pub(crate) fn openraft_config(config: &Config) -> Result<openraft::Config, openr
         enable_heartbeat: false,
         election_timeout_min: config.election_timeout_min_ms,
         election_timeout_max: config.election_timeout_max_ms,
+        // Admission enables elections. Until then, this node's log may lack acknowledged entries.
+        enable_elect: false,
         enable_pre_vote: Some(true),
         // This would start after a single slow sync. See `Consensus::withholds_heartbeats`.
         quorum_loss_probe_interval: None,

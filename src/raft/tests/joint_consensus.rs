@@ -48,6 +48,7 @@ async fn next_leader_completes_joint_change() {
     let peers = Arc::new(Peers::new(&identity, [], &connector));
     let consensus =
         Consensus::start(&config, identity, log, machine, connector, Default::default()).await.unwrap();
+    consensus.raft.runtime_config().elect(true);
     wait_for_voter_change(&consensus, |change| {
         change == Some(VoterChange { from: voters.clone(), to: voters.clone() })
     })

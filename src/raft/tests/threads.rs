@@ -1,5 +1,6 @@
 //! Reads on other threads, while Raft or the state machine publishes.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -8,7 +9,12 @@ use futures_util::FutureExt;
 use rs_registry_core::registry::Status;
 
 use super::failures::leader;
+use super::*;
+use crate::config::Config;
 use crate::history::tests::{TestNode, register};
+use crate::raft::transport::TcpConnector;
+use crate::raft::types::{Node, RaftMembership};
+use crate::raft::{ClusterIdentity, Consensus, Resolver};
 
 /// A reader that borrows a channel twice deadlocks once Raft queues for its write lock in between.
 #[test]
@@ -61,4 +67,24 @@ fn feed_and_view_advance_together() {
             assert!((feed_before..=feed_after).contains(&view), "{feed_before}, {view}, {feed_after}");
         }
     });
+}
+
+/// Raft runs on another thread while the node starts, and a stale disk may list this node as the only voter.
+#[tokio::test]
+async fn node_does_not_campaign_before_its_admission() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::single_node(dir.path());
+    let nodes = BTreeMap::from([(1, Node { peer_addr: config.peer_addr.to_string() })]);
+    let membership = RaftMembership::new(vec![BTreeSet::from([1])], nodes).unwrap();
+    let mut log = log(dir.path());
+    append(&mut log, &[RaftEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(membership) }])
+        .await;
+    let machine = machine(dir.path());
+    let identity = ClusterIdentity::new(&config.cluster_name, &machine);
+    let connector = Arc::new(TcpConnector(Resolver::system()));
+    let consensus =
+        Consensus::start(&config, identity, log, machine, connector, Default::default()).await.unwrap();
+
+    tokio::time::sleep(Duration::from_millis(config.election_timeout_max_ms)).await;
+    assert_eq!(consensus.status().term, 0);
 }
