@@ -42,6 +42,8 @@ pub struct ReaderTracker {
     start: Instant,
     has_run_before: bool,
     shards: [Arc<Mutex<ReaderShard>>; SHARDS],
+    /// Held while a reader is added, which may move it from its address's shard to its cookie's.
+    insertion_lock: Mutex<()>,
     address_index: AddressIndex,
     subscribers: Arc<Subscribers>,
     has_provisional_change: Box<dyn Fn(&InstanceKey) -> bool + Send + Sync>,
@@ -68,6 +70,7 @@ impl ReaderTracker {
             start: Instant::now(),
             has_run_before,
             shards: std::array::from_fn(|_| Arc::new(Mutex::new(ReaderShard::new(MAX_READERS / SHARDS)))),
+            insertion_lock: Mutex::default(),
             address_index: AddressIndex::new(Box::new(view)),
             subscribers: Arc::default(),
             has_provisional_change: Box::new(|_| false),
@@ -124,6 +127,11 @@ impl ReaderTracker {
     }
 
     fn begin_unknown(&self, reader: ReaderId, request: &ReadRequest<'_>) -> ReadSlot {
+        let _inserting = lock(&self.insertion_lock);
+        // A concurrent request from the same client may have added it.
+        if let Some(slot) = lock(self.shard(reader)).begin(reader, request) {
+            return slot;
+        }
         // Carry over the client's first read, which had no cookie and was tracked by address.
         let previous = request.requester.cookie.and_then(|cookie| {
             let by_address = request.requester.id_by_address();
@@ -195,10 +203,19 @@ impl ReaderTracker {
             let identified_by = reader.identified_by(usize::MAX);
             reader.active_interests(usize::MAX, now).any(|read| read.history.index(identified_by) < index)
         };
+        // Readers only move from their address to a cookie. One that the first pass misses is found by the second,
+        // once its move is complete.
+        let mut found = self.clone_readers(|reader| !reader.has_cookie && may_be_behind(reader));
+        drop(lock(&self.insertion_lock));
+        found.extend(self.clone_readers(|reader| reader.has_cookie && may_be_behind(reader)));
+        found
+    }
+
+    fn clone_readers(&self, matches: impl Fn(&TrackedReader) -> bool) -> Vec<(ReaderId, TrackedReader)> {
         let mut found = Vec::new();
         for shard in &self.shards {
             let shard = lock(shard);
-            let candidates = shard.iter().filter(|(_, reader)| may_be_behind(reader));
+            let candidates = shard.iter().filter(|(_, reader)| matches(reader));
             found.extend(candidates.map(|(id, reader)| (id, reader.clone())));
         }
         found

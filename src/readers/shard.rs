@@ -129,7 +129,7 @@ impl ReaderShard {
         Some(slot)
     }
 
-    /// Adds a reader with its first read. `previous` is the client's read from before it had a cookie.
+    /// Adds an unknown reader with its first read. `previous` is the client's read from before it had a cookie.
     pub(crate) fn add(
         &mut self,
         reader: ReaderId,
@@ -148,8 +148,6 @@ impl ReaderShard {
             deliveries: None,
         });
         let slot = new.begin(reader, request, true);
-        // A concurrent request from the same client may have added it already.
-        self.remove(reader);
         self.reads += new.reads().count();
         self.fetches += new.fetches();
         self.readers.insert(reader, new);

@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
 use rs_registry_core::eureka::{RequestFormat, decode_document};
 use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, Origin, Registry};
@@ -310,4 +312,50 @@ proptest! {
             }
         }
     }
+}
+
+/// One address per number.
+fn numbered_requester(number: u16, cookie: Option<ReaderId>) -> ReadRequester<'static> {
+    let [high, low] = number.to_be_bytes();
+    ReadRequester { address: [10, 1, high, low].into(), agent: "Java", cookie }
+}
+
+#[test]
+fn concurrent_first_reads_keep_each_interest() {
+    let (readers, now) = readers();
+    let requester = requester("10.0.0.9", Some(ReaderId::from_u64(1)));
+    // Both requests have found the reader to be unknown.
+    for app in ["ORDERS", "BILLING"] {
+        let request = ReadRequest {
+            requester: &requester,
+            interest: &Interest::Applications(app.into()),
+            cache_behavior: CacheBehavior::Unknown,
+            started: tick_at(readers.start, now),
+        };
+        readers.begin_unknown(requester.id(), &request);
+    }
+    let shard = lock(readers.shard(requester.id()));
+    assert_eq!(shard.get(requester.id()).unwrap().reads().count(), 2);
+}
+
+#[test]
+fn scan_finds_a_reader_that_returns_its_first_cookie_meanwhile() {
+    const CLIENTS: u16 = 5000;
+    let (readers, now) = readers();
+    let first_read =
+        |number| read_with(&readers, numbered_requester(number, None), CacheBehavior::Caches, 5, now);
+    let cookies: Vec<_> = (0..CLIENTS).map(first_read).collect();
+    std::thread::scope(|scope| {
+        let clients = scope.spawn(|| {
+            for (number, cookie) in (0..).zip(cookies) {
+                let requester = numbered_requester(number, cookie);
+                readers.begin(requester, Interest::Everything, CacheBehavior::Caches, now);
+            }
+        });
+        while !clients.is_finished() {
+            let behind = readers.behind(6, now);
+            let addresses: BTreeSet<_> = behind.iter().map(|reader| reader.address).collect();
+            assert_eq!(addresses.len(), usize::from(CLIENTS));
+        }
+    });
 }
