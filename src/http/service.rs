@@ -13,7 +13,7 @@ use tokio::sync::SemaphorePermit;
 
 use crate::auth::WriteAuthorizer;
 use crate::auth::audit::Requester;
-use crate::http::eureka::client_read::{ClientRead, current_snapshot, is_eureka_read};
+use crate::http::eureka::client_read::{ClientRead, current_snapshot, is_delta, is_eureka_read};
 use crate::http::overload::{LoadShedder, Work};
 use crate::http::rejection::with_reason;
 use crate::http::response::{HttpResponse, bad_request, empty, not_utf8, redirect, with_header};
@@ -21,7 +21,7 @@ use crate::http::route_table::{EurekaAction, NodeAction};
 use crate::http::routing::{Destination, RouteMatch, is_eureka, is_prefix};
 use crate::http::state::AppState;
 use crate::http::watch::long_poll::{ClientPosition, LastSentIndex, LongPoll};
-use crate::http::watch::reader_cookie;
+use crate::http::watch::reader_cookie::{self, ReaderCookie};
 use crate::http::{admin, eureka, request};
 use crate::probes::Prober;
 use crate::serving::ClientKind;
@@ -79,6 +79,19 @@ impl HttpService {
         let target = RouteMatch::new(request.method(), request.uri().path());
         let requester = Requester::from_extensions(request.extensions());
         self.handle_routed(&target, request, requester, &mut ClientRead::default()).await
+    }
+
+    /// Returns a future to await before [`Self::begin_read`], if a delta request has overtaken its client's full fetch.
+    pub(crate) fn full_fetch_wait<B>(
+        &self,
+        target: &RouteMatch,
+        request: &Request<B>,
+    ) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
+        if !is_delta(target) {
+            return None;
+        }
+        let cookie = ReaderCookie::own(request.headers())?;
+        Some(Box::pin(self.state.readers.full_fetch_wait(cookie.reader)?))
     }
 
     pub(crate) fn begin_read<B>(

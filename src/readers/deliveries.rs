@@ -10,6 +10,8 @@ mod tests;
 use std::mem::replace;
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use super::fetch_history::Tick;
 
 /// Eureka sends each change this often to a client with the default interval.
@@ -70,6 +72,8 @@ pub(crate) struct DeliveryChain {
     /// The time from which the next backstop is due.
     whole_sent_at: Option<Tick>,
     has_unfinished_full_fetch: bool,
+    /// Closed once the latest request, if it is a full fetch, is delivered or aborted.
+    full_fetch_end: Option<watch::Receiver<()>>,
 }
 
 impl DeliveryChain {
@@ -80,6 +84,7 @@ impl DeliveryChain {
         let was_unfinished = replace(&mut self.has_unfinished_full_fetch, request.is_full_fetch);
         let previous_request = self.requested_at.replace(now);
         let polls_often = previous_request.is_some_and(|at| now.since(at) <= MAX_CONGESTED_POLL_INTERVAL);
+        self.full_fetch_end = None;
         self.path_hash = request.path_hash;
         self.serial = self.serial % u8::MAX + 1;
         if !is_unbroken || request.has_missed_poll {
@@ -92,6 +97,17 @@ impl DeliveryChain {
         // A client that discards this full fetch may still need the backstop.
         self.whole_requested_at = (history.received_until.is_none() && !request.is_full_fetch).then_some(now);
         (self.serial, history)
+    }
+
+    /// The latest request counts as a full fetch in flight until the result is dropped.
+    pub(crate) fn track_full_fetch(&mut self) -> watch::Sender<()> {
+        let (in_flight, end) = watch::channel(());
+        self.full_fetch_end = Some(end);
+        in_flight
+    }
+
+    pub(crate) fn full_fetch_end(&self) -> Option<watch::Receiver<()>> {
+        self.full_fetch_end.clone()
     }
 
     fn received_until(&self, is_congested: bool, now: Tick) -> Option<u64> {
@@ -114,6 +130,7 @@ impl DeliveryChain {
         }
         self.expected_version = Some(response.version);
         self.has_unfinished_full_fetch = false;
+        self.full_fetch_end = None;
         if response.counts_as_repeat {
             self.indexes.rotate_left(1);
             self.indexes[REPEATS - 1] = response.index;

@@ -30,12 +30,15 @@ use rs_registry_support::runtime::lock;
 use shard::{InterestState, ReadRequest, ReadSlot, ReaderShard, TrackedReader};
 pub use subscribers::SubscriberGuard;
 use subscribers::{RECONNECT_GRACE, Subscribers};
-use tokio::time::Instant;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
 /// Maximum number of readers tracked per node.
 const MAX_READERS: usize = 100_000;
 /// Number of lock shards, to reduce contention between reads.
 const SHARDS: usize = 64;
+/// How long a request waits for the outcome of its client's full fetch. Allows for a preempted worker.
+const MAX_FULL_FETCH_WAIT: Duration = Duration::from_millis(250);
 
 /// The readers that this node has served recently.
 pub struct ReaderTracker {
@@ -55,6 +58,8 @@ pub struct InFlightRead {
     slot: ReadSlot,
     /// Set by [`Self::begin_bulk`].
     bulk_serial: Option<u8>,
+    /// Dropping it ends [`ReaderTracker::full_fetch_wait`].
+    full_fetch_guard: Option<watch::Sender<()>>,
     started: Tick,
     start: Instant,
 }
@@ -113,7 +118,14 @@ impl ReaderTracker {
         let shard = self.shard(reader);
         let existing = lock(shard).begin(reader, &request);
         let slot = existing.unwrap_or_else(|| self.begin_unknown(reader, &request));
-        InFlightRead { shard: shard.clone(), slot, bulk_serial: None, started, start: self.start }
+        InFlightRead {
+            shard: shard.clone(),
+            slot,
+            bulk_serial: None,
+            full_fetch_guard: None,
+            started,
+            start: self.start,
+        }
     }
 
     /// Registers a subscriber. `index` returns the log index delivered to it.
@@ -154,6 +166,16 @@ impl ReaderTracker {
     /// Whether this node has delivered a newer cookie to the reader than the one with this serial number.
     pub fn is_superseded(&self, reader: ReaderId, serial: u8) -> bool {
         lock(self.shard(reader)).get(reader).is_some_and(|tracked| tracked.is_superseded(serial))
+    }
+
+    /// Returns a brief wait if the reader's full fetch is still in flight. A delivery is recorded after the last byte
+    /// is written, so the client's next request can reach another worker first, and make the fetch look aborted.
+    pub fn full_fetch_wait(&self, reader: ReaderId) -> Option<impl Future<Output = ()> + use<>> {
+        let mut end = lock(self.shard(reader)).get(reader)?.deliveries()?.full_fetch_end()?;
+        Some(async move {
+            // Whatever the outcome, only a recorded delivery counts.
+            let _ = timeout(MAX_FULL_FETCH_WAIT, end.changed()).await;
+        })
     }
 
     /// The time since a reader's last full or delta read, if it has missed a poll. Call this before [`Self::begin`].
@@ -297,7 +319,10 @@ impl InFlightRead {
 
     /// Returns `None` for a client without a cookie.
     pub fn begin_bulk(&mut self, request: BulkRequest) -> Option<DeliveryHistory> {
-        let (serial, history) = lock(&self.shard).deliveries(self.cookie()?)?.begin(request, self.started);
+        let mut shard = lock(&self.shard);
+        let chain = shard.deliveries(self.cookie()?)?;
+        let (serial, history) = chain.begin(request, self.started);
+        self.full_fetch_guard = request.is_full_fetch.then(|| chain.track_full_fetch());
         self.bulk_serial = Some(serial);
         Some(history)
     }

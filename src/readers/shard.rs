@@ -298,6 +298,10 @@ impl TrackedReader {
         self.deliveries.as_ref().is_some_and(|chain| chain.is_superseded(serial))
     }
 
+    pub(crate) fn deliveries(&self) -> Option<&DeliveryChain> {
+        self.deliveries.as_deref()
+    }
+
     fn fetches(&self) -> usize {
         self.reads().map(|read| read.history.len()).sum()
     }

@@ -359,3 +359,44 @@ fn scan_finds_a_reader_that_returns_its_first_cookie_meanwhile() {
         }
     });
 }
+
+#[tokio::test(start_paused = true)]
+async fn next_request_waits_for_the_outcome_of_a_full_fetch() {
+    let brief = Duration::from_millis(10);
+    // The last one stalls, and completes only after the client has given up.
+    for (delay, is_delivered, is_unfinished) in
+        [(brief, true, false), (brief, false, true), (SECOND, true, true)]
+    {
+        let (readers, now) = readers();
+        let cookie = ReaderId::from_u64(1);
+        let begin = |is_full_fetch| {
+            let mut reading = readers.begin(
+                requester("10.0.0.9", Some(cookie)),
+                Interest::Everything,
+                CacheBehavior::Caches,
+                now,
+            );
+            let request = BulkRequest {
+                path_hash: 0,
+                version: 5,
+                is_full_fetch,
+                has_missed_poll: false,
+                is_congested: false,
+            };
+            (reading.begin_bulk(request).unwrap(), reading)
+        };
+        let (_, full_fetch) = begin(true);
+        tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            if is_delivered {
+                full_fetch.complete_bulk(BulkResponse { index: 5, version: 5, counts_as_repeat: true });
+            }
+        });
+        let started = Instant::now();
+        readers.full_fetch_wait(cookie).expect("the fetch is in flight").await;
+        assert_eq!(started.elapsed(), delay.min(MAX_FULL_FETCH_WAIT));
+        let (history, _delta) = begin(false);
+        assert_eq!(history.has_unfinished_full_fetch, is_unfinished);
+        assert!(readers.full_fetch_wait(cookie).is_none(), "nothing waits for a delta");
+    }
+}

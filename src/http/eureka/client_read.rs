@@ -245,7 +245,7 @@ fn was_set_here(state: &AppState, cookie: &ReaderCookie) -> bool {
     cookie.issuer.node == node_tag(state)
 }
 
-fn is_delta(target: &RouteMatch) -> bool {
+pub(crate) fn is_delta(target: &RouteMatch) -> bool {
     target.destination == Destination::Eureka(EurekaAction::Delta)
 }
 

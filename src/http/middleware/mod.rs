@@ -130,6 +130,11 @@ impl Pipeline {
         wrong_url::log_if_wrong(&target, request.uri().path(), client.from, &self.api_url);
 
         // 3. Reader tracking
+        if let Some(wait) = service.full_fetch_wait(&target, &request) {
+            drop(permit);
+            wait.await;
+            permit = access_control.readmit().await;
+        }
         let mut read = service.begin_read(&target, &request, client.from.ip());
         if target.is_watch() {
             prepare_watch(&mut request, client.from.ip(), last_sent.is_none(), &mut permit);
