@@ -63,4 +63,5 @@ mod upgrade;
 mod url_options;
 mod watch;
 mod webhooks;
+mod workers;
 mod xds;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 type InstanceStatuses = BTreeMap<(String, String), String>;
 
 /// An `EventSource`-style client that tracks the last event ID and the state built from the events.
-struct SseWatcher {
+pub struct SseWatcher {
     query: &'static str,
     stream: Option<TcpStream>,
     buffer: Vec<u8>,
@@ -26,7 +26,7 @@ struct SseWatcher {
 }
 
 impl SseWatcher {
-    fn new(query: &'static str) -> Self {
+    pub fn new(query: &'static str) -> Self {
         Self {
             query,
             stream: None,
@@ -102,7 +102,7 @@ impl SseWatcher {
     }
 
     /// Reads until the watcher's state matches the node's, reconnecting as needed.
-    fn wait_until_synced(&mut self, addr: SocketAddr, description: &str) {
+    pub fn wait_until_synced(&mut self, addr: SocketAddr, description: &str) {
         until(description, || {
             if !self.read() {
                 self.connect(addr)?;
