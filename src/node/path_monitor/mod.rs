@@ -107,7 +107,8 @@ impl PathMonitor {
 
             let status = consensus.status();
             let recorded = state_machine.with_registry(|registry| registry.path_faults().to_vec());
-            let is_leader = status.role == Role::Leader && consensus.caught_up();
+            // `recorded` includes the predecessor's last faults only if this leader had applied an entry of its own.
+            let is_leader = status.role == Role::Leader && status.applied_term == status.term;
             if !is_leader || leadership.is_none_or(|(term, _)| term != status.term) {
                 tracker.inherit(&recorded);
                 leadership = is_leader.then_some((status.term, now));

@@ -43,6 +43,8 @@ pub struct RaftStatus {
     pub last_log_index: u64,
     pub committed_index: u64,
     pub applied_index: u64,
+    /// The term of the entry at `applied_index`.
+    pub applied_term: u64,
     pub snapshot_index: u64,
     pub purged_index: u64,
     /// The log index of the membership in the next three fields.
@@ -87,6 +89,7 @@ impl Consensus {
             last_log_index: metrics.last_log_index.unwrap_or(0),
             committed_index: metrics.cluster_committed.index().unwrap_or(0),
             applied_index: metrics.last_applied.index().unwrap_or(0),
+            applied_term: metrics.last_applied.map_or(0, |applied| applied.committed_leader_id().term),
             snapshot_index: metrics.snapshot.index().unwrap_or(0),
             purged_index: metrics.purged.index().unwrap_or(0),
             membership_index: metrics.membership_config.log_id().index().unwrap_or(0),

@@ -19,6 +19,7 @@ pub(in crate::raft::membership) fn status() -> RaftStatus {
         last_log_index: 5000,
         committed_index: 5000,
         applied_index: 5000,
+        applied_term: 0,
         snapshot_index: 0,
         purged_index: 0,
         membership_index: 0,
