@@ -182,9 +182,11 @@ impl SnapshotDir {
         self.dir_handle.sync_all()
     }
 
-    /// Whether the current snapshot is [marked corrupt](SnapshotFile::mark_corrupt) and not yet replaced.
+    /// Whether the current snapshot is [marked corrupt](SnapshotFile::mark_corrupt) and not yet replaced. False during
+    /// a replacement, so that an async task can poll this without waiting for a sync.
     pub fn needs_rebuild(&self) -> bool {
-        self.lock_current().as_ref().is_some_and(|current| current.is_corrupt.load(Ordering::Relaxed))
+        let Ok(current) = self.current.try_lock() else { return false };
+        current.as_ref().is_some_and(|current| current.is_corrupt.load(Ordering::Relaxed))
     }
 
     fn lock_current(&self) -> MutexGuard<'_, Option<Arc<AdoptedSnapshot>>> {

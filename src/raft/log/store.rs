@@ -279,7 +279,7 @@ impl NodeLog for LogStore {
 
     fn disk_bytes(&self) -> u64 {
         let end = self.log().end;
-        self.shared.writer.files.start_offset().map_or(0, |start| end - start)
+        self.shared.writer.files.start_offset().map_or(0, |start| end.saturating_sub(start))
     }
 
     fn start_purge(&self, log_id: RaftLogId) -> io::Result<()> {
