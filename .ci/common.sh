@@ -7,7 +7,7 @@ ci_dir=$(dirname "${BASH_SOURCE[0]}")
 cd "$ci_dir/.." || exit
 
 # Variables left over from a debugging session must not change what CI tests.
-unset CARGO_TARGET_DIR NODE_BINARY RUSTFLAGS TEST_PROFILE TEST_TIMERS CLIENTS SEED FAULTS
+unset CARGO_TARGET_DIR NODE_BINARY RUSTFLAGS TEST_PROFILE TEST_TIMERS TEST_WORKERS SOAK_SECS CLIENTS SEED FAULTS
 unset "${!SIM_@}" "${!CHAOS_@}" "${!POWER_CUT_@}" "${!EUREKA_TEST_@}"
 # Panic messages include their line even without debug info.
 export CARGO_PROFILE_DEV_DEBUG=false CARGO_TERM_COLOR=never LONG_SEARCHES=1 PATH="$PATH:/usr/sbin"
@@ -22,7 +22,7 @@ whole_workspace=(--workspace --features rs-registry-api/openapi)
 install_tools() {
     local entry missing=() as_root=()
     for entry in make=make cc=gcc javac=openjdk-17-jdk-headless mvn=maven node=nodejs npm=npm strace=strace \
-        ip=iproute2 go=golang-go "$@"; do
+        ip=iproute2 go=golang-go gdb=gdb "$@"; do
         command -v "${entry%=*}" >/dev/null || missing+=("${entry#*=}")
     done
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3 python3-venv)
@@ -122,6 +122,16 @@ optimized_cluster_tests() {
     # The two skipped functions are entry points of subprocesses, not tests.
     with_optimized_server run_tests '' -p rs-registry-suites --test cluster -- \
         --skip upgrade::next_version_entry_point --skip run::service_entry_point "$@"
+}
+
+# with_workers COUNT COMMAND...: gives the test servers this many worker threads instead of four.
+with_workers() {
+    TEST_WORKERS=$1 "${@:2}"
+}
+
+# soak SECONDS: loads a cluster for this long with each of several numbers of worker threads.
+soak() {
+    SOAK_SECS=$1 optimized_cluster_tests --ignored --nocapture --test-threads 1 workers::soak_
 }
 
 # power_cuts LOG_SEEDS NODE_CUTS NODE_SEED [FILTER...]

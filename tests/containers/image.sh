@@ -58,4 +58,9 @@ case ${1:-} in
         exit 2
         ;;
 esac
+# The server's default depends on the machine.
+docker build --quiet --tag rs-registry-tested - <<END
+FROM rs-registry-tested
+ENV RS_REGISTRY_THREADS=${TEST_WORKERS:-4}
+END
 docker save --output "$CONTAINERS_DIR/image.tar" rs-registry-tested

@@ -103,6 +103,7 @@ def main():
         program = settings["Entrypoint"]
         copy_libraries(root / program[0].lstrip("/"), root)
         environment = dict(variable.split("=", 1) for variable in settings.get("Env") or [])
+        environment["RS_REGISTRY_THREADS"] = os.environ.get("TEST_WORKERS", "4")
         if given.emulator:
             shutil.copy(shutil.which(given.emulator), root / "emulator")
             program = ["/emulator", *program]

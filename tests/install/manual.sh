@@ -56,6 +56,10 @@ boot() {
         ln -s usr/$dir "$machine/$dir"
     done
     cp /etc/hosts "$machine/etc/"
+    install -D -m 644 /dev/stdin "$machine/etc/systemd/system.conf" <<END
+[Manager]
+DefaultEnvironment=RS_REGISTRY_THREADS=${TEST_WORKERS:-4}
+END
     systemd-sysusers --root "$machine" basic.conf 2>/dev/null
     systemd-id128 new >"$machine/etc/machine-id"
     install /dev/stdin "$machine/usr/local/bin/sudo" <<'END'

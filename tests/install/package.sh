@@ -32,6 +32,7 @@ cargo install --quiet --debug --locked --root "$work/installed" --path "$work/rs
     --target-dir "$target" "${patches[@]}"
 
 export PATH=$work/installed/bin:$PATH
+export RS_REGISTRY_THREADS=${TEST_WORKERS:-4}
 rs-registry dev --ephemeral --http-port 28761 --peer-port 29761 >"$work/dev.log" 2>&1 &
 dev=$!
 rs-registry cluster wait-healthy --urls http://127.0.0.1:28761 --member 1 --member 2 --member 3 || {

@@ -9,6 +9,7 @@ cd "$(dirname "$0")/../.."
 most_more_kib=$((3 * 1024))
 http_port=${HTTP_PORT:-28761}
 peer_port=${PEER_PORT:-29761}
+export RS_REGISTRY_THREADS=${TEST_WORKERS:-4}
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # With the revision, because cargo would take generated code of another commit for that of this one.

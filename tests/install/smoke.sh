@@ -10,6 +10,7 @@ http_port=${HTTP_PORT:-28761}
 peer_port=${PEER_PORT:-29761}
 service_port=$((http_port + 3))
 url=http://127.0.0.1:$http_port
+export RS_REGISTRY_THREADS=${TEST_WORKERS:-4}
 work=$(mktemp -d)
 server='' wrapper=''
 

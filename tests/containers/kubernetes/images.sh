@@ -64,7 +64,8 @@ busybox=$(sed -n 's/^ *busyboxImage: //p' deploy/helm/rs-registry/values.yaml)
 
 deploy/release/licenses.sh "$work/licenses"
 server_image "$CONTAINERS_DIR/bin/rs-registry" "$version"
-server_image "$cache/releases/$PREVIOUS_RELEASE/rs-registry" "$previous_version"
+# Releases up to 0.8.0 can deadlock with several workers.
+TEST_WORKERS=1 server_image "$cache/releases/$PREVIOUS_RELEASE/rs-registry" "$previous_version"
 busybox_root "$work/busybox"
 import_image "$busybox" "$work/busybox" 'ENV PATH=/bin'
 import_image images.example/pause "$work/busybox" 'CMD ["/bin/sh", "-c", "trap exit TERM; sleep 86400 & wait"]'
