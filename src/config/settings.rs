@@ -374,8 +374,8 @@ pub struct Config {
     #[serde(default)]
     pub dns_zone_networks: CommaList<ZoneNetwork>,
 
-    /// Worker threads for client requests and Raft; defaults to half the number of CPUs
-    #[arg(long, help_heading = PROCESS, value_name = "N", default_value_t = default_worker_threads())]
+    /// Worker threads for client requests and Raft; defaults to half the number of CPUs, up to 8
+    #[arg(long, help_heading = PROCESS, value_name = "N", default_value_t = default_worker_threads(available_cpus()))]
     pub threads: usize,
 
     /// Maximum concurrent HTTP connections
@@ -435,6 +435,13 @@ pub struct Config {
 
 /// Half of the CPUs. Handling a request takes a few microseconds, less than waking another CPU, so more
 /// workers do not help. The rest are left for disk I/O, encoding large responses and the operating system.
-fn default_worker_threads() -> usize {
-    std::thread::available_parallelism().map_or(1, |cpus| cpus.get().div_ceil(2))
+pub(super) fn default_worker_threads(cpus: usize) -> usize {
+    /// All writes pass through one task, and each worker has its own stack and allocator cache. A container without a
+    /// CPU limit sees every CPU of its host, however low its memory limit is.
+    const MAX_THREADS: usize = 8;
+    cpus.div_ceil(2).min(MAX_THREADS)
+}
+
+fn available_cpus() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }

@@ -119,3 +119,8 @@ fn systemd_unit_limits_match_the_example_config() {
     assert!(number("TimeoutStopSec=") * 1000 > config.stop_timeout_ms, "TimeoutStopSec is too short");
     assert!(number("LimitNOFILE=") > config.max_connections as u64, "LimitNOFILE is too low");
 }
+
+#[test]
+fn default_worker_threads_are_half_of_the_cpus_up_to_a_limit() {
+    assert_eq!([1, 2, 3, 8, 16, 192].map(super::settings::default_worker_threads), [1, 1, 2, 4, 8, 8]);
+}
