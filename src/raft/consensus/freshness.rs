@@ -77,9 +77,14 @@ impl Consensus {
         });
         // A leader that has applied an entry of its own term has applied all entries of earlier terms.
         let is_leader = self.unless_log_failed(leader) == Leader::ThisNode && applied_in_term;
-        is_member
+        let is_caught_up = is_member
             && (is_leader || self.contact.has_caught_up())
-            && applied + MAX_CAUGHT_UP_LAG >= self.contact.leader_commit()
+            && applied + MAX_CAUGHT_UP_LAG >= self.contact.leader_commit();
+        // A node that has reported itself ready must keep serving reads, even if it fails right afterward.
+        if is_caught_up {
+            self.mark_caught_up();
+        }
+        is_caught_up
     }
 
     /// Whether this node is in contact with the leader but behind its commit index.
@@ -100,8 +105,8 @@ impl Consensus {
 
     /// The term in which this node first [caught up](Self::caught_up) after startup.
     pub fn first_term(&self) -> Option<u64> {
-        if self.first_term.get().is_none() && self.caught_up() {
-            self.mark_caught_up();
+        if self.first_term.get().is_none() && !self.caught_up() {
+            return None;
         }
         self.first_term.get().copied()
     }

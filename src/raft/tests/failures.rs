@@ -148,3 +148,18 @@ async fn entry_is_applied_once_leader_reports_commit() {
     assert_eq!(machine.last_applied(), 1);
     consensus.shutdown().await;
 }
+
+#[tokio::test]
+async fn node_that_was_ready_once_has_state_to_serve() {
+    let dir = tempfile::tempdir().unwrap();
+    let consensus = leader(dir.path()).await;
+    let ready = async {
+        while consensus.not_ready_reason().is_some() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TEST_TIMEOUT, ready).await.expect("node should become ready");
+    consensus.shutdown().await;
+    assert!(!consensus.caught_up());
+    assert!(consensus.has_state());
+}
