@@ -89,14 +89,16 @@ async fn serve(config: Config, stop_on_stdin_eof: bool) -> anyhow::Result<NodeEx
     }
     let (stop, stopped) = oneshot::channel();
     // Use a separate task so that a second signal is handled even while the node blocks its thread.
-    // Dropping the set aborts it.
     let mut watcher = JoinSet::new();
     watcher.spawn(watch(signals, stdin_eof_rx, stop).boxed());
-    node::run(config, async {
+    let exit = node::run(config, async {
         // This fails only if the watcher has exited, in which case the node should stop too.
         let _ = stopped.await;
     })
-    .await
+    .await;
+    // After a second signal, the watcher is flushing the log on another worker. Its exit code must win.
+    watcher.shutdown().await;
+    exit
 }
 
 /// Starts a graceful shutdown on the first signal or on stdin EOF, and exits on the next signal.
