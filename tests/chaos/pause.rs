@@ -4,6 +4,7 @@ use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 use rs_registry_testkit::Node;
+use rustix::process::Signal;
 
 use super::LEASE;
 use super::trial::Trial;
@@ -90,9 +91,10 @@ fn peers_are_starved_of_cpu_during_a_rolling_restart() {
 fn starve(nodes: &[&mut Node], run_duration: Duration, pause_duration: Duration) {
     let end = Instant::now() + LEASE * 4;
     while Instant::now() < end {
-        nodes.iter().for_each(|node| node.pause());
+        // The liveness check of `Node::pause` would extend the burst.
+        nodes.iter().for_each(|node| node.signal(Signal::STOP));
         sleep(pause_duration);
-        nodes.iter().for_each(|node| node.resume());
+        nodes.iter().for_each(|node| node.signal(Signal::CONT));
         sleep(run_duration);
     }
 }

@@ -6,6 +6,7 @@ use std::thread::{self, Scope, ScopedJoinHandle};
 use std::time::Duration;
 
 use rs_registry_testkit::{Cluster, Document, applications, until};
+use rustix::process::Signal;
 
 /// Far more log entries than the leader retains with the flags below.
 const WRITES: usize = 500;
@@ -123,9 +124,10 @@ fn follower_frozen_during_log_purge_catches_up() {
             });
         }
         for _ in 0..FREEZE_COUNT {
-            cluster.nodes[follower].pause();
+            // The liveness check of `Node::pause` would give the follower more time.
+            cluster.nodes[follower].signal(Signal::STOP);
             thread::sleep(FREEZE_DURATION);
-            cluster.nodes[follower].resume();
+            cluster.nodes[follower].signal(Signal::CONT);
             thread::sleep(FREEZE_DURATION / 5);
         }
         done.store(true, Ordering::Relaxed);
