@@ -151,6 +151,7 @@ fn killing_a_hung_node_fails_the_test_and_saves_its_stacks() {
     // Unlike the pause above, this is unknown to the harness.
     let hung = &mut cluster.nodes[1];
     hung.signal(Signal::STOP);
+    hung.wait_until_frozen();
     let failure = catch_unwind(AssertUnwindSafe(|| hung.kill())).expect_err("the hang is reported");
     let message = failure.downcast_ref::<String>().expect("a message");
     let (_, file) = message.split_once("its thread stacks are in ").expect(message);

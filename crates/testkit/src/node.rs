@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -319,6 +320,14 @@ impl Node {
         self.liveness().assert();
         self.is_paused.store(true, Ordering::Relaxed);
         self.signal(Signal::STOP);
+        self.wait_until_frozen();
+    }
+
+    /// One thread receives SIGSTOP and then stops the others. Until it is scheduled, the workers still serve requests.
+    pub fn wait_until_frozen(&self) {
+        let pid = Pid::from_child(self.child.as_ref().expect("the node is running"));
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        retry_on_intr(|| waitid(WaitId::Pid(pid), options)).expect("wait for the node to stop");
     }
 
     /// Sends SIGCONT.
