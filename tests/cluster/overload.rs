@@ -71,7 +71,8 @@ fn shed_fetch_keeps_its_connection_and_is_not_delivered() {
         connections.iter_mut().for_each(|it| it.send(request).expect("send"));
     };
     let mut connections = Vec::new();
-    for _ in 0..4 {
+    // Several workers have more slots, and serve more fetches before a pause takes effect.
+    for _ in 0..20 {
         connections.extend((0..50).map(|_| Connection::open(addr, IO_TIMEOUT).expect("connect")));
         // The listen backlog is 128 on macOS. A response shows that the node has accepted the earlier connections.
         assert_eq!(Request::get("/livez").expect(addr).status, 200);
