@@ -6,7 +6,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::encoding::message::StateHeader;
@@ -185,7 +185,11 @@ impl SnapshotDir {
     /// Whether the current snapshot is [marked corrupt](SnapshotFile::mark_corrupt) and not yet replaced. False during
     /// a replacement, so that an async task can poll this without waiting for a sync.
     pub fn needs_rebuild(&self) -> bool {
-        let Ok(current) = self.current.try_lock() else { return false };
+        let current = match self.current.try_lock() {
+            Ok(current) => current,
+            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
+            Err(TryLockError::WouldBlock) => return false,
+        };
         current.as_ref().is_some_and(|current| current.is_corrupt.load(Ordering::Relaxed))
     }
 
