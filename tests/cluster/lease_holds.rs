@@ -165,8 +165,9 @@ fn fault_after_a_leader_change_does_not_hold_an_overdue_lease() {
     });
     let successor_id = cluster.nodes[successor].spec.id.to_string();
     run_ok(&["cluster", "transfer-leader", &successor_id, "--urls", &format!("http://{healthy}")]);
-    // By the time that this lease expires, the new leader has seen every node work.
-    let marker = Document::new("MAIL", "marker").lease_secs(1);
+    // The new leader verifies every path when this lease becomes overdue, after 4 s. The election may count as a stall,
+    // which gives the dead client 3 s to retry. A leader that ignored its predecessor's mark would need 10 s.
+    let marker = Document::new("MAIL", "marker").lease_secs(LEASE_SECS);
     marker.register().expect_eventually(healthy, 204);
     marker.read().expect_eventually(healthy, 404);
 

@@ -37,6 +37,7 @@ pub(super) fn cutoff_ms(registry: &Registry, worked_until_ms: i64, stall_ms: &Ra
             }
         }
     }
+    tracing::debug!(worked_until_ms, ?stall_ms, cutoff_ms, "chose the cutoff of a new fault");
     cutoff_ms.max(0)
 }
 
