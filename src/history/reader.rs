@@ -10,8 +10,9 @@ use std::sync::{Arc, Mutex};
 use rs_registry_support::runtime::lock;
 
 use super::collapse::WINDOW_MS;
-use super::message::{Checkpoint, Event, EventKind, Gap};
+use super::message::{Checkpoint, Event, EventKind, Gap, Segment};
 use super::segment::scan;
+use super::store::newest_checkpoint;
 use super::{GapCause, HistorySettings};
 
 /// The segments whose corruption has been logged.
@@ -115,6 +116,12 @@ impl HistoryReader {
         let mut buffer = Vec::new();
         for (index, segment) in segments[..end].iter().enumerate().rev() {
             let read = segment.read(&self.dir, &mut buffer);
+            if read.is_err()
+                && let Some(since_ms) = self.start_ms_if_evicted(segment)
+            {
+                self.since_ms = self.since_ms.max(since_ms);
+                break;
+            }
             let is_intact =
                 scan(&buffer, range.app, |event| events.extend(Some(event).filter(|it| range.contains(it))));
             if read.is_err() || !is_intact || (buffer.len() as u64) < segment.bytes {
@@ -132,6 +139,15 @@ impl HistoryReader {
         }
         events.sort_by_key(|event| event.seq);
         let _ = events.into_iter().rev().try_for_each(visit);
+    }
+
+    /// The new start of the history, if the writer has evicted `segment` since this reader was created. It deletes a
+    /// file only after it has written a checkpoint without it.
+    fn start_ms_if_evicted(&self, segment: &Segment) -> Option<i64> {
+        let checkpoint = newest_checkpoint(&self.dir).ok().flatten()?;
+        let is_evicted = checkpoint.generation > self.contents.generation
+            && checkpoint.segments.iter().all(|retained| retained.first_seq > segment.first_seq);
+        is_evicted.then_some(checkpoint.since_ms)
     }
 
     fn add_corruption(&mut self, index: usize, error: Option<io::Error>) {

@@ -295,7 +295,7 @@ fn segment_files(dir: &Path) -> io::Result<Vec<Segment>> {
     Ok(segments)
 }
 
-fn newest_checkpoint(dir: &Path) -> io::Result<Option<Checkpoint>> {
+pub(super) fn newest_checkpoint(dir: &Path) -> io::Result<Option<Checkpoint>> {
     let mut checkpoints: Vec<Checkpoint> = Vec::new();
     for name in CHECKPOINT_FILES {
         match fs::read(dir.join(name)) {

@@ -375,6 +375,23 @@ fn size_and_age_are_bounded() {
 }
 
 #[test]
+fn eviction_during_a_query_shortens_the_history_and_is_no_gap() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = TestLog::default();
+    log.push(0, "OLD", &[EventKind::Registered]);
+    log.push(10 * DAY_MS, "NEW", &[EventKind::Registered]);
+    let settings = settings(dir.path(), MIB);
+    let mut store = log.store(&settings);
+    let mut running_query = reader(&store, &settings);
+
+    store.advance(AppliedPosition { index: 3, at_ms: EPOCH_MS + 35 * DAY_MS });
+    store.checkpoint().unwrap();
+    assert_eq!(read(&mut running_query, EventRange::ALL), log.0[1].1);
+    assert_eq!(running_query.gaps(0, i64::MAX), []);
+    assert!((EPOCH_MS + 1..=EPOCH_MS + 10 * DAY_MS).contains(&running_query.since_ms()));
+}
+
+#[test]
 fn corruption_costs_only_the_affected_events_and_is_a_gap() {
     type Damage = fn(&Path, &Path);
     let flip_a_byte: Damage = |_, segment| {
