@@ -36,6 +36,7 @@ pub use middleware::access_control::AccessControl;
 pub use request::{AfterIdle, ConnectedClient, QueryParameters};
 pub use route_table::EurekaAction;
 pub use routing::{Destination, RouteMatch};
+pub(crate) use server::LISTEN_BACKLOG;
 pub use server::{PortSecurity, serve};
 pub use service::HttpService;
 pub use state::{AppState, ClusterInfo};

@@ -140,6 +140,13 @@ impl LoadShedder {
         self.shed_renewals.extend(&self.metrics);
     }
 
+    /// Records that the kernel drops connection attempts. Their number is unknown, so this counts one.
+    pub(crate) fn record_accept_overflow(&self) {
+        *lock(&self.congested_at) = Some(Instant::now());
+        self.metrics.overload.shed.handshake.inc();
+        self.shed_renewals.extend(&self.metrics);
+    }
+
     /// Returns a snapshot that includes log index `min_index`, and calls `load` only if the last one does not.
     /// Fetches that queued together thus share one encoding, however fast the registry changes.
     pub(crate) fn snapshot(&self, min_index: u64, load: impl FnOnce() -> ViewSnapshot) -> ViewSnapshot {

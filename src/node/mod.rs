@@ -332,9 +332,6 @@ pub(crate) async fn listen(addr: SocketAddr) -> anyhow::Result<TcpListener> {
 
 /// `[::]` means every address of both families, regardless of the system's default, and also on a host without IPv6.
 async fn bind(addr: SocketAddr) -> std::io::Result<TcpListener> {
-    /// As in `TcpListener::bind`. Load shedding cannot see the time spent in the accept queue, so with a longer one,
-    /// an overloaded node would perform handshakes for clients that have already timed out.
-    const BACKLOG: u32 = 128;
     if addr.ip() != Ipv6Addr::UNSPECIFIED {
         return TcpListener::bind(addr).await;
     }
@@ -342,7 +339,7 @@ async fn bind(addr: SocketAddr) -> std::io::Result<TcpListener> {
         rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
         socket.set_reuseaddr(true)?;
         socket.bind(addr)?;
-        socket.listen(BACKLOG)
+        socket.listen(http::LISTEN_BACKLOG)
     });
     match dual_stack.as_ref().err().and_then(Errno::from_io_error) {
         Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL) => {

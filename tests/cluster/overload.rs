@@ -110,6 +110,33 @@ fn shed_fetch_keeps_its_connection_and_is_not_delivered() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn lease_is_held_while_the_accept_queue_overflows() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let addr = cluster.addrs()[0];
+    // A client that opens a connection for each heartbeat, and never gets through.
+    let locked_out = Document::new("LIVE", "i-1").lease_secs(12);
+    assert_eq!(locked_out.register().expect(addr).status, 204);
+
+    let hold = until_within(Duration::from_secs(90), "the lease is held", || {
+        node.pause();
+        while std::net::TcpStream::connect_timeout(&addr, Duration::from_millis(20)).is_ok() {}
+        node.resume();
+        // Leases age only while the node runs.
+        thread::sleep(Duration::from_millis(300));
+        assert_eq!(locked_out.read().expect(addr).status, 200, "a live lease expired");
+        let holds = Request::get("/api/holds").expect(addr).value();
+        holds["holds"].get(0).map(|held| held["hold"].clone()).ok_or_else(|| holds.to_string())
+    });
+    assert_eq!(hold["cause"], "node_overloaded", "{hold}");
+    until("the overload ends", || {
+        let log = node.log();
+        if log.contains("node has stopped shedding load") { Ok(()) } else { Err(log) }
+    });
+}
+
+#[test]
 fn lease_outlives_overload_of_a_follower_and_expires_afterward() {
     const LEASE_SECS: u32 = 10;
     let mut cluster = Cluster::start_with(

@@ -1,13 +1,29 @@
-//! Accepts client connections up to a limit.
+//! Accepts client connections up to a limit, and detects an overflow of the accept queue.
+//!
+//! The kernel silently drops connection attempts while that queue is full. Their clients cannot renew, although the
+//! load shedder may have nothing to shed. No portable call returns the length of the queue, so the listener measures
+//! it by emptying it.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use rs_registry_support::logging::LogThrottle;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::coop::unconstrained;
+use tokio::time::Instant;
 
+/// The capacity of the accept queue, as in `TcpListener::bind`. Load shedding cannot see the time spent there, so with
+/// a longer queue, an overloaded node would perform handshakes for clients that have already timed out.
+pub(crate) const LISTEN_BACKLOG: u32 = 128;
+/// Emptying a full queue doubles the number of waiting clients, so it is not repeated for this long. That also lets a
+/// single burst pass, whose clients retransmit after a second.
+const FULL_QUEUE_RECHECK_DELAY: Duration = Duration::from_secs(2);
+/// The queue overflows if it is found full twice within this time.
+const OVERFLOW_WINDOW: Duration = Duration::from_secs(8);
 /// Backoff after an `accept` error, which usually means that file descriptors are exhausted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// One in N connection slots has keep-alive disabled.
@@ -29,6 +45,9 @@ pub(super) struct LimitedListener {
     listener: TcpListener,
     slots: Arc<Semaphore>,
     max_connections: usize,
+    /// Taken from the accept queue, and not yet returned. Oldest first.
+    waiting: VecDeque<AcceptedConnection>,
+    queue_full_at: Option<Instant>,
     limit_warning: LogThrottle,
     accept_warning: LogThrottle,
 }
@@ -40,13 +59,46 @@ impl LimitedListener {
             listener,
             slots,
             max_connections,
+            waiting: VecDeque::new(),
+            queue_full_at: None,
             limit_warning: LogThrottle::new(LOG_INTERVAL),
             accept_warning: LogThrottle::new(LOG_INTERVAL),
         }
     }
 
+    /// Returns the oldest waiting connection. Calls `on_overflow` if the accept queue keeps filling up.
+    pub(super) async fn next(&mut self, on_overflow: impl FnOnce()) -> AcceptedConnection {
+        if self.waiting.is_empty() && !self.was_full_within(FULL_QUEUE_RECHECK_DELAY) {
+            let is_full = self.empty_accept_queue();
+            if is_full {
+                if self.was_full_within(OVERFLOW_WINDOW) {
+                    on_overflow();
+                }
+                self.queue_full_at = Some(Instant::now());
+            }
+        }
+        match self.waiting.pop_front() {
+            Some(connection) => connection,
+            None => self.accept().await,
+        }
+    }
+
+    fn was_full_within(&self, period: Duration) -> bool {
+        self.queue_full_at.is_some_and(|at| at.elapsed() < period)
+    }
+
+    /// Returns whether it was full.
+    fn empty_accept_queue(&mut self) -> bool {
+        for _ in 0..LISTEN_BACKLOG {
+            // An exhausted task budget would look like an empty queue.
+            let Some(connection) = unconstrained(self.accept()).now_or_never() else { return false };
+            self.waiting.push_back(connection);
+        }
+        true
+    }
+
     /// Waits for a free slot, then accepts a connection. Until then, clients queue in the kernel's backlog.
-    pub(super) async fn accept(&mut self) -> AcceptedConnection {
+    async fn accept(&mut self) -> AcceptedConnection {
         loop {
             // Unreachable: the semaphore is never closed.
             let Ok(permit) = self.slots.clone().acquire_owned().await else {
@@ -94,5 +146,44 @@ impl LimitedListener {
             );
         }
         is_single_request
+    }
+}
+
+// Linux queues one connection more than the backlog, which an idle listener takes before it measures the rest.
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    /// Accepts a burst of connections, and returns whether the listener reported an overflow.
+    async fn burst(listener: &mut LimitedListener, connections: u32) -> bool {
+        let addr = listener.listener.local_addr().unwrap();
+        // A connection stays in the queue after its client has closed it.
+        let connect = |_| std::net::TcpStream::connect(addr).unwrap().local_addr().unwrap();
+        let clients: Vec<SocketAddr> = (0..connections).map(connect).collect();
+        let mut has_overflowed = false;
+        for client in clients {
+            assert_eq!(listener.next(|| has_overflowed = true).await.from, client);
+        }
+        has_overflowed
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_queue_that_keeps_filling_up_overflows() {
+        const FULL: u32 = LISTEN_BACKLOG + 1;
+        const ALMOST_FULL: u32 = LISTEN_BACKLOG - 1;
+        for (case, interval_secs, connections, expected) in [
+            ("sustained", 1, FULL, [false, false, true, false, true]),
+            ("a slow node", 7, FULL, [false, true, true, true, true]),
+            ("rare bursts", 10, FULL, [false; 5]),
+            ("busy", 2, ALMOST_FULL, [false; 5]),
+        ] {
+            let mut listener = LimitedListener::new(TcpListener::bind("127.0.0.1:0").await.unwrap(), 1000);
+            for (round, expected) in expected.into_iter().enumerate() {
+                assert_eq!(burst(&mut listener, connections).await, expected, "{case}, round {round}");
+                advance(Duration::from_secs(interval_secs)).await;
+            }
+        }
     }
 }

@@ -39,6 +39,7 @@ use crate::http::routing::RouteMatch;
 use crate::http::server::client_stream::{ClientIo, ClientStream, lingering, with_write_timeout};
 use crate::http::server::http1::{Http1Connection, Http1Settings};
 use crate::http::server::http2::{Http2Port, is_http2};
+pub(crate) use crate::http::server::listener::LISTEN_BACKLOG;
 use crate::http::server::listener::{AcceptedConnection, LimitedListener};
 use crate::http::server::read_ahead::ReadAhead;
 use crate::http::service::HttpService;
@@ -92,7 +93,7 @@ pub async fn serve(
     loop {
         let accepted = tokio::select! {
             () = &mut stop => break,
-            accepted = acceptor.accept() => accepted,
+            accepted = acceptor.next(|| port.service.load_shedder().record_accept_overflow()) => accepted,
         };
         tokio::spawn(port.clone().serve_connection(accepted, stopping.subscribe()));
         // Under a flood of connections, the excess waits in the kernel's backlog instead of delaying Raft.
