@@ -134,6 +134,11 @@ cpu_model() {
     LC_ALL=C lscpu | sed -n 's/^Model name: *//p' | head -n 1
 }
 
+# Prints the start of the first panics in a step's log. Server logs bury them, and a CI service may show only the end.
+print_panics() {
+    grep -a --max-count=5 --after-context=3 "^thread .* panicked at " "$log_dir/$1.log" | cut -c1-400 || true
+}
+
 # The EXIT trap: cancels running steps, records the summary, and exits with 0 only if every selected step passed.
 finish_run() {
     local status=$? name result
@@ -149,6 +154,7 @@ finish_run() {
             result=$(result_of "$name")
             printf '  %-20s %s\n' "$name" "$result"
             [[ $result == ok* ]] || status=1
+            [[ $result != FAILED* ]] || print_panics "$name" | sed 's/^/    /'
         done
     } >"$log_dir/summary.txt"
     cat "$log_dir/summary.txt"
