@@ -80,7 +80,12 @@ fn latencies_are_recorded_on_the_responsible_node() {
     for values in [leader_metrics, follower_metrics] {
         assert!(values.value("rs_registry_log_sync_seconds_count") >= 2.0, "{values:#?}");
         assert!(values.value("rs_registry_log_sync_seconds_sum") > 0.0, "{values:#?}");
-        assert_eq!(values.value("rs_registry_proposals_pending"), 0.0);
+    }
+    // The leader has proposals of its own.
+    for addr in addrs {
+        wait_for_metrics(addr, "no proposal is pending", |values| {
+            values.value("rs_registry_proposals_pending") == 0.0
+        });
     }
 }
 
@@ -140,13 +145,16 @@ fn leader_changes_and_failed_proposals_are_counted() {
     let last = cluster.leader();
     let other = (0..3).find(|index| ![leader, last].contains(index)).expect("third node");
     cluster.nodes[other].kill();
-    wait_for_metrics(addrs[last], "quorum loss is reported", |values| {
+    let before_write = wait_for_metrics(addrs[last], "quorum loss is reported", |values| {
         values.value("rs_registry_has_leader") == 0.0 && values.value("rs_registry_ready") == 0.0
     });
     assert_eq!(Document::new("LOST", "i-1").register().expect(addrs[last]).status, 503);
     let isolated = MetricSamples::scrape(addrs[last]);
     assert!(isolated.sum("rs_registry_proposals_failed_total") >= 1.0, "{isolated:#?}");
     assert!(isolated.value("rs_registry_last_contact_seconds") > 0.3, "{isolated:#?}");
+    // The hundreds of rejected attempts are not batches. A few from before the quorum was lost may have timed out since.
+    let batches = "rs_registry_batch_commands_count";
+    assert!(isolated.value(batches) < before_write.value(batches) + 10.0, "{}", isolated.value(batches));
 }
 
 /// The metrics table in the manual lists exactly the metrics that a node exports.

@@ -182,7 +182,8 @@ impl BatchRouter {
         for proposal in batch {
             joined.append(&proposal.request.commands);
         }
-        match leader {
+        let commands = joined.count();
+        let outcome = match leader {
             Leader::ThisNode => self.write(joined, deadline, span).await,
             Leader::Other(node) => {
                 let format = self.machine.format();
@@ -191,7 +192,12 @@ impl BatchRouter {
                 self.forward(node, forwarded, checked_at, deadline).await
             }
             Leader::Unknown => AttemptOutcome::NotWritten,
+        };
+        // A batch that was not written is attempted again, and would be counted each time.
+        if !matches!(outcome, AttemptOutcome::NotWritten) {
+            self.machine.metrics().proposals.batch_commands.observe_size(commands.into());
         }
+        outcome
     }
 
     async fn write(
@@ -201,7 +207,6 @@ impl BatchRouter {
         span: Option<TraceContext>,
     ) -> AttemptOutcome {
         let proposals = &self.machine.metrics().proposals;
-        proposals.batch_commands.observe_size(commands.count().into());
         let started_at = Instant::now();
         let format = self.machine.format();
         let batch = commands.into_batch(self.stamp(), format).with_span(span);
@@ -248,7 +253,6 @@ impl BatchRouter {
         let started_at = Instant::now();
         let timeout = deadline.saturating_duration_since(started_at);
         let proposals = &self.machine.metrics().proposals;
-        proposals.batch_commands.observe_size(forwarded.commands.count().into());
         let forward = self.peers.forward(leader, forwarded, checked_at, timeout);
         let response = tokio::select! {
             biased;
