@@ -138,6 +138,12 @@ fn provisional_changes_release_long_polls_and_block_only_their_own_drains() {
         assert!(response.text().contains("a caller"), "{}", response.text());
     }
 
+    // The end of a drain lets the provisional registration return the instance to service, which would release the
+    // long poll below.
+    until("the drain has ended at the survivor", || match drain::status(&orders("old"), addr) {
+        status if status == "UP" => Ok(()),
+        status => Err(status),
+    });
     let without_cookie = Request::get("/eureka/apps/delta").expect(addr);
     assert!(!forces_full_fetch(&without_cookie));
     assert!(forces_full_fetch(&fetch("/eureka/apps/delta", &without_cookie, addr)));
