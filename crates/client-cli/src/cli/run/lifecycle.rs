@@ -81,6 +81,10 @@ const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(9);
 #[derive(Debug)]
 enum LifecyclePhase {
     Running,
+    /// A stop signal arrived during a registration, which callers can see before its response arrives.
+    AwaitingRegistration {
+        signal: &'static str,
+    },
     Draining(Drain),
     /// The command has been sent the stop signal.
     Stopping {
@@ -178,6 +182,7 @@ impl Lifecycle {
     pub(crate) fn wake_at(&self) -> Option<Duration> {
         let phase = match &self.phase {
             LifecyclePhase::Running => (!self.is_checking).then_some(self.check_at),
+            LifecyclePhase::AwaitingRegistration { .. } => None,
             LifecyclePhase::Draining(drain) => match drain.step {
                 DrainStep::RequestAt(at) => (!self.registration.is_writing()).then_some(at),
                 DrainStep::InFlight => None,
@@ -192,9 +197,9 @@ impl Lifecycle {
     fn desired_lease(&self) -> DesiredLease {
         match self.phase {
             LifecyclePhase::Running => self.health.status().map_or(DesiredLease::Absent, DesiredLease::Lease),
-            LifecyclePhase::Draining(_) | LifecyclePhase::Stopping { drained: true, .. } => {
-                DesiredLease::NoChange
-            }
+            LifecyclePhase::AwaitingRegistration { .. }
+            | LifecyclePhase::Draining(_)
+            | LifecyclePhase::Stopping { drained: true, .. } => DesiredLease::NoChange,
             LifecyclePhase::Stopping { drained: false, .. } | LifecyclePhase::Exited { .. } => {
                 DesiredLease::Absent
             }
@@ -204,7 +209,7 @@ impl Lifecycle {
     /// Performs the current phase's due work, or transitions to the next phase.
     fn advance_phase(&mut self, now: Duration) {
         match &mut self.phase {
-            LifecyclePhase::Running => {}
+            LifecyclePhase::Running | LifecyclePhase::AwaitingRegistration { .. } => {}
             LifecyclePhase::Draining(drain) => match drain.step {
                 // An in-flight registration would undo the drain.
                 DrainStep::RequestAt(at) if now >= at && !self.registration.is_writing() => {
@@ -259,6 +264,9 @@ impl Lifecycle {
         if let Some(line) = self.registration.record_outcome(write, outcome, now) {
             self.log(line);
         }
+        if let LifecyclePhase::AwaitingRegistration { signal } = self.phase {
+            self.begin_shutdown(signal, now);
+        }
         if let LifecyclePhase::Exited { exit_deadline, single_attempt: true, .. } = &mut self.phase
             && write == LeaseWrite::Cancel
         {
@@ -271,10 +279,24 @@ impl Lifecycle {
         if last.is_some_and(|last| now < last + SIGNAL_DEBOUNCE) {
             return;
         }
-        match (&self.phase, self.config.drain) {
-            (LifecyclePhase::Running, Some(config)) if self.registration.has_lease() => {
+        match self.phase {
+            LifecyclePhase::Running => self.begin_shutdown(name, now),
+            LifecyclePhase::AwaitingRegistration { .. } | LifecyclePhase::Draining(_) => {
+                self.stop_without_drain(name, now);
+            }
+            LifecyclePhase::Stopping { .. } => {
+                self.log(format!("{name}: killing the command"));
+                self.actions.push(LifecycleAction::Kill);
+            }
+            LifecyclePhase::Exited { .. } => {}
+        }
+    }
+
+    fn begin_shutdown(&mut self, signal: &'static str, now: Duration) {
+        match self.config.drain {
+            Some(config) if self.registration.has_lease() => {
                 self.log(format!(
-                    "{name}: out of service, waiting for callers to see the change; send another signal to \
+                    "{signal}: out of service, waiting for callers to see the change; send another signal to \
                      skip the wait"
                 ));
                 self.phase = LifecyclePhase::Draining(Drain {
@@ -284,16 +306,16 @@ impl Lifecycle {
                     step: DrainStep::RequestAt(now),
                 });
             }
-            (LifecyclePhase::Running | LifecyclePhase::Draining(_), _) => {
-                self.log(format!("{name}: stopping the command"));
-                self.stop(false, now);
+            Some(_) if self.registration.is_writing() && !self.registration.is_unreachable() => {
+                self.phase = LifecyclePhase::AwaitingRegistration { signal };
             }
-            (LifecyclePhase::Stopping { .. }, _) => {
-                self.log(format!("{name}: killing the command"));
-                self.actions.push(LifecycleAction::Kill);
-            }
-            (LifecyclePhase::Exited { .. }, _) => {}
+            _ => self.stop_without_drain(signal, now),
         }
+    }
+
+    fn stop_without_drain(&mut self, signal: &'static str, now: Duration) {
+        self.log(format!("{signal}: stopping the command"));
+        self.stop(false, now);
     }
 
     fn on_drain_result(&mut self, outcome: DrainOutcome, now: Duration) {

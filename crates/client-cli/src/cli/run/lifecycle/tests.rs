@@ -10,6 +10,7 @@ struct Simulation {
     check: fn(u64) -> CheckOutcome,
     /// The registry's response to a write.
     write: fn(u64, LeaseWrite) -> WriteOutcome,
+    write_duration: u64,
     /// The duration and outcome of a drain.
     drain: fn(u64) -> (u64, DrainOutcome),
     /// How long the command keeps running after the stop signal.
@@ -33,6 +34,7 @@ impl Default for Simulation {
             },
             check: |_| CheckOutcome::Passed,
             write: |_, _| WriteOutcome::Done,
+            write_duration: RESPONSE_DELAY_MS,
             drain: |_| (41_000, DrainOutcome::Complete),
             stops_after: 500,
             script: Vec::new(),
@@ -58,7 +60,7 @@ impl Simulation {
                     }
                     LifecycleAction::Write(write) => {
                         pending.push((
-                            now + RESPONSE_DELAY_MS,
+                            now + self.write_duration,
                             LifecycleEvent::Written(*write, (self.write)(now, *write)),
                         ));
                         if *write == LeaseWrite::Renew {
@@ -211,6 +213,24 @@ fn stops_immediately_without_a_lease_or_drain() {
     simulation.config.drain = None;
     let expected = [(5_000, LifecycleAction::Stop), (5_000, CANCEL), (5_500, LifecycleAction::Exit(143))];
     assert_eq!(simulation.run()[1..], expected);
+}
+
+#[test]
+fn signal_during_a_registration_drains_only_if_it_succeeds() {
+    let signals_at = |times: &[u64]| Simulation {
+        write_duration: 3_000,
+        script: times.iter().map(|at| (*at, TERM)).collect(),
+        ..Simulation::default()
+    };
+    assert_eq!(signals_at(&[500]).run()[..2], [(1, UP), (3_001, drain(120_000))]);
+    assert_eq!(signals_at(&[500, 2_000]).run()[1], (2_000, LifecycleAction::Stop));
+
+    let failed = Simulation { write: registry_down, ..signals_at(&[500]) };
+    assert_eq!(failed.run()[1], (3_001, LifecycleAction::Stop));
+    let replaced = |_, _| WriteOutcome::Replaced("10.0.0.8:8000".to_owned());
+    assert_eq!(Simulation { write: replaced, ..signals_at(&[500]) }.run()[1], (3_001, LifecycleAction::Stop));
+    let during_retry = Simulation { write: registry_down, ..signals_at(&[5_000]) };
+    assert_eq!(during_retry.run()[1..3], [(4_001, UP), (5_000, LifecycleAction::Stop)]);
 }
 
 #[test]
