@@ -56,6 +56,8 @@ pub struct RaftStatus {
     pub matched: BTreeMap<NodeId, u64>,
     /// Time since each node last responded; `None` if it never did. Set only on the leader.
     pub last_ack: BTreeMap<NodeId, Option<Duration>>,
+    /// On the leader, the time since its election. It has no acknowledgments from before that.
+    pub since_last_vote: Duration,
     /// A node that has not responded to the leader for this long counts as unresponsive.
     pub unresponsive_after: Duration,
     pub last_contact: Duration,
@@ -98,6 +100,7 @@ impl Consensus {
             nodes: membership.nodes().map(|(id, node)| (*id, node.clone())).collect(),
             matched: matched.map(|(id, log_id)| (*id, log_id.index().unwrap_or(0))).collect(),
             last_ack: last_ack.map(|(id, at)| (*id, at.as_ref().map(|at| at.elapsed()))).collect(),
+            since_last_vote: self.election_timing.since_last_vote(),
             unresponsive_after: self.unresponsive_after,
             last_contact,
         }

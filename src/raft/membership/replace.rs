@@ -171,6 +171,9 @@ fn next_step(status: &RaftStatus, node_id: NodeId, peer_addr: &str, replaces: No
             "node {replaces} is still responding; stop it permanently first"
         ));
     }
+    if status.since_last_vote < LOST_NODE_TIMEOUT {
+        return ReplacementStep::Wait(format!("the new leader is checking whether node {replaces} responds"));
+    }
     if !status.nodes.contains_key(&node_id) {
         return ReplacementStep::AddLearner;
     }
@@ -258,6 +261,19 @@ mod tests {
         let mut never = status();
         never.last_ack.insert(3, None);
         assert_eq!(next_step(&never, 4, ADDR, 3), ReplacementStep::AddLearner);
+    }
+
+    #[test]
+    fn new_leader_gives_a_node_time_to_respond_before_replacing_it() {
+        for (mut status, step) in
+            [(status(), ReplacementStep::AddLearner), (with_learner(5000), ReplacementStep::ChangeVoters)]
+        {
+            status.last_ack.insert(3, None);
+            status.since_last_vote = Duration::from_millis(2900);
+            assert!(matches!(next_step(&status, 4, ADDR, 3), ReplacementStep::Wait(_)));
+            status.since_last_vote = Duration::from_secs(3);
+            assert_eq!(next_step(&status, 4, ADDR, 3), step);
+        }
     }
 
     #[test]
