@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use rs_registry_testkit::{Applications, Cluster, Document, Node, Request, StopOnDrop, applications, until};
+use rs_registry_testkit::{Applications, Cluster, Document, Node, StopOnDrop, applications, until};
 
 const CLIENTS: usize = 6;
 const LEADER_KILLS: usize = 4;
@@ -103,15 +103,10 @@ fn assert_no_lost_registrations(cluster: &mut Cluster, acknowledged: &BTreeSet<(
 /// Clients never retry a deregistration, so the node retries for them if the leader fails to commit it.
 #[test]
 fn deregistration_is_retried_on_new_leader_if_old_one_hangs() {
-    let mut cluster = Cluster::start(3);
+    // The write must outlast an election, which takes up to four seconds even without a split vote.
+    let mut cluster = Cluster::start_with(3, &["--write-timeout-ms=15000"]);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let addr = cluster.addrs()[follower];
-    until("the cluster is on format 2 or later", || {
-        match &Request::get("/api/cluster").expect(addr).value()["format"] {
-            format if format.as_u64() >= Some(2) => Ok(()),
-            format => Err(format.to_string()),
-        }
-    });
     let document = Document::new("CANCELLED", "i-1").lease_secs(3_600);
     assert_eq!(document.register().expect(addr).status, 204);
     // The paused leader receives the forwarded deregistration but never commits it.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rs_registry_testkit::webhook::WebhookReceiver;
 use rs_registry_testkit::{
-    Cluster, Connection, Document, MetricSamples, Request, applications, run_err, run_ok, until,
+    Cluster, Connection, Document, MetricSamples, applications, run_err, run_ok, until,
 };
 use serde_json::{Value, json};
 
@@ -196,10 +196,6 @@ fn describe_explains_an_instance_and_nothing_is_probed_by_default() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let urls = format!("--urls=http://{addr}");
-    until("the storage format is raised", || {
-        let status = Request::get("/api/cluster").expect(addr).value();
-        if status["format"].as_u64() >= Some(9) { Ok(()) } else { Err(status.to_string()) }
-    });
     let service = Service::start("ORDERS", "a", addr);
     let text = describe("ORDERS", "a", addr);
     for expected in [

@@ -26,7 +26,6 @@ fn an_override_ends_when_its_instance_restarts_on_the_cluster() {
     let [from, to] = from_to(source, target);
     process(1).register().expect_eventually(source, 204);
     Request::put("/eureka/apps/ORDERS/o-1/status?value=OUT_OF_SERVICE").expect_eventually(source, 200);
-    sides[1].nodes[0].wait_for_log("storage format upgraded");
     run_ok(&["import", &from, &to]);
     let same = run_ok(&["import", "--compare", &from, &to]);
     for line in ["Differences: none", "OUT_OF_SERVICE on the cluster", "renew on Eureka:\n  ORDERS (1)"] {
@@ -81,7 +80,6 @@ fn a_drain_ends_when_its_instance_restarts_on_eureka() {
     let source = eureka.addrs()[0];
     let cluster = Cluster::start_with(1, &[&format!("--eureka-peer=http://{source}/eureka/")]);
     let target = cluster.addrs()[0];
-    cluster.nodes[0].wait_for_log("storage format upgraded");
     let [running, overridden] =
         ["a", "b"].map(|id| Document::new("ORDERS", id).set("lastDirtyTimestamp", json!(1)));
     let drain = "&wait=readers&settle=0s&peer_wait=0s";

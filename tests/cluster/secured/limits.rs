@@ -1,26 +1,24 @@
 //! Per-client rate limits and the concurrency limit.
 
 use std::fs;
+use std::io::Read;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, hash_secret, start_node_with_auth};
-use rs_registry_testkit::{Cluster, Connection, Document, Request, StopOnDrop, until};
+use rs_registry_testkit::{Cluster, Connection, Document, Request, StopOnDrop, TestDir, until};
 
 #[test]
 fn rate_limit_returns_429_and_exempts_probes() {
-    let cluster = Cluster::start_with(
-        1,
-        &[
-            "--client-requests-per-second",
-            "1",
-            "--client-burst",
-            "5",
-            "--log-filter",
-            "rs_registry::http=debug",
-        ],
-    );
+    let flags =
+        ["--client-requests-per-second=1", "--client-burst=5", "--log-filter=rs_registry::http=debug"];
+    let mut cluster = Cluster::configure_in(TestDir::temporary(), 1, |specs| {
+        specs[0].extra_flags = flags.map(str::to_owned).to_vec();
+    });
+    // `start_nodes` would use up part of the burst.
+    cluster.nodes[0].start();
+    cluster.nodes[0].wait_ready();
     let addr = cluster.addrs()[0];
     let responses: Vec<_> = (0..12).map(|_| Request::get("/eureka/apps").expect(addr)).collect();
     let rejected: Vec<_> = responses.iter().filter(|response| response.status == 429).collect();
@@ -42,14 +40,16 @@ fn requests_over_concurrency_limit_are_rejected_immediately() {
     let document = Document::new("FULL", "i-1");
     assert_eq!(document.register().with(&writer).expect(spec.http).status, 204);
     // A request with an incomplete body stays in flight until it times out.
-    let mut bytes = document.register().with(&writer).bytes(spec.http);
+    let mut bytes = document.register().header("Expect", "100-continue").with(&writer).bytes(spec.http);
     bytes.truncate(bytes.len() - 1);
     let mut unfinished = Connection::open(spec.http, Duration::from_secs(10)).expect("connect");
     unfinished.send(&bytes).expect("send partial request");
-    let rejected = until("the node sheds load", || match document.renew().with(&writer).expect(spec.http) {
-        response if response.status == 503 => Ok(response),
-        response => Err(response.status.to_string()),
-    });
+    // Only the handler reads the body, so this shows that the request has the permit.
+    let mut interim = [0; 25];
+    unfinished.read_exact(&mut interim).expect("interim response");
+    assert_eq!(&interim, b"HTTP/1.1 100 Continue\r\n\r\n");
+    let rejected = document.renew().with(&writer).expect(spec.http);
+    assert_eq!(rejected.status, 503);
     assert_eq!(rejected.header("retry-after"), Some("1"));
     assert_eq!(Request::get("/livez").expect(spec.http).status, 200);
     unfinished.send(b"}").expect("send last byte");
