@@ -135,11 +135,8 @@ impl DrainCallers {
         let ClusterReaders { behind, total, unresponsive, older_versions: older, frozen, restarted, .. } =
             reported;
         let unlisted = total.saturating_sub(behind.len());
-        let mut without_readers = BTreeSet::new();
         for (node, interval) in unresponsive {
-            if interval == Some(Duration::ZERO) {
-                without_readers.insert(node);
-            }
+            // Even if it last reported no readers: that report is seconds older than the freeze.
             if frozen.contains(&node) {
                 let freeze =
                     self.freezes.entry(node).or_insert(Freeze { duration: Duration::ZERO, seen_at: now });
@@ -157,15 +154,7 @@ impl DrainCallers {
         // The deadline still applies if the node becomes responsive again.
         let mut deadlines = self.failover_deadlines.clone();
         let restarts = restarted.into_iter().map(|(node, remaining)| (node, now + remaining));
-        // For one interval, the other nodes still list any reader that has moved to a frozen node.
-        let may_have_readers = |(node, freeze): &(&NodeId, &Freeze)| {
-            !without_readers.contains(*node) || freeze.duration >= DEFAULT_POLL_INTERVAL
-        };
-        let freezes = self
-            .freezes
-            .iter()
-            .filter(may_have_readers)
-            .map(|(node, freeze)| (*node, freeze.readers_return_at()));
+        let freezes = self.freezes.iter().map(|(node, freeze)| (*node, freeze.readers_return_at()));
         for (node, at) in restarts.chain(freezes) {
             deadlines.entry(node).and_modify(|existing| *existing = at.max(*existing)).or_insert(at);
         }
@@ -309,7 +298,10 @@ mod tests {
             frozen: [2].into(),
             ..ClusterReaders::default()
         };
-        assert_eq!(secs_until_done(&[], without_readers), Some(FAILOVER_TIME.as_secs()));
+        assert_eq!(secs_until_done(&[], without_readers), None, "a reader may have just arrived");
+        let killed =
+            || ClusterReaders { unresponsive: vec![(2, Some(Duration::ZERO))], ..ClusterReaders::default() };
+        assert_eq!(secs_until_done(&[], killed), Some(FAILOVER_TIME.as_secs()));
         assert_eq!(secs_until_done(&[fault(None)], without_readers), None, "readers may have moved there");
         let long_freeze = PathFault { since_ms: -3_600_000, ..fault(Some(200_000)) };
         assert_eq!(secs_until_done(&[long_freeze], ClusterReaders::default), Some(510));

@@ -14,18 +14,6 @@ use super::drain::{self, PollingReader};
 
 const LEASE_SECS: u32 = 6;
 
-/// Starts a cluster and waits for a storage format that records the path of a lease.
-fn start(flags: &[&str]) -> Cluster {
-    let cluster = Cluster::start_with(3, flags);
-    for addr in cluster.addrs() {
-        until("the storage format is raised", || {
-            let status = Request::get("/api/cluster").expect(addr).value();
-            if status["format"].as_u64() >= Some(9) { Ok(()) } else { Err(status.to_string()) }
-        });
-    }
-    cluster
-}
-
 fn register(id: &str, addr: SocketAddr) -> Document {
     let document = Document::new("ORDERS", id).lease_secs(LEASE_SECS);
     document.register().expect_eventually(addr, 204);
@@ -43,7 +31,7 @@ fn outlive_leases(addr: SocketAddr) {
 
 #[test]
 fn frozen_follower_holds_only_its_own_leases_and_explains_them() {
-    let mut cluster = start(&[]);
+    let mut cluster = Cluster::start(3);
     let frozen = cluster.follower();
     let healthy = cluster.addrs()[(frozen + 1) % 3];
     let stuck = register("stuck", cluster.addrs()[frozen]);
@@ -72,7 +60,7 @@ fn frozen_follower_holds_only_its_own_leases_and_explains_them() {
 
 #[test]
 fn floor_holds_the_last_instance_on_any_node_until_it_is_replaced() {
-    let mut cluster = start(&[]);
+    let mut cluster = Cluster::start(3);
     let frozen = cluster.follower();
     let healthy = cluster.addrs()[(frozen + 1) % 3];
     cluster.nodes[frozen].pause();
@@ -113,7 +101,8 @@ fn double_leases_doubles_only_renewed_leases() {
 
 #[test]
 fn next_leader_holds_the_leases_of_a_frozen_leader_up_to_the_limit() {
-    let mut cluster = start(&["--self-preservation-longest-hold-ms", "12000", "--floor-max-hold-ms", "0"]);
+    let mut cluster =
+        Cluster::start_with(3, &["--self-preservation-longest-hold-ms", "12000", "--floor-max-hold-ms", "0"]);
     let frozen = cluster.leader();
     let healthy = cluster.addrs()[(frozen + 1) % 3];
     let started_at = Instant::now();
@@ -127,7 +116,7 @@ fn next_leader_holds_the_leases_of_a_frozen_leader_up_to_the_limit() {
 #[test]
 fn quorum_loss_holds_leases_for_the_backoff_and_no_longer() {
     const LOSS: Duration = Duration::from_secs(8);
-    let mut cluster = start(&[]);
+    let mut cluster = Cluster::start(3);
     let survivor = cluster.follower();
     let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
     let addr = cluster.addrs()[survivor];
@@ -153,7 +142,7 @@ fn quorum_loss_holds_leases_for_the_backoff_and_no_longer() {
 
 #[test]
 fn fault_after_a_leader_change_does_not_hold_an_overdue_lease() {
-    let mut cluster = start(&[]);
+    let mut cluster = Cluster::start(3);
     let frozen = cluster.follower();
     let successor = 3 - frozen - cluster.leader();
     let healthy = cluster.addrs()[successor];
@@ -230,8 +219,23 @@ fn lease_whose_token_ran_out_is_held_until_any_node_sees_a_newer_token() {
 }
 
 #[test]
+fn drain_is_not_confirmed_if_a_node_freezes_before_it_reports_its_first_caller() {
+    let mut cluster = Cluster::start(3);
+    let frozen = cluster.follower();
+    let healthy = cluster.addrs()[(frozen + 1) % 3];
+    let old = drain::register(healthy);
+    // This collects a report from each node, none of which has a reader yet.
+    Request::get("/api/cluster?ask=members").expect_eventually(healthy, 200);
+    Request::get("/eureka/apps/delta").expect_eventually(cluster.addrs()[frozen], 200);
+    cluster.nodes[frozen].pause();
+    let response = drain::drain(&old, "&settle=0s&timeout=12s").expect(healthy);
+    cluster.nodes[frozen].resume();
+    assert_eq!(response.value()["state"], "timed_out", "{}", response.text());
+}
+
+#[test]
 fn drain_is_not_confirmed_while_a_caller_may_hang_on_a_frozen_node() {
-    let mut cluster = start(&[]);
+    let mut cluster = Cluster::start(3);
     let frozen = cluster.follower();
     let healthy = cluster.addrs()[(frozen + 1) % 3];
     let old = drain::register(healthy);
