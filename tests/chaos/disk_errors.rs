@@ -40,7 +40,8 @@ fn follower_log_rotation_fails() {
 
 fn fail_log(name: &str, target: FaultTarget, syscalls: &str, bytes: usize, ids: usize) {
     Strace::require(syscalls, "error=EIO");
-    let mut cluster = Cluster::start(3);
+    // The fault hits every file of the process, so a state flush would look like a retried sync of the log.
+    let mut cluster = Cluster::start_with(3, &["--state-flush-interval-ms=600000"]);
     let index = target.index(&mut cluster);
     let (addr, pid) = (cluster.addrs()[index], cluster.nodes[index].pid());
     let trace = cluster.scratch("strace");

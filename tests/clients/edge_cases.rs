@@ -19,7 +19,7 @@ const LEASE_SECS: u32 = 3_600;
 /// Registers all edge-case instances with a node.
 pub fn register(addr: SocketAddr) {
     for document in all() {
-        let response = document.register().expect(addr);
+        let response = document.register().expect_available(addr);
         assert_eq!(response.status, 204, "{}: {response:?}", document.json());
     }
 }

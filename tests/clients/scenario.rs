@@ -210,6 +210,7 @@ impl FailoverScenario {
     /// Checks that one client's metadata reaches the other unchanged.
     fn assert_metadata(&self, consumer: &mut ClientProcess, id: &str) {
         let document = Document::new(PROVIDER, id);
+        document.read().expect_eventually(self.addr(2), 200);
         let instance = registry_view::instance(self.addr(2), &document.path().replace("/eureka", ""));
         let stored = instance.unwrap_or_else(|error| panic!("{error}"))["metadata"].take();
         for (key, value) in metadata() {

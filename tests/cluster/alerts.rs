@@ -227,6 +227,7 @@ fn alert_for_dead_application_persists_until_cleared() {
     }
     let dead = vault(addrs[0], "all instances have expired", |vault| vault["gone"] == 3);
     assert_eq!((&dead["kind"], &dead["headline"]), (&json!("nobody_up"), &json!("VAULT has no instances")));
+    cluster.wait_converged();
 
     let body = json!({"key": dead["key"], "who": " Ann "}).to_string();
     assert_eq!(Request::post("/api/troubles").json(body).expect(addrs[1]).status, 204);

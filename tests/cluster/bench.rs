@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
-use rs_registry_testkit::{Applications, Cluster, SERVER, applications, free_addr, until};
+use rs_registry_testkit::{Applications, Cluster, MetricSamples, SERVER, applications, free_addr, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -85,10 +85,14 @@ fn errors_are_counted_and_fail_the_run() {
     let run = |options: &[&str]| bench(&addrs, "renew", options).output().expect("run bench");
     let run_with_node_restart = |cluster: &mut Cluster, options: &[&str]| {
         thread::scope(|scope| {
+            let renewals = || MetricSamples::scrape(addrs[0]).value("rs_registry_renewals_total");
+            let before = renewals();
             let output = scope.spawn(|| run(options));
-            until("all instances are registered", || match instances(addrs[0]) {
-                INSTANCES => Ok(()),
-                seen => Err(format!("{seen} instances")),
+            // Errors during the registrations are retried and not counted. With more renewals than connections, one has
+            // been counted as a success.
+            until("the measurement has started", || match renewals() - before {
+                10.0.. => Ok(()),
+                seen => Err(format!("{seen} renewals")),
             });
             cluster.nodes[0].kill();
             thread::sleep(Duration::from_millis(500));

@@ -180,7 +180,9 @@ fn commands_report_quorum_loss_and_remedy() {
     let mut cluster = Cluster::start(3);
     let (survivor, lost) = (cluster.follower(), [0, 1, 2]);
     let lost: Vec<usize> = lost.into_iter().filter(|index| *index != survivor).collect();
-    lost.iter().for_each(|index| cluster.nodes[*index].kill());
+    // The leader goes last, or the survivor could win an election in between.
+    let leader = cluster.leader();
+    cluster.kill_together(&[3 - leader - survivor, leader]);
     let url = format!("http://{}", cluster.nodes[survivor].spec.http);
     let missing: Vec<String> = lost.iter().map(|index| cluster.nodes[*index].spec.id.to_string()).collect();
     let remedy = format!("Bring back nodes {}", missing.join(", "));

@@ -24,6 +24,7 @@ fn documented_steps_drain_in_about_one_second() {
     let browser_read = read.replace("curl ", &format!("curl -A '{BROWSER_USER_AGENT}' "));
     for reads in [vec![read], vec![&browser_read], vec![read, &browser_read, read]] {
         assert!(shell(register).contains(" 204 "), "{register}");
+        dev.wait_converged();
         for read in reads {
             assert!(shell(read).contains("\"UP\""), "{read}");
         }

@@ -44,6 +44,8 @@ fn clusters_with_swapped_addresses_reject_each_other() {
     let (mut blue, mut green) = (Cluster::start(3), Cluster::start(3));
     register(&blue.nodes[0], "blue");
     register(&green.nodes[0], "green");
+    blue.wait_converged();
+    green.wait_converged();
     let listen = |blue: &mut Node, green: &mut Node, addrs: [SocketAddr; 2]| {
         assert!(blue.terminate().success() && green.terminate().success());
         for (node, addr) in [blue, green].into_iter().zip(addrs) {

@@ -99,9 +99,9 @@ fn new_node_joins_is_promoted_and_replaces_old_member() {
     cluster.nodes[removed].kill();
     cluster.nodes.remove(removed);
     cluster.nodes.push(new);
-    assert_eq!(members(&cluster.nodes[0], "voters").len(), 3);
     let healthy = cluster_command(&cluster.nodes[0], &["wait-healthy"]).expect("healthy");
     assert!(healthy.contains("3 voters"), "{healthy}");
+    assert_eq!(members(&cluster.nodes[0], "voters").len(), 3);
     register(&cluster.nodes[0], "after-all");
     cluster.assert_states_equal();
 
@@ -266,8 +266,16 @@ fn membership_change_continues_after_client_disconnects() {
         paused.iter().for_each(|node| node.pause());
         let mut client = TcpStream::connect(contact.spec.http).expect("connect");
         client.write_all(request.as_bytes()).expect("sent");
-        sleep(Duration::from_millis(100));
-        let status = Request::get("/api/cluster").expect(contact.spec.http).value();
+        client.set_nonblocking(true).expect("set nonblocking");
+        let status = until("the change has started or was rejected", || {
+            let status = Request::get("/api/cluster").expect(contact.spec.http).value();
+            let has_response = client.peek(&mut [0]).is_ok();
+            if has_response || status.get("membership_change").is_some() {
+                Ok(status)
+            } else {
+                Err(status.to_string())
+            }
+        });
         drop(client);
         sleep(Duration::from_millis(50));
         paused.iter().for_each(|node| node.resume());
@@ -320,9 +328,12 @@ fn response_from_unrelated_server_is_not_reported_as_success() {
     server.join().expect("server panicked");
 }
 
-fn peer_addr_of(contact: &Node, id: u64) -> String {
-    let status = Request::get("/api/cluster").expect(contact.spec.http).value();
-    status["nodes"][id.to_string()]["peer_addr"].as_str().expect("peer address").to_owned()
+/// The other nodes can commit a change before `contact` has received it.
+fn wait_for_peer_addr(contact: &Node, id: u64, expected: &str) {
+    until(&format!("node {id} has the address {expected}"), || {
+        let addr = contact.view()?.nodes[&id.to_string()]["peer_addr"].clone();
+        if addr == expected { Ok(()) } else { Err(addr.to_string()) }
+    });
 }
 
 #[test]
@@ -338,7 +349,7 @@ fn member_address_can_change_without_downtime() {
     let taken = set(&cluster.nodes[contact].spec.peer.to_string()).expect_err("address is taken");
     assert!(taken.contains("is already used by node"), "{taken}");
     assert!(set(&by_name).expect("set").contains("is now localhost"));
-    assert_eq!(peer_addr_of(&cluster.nodes[contact], id), by_name);
+    wait_for_peer_addr(&cluster.nodes[contact], id, &by_name);
 
     // A node that starts with a new address reports it to the leader; no command is needed.
     let moved = &mut cluster.nodes[follower];
@@ -349,7 +360,7 @@ fn member_address_can_change_without_downtime() {
     moved.start();
     moved.wait_ready();
     let new = moved.spec.peer.to_string();
-    assert_eq!(peer_addr_of(&cluster.nodes[contact], id), new);
+    wait_for_peer_addr(&cluster.nodes[contact], id, &new);
     register(&cluster.nodes[follower], "at-the-new-address");
     cluster.assert_states_equal();
 }

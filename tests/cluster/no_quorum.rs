@@ -15,7 +15,7 @@ fn minority_node_serves_reads_and_rejects_writes() {
     let document = Document::new("ALONE", "i-1");
     let survivor = cluster.follower();
     let addr = cluster.addrs()[survivor];
-    assert_eq!(document.register().expect(addr).status, 204);
+    assert_eq!(document.register().expect_available(addr).status, 204);
     let before = applications(addr);
     let others: Vec<usize> = (0..3).filter(|other| *other != survivor).collect();
     others.iter().for_each(|other| cluster.nodes[*other].kill());
@@ -51,7 +51,7 @@ fn minority_node_serves_reads_and_rejects_writes() {
         cluster.nodes[other].wait_ready();
     }
     cluster.leader();
-    assert_eq!(document.renew().expect(addr).status, 200);
+    assert_eq!(document.renew().expect_available(addr).status, 200);
     assert_eq!(document.cancel().expect(addr).status, 200);
     cluster.assert_states_equal();
 }
@@ -62,7 +62,7 @@ fn isolated_leader_rejects_writes_and_later_converges() {
     let survivor = cluster.leader();
     let addr = cluster.addrs()[survivor];
     let committed = Document::new("ALONE", "kept");
-    assert_eq!(committed.register().expect(addr).status, 204);
+    assert_eq!(committed.register().expect_available(addr).status, 204);
     let others: Vec<usize> = (0..3).filter(|other| *other != survivor).collect();
     others.iter().for_each(|other| cluster.nodes[*other].kill());
     // The write is in this leader's log, so it may or may not be committed later.
@@ -74,7 +74,7 @@ fn isolated_leader_rejects_writes_and_later_converges() {
         cluster.nodes[other].wait_ready();
     }
     cluster.leader();
-    assert_eq!(committed.renew().expect(addr).status, 200);
+    assert_eq!(committed.renew().expect_available(addr).status, 200);
     cluster.assert_states_equal();
     let registries: Vec<_> = cluster.addrs().into_iter().map(applications).collect();
     assert!(registries.iter().all(|registry| *registry == registries[0]), "{registries:?}");

@@ -3,10 +3,12 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, Document, Request, Response, run_err, run_ok, until};
+use rs_registry_testkit::{Cluster, Connection, Document, Request, Response, run_err, run_ok, until};
 use serde_json::{Value, json};
 
 use crate::drain::{drain, register};
+
+const IO_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Fetches the full registry with this cookie (empty on the first call) and returns the updated cookie.
 fn fetch(addr: SocketAddr, cookie: &str) -> String {
@@ -38,7 +40,12 @@ impl JarClient {
     fn get(&mut self, page: &str, addr: SocketAddr) -> Response {
         let request =
             Request::get(&format!("/eureka/{page}")).accept_json().header("User-Agent", self.user_agent);
-        let response = request.header("Cookie", &self.cookie).expect(addr);
+        let mut connection = Connection::open(addr, IO_TIMEOUT).expect("connect");
+        connection.send(&request.header("Cookie", &self.cookie).bytes(addr)).expect("send");
+        let response = connection.receive("GET").expect("response");
+        // A node records a delivery after the last byte, and before it serves the connection's next request.
+        connection.send(&Request::get("/livez").bytes(addr)).expect("send");
+        connection.receive("GET").expect("response");
         if let Some(cookie) = response.header("Set-Cookie").and_then(|header| header.split(';').next()) {
             self.cookie = cookie.to_owned();
         }
@@ -320,8 +327,10 @@ fn reader_that_picks_a_node_for_each_fetch_is_judged_by_all_of_them() {
     };
     let callers = |query: &str| readers(addrs[0], &format!("?callers_of=ORDERS{query}"));
     let start = Instant::now();
-    for second in 0..6 {
-        std::thread::sleep((start + Duration::from_secs(second)).saturating_duration_since(Instant::now()));
+    // The reader expires if a write and a query take two intervals.
+    let interval = Duration::from_secs(2);
+    for round in 0..6 {
+        std::thread::sleep((start + interval * round).saturating_duration_since(Instant::now()));
         fetch_at_next_node();
     }
     assert!(readers(addrs[0], "").is_empty(), "no node has seen enough fetches");
@@ -331,7 +340,7 @@ fn reader_that_picks_a_node_for_each_fetch_is_judged_by_all_of_them() {
         .expect_eventually(addrs[0], 200);
     let behind = format!("&behind={}", cluster.wait_converged()[0].applied_index.expect("applied index"));
     assert_eq!(callers(&behind).len(), 1);
-    std::thread::sleep((start + Duration::from_secs(6)).saturating_duration_since(Instant::now()));
+    std::thread::sleep((start + interval * 6).saturating_duration_since(Instant::now()));
     fetch_at_next_node();
     until("the reader is not behind", || match callers(&behind) {
         behind if behind.is_empty() => Ok(()),

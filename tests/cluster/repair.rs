@@ -49,6 +49,16 @@ pub fn wait_unhealthy(node: &Node, reason: &str) {
     });
 }
 
+/// Writes until no snapshot is in progress or about to start, which would replace an edited one.
+fn write_until_snapshot_is_recent(node: &Node) {
+    until("the snapshot is recent", || {
+        register(node, "FILLER", "filler-0");
+        let view = node.view()?;
+        let is_recent = view.last_log_index < view.snapshot_index.map(|index| index + 80);
+        if is_recent { Ok(()) } else { Err(format!("{view:?}")) }
+    });
+}
+
 /// Edits the node's snapshot in place, as a failing disk would.
 fn edit_snapshot(node: &Node, edit: impl FnOnce(&mut [u8])) {
     let path = node.spec.data_dir.join("snapshot/current");
@@ -72,6 +82,7 @@ fn catch_up_from_corrupt_snapshot(corrupt: impl FnOnce(&mut [u8])) -> (String, S
     cluster.nodes[follower].terminate();
     make_leader(&mut cluster, leader);
     write_past_purge(&cluster.nodes[leader]);
+    write_until_snapshot_is_recent(&cluster.nodes[leader]);
     // The other follower has a snapshot too, and may take over on a busy machine.
     cluster.nodes[1].terminate();
     edit_snapshot(&cluster.nodes[leader], corrupt);
@@ -114,6 +125,7 @@ fn a_node_whose_own_snapshot_fails_to_load_fetches_another() {
     until("node 2 has a snapshot", || {
         cluster.nodes[1].view()?.purged_index.filter(|index| *index > 0).ok_or_else(String::new)
     });
+    write_until_snapshot_is_recent(&cluster.nodes[1]);
     edit_snapshot(&cluster.nodes[1], corrupt_record);
     cluster.nodes[0].start();
     cluster.nodes[0].wait_ready();

@@ -259,6 +259,11 @@ fn service_is_replaced_without_failed_calls() {
     thread::sleep(Duration::from_millis(2500));
     let new = RunProcess::start(&cluster, "i-2", &flags);
     wait_for_status(&cluster, &new, "UP");
+    // A client without a cookie or an instance counts only after three evenly spaced fetches.
+    until("the caller counts as a reader", || {
+        let readers = Request::get("/api/readers").expect(cluster.nodes[0].spec.http).text();
+        if readers.contains("\"caller\"") { Ok(()) } else { Err(readers) }
+    });
     old.signal(Signal::TERM);
     assert_eq!(old.exit_code(), Some(143));
     thread::sleep(Duration::from_millis(1500));

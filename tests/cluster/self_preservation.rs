@@ -29,10 +29,15 @@ impl RenewingClients {
     fn register_for(app: &str, count: usize, lease_secs: u32, addrs: &[SocketAddr]) -> Self {
         let document = |client| Document::new(app, &format!("i-{client}")).lease_secs(lease_secs);
         let documents: Vec<Document> = (0..count).map(document).collect();
-        for (client, document) in documents.iter().enumerate() {
-            assert_eq!(document.register().expect(addrs[client % addrs.len()]).status, 204);
-            assert_eq!(document.renew().expect(addrs[client % addrs.len()]).status, 200);
-        }
+        // One after another, the commits could take longer than the first lease.
+        thread::scope(|scope| {
+            for (document, addr) in documents.iter().zip(addrs.iter().cycle()) {
+                scope.spawn(move || {
+                    assert_eq!(document.register().expect(*addr).status, 204);
+                    assert_eq!(document.renew().expect(*addr).status, 200);
+                });
+            }
+        });
         let muted = documents.iter().map(|_| AtomicBool::new(false)).collect();
         Self { documents, muted, stop: AtomicBool::new(false) }
     }
@@ -41,17 +46,13 @@ impl RenewingClients {
     /// return 404.
     fn renew_until_stopped(&self, addrs: &[SocketAddr]) {
         while !self.stop.load(Ordering::Relaxed) {
-            for (document, muted) in self.documents.iter().zip(&self.muted) {
-                if muted.load(Ordering::Relaxed) {
-                    continue;
+            thread::scope(|scope| {
+                for (document, muted) in self.documents.iter().zip(&self.muted) {
+                    if !muted.load(Ordering::Relaxed) {
+                        scope.spawn(|| renew_with_failover(document, addrs));
+                    }
                 }
-                let status = |addr: &SocketAddr| {
-                    let response = document.renew().read_timeout(CLIENT_TIMEOUT).send(*addr);
-                    response.map_or(0, |response| response.status)
-                };
-                let final_status = addrs.iter().map(status).find(|status| [200, 404].contains(status));
-                assert_ne!(final_status, Some(404), "active lease was lost: {}", document.id);
-            }
+            });
             // This sleep is the clients' renewal interval, not a wait for a condition.
             thread::sleep(Duration::from_millis(300));
         }
@@ -60,6 +61,15 @@ impl RenewingClients {
     fn set_muted(&self, clients: Range<usize>, muted: bool) {
         self.muted[clients].iter().for_each(|client| client.store(muted, Ordering::Relaxed));
     }
+}
+
+fn renew_with_failover(document: &Document, addrs: &[SocketAddr]) {
+    let status = |addr: &SocketAddr| {
+        let response = document.renew().read_timeout(CLIENT_TIMEOUT).send(*addr);
+        response.map_or(0, |response| response.status)
+    };
+    let final_status = addrs.iter().map(status).find(|status| [200, 404].contains(status));
+    assert_ne!(final_status, Some(404), "active lease was lost: {}", document.id);
 }
 
 fn with_clients(cluster: &mut Cluster, all: &[&RenewingClients], test: impl FnOnce(&mut Cluster)) {
@@ -239,7 +249,10 @@ fn dead_instances_expire_after_a_long_stop_despite_another_restart() {
         node.start();
         node.wait_for_log("resuming after a stop of the whole cluster");
         node.wait_ready();
-        assert_eq!(Document::new("OTHER", "i").register().expect(node.spec.http).status, 204);
+        // That line precedes the outage's log entry, and no lease expires before that is committed.
+        let marker = Document::new("OTHER", "i").lease_secs(1);
+        assert_eq!(marker.register().expect(node.spec.http).status, 204);
+        marker.read().expect_eventually(node.spec.http, 404);
         node.kill();
         node.start();
     });

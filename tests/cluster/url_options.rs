@@ -228,13 +228,13 @@ fn slow_client_counts_as_behind_while_others_get_newer_state() {
     for number in 0..INSTANCES {
         assert_eq!(large(number).lease_secs(3600).register().expect(addr).status, 204);
     }
+    let one = large(0).read().expect(addr);
+    let index = one.header("x-registry-index").expect("index header").to_owned();
     let mut slow = TcpStream::connect(addr).expect("connect");
     let request = Request::get("/api/watch").header("Connection", "close");
     slow.write_all(&request.bytes(addr)).expect("send request");
     slow.peek(&mut [0]).expect("first response byte");
 
-    let one = large(0).read().expect(addr);
-    let index = one.header("x-registry-index").expect("index header").to_owned();
     let lagging_readers =
         || Request::get(&format!("/api/readers?behind={index}")).expect(addr).value()["total"].clone();
     assert_eq!(lagging_readers(), json!(1), "slow client should count as behind");

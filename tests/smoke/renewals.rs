@@ -34,6 +34,10 @@ fn renewed_lease_survives_failover_and_abandoned_lease_expires() {
         for _ in 0..LEADER_KILLS {
             let leader = cluster.leader();
             assert_eq!(abandoned.register().expect_available(addrs[leader]).status, 204);
+            // Otherwise a lagging node would seem to have expired this lease, and to have lost the earlier ones.
+            for addr in &addrs {
+                abandoned.read().expect_eventually(*addr, 200);
+            }
             cluster.nodes[leader].kill();
             assert_expires_on_all_nodes(&mut cluster, &abandoned);
             assert_renewed_instances_present(&mut cluster);

@@ -1,5 +1,6 @@
 //! Runs `rs-registry dev` on free ports.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
@@ -11,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::liveness::Liveness;
 use crate::node::{THREADS_VARIABLE, worker_threads};
-use crate::{Credentials, SERVER, free_addr};
+use crate::{Credentials, Request, SERVER, free_addr, until};
 
 const NODES: u16 = 3;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,12 +49,25 @@ impl DevCluster {
         assert_eq!(commands.len(), 2, "example commands: {commands:?}");
         Self { process, first_port, commands, output: lines }
     }
+
+    /// Waits until all nodes have applied the same entries. The example commands write and read at different nodes.
+    pub fn wait_converged(&self) {
+        until("all nodes have applied the same log", || {
+            let statuses = self.addrs().map(|addr| Request::get("/api/cluster").expect(addr).value());
+            let indexes: BTreeSet<_> = statuses.map(|status| status["applied_index"].as_u64()).collect();
+            if indexes.len() == 1 { Ok(()) } else { Err(format!("{indexes:?}")) }
+        });
+    }
+
+    fn addrs(&self) -> impl Iterator<Item = SocketAddr> {
+        (self.first_port..self.first_port + NODES).map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
+    }
 }
 
 impl Drop for DevCluster {
     fn drop(&mut self) {
-        let checks: Vec<Liveness> = (self.first_port..self.first_port + NODES)
-            .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
+        let checks: Vec<Liveness> = self
+            .addrs()
             .map(|addr| Liveness::check(self.process.id(), addr, &Credentials::default()))
             .collect();
         let _ = kill_process(Pid::from_child(&self.process), Signal::INT);

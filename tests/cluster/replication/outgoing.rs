@@ -12,7 +12,16 @@ const DIRTY_MS: i64 = 1_700_000_000_000;
 fn cluster_replicating_to(server: &EurekaServer) -> Cluster {
     // A new leader may resend changes, so use a long election timeout to keep the leader stable under load.
     let long_timeouts = ["--election-timeout-min-ms", "1000", "--election-timeout-max-ms", "2000"];
-    Cluster::start_with(3, &[&["--eureka-peer", &server.url()][..], &long_timeouts[..]].concat())
+    let cluster =
+        Cluster::start_with(3, &[&["--eureka-peer", &server.url()][..], &long_timeouts[..]].concat());
+    wait_for_sender(&cluster, server);
+    cluster
+}
+
+/// A write from before the leader's sender has started is part of the initial sync, which uses other actions.
+fn wait_for_sender(cluster: &Cluster, server: &EurekaServer) {
+    document("marker").register().expect_eventually(cluster.addrs()[0], 204);
+    until("replication has started", || server.actions_of("marker").pop().ok_or_else(String::new));
 }
 
 fn document(id: &str) -> Document {
@@ -173,6 +182,7 @@ fn unsent_changes_are_replicated_after_power_loss() {
 fn late_deregistration_waits_until_the_peer_can_be_read() {
     let server = EurekaServer::start();
     let mut cluster = Cluster::start_with(1, &["--eureka-peer", &server.url()]);
+    wait_for_sender(&cluster, &server);
     let addr = cluster.addrs()[0];
     assert_eq!(send(&document("goes").register(), addr), 204);
     server.wait_for_actions("goes", &["Register"]);

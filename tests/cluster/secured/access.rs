@@ -117,7 +117,7 @@ fn user_names_are_logged_only_if_format_supports_them() {
         assert_eq!(status(document.register(), &writer, addr), 204);
         let path = format!("{}/status?value=OUT_OF_SERVICE&reason=ticket-4711", document.path());
         assert_eq!(status(Request::put(&path), &writer, addr), 200);
-        let changes = Request::get("/api/changes").with(&writer).expect(addr).value();
+        let changes = Request::get("/api/changes?app=ORDERS").with(&writer).expect(addr).value();
         let who = if records_user { json!("writer") } else { Value::Null };
         assert_eq!(changes["changes"][0]["who"], who, "{changes}");
 

@@ -60,6 +60,10 @@ fn self_signed_client_cannot_issue_another_identity() {
         let outcome = whoami(addr, &presenting(&issued, &server_ca));
         assert!(outcome.starts_with("401") && outcome.contains(NOT_A_CA), "{marking:?}: {outcome}");
 
+        // A node that is still starting closes xDS connections before it authenticates them.
+        Request::get("/readyz")
+            .with(&presenting(&reports.own_cert(), &server_ca))
+            .expect_eventually(addr, 200);
         let mut tls = ClientConfig::clone(&issued.client_config(&server_ca));
         tls.alpn_protocols = vec![b"h2".to_vec()];
         let options = XdsConnectOptions { tls: Some(Arc::new(tls)), authorization: None };

@@ -209,9 +209,7 @@ fn one_pinned_follower_keeps_the_format() {
         node.restart();
     }
     let addr = cluster.addrs()[0];
-    if cluster.leader() != 0 {
-        run_ok(&["cluster", "transfer-leader", "1", &format!("--urls=http://{addr}")]);
-    }
+    crate::repair::make_leader(&mut cluster, 0);
     let format = || Request::get("/api/cluster?ask=members").expect(addr).value()["format"].as_u64().unwrap();
     // The leader checks the format several times in this period.
     thread::sleep(Duration::from_secs(4));

@@ -87,12 +87,13 @@ fn node_with_wrong_ca_or_no_tls_cannot_join() {
     let (ca, other_ca) = (TestCa::new(), TestCa::new());
     let dir = tempfile::tempdir().expect("create temp dir");
     let mut cluster = cluster(&ca, dir.path());
-    let term = cluster.wait_converged()[0].term;
     cluster.nodes[2].kill();
+    cluster.leader();
+    let term = cluster.wait_converged()[0].term;
     let real = cluster.nodes[2].spec.clone();
     let foreign_ca = ca_file(&ca, dir.path(), "foreign-ca.pem");
     for extra_flags in [flags(&other_ca, &foreign_ca, dir.path(), "stranger"), Vec::new()] {
-        // Its data names the leader until its first election timeout, which must pass before the third rejection.
+        // Its data names the leader until its first election timeout.
         let spec = NodeSpec {
             http: free_addr(),
             extra_flags,
@@ -108,7 +109,10 @@ fn node_with_wrong_ca_or_no_tls_cannot_join() {
                 other => Err(format!("{other:?}")),
             }
         });
-        assert_eq!(intruder.view().expect("cluster view").leader_id, None);
+        until("the node has no leader", || match intruder.view()?.leader_id {
+            None => Ok(()),
+            Some(id) => Err(format!("it follows node {id}")),
+        });
         intruder.kill();
     }
     assert_eq!(cluster.wait_converged()[0].term, term, "intruder triggered an election");
