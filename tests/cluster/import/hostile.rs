@@ -40,11 +40,10 @@ fn invalid_source_response_is_reported_in_one_line() {
 
 #[test]
 fn oversized_response_is_aborted() {
-    let source = FakeImportServer::start(|_| {
-        let mut body = br#"{"applications":{"x":""#.to_vec();
-        body.resize(300 * 1024 * 1024, b'x');
-        raw_response(200, "", body)
-    });
+    // Built in advance, so that it does not count toward the import's timeout.
+    let body = r#"{"applications":{"x":""#.to_owned() + &"x".repeat(300 * 1024 * 1024);
+    let mut response = raw_response(200, "", body);
+    let source = FakeImportServer::start(move |_| response.take());
     let output = run_err(&["import", "--from", &source.url(), "--to", "http://127.0.0.1:1"]);
     assert!(output.contains("exceeds 268435456 bytes"), "{output}");
 }
