@@ -355,7 +355,7 @@ fn latest_service_with_duplicate_id_keeps_the_lease() {
     let cluster = Cluster::start(1);
     let flags =
         ["--check", "/health", "--check-interval", "100ms", "--settle", "0s", "--drain-timeout", "0s"];
-    let [mut notified, mut unaware] = [(); 2].map(|()| {
+    let [mut unaware, mut notified] = [(); 2].map(|()| {
         let run = RunProcess::start(&cluster, "i-1", &flags);
         until("the instance is registered", || match instance(&cluster, "i-1") {
             Some(instance) if instance["port"]["$"] == run.port => Ok(()),
