@@ -84,6 +84,9 @@ enum LifecyclePhase {
     /// A stop signal arrived during a registration, which callers can see before its response arrives.
     AwaitingRegistration {
         signal: &'static str,
+        signaled_at: Duration,
+        /// This wait counts toward the drain timeout, which termination grace periods are sized for.
+        deadline: Duration,
     },
     Draining(Drain),
     /// The command has been sent the stop signal.
@@ -182,7 +185,7 @@ impl Lifecycle {
     pub(crate) fn wake_at(&self) -> Option<Duration> {
         let phase = match &self.phase {
             LifecyclePhase::Running => (!self.is_checking).then_some(self.check_at),
-            LifecyclePhase::AwaitingRegistration { .. } => None,
+            LifecyclePhase::AwaitingRegistration { deadline, .. } => Some(*deadline),
             LifecyclePhase::Draining(drain) => match drain.step {
                 DrainStep::RequestAt(at) => (!self.registration.is_writing()).then_some(at),
                 DrainStep::InFlight => None,
@@ -209,7 +212,12 @@ impl Lifecycle {
     /// Performs the current phase's due work, or transitions to the next phase.
     fn advance_phase(&mut self, now: Duration) {
         match &mut self.phase {
-            LifecyclePhase::Running | LifecyclePhase::AwaitingRegistration { .. } => {}
+            LifecyclePhase::Running => {}
+            &mut LifecyclePhase::AwaitingRegistration { signal, deadline, .. } => {
+                if now >= deadline {
+                    self.stop_without_drain(signal, now);
+                }
+            }
             LifecyclePhase::Draining(drain) => match drain.step {
                 // An in-flight registration would undo the drain.
                 DrainStep::RequestAt(at) if now >= at && !self.registration.is_writing() => {
@@ -264,8 +272,8 @@ impl Lifecycle {
         if let Some(line) = self.registration.record_outcome(write, outcome, now) {
             self.log(line);
         }
-        if let LifecyclePhase::AwaitingRegistration { signal } = self.phase {
-            self.begin_shutdown(signal, now);
+        if let LifecyclePhase::AwaitingRegistration { signal, signaled_at, .. } = self.phase {
+            self.begin_shutdown(signal, signaled_at, now);
         }
         if let LifecyclePhase::Exited { exit_deadline, single_attempt: true, .. } = &mut self.phase
             && write == LeaseWrite::Cancel
@@ -280,7 +288,7 @@ impl Lifecycle {
             return;
         }
         match self.phase {
-            LifecyclePhase::Running => self.begin_shutdown(name, now),
+            LifecyclePhase::Running => self.begin_shutdown(name, now, now),
             LifecyclePhase::AwaitingRegistration { .. } | LifecyclePhase::Draining(_) => {
                 self.stop_without_drain(name, now);
             }
@@ -292,7 +300,7 @@ impl Lifecycle {
         }
     }
 
-    fn begin_shutdown(&mut self, signal: &'static str, now: Duration) {
+    fn begin_shutdown(&mut self, signal: &'static str, signaled_at: Duration, now: Duration) {
         match self.config.drain {
             Some(config) if self.registration.has_lease() => {
                 self.log(format!(
@@ -301,13 +309,17 @@ impl Lifecycle {
                 ));
                 self.phase = LifecyclePhase::Draining(Drain {
                     config,
-                    started_at: now,
+                    started_at: signaled_at,
                     requested_at: now,
                     step: DrainStep::RequestAt(now),
                 });
             }
-            Some(_) if self.registration.is_writing() && !self.registration.is_unreachable() => {
-                self.phase = LifecyclePhase::AwaitingRegistration { signal };
+            Some(config) if self.registration.is_writing() && !self.registration.is_unreachable() => {
+                self.log(format!(
+                    "{signal}: waiting for the registration to complete; send another signal to skip the wait"
+                ));
+                let deadline = signaled_at + config.timeout;
+                self.phase = LifecyclePhase::AwaitingRegistration { signal, signaled_at, deadline };
             }
             _ => self.stop_without_drain(signal, now),
         }

@@ -222,7 +222,9 @@ fn signal_during_a_registration_drains_only_if_it_succeeds() {
         script: times.iter().map(|at| (*at, TERM)).collect(),
         ..Simulation::default()
     };
-    assert_eq!(signals_at(&[500]).run()[..2], [(1, UP), (3_001, drain(120_000))]);
+    assert_eq!(signals_at(&[500]).run()[..2], [(1, UP), (3_001, drain(117_499))]);
+    let stalled = Simulation { write_duration: 200_000, ..signals_at(&[500]) };
+    assert_eq!(stalled.run()[1], (120_500, LifecycleAction::Stop));
     assert_eq!(signals_at(&[500, 2_000]).run()[1], (2_000, LifecycleAction::Stop));
 
     let failed = Simulation { write: registry_down, ..signals_at(&[500]) };
