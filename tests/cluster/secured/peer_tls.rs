@@ -89,7 +89,8 @@ fn node_with_wrong_ca_or_no_tls_cannot_join() {
     let mut cluster = cluster(&ca, dir.path());
     cluster.nodes[2].kill();
     cluster.leader();
-    let term = cluster.wait_converged()[0].term;
+    crate::repair::register(&cluster.nodes[0], "ORDERS", "missed");
+    let member = cluster.wait_converged().remove(0);
     let real = cluster.nodes[2].spec.clone();
     let foreign_ca = ca_file(&ca, dir.path(), "foreign-ca.pem");
     for extra_flags in [flags(&other_ca, &foreign_ca, dir.path(), "stranger"), Vec::new()] {
@@ -113,9 +114,11 @@ fn node_with_wrong_ca_or_no_tls_cannot_join() {
             None => Ok(()),
             Some(id) => Err(format!("it follows node {id}")),
         });
+        let view = intruder.view().expect("cluster view");
+        assert!(view.last_log_index < member.last_log_index, "the node received entries: {view:?}");
         intruder.kill();
     }
-    assert_eq!(cluster.wait_converged()[0].term, term, "intruder triggered an election");
+    assert_eq!(cluster.wait_converged()[0].term, member.term, "intruder triggered an election");
 }
 
 /// Counts the rejected connections logged by the first two nodes.
