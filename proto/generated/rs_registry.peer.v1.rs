@@ -54,6 +54,11 @@ pub struct VoteRequest {
     >,
     #[prost(bool, tag = "3")]
     pub leadership_transfer: bool,
+    /// The leader that authorized the transfer. Versions before 0.9.0 send and read only the flag.
+    #[prost(message, optional, tag = "4")]
+    pub transfer_from: ::core::option::Option<
+        ::rs_registry_core::encoding::message::Vote,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteResponse {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 use openraft::Vote;
-use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use rs_registry_core::encoding::DecodeError;
 
 use super::consensus::{AppendStreamGuard, Consensus, DivergedHistory, FounderMismatch, NotAdmitted};
@@ -36,6 +36,8 @@ pub enum IncomingError {
     Founders(#[from] FounderMismatch),
     #[error("Raft is not running on this node: {0}")]
     Stopped(String),
+    #[error("{0}")]
+    DiskStalled(String),
     #[error(transparent)]
     NotAdmitted(#[from] NotAdmitted),
 }
@@ -90,10 +92,22 @@ impl Consensus {
         self.identity().record_proposed_id(&request.entries);
         let leader_commit = leader_commit_index(&request);
         let response = self.raft.append_entries(request).await.map_err(stopped)?;
-        if !matches!(response, openraft::raft::AppendEntriesResponse::HigherVote(_)) {
+        self.respond_to_append(&response, leader_commit)
+    }
+
+    fn respond_to_append(
+        &self,
+        result: &AppendResult<TypeConfig>,
+        leader_commit: u64,
+    ) -> Result<peer::AppendResponse, IncomingError> {
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
+            // Raft accepts a heartbeat without the disk, so both nodes would consider this one healthy.
+            if let Some(stall) = self.disk_stall() {
+                return Err(IncomingError::DiskStalled(stall));
+            }
             self.contact.record_leader_message(leader_commit, self.machine().last_applied());
         }
-        Ok(rpc::append_response_to_message(&response))
+        Ok(rpc::append_response_to_message(result))
     }
 
     /// Advances the commit index from a forwarded write's response, as if the leader had sent an empty
@@ -145,13 +159,9 @@ impl Consensus {
             committed.fetch_max(request.as_ref().map_or(0, leader_commit_index), Ordering::Relaxed);
             ready(request)
         });
-        let (contact, machine) = (self.contact.clone(), self.machine().clone());
+        let consensus = self.clone();
         let responses = self.raft.stream_append(requests).map(move |result| {
-            let result = result.map_err(stopped)?;
-            if !matches!(result, Err(openraft::raft::StreamAppendError::HigherVote(_))) {
-                contact.record_leader_message(leader_commit.load(Ordering::Relaxed), machine.last_applied());
-            }
-            Ok(rpc::append_response_to_message(&result.into()))
+            consensus.respond_to_append(&result.map_err(stopped)?, leader_commit.load(Ordering::Relaxed))
         });
         Ok(responses.boxed())
     }
@@ -166,7 +176,7 @@ impl Consensus {
 
     pub async fn vote(&self, request: peer::VoteRequest) -> Result<peer::VoteResponse, IncomingError> {
         self.check_running()?;
-        let request = rpc::vote_request_from_message(request)?;
+        let request = rpc::vote_request_from_message(request, self.current_vote())?;
         if let Some(rejection) = self.vote_rejection(&request).await? {
             return Ok(rejection);
         }
@@ -176,7 +186,7 @@ impl Consensus {
 
     pub async fn pre_vote(&self, request: peer::VoteRequest) -> Result<peer::VoteResponse, IncomingError> {
         self.check_running()?;
-        let request = rpc::vote_request_from_message(request)?;
+        let request = rpc::vote_request_from_message(request, self.current_vote())?;
         if let Some(rejection) = self.vote_rejection(&request).await? {
             return Ok(rejection);
         }
@@ -201,7 +211,7 @@ impl Consensus {
                 Err(NotAdmitted::ShortLog(entry)) => log_id_at(entry),
                 Err(error) => return Err(error.into()),
             };
-        let vote = self.raft_metrics.read(|metrics| metrics.vote);
+        let vote = self.current_vote();
         Ok(Some(rpc::vote_response_to_message(&VoteResponse::new(vote, Some(min_log_id), false))))
     }
 

@@ -13,7 +13,7 @@ use crate::raft::consensus::{Consensus, Leader, Role};
 use crate::raft::peers::Peers;
 use crate::raft::runtime::RaftRuntime;
 use crate::raft::transport::PeerConnection;
-use crate::raft::types::{NodeId, RaftVote};
+use crate::raft::types::NodeId;
 
 /// An exiting process closes its sockets one by one, so its address is probed more than once.
 const PROBE_ATTEMPTS: u32 = 5;
@@ -59,10 +59,6 @@ impl Consensus {
         }
     }
 
-    fn current_vote(&self) -> RaftVote {
-        self.raft_metrics.read(|metrics| metrics.vote)
-    }
-
     /// This node's position among the voters other than `leader`; `None` if it is not a voter.
     fn campaign_rank(&self, leader: NodeId) -> Option<u32> {
         let metrics = self.raft_metrics.snapshot();
@@ -72,12 +68,11 @@ impl Consensus {
         others.iter().position(|id| *id == self.node_id()).map(|rank| rank as u32)
     }
 
-    /// Campaigns a few times within the minimum election timeout, after which Raft takes over. The delays
-    /// are randomized to avoid split votes.
+    /// Campaigns a few times before Raft's own timer takes over. The delays are randomized to avoid split votes.
     ///
     /// A follower normally waits for the election timeout before it campaigns. A node that has just started
     /// has no leader to wait for, so it sends PreVote requests sooner (Raft thesis, §9.6). Peers that are in
-    /// contact with a leader reject them.
+    /// contact with a leader reject them, and Raft sends none during one leader lease after a follower restarts.
     pub async fn campaign_early(&self, min_election_timeout: Duration) {
         self.wait_for_admission().await;
         let (start, term) = (Instant::now(), self.status().term);
@@ -85,7 +80,7 @@ impl Consensus {
             let delay =
                 RaftRuntime::thread_rng().random_range(min_election_timeout / 8..min_election_timeout / 2);
             tokio::time::sleep(delay).await;
-            if start.elapsed() >= min_election_timeout || !self.is_idle_voter(term) {
+            if start.elapsed() >= self.leader_lease + min_election_timeout || !self.is_idle_voter(term) {
                 return;
             }
             if self.raft.trigger().elect(true).await.is_err() {

@@ -1,34 +1,41 @@
 //! The only access to openraft's metrics; `clippy.toml` rejects any other.
 //!
-//! openraft publishes them in watch channels, which have two hazards with several worker threads:
-//!
-//! - A borrow holds a read lock. If its holder borrows again while Raft queues for the write lock, both wait forever.
-//!   So no guard leaves this module, and a selector is a function pointer, which captures nothing that it could lock.
-//! - The channel that announces role changes is updated before the one with all metrics. So every value comes from
-//!   the latter, and a later read never returns an older role.
+//! - A borrow of their watch channel holds a read lock. If its holder borrows again while Raft queues for the write
+//!   lock, both wait forever. So no guard leaves this module, and a selector is a function pointer, which captures
+//!   nothing that it could lock.
+//! - Every append updates them, so one task picks out the changes of the role for all others.
 
-use futures_util::FutureExt;
-use openraft::async_runtime::watch::{RecvError, WatchReceiver};
-use openraft::metrics::RaftServerMetrics;
+use std::sync::Arc;
+
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
-use openraft::{Raft, RaftMetrics};
+use openraft::{Raft, RaftMetrics, ServerState};
+use tokio::sync::watch;
+use tokio::sync::watch::error::RecvError;
 
-use super::types::TypeConfig;
+use super::types::{NodeId, RaftStoredMembership, RaftVote, TypeConfig};
 use crate::state_machine::StateMachine;
 
 /// Copies what the caller needs out of the metrics.
 type Selector<T> = fn(&RaftMetrics<TypeConfig>) -> T;
+type MetricsReceiver = WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>;
 
 #[derive(Clone)]
 pub(super) struct MetricsReader {
-    all: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
-    roles: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    all: MetricsReceiver,
+    role_changes: watch::Receiver<()>,
 }
 
 impl MetricsReader {
     #[expect(clippy::disallowed_methods, reason = "this is the accessor")]
     pub(super) fn new(raft: &Raft<TypeConfig, StateMachine>) -> Self {
-        Self { all: raft.metrics(), roles: raft.server_metrics() }
+        Self::from_receiver(raft.metrics())
+    }
+
+    fn from_receiver(all: MetricsReceiver) -> Self {
+        let (sender, role_changes) = watch::channel(());
+        tokio::spawn(announce_role_changes(all.clone(), sender));
+        Self { all, role_changes }
     }
 
     pub(super) fn read<T>(&self, select: Selector<T>) -> T {
@@ -43,79 +50,95 @@ impl MetricsReader {
     /// Whether Raft has exited, cleanly or not. After a panic its metrics still show the last state, so this
     /// checks for a closed channel.
     pub(super) fn has_raft_exited(&self) -> bool {
-        let mut roles = self.roles.clone();
-        drop(roles.borrow_and_update());
-        roles.changed().now_or_never().is_some_and(|changed| changed.is_err())
+        self.role_changes.has_changed().is_err()
     }
 
     pub(super) fn watch_role(&self) -> RoleWatcher {
-        RoleWatcher { reader: self.clone(), is_change_pending: false }
+        RoleWatcher(self.clone())
     }
 }
 
 /// Waits for changes of the role, the vote, the leader or the membership, without waking for each log entry.
-pub(super) struct RoleWatcher {
-    reader: MetricsReader,
-    /// Whether the last read fell between the updates of the two channels.
-    is_change_pending: bool,
-}
+pub(super) struct RoleWatcher(MetricsReader);
 
 impl RoleWatcher {
     pub(super) fn read<T>(&mut self, select: Selector<T>) -> T {
-        let announced = self.reader.roles.borrow_and_update().clone();
-        let metrics = self.reader.all.borrow_and_update();
-        self.is_change_pending = role_of(&metrics) != announced;
-        select(&metrics)
+        self.0.role_changes.mark_unchanged();
+        self.0.read(select)
     }
 
     /// Waits for a change that the last [`Self::read`] did not include. May return early, and fails once Raft has
     /// exited. Cancel safe.
     pub(super) async fn changed(&mut self) -> Result<(), RecvError> {
-        if self.is_change_pending {
-            self.reader.all.changed().await
-        } else {
-            self.reader.roles.changed().await
-        }
+        self.0.role_changes.changed().await
     }
 }
 
-fn role_of(metrics: &RaftMetrics<TypeConfig>) -> RaftServerMetrics<TypeConfig> {
-    RaftServerMetrics {
-        id: metrics.id,
+#[derive(PartialEq)]
+struct RoleMetrics {
+    vote: RaftVote,
+    state: ServerState,
+    leader: Option<NodeId>,
+    membership: Arc<RaftStoredMembership>,
+    committed_membership: Arc<RaftStoredMembership>,
+}
+
+fn role_of(metrics: &RaftMetrics<TypeConfig>) -> RoleMetrics {
+    RoleMetrics {
         vote: metrics.vote,
         state: metrics.state,
-        current_leader: metrics.current_leader,
-        membership_config: metrics.membership_config.clone(),
-        committed_membership_config: metrics.committed_membership_config.clone(),
+        leader: metrics.current_leader,
+        membership: metrics.membership_config.clone(),
+        committed_membership: metrics.committed_membership_config.clone(),
+    }
+}
+
+/// Runs until Raft exits.
+async fn announce_role_changes(mut metrics: MetricsReceiver, role_changes: watch::Sender<()>) {
+    let mut announced = None;
+    loop {
+        let current = Some(role_of(&metrics.borrow_and_update()));
+        if current != announced {
+            announced = current;
+            role_changes.send_replace(());
+        }
+        if metrics.changed().await.is_err() {
+            return;
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use openraft::async_runtime::watch::WatchSender;
     use openraft::type_config::TypeConfigExt;
+    use tokio::time::timeout;
 
     use super::*;
 
-    #[test]
-    fn watcher_wakes_for_a_half_published_change_but_not_for_log_entries() {
+    #[tokio::test(start_paused = true)]
+    async fn watcher_wakes_for_a_new_leader_and_an_exit_but_not_for_log_entries() {
+        const TIMEOUT: Duration = Duration::from_secs(1);
         let mut metrics = RaftMetrics::<TypeConfig>::new_initial(1);
-        let (all_sender, all) = TypeConfig::watch_channel(metrics.clone());
-        let (role_sender, roles) = TypeConfig::watch_channel(role_of(&metrics));
-        let mut watcher = MetricsReader { all, roles }.watch_role();
+        let (sender, receiver) = TypeConfig::watch_channel(metrics.clone());
+        let reader = MetricsReader::from_receiver(receiver);
+        let mut watcher = reader.watch_role();
+        watcher.changed().await.unwrap();
 
         metrics.current_leader = Some(2);
-        role_sender.send(role_of(&metrics)).unwrap();
-        assert!(watcher.changed().now_or_never().is_some());
-        assert_eq!(watcher.read(|metrics| metrics.current_leader), None);
-        assert!(watcher.changed().now_or_never().is_none());
-
-        all_sender.send(metrics.clone()).unwrap();
-        assert!(watcher.changed().now_or_never().is_some(), "the change was missed");
+        sender.send(metrics.clone()).unwrap();
+        timeout(TIMEOUT, watcher.changed()).await.unwrap().unwrap();
         assert_eq!(watcher.read(|metrics| metrics.current_leader), Some(2));
 
         metrics.last_log_index = Some(7);
-        all_sender.send(metrics).unwrap();
-        assert!(watcher.changed().now_or_never().is_none());
+        sender.send(metrics).unwrap();
+        assert!(timeout(TIMEOUT, watcher.changed()).await.is_err());
+        assert!(!reader.has_raft_exited());
+
+        drop(sender);
+        assert!(timeout(TIMEOUT, watcher.changed()).await.unwrap().is_err());
+        assert!(reader.has_raft_exited());
     }
 }

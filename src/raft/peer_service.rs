@@ -78,6 +78,7 @@ fn to_status(error: IncomingError) -> Status {
         IncomingError::Interrupted(_) => Status::aborted(error.to_string()),
         IncomingError::CorruptSnapshot(_) => Status::data_loss(error.to_string()),
         IncomingError::Disk(_)
+        | IncomingError::DiskStalled(_)
         | IncomingError::SnapshotPending
         | IncomingError::Untrusted(_)
         | IncomingError::Diverged(_)

@@ -3,7 +3,7 @@
 use openraft::LogIdOptionExt;
 use openraft::alias::VoteOf;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use rs_registry_core::cluster::StorageFormatRange;
@@ -57,32 +57,44 @@ pub(crate) fn append_from_message(
     Ok(request)
 }
 
-pub(crate) fn append_response_to_message(
-    response: &AppendEntriesResponse<TypeConfig>,
-) -> peer::AppendResponse {
-    use peer::append_response::{Matched, Result};
+pub(crate) fn append_response_to_message(response: &AppendResult<TypeConfig>) -> peer::AppendResponse {
+    use peer::append_response::Result;
     let result = match response {
-        AppendEntriesResponse::Success => Result::Success(true),
-        AppendEntriesResponse::PartialSuccess(matched) => {
-            Result::PartialSuccess(Matched { log_id: encode_log_id(matched) })
-        }
-        AppendEntriesResponse::Conflict => Result::Conflict(true),
-        AppendEntriesResponse::HigherVote(vote) => Result::HigherVote(vote_to_message(vote)),
+        Ok(_) => Result::Success(true),
+        Err(AppendError::Conflict { .. }) => Result::Conflict(true),
+        Err(AppendError::HigherVote(vote)) => Result::HigherVote(vote_to_message(vote)),
     };
     peer::AppendResponse { result: Some(result) }
 }
 
+/// The part of the log that an append covers, which its response does not repeat.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AppendRange {
+    pub prev: Option<RaftLogId>,
+    last: Option<RaftLogId>,
+}
+
+impl From<&AppendEntriesRequest<TypeConfig>> for AppendRange {
+    fn from(request: &AppendEntriesRequest<TypeConfig>) -> Self {
+        let prev = request.prev_log_id;
+        Self { prev, last: request.entries.last().map(|entry| entry.log_id).or(prev) }
+    }
+}
+
 pub(crate) fn append_response_from_message(
     response: peer::AppendResponse,
-) -> Result<AppendEntriesResponse<TypeConfig>, DecodeError> {
+    range: AppendRange,
+) -> Result<AppendResult<TypeConfig>, DecodeError> {
     use peer::append_response::Result;
     Ok(match response.result.ok_or(DecodeError::Missing("a result"))? {
-        Result::Success(_) => AppendEntriesResponse::Success,
-        Result::PartialSuccess(matched) => {
-            AppendEntriesResponse::PartialSuccess(decode_log_id(&matched.log_id))
+        Result::Success(_) => Ok(range.last),
+        Result::PartialSuccess(matched) => Ok(decode_log_id(&matched.log_id)),
+        Result::Conflict(_) => {
+            // A conflict is impossible at the start of the log.
+            let log_id = range.prev.ok_or(DecodeError::Missing("the conflicting entry"))?;
+            Err(AppendError::Conflict { log_id, hint: None })
         }
-        Result::Conflict(_) => AppendEntriesResponse::Conflict,
-        Result::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_from_message(Some(vote))?),
+        Result::HigherVote(vote) => Err(AppendError::HigherVote(vote_from_message(Some(vote))?)),
     })
 }
 
@@ -90,16 +102,25 @@ pub(crate) fn vote_request_to_message(request: &VoteRequest<TypeConfig>) -> peer
     peer::VoteRequest {
         vote: Some(vote_to_message(&request.vote)),
         last_log_id: encode_log_id(&request.last_log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
+        transfer_from: request.leadership_transfer_from.as_ref().map(vote_to_message),
     }
 }
 
+/// A candidate older than 0.9.0 does not name the leader that authorized its transfer. That can only be the leader
+/// of the preceding term, so `local_vote` stands in if it is from that term.
 pub(crate) fn vote_request_from_message(
     request: peer::VoteRequest,
+    local_vote: Vote,
 ) -> Result<VoteRequest<TypeConfig>, DecodeError> {
-    let mut vote = VoteRequest::new(vote_from_message(request.vote)?, decode_log_id(&request.last_log_id));
-    vote.leadership_transfer = request.leadership_transfer;
-    Ok(vote)
+    let vote = vote_from_message(request.vote)?;
+    let is_next_term = vote.leader_id.term.checked_sub(1) == Some(local_vote.leader_id.term);
+    let leadership_transfer_from = match request.transfer_from {
+        Some(from) => Some(vote_from_message(Some(from))?),
+        None if request.leadership_transfer && is_next_term => Some(local_vote),
+        None => None,
+    };
+    Ok(VoteRequest { vote, last_log_id: decode_log_id(&request.last_log_id), leadership_transfer_from })
 }
 
 pub(crate) fn vote_response_to_message(response: &VoteResponse<TypeConfig>) -> peer::VoteResponse {
@@ -210,6 +231,26 @@ mod tests {
             prev_log_id: prev.map(|(term, index)| log_id(term, index)),
             entries: entries.iter().map(entry).collect(),
             leader_commit: None,
+        }
+    }
+
+    #[test]
+    fn transfer_overrides_only_the_lease_of_the_leader_that_authorized_it() {
+        let leader = Vote::new_committed(7, 1);
+        let later_leader = Vote::new_committed(8, 3);
+        let election = VoteRequest::new(Vote::new(8, 2), None);
+        let transfer = VoteRequest { leadership_transfer_from: Some(leader), ..election.clone() };
+        let current = vote_request_to_message(&transfer);
+        let flag_only = peer::VoteRequest { transfer_from: None, ..current };
+        for (message, local_vote, expected) in [
+            (current, leader, Some(leader)),
+            (current, later_leader, Some(leader)),
+            (flag_only, leader, Some(leader)),
+            (flag_only, later_leader, None),
+            (vote_request_to_message(&election), leader, None),
+        ] {
+            let request = vote_request_from_message(message, local_vote).unwrap();
+            assert_eq!(request.leadership_transfer_from, expected, "{message:?} at {local_vote}");
         }
     }
 

@@ -1,10 +1,6 @@
-//! The Tokio runtime adapter for openraft. Adds a seedable RNG for simulations, panic monitoring, and timeouts
-//! that a request can waive.
+//! The Tokio runtime adapter for openraft. Adds a seedable RNG for simulations, and panic monitoring.
 
-use std::cell::Cell;
 use std::future::Future;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -16,8 +12,6 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use rs_registry_support::runtime::{blocking, next_seed};
 use tokio::sync::watch;
-use tokio::time::Timeout;
-use tokio::time::error::Elapsed;
 
 #[derive(Debug)]
 pub struct RaftRuntime(TokioRuntime);
@@ -28,7 +22,7 @@ impl AsyncRuntime for RaftRuntime {
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> = WaivableTimeout<T>;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = StdRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
     type Watch = <TokioRuntime as AsyncRuntime>::Watch;
@@ -40,7 +34,7 @@ impl AsyncRuntime for RaftRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(IS_TIMEOUT_WAIVED.scope(Cell::new(false), monitored(future)).boxed())
+        TokioRuntime::spawn(monitored(future).boxed())
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -55,14 +49,14 @@ impl AsyncRuntime for RaftRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        WaivableTimeout { timeout: tokio::time::timeout(duration, future) }
+        TokioRuntime::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        WaivableTimeout { timeout: TokioRuntime::timeout_at(deadline, future) }
+        TokioRuntime::timeout_at(deadline, future)
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
@@ -99,35 +93,6 @@ impl AsyncRuntime for RaftRuntime {
 tokio::task_local! {
     /// The monitor of the node that owns the current task. Spawned tasks inherit it.
     static PANICS: PanicMonitor;
-    static IS_TIMEOUT_WAIVED: Cell<bool>;
-}
-
-/// Disables openraft's timeouts for the rest of the current task. The caller must enforce its own.
-///
-/// openraft sends each vote request from a task of its own, and abandons it after the minimum election timeout.
-/// No setting separates the two.
-pub(super) fn waive_raft_timeout() {
-    // A task that openraft did not spawn has no such timeout.
-    let _ = IS_TIMEOUT_WAIVED.try_with(|is_waived| is_waived.set(true));
-}
-
-pin_project_lite::pin_project! {
-    pub struct WaivableTimeout<F> {
-        #[pin]
-        timeout: Timeout<F>,
-    }
-}
-
-impl<F: Future> Future for WaivableTimeout<F> {
-    type Output = Result<F::Output, Elapsed>;
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // Tokio polls the inner future first, even after the deadline, so that future still wakes this task.
-        match self.project().timeout.poll(context) {
-            Poll::Ready(Err(_)) if IS_TIMEOUT_WAIVED.try_with(Cell::get).unwrap_or(false) => Poll::Pending,
-            result => result,
-        }
-    }
 }
 
 /// Shared flag that is set when any of the node's Raft tasks panics.
@@ -173,24 +138,5 @@ impl Drop for PanicGuard {
         if thread::panicking() {
             self.0.0.send_replace(true);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_waiver_applies_only_to_its_own_task() {
-        let [waived, other] = [true, false].map(|waives| {
-            RaftRuntime::spawn(RaftRuntime::timeout(Duration::from_secs(1), async move {
-                if waives {
-                    waive_raft_timeout();
-                }
-                tokio::time::sleep(Duration::from_secs(2)).await;
-            }))
-        });
-        assert!(waived.await.unwrap().is_ok());
-        assert!(other.await.unwrap().is_err());
     }
 }

@@ -89,7 +89,7 @@ pub(crate) fn membership_to_message(membership: &RaftMembership) -> message::Mem
     }
 }
 
-/// Fails if a voter has no address.
+/// Fails if a set of voters is empty, or a voter has no address.
 pub(crate) fn membership_from_message(message: message::Membership) -> Result<RaftMembership, DecodeError> {
     let voters: Vec<BTreeSet<NodeId>> =
         message.voters.into_iter().map(|set| set.node_ids.into_iter().collect()).collect();
@@ -98,6 +98,9 @@ pub(crate) fn membership_from_message(message: message::Membership) -> Result<Ra
         message.nodes.into_iter().map(|(id, member)| (id, node(member))).collect();
     if voters.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
+    }
+    if voters.iter().any(BTreeSet::is_empty) {
+        return Err(DecodeError::Missing("a voter"));
     }
     Membership::new(voters, nodes).map_err(|_| DecodeError::Missing("the address of a voter"))
 }

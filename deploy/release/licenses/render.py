@@ -163,7 +163,7 @@ def select_packages(metadata: dict[str, Any], tree: str) -> list[dict[str, Any]]
     unknown = listed - {tree_label(package) for package in packages}
     if unknown or not packages:
         raise SystemExit(f"the output of cargo tree does not match cargo metadata: {sorted(unknown)}")
-    # Workspace crates have no source. They are ours, including the stub that replaces base2histogram.
+    # Workspace crates have no source. They are ours.
     return [package for package in packages if package["source"]]
 
 

@@ -15,7 +15,8 @@ use crate::state_machine::LogPosition;
 
 /// How often [`Consensus::wait_applied`] checks whether Raft has stopped.
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Followers acknowledge nothing while they sync, so a shorter silence may only mean that their disks are slow.
+/// A shorter silence may only mean slow disks: followers acknowledge nothing while they sync a vote, and those older
+/// than 0.9.0 during any sync.
 const QUORUM_LOSS_DELAY: Duration = Duration::from_secs(4);
 /// Maximum lag, in entries, at which a follower counts as caught up.
 pub(crate) const MAX_CAUGHT_UP_LAG: u64 = 1000;

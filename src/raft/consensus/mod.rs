@@ -45,7 +45,7 @@ use super::identity::ClusterIdentity;
 use super::log::NodeLog;
 use super::metrics_reader::MetricsReader;
 use super::runtime::PanicMonitor;
-use super::transport::{AddressBook, LogLosses, LogRetention, NetworkFactory, PeerConnector};
+use super::transport::{AddressBook, LogRetention, NetworkFactory, PeerConnector};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
 use crate::config::Config;
 use crate::raft::types::position;
@@ -87,7 +87,7 @@ pub struct Consensus {
     identity: ClusterIdentity,
     node_id: NodeId,
     /// `election_timeout_max_ms`: for this long after a heartbeat, a follower votes for no other candidate.
-    leader_lease: Duration,
+    pub(super) leader_lease: Duration,
     /// See [`RaftStatus::unresponsive_after`].
     unresponsive_after: Duration,
 }
@@ -124,7 +124,6 @@ impl Consensus {
             connector,
             metrics,
             retention: log_retention.clone(),
-            log_losses: LogLosses::default(),
             election_timing: election_timing.clone(),
         };
         let timed_log = TimedLog::new(log.clone(), config.node_id, election_timing.clone());
@@ -208,7 +207,7 @@ impl Consensus {
 
     /// Shuts down Raft. Everything acknowledged is already durable.
     pub async fn shutdown(&self) {
-        if let Err(error) = self.raft.shutdown().await {
+        if let Err(error) = self.raft.try_shutdown().await {
             tracing::warn!(%error, "Raft did not shut down cleanly");
         }
     }
@@ -257,8 +256,7 @@ pub enum RestoreError {
 pub(crate) fn openraft_config(config: &Config) -> Result<openraft::Config, openraft::ConfigError> {
     let settings = openraft::Config {
         cluster_name: config.cluster_name.clone(),
-        // Openraft uses this only for its election timer, which ticks five times per interval. Heartbeats are
-        // sent by `Consensus::run_heartbeats`.
+        // The timeout of a heartbeat. `Consensus::run_heartbeats` sends them.
         heartbeat_interval: config.heartbeat_interval_ms,
         enable_heartbeat: false,
         election_timeout_min: config.election_timeout_min_ms,

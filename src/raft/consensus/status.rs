@@ -8,7 +8,7 @@ use openraft::{Instant as _, LogIdOptionExt, RaftMetrics, ServerState};
 use tokio::time::timeout;
 
 use super::Consensus;
-use crate::raft::types::{Node, NodeId, TypeConfig};
+use crate::raft::types::{Node, NodeId, RaftVote, TypeConfig};
 use crate::storage::DiskPart;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl Consensus {
             purged_index: metrics.purged.index().unwrap_or(0),
             membership_index: metrics.membership_config.log_id().index().unwrap_or(0),
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             nodes: membership.nodes().map(|(id, node)| (*id, node.clone())).collect(),
             matched: matched.map(|(id, log_id)| (*id, log_id.index().unwrap_or(0))).collect(),
             last_ack: last_ack.map(|(id, at)| (*id, at.as_ref().map(|at| at.elapsed()))).collect(),
@@ -145,6 +145,10 @@ impl Leader {
 impl Consensus {
     pub fn leader(&self) -> Leader {
         self.unless_log_failed(self.raft_metrics.read(Leader::from_metrics))
+    }
+
+    pub(in crate::raft) fn current_vote(&self) -> RaftVote {
+        self.raft_metrics.read(|metrics| metrics.vote)
     }
 
     pub(in crate::raft) fn unless_log_failed(&self, leader: Leader) -> Leader {

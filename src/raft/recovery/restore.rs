@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use openraft::alias::SnapshotMetaOf;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::storage::{RaftLogReader, RaftStateMachine};
 use openraft::{EntryPayload, LogIdOptionExt};
 use rs_registry_core::cluster::StorageFormat;
@@ -204,38 +203,9 @@ impl Consensus {
                 return Err(error);
             }
         };
-        let last_log_id = snapshot.meta.last_log_id;
-        let mut local_vote = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?.vote;
-        if local_vote == vote {
-            local_vote = self.wait_until_durable(vote, last_log_id).await?;
-        }
+        let local_vote = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?.vote;
         self.machine().failures().clear(DiskPart::Snapshot);
         Ok(peer::InstallSnapshotResponse { vote: Some(vote_to_message(&local_vote)) })
-    }
-
-    /// Waits until this node has synced the committed entries up to `last_log_id`, and returns its vote.
-    ///
-    /// Raft skips a snapshot if it knows that the local log is committed that far. openraft 0.10.0-alpha.37
-    /// then responds even if those entries are not synced yet, which version 0.10.2 fixes. Its response to
-    /// an empty append does wait for the sync.
-    async fn wait_until_durable(
-        &self,
-        vote: RaftVote,
-        last_log_id: Option<RaftLogId>,
-    ) -> Result<RaftVote, IncomingError> {
-        let request = AppendEntriesRequest {
-            vote,
-            prev_log_id: last_log_id,
-            entries: Vec::new(),
-            leader_commit: last_log_id,
-        };
-        match self.raft.append_entries(request).await.map_err(stopped)? {
-            AppendEntriesResponse::Success => Ok(vote),
-            AppendEntriesResponse::HigherVote(higher) => Ok(higher),
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => {
-                Err(IncomingError::Interrupted("the log does not reach the end of the snapshot".to_owned()))
-            }
-        }
     }
 
     async fn accept_snapshot<S, E>(

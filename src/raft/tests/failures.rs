@@ -163,3 +163,20 @@ async fn node_that_was_ready_once_has_state_to_serve() {
     assert!(!consensus.caught_up());
     assert!(consensus.has_state());
 }
+
+#[tokio::test]
+async fn backs_off_between_attempts_to_unreachable_peer() {
+    let dir = tempfile::tempdir().unwrap();
+    let consensus = leader(dir.path()).await;
+    consensus.raft.write_blank().await.unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let node = Node { peer_addr: listener.local_addr().unwrap().to_string() };
+    let start = Instant::now();
+    consensus.raft.add_learner(2, node, false).await.unwrap();
+    for _ in 0..20 {
+        drop(timeout(TEST_TIMEOUT, listener.accept()).await.unwrap());
+    }
+    // Attempts are 100 ms apart, and each may reconnect.
+    assert!(start.elapsed() >= Duration::from_millis(500), "{:?}", start.elapsed());
+    consensus.shutdown().await;
+}

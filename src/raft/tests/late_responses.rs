@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use hyper_util::rt::TokioIo;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::AppendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tonic::body::Body;
@@ -23,7 +23,7 @@ use super::*;
 use crate::config::Config;
 use crate::raft::consensus::{RaftHandle, openraft_config};
 use crate::raft::metrics_reader::MetricsReader;
-use crate::raft::transport::{LogLosses, LogRetention, NetworkFactory};
+use crate::raft::transport::{LogRetention, NetworkFactory};
 use crate::raft::types::{Node, RaftLogId};
 use crate::raft::{AddressBook, ClusterIdentity, NodeId, PeerConnector, peer, rpc};
 
@@ -46,6 +46,7 @@ struct Transfer {
 /// Responds to empty appends immediately, and passes entries and snapshots to the test.
 #[derive(Debug, Clone)]
 struct ScriptedFollower {
+    has_first_entry: Arc<AtomicBool>,
     has_lost_disk: Arc<AtomicBool>,
     transfers: mpsc::UnboundedSender<Transfer>,
 }
@@ -62,12 +63,18 @@ impl ScriptedFollower {
         request: Result<peer::AppendRequest, Status>,
     ) -> Result<peer::AppendResponse, Status> {
         let request = rpc::append_from_message(request?, StorageFormatRange::SUPPORTED).unwrap();
-        let mut response = AppendEntriesResponse::Success;
+        let mut response = Ok(None);
         match (request.prev_log_id, request.entries.is_empty()) {
-            (None, false) => self.transfer(TransferKind::FirstEntry).await?,
+            (None, false) => {
+                self.transfer(TransferKind::FirstEntry).await?;
+                self.has_first_entry.store(true, Ordering::SeqCst);
+            }
+            (Some(log_id), _) if !self.has_first_entry.load(Ordering::SeqCst) => {
+                response = Err(AppendError::Conflict { log_id, hint: None });
+            }
             (Some(_), false) => self.transfer(TransferKind::LaterEntry).await?,
-            (Some(_), true) if self.has_lost_disk.load(Ordering::SeqCst) => {
-                response = AppendEntriesResponse::Conflict;
+            (Some(log_id), true) if self.has_lost_disk.load(Ordering::SeqCst) => {
+                response = Err(AppendError::Conflict { log_id, hint: None });
             }
             (_, true) => {}
         }
@@ -134,12 +141,12 @@ impl Fixture {
             identity: ClusterIdentity::named("test"),
             addresses: AddressBook::default(),
             connector: Arc::new(ScriptedFollower {
+                has_first_entry: Arc::default(),
                 has_lost_disk: has_lost_disk.clone(),
                 transfers: transfers_tx,
             }),
             metrics: Arc::default(),
             retention: LogRetention::default(),
-            log_losses: LogLosses::default(),
             election_timing: Default::default(),
         };
         // With one entry per append, the leader is still probing after the first response.
@@ -151,6 +158,8 @@ impl Fixture {
         let node = |id| Node { peer_addr: format!("node{id}.test:1") };
         leader.initialize(BTreeMap::from([(1, node(1))])).await.unwrap();
         leader.wait(Some(TEST_TIMEOUT)).applied_index_at_least(Some(1), "elected").await.unwrap();
+        // Leaves entries to probe after the first one.
+        leader.write_blank().await.unwrap();
         leader.add_learner(FOLLOWER, node(FOLLOWER), false).await.unwrap();
         Self { leader, has_lost_disk, transfers }
     }

@@ -127,6 +127,6 @@ async fn skipped_snapshot_is_acknowledged_only_after_its_entries_are_synced() {
     callbacks.recv().await.unwrap().io_completed(Ok(()));
     let response = timeout(TEST_TIMEOUT, install).await.unwrap().unwrap();
     assert_eq!(response.vote, Some(vote_to_message(&vote)));
-    append_task.await.unwrap().unwrap();
+    assert_eq!(append_task.await.unwrap().unwrap(), Ok(Some(last)));
     follower.shutdown().await;
 }

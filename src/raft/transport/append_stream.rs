@@ -10,7 +10,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use openraft::LogIdOptionExt;
 use openraft::errors::{NetworkError, Unreachable};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use prost::Message;
 use rs_registry_support::metrics::Histogram;
 use rs_registry_support::runtime::lock;
@@ -24,8 +24,8 @@ use super::revocable::{RevokeOnDrop, revocable};
 use super::superseded::skip_superseded_appends;
 use super::{RpcError, malformed, network_error};
 use crate::raft::rpc;
-use crate::raft::rpc::peer;
-use crate::raft::types::{RaftLogId, TypeConfig};
+use crate::raft::rpc::{AppendRange, peer};
+use crate::raft::types::TypeConfig;
 
 /// How often to check for an overdue response.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -49,8 +49,7 @@ struct InflightAppend {
     sent_at: Instant,
     /// Bytes of the message that no progress report has covered yet.
     unreported_bytes: u64,
-    prev: Option<RaftLogId>,
-    last: Option<RaftLogId>,
+    range: AppendRange,
 }
 
 impl InflightAppends {
@@ -61,13 +60,10 @@ impl InflightAppends {
             return None;
         }
         let message = rpc::append_to_message(request);
-        let (sent_at, prev) = (Instant::now(), request.prev_log_id);
-        let last = request.entries.last().map_or(prev, |entry| Some(entry.log_id));
         self.queue().push_back(InflightAppend {
-            sent_at,
+            sent_at: Instant::now(),
             unreported_bytes: message.encoded_len() as u64,
-            prev,
-            last,
+            range: request.into(),
         });
         Some(message)
     }
@@ -83,7 +79,7 @@ impl InflightAppends {
     }
 
     fn is_awaiting_ack(&self, index: u64) -> bool {
-        self.queue().front().is_some_and(|oldest| oldest.prev.next_index() <= index)
+        self.queue().front().is_some_and(|oldest| oldest.range.prev.next_index() <= index)
     }
 
     fn has_append_older_than(&self, timeout: Duration) -> bool {
@@ -108,7 +104,7 @@ pub(crate) async fn append_stream<S>(
     requests: S,
     timeout: Duration,
     kind: StreamKind,
-) -> Result<BoxStream<'static, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>
+) -> Result<BoxStream<'static, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
 {
@@ -169,7 +165,7 @@ struct AppendResponses {
 }
 
 impl AppendResponses {
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
+    async fn next(&mut self) -> Option<Result<AppendResult<TypeConfig>, RpcError>> {
         loop {
             if self.blocks_forced_purge() {
                 return Some(Err(network_error("the follower is too far behind for the log size limit")));
@@ -189,21 +185,14 @@ impl AppendResponses {
                 }
                 Err(_) => continue,
             };
-            let Some(InflightAppend { sent_at, prev, last, .. }) = self.inflight.queue().pop_front() else {
+            let Some(InflightAppend { sent_at, range, .. }) = self.inflight.queue().pop_front() else {
                 return Some(Err(network_error("received a response with no append in flight")));
             };
             self.last_progress = Instant::now();
             if let StreamKind::Heartbeat(seconds) = &self.kind {
                 seconds.observe(sent_at.elapsed());
             }
-            return Some(match rpc::append_response_from_message(message) {
-                // A conflict is impossible when there is no previous entry.
-                Ok(AppendEntriesResponse::Conflict) if prev.is_none() => {
-                    Err(network_error("the peer rejected an append at the start of the log"))
-                }
-                Ok(response) => Ok(response.into_stream_result(prev, last)),
-                Err(error) => Err(malformed(error)),
-            });
+            return Some(rpc::append_response_from_message(message, range).map_err(malformed));
         }
     }
 
@@ -355,7 +344,6 @@ mod tests {
         assert!(!inflight.record_received(1000), "the peer has the append and is not responding");
     }
 
-    /// Raft's next call reads from the same source, so the abandoned call must stop reading it.
     #[tokio::test(start_paused = true)]
     async fn request_stream_is_dropped_on_timeout() {
         const TIMEOUT: Duration = Duration::from_secs(2);

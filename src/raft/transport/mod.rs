@@ -5,12 +5,11 @@
 //! host name the `resolver` resolves.
 //!
 //! Transfers time out on lack of `progress`, not on total time. `retention` keeps the log that a slow
-//! follower still needs. `log_loss` discards responses from before a follower lost its disk.
+//! follower still needs.
 
 mod append_stream;
 mod connection;
 mod forward_stream;
-mod log_loss;
 mod outgoing;
 mod progress;
 mod resolver;
@@ -24,7 +23,6 @@ pub use connection::{AddressBook, AddressChange, HandshakeError, PeerConnector};
 pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, root_cause, was_accepted};
 pub(super) use forward_stream::{ForwardStream, NotSent};
 pub use forward_stream::{ForwardedBatch, LateBatchDetector, StreamClock};
-pub(super) use log_loss::LogLosses;
 use openraft::errors::{NetworkError, RPCError};
 pub(super) use outgoing::{NetworkFactory, snapshot_chunks};
 pub(super) use progress::download_snapshot;

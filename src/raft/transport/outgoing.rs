@@ -16,8 +16,8 @@ use openraft::alias::VoteOf;
 use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use rs_registry_support::metrics::{Histogram, Metrics};
 use rs_registry_support::runtime::blocking;
@@ -27,7 +27,6 @@ use super::append_stream::{StreamKind, append_stream};
 use super::connection::{
     AddressBook, CONNECT_TIMEOUT, ConnectError, PeerConnection, PeerConnector, PeerRpcClient,
 };
-use super::log_loss::LogLosses;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
 use super::{RpcError, malformed, network_error};
@@ -35,7 +34,6 @@ use crate::raft::election_timing::ElectionTiming;
 use crate::raft::identity::ClusterIdentity;
 use crate::raft::rpc;
 use crate::raft::rpc::peer;
-use crate::raft::runtime::waive_raft_timeout;
 use crate::raft::snapshot::{RaftSnapshot, SnapshotData, verify_for_transfer};
 use crate::raft::types::{
     Node, NodeId, TypeConfig, log_id_to_message, stored_membership_to_message, vote_from_message,
@@ -43,8 +41,7 @@ use crate::raft::types::{
 };
 use crate::storage::SnapshotFile;
 
-type AppendStream<'s> =
-    BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>;
+type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>;
 
 /// Backoff for an unreachable peer. Short, so that a recovered peer rejoins quickly.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -67,7 +64,6 @@ pub(crate) struct NetworkFactory {
     pub connector: Arc<dyn PeerConnector>,
     pub metrics: Arc<Metrics>,
     pub retention: LogRetention,
-    pub log_losses: LogLosses,
     pub election_timing: ElectionTiming,
 }
 
@@ -174,6 +170,19 @@ impl Network {
         Ok(result?.into_inner())
     }
 
+    /// Sends the one heartbeat in `requests`, and returns once its response has arrived.
+    async fn send_heartbeat(
+        &mut self,
+        requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
+    ) -> Result<AppendResults<'static>, RpcError> {
+        let kind = StreamKind::Heartbeat(self.round_trip_seconds.clone());
+        let mut results = append_stream(self.connection()?, requests, APPEND_TIMEOUT, kind).await?;
+        let response =
+            results.next().await.ok_or_else(|| network_error("the peer closed the append stream"))??;
+        // Raft reads the stream to its end. Dropping it here would reset it.
+        Ok(stream::iter([Ok(response)]).chain(results).boxed())
+    }
+
     /// Unlike [`Self::call`], this has no limit on the total time.
     async fn send_snapshot(
         &mut self,
@@ -214,52 +223,33 @@ impl RaftNetworkV2<TypeConfig> for Network {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         rpc::check_consecutive(&request).map_err(malformed)?;
         let message = rpc::append_to_message(&request);
         let response = self
             .call(message, APPEND_TIMEOUT, |mut client, request| async move { client.append(request).await });
-        rpc::append_response_from_message(response.await?).map_err(malformed)
+        rpc::append_response_from_message(response.await?, (&request).into()).map_err(malformed)
     }
 
-    fn stream_append<'s, S>(&'s mut self, requests: S, _option: RPCOption) -> AppendStream<'s>
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<AppendResults<'s>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            let (reachability, seconds) = (self.reachability.clone(), self.round_trip_seconds.clone());
-            let retention = self.factory.retention.clone();
-            let follower_log = self.factory.log_losses.generation(self.target);
-            let connection = self.connection()?;
-            let Some(reachability) = reachability else {
-                let opened =
-                    append_stream(connection, requests, APPEND_TIMEOUT, StreamKind::Replication(retention))
-                        .await;
-                if opened.is_err() {
-                    // Back off here: Raft's backoff applies only when its next request is read, which needs a
-                    // connection.
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-                let results = opened?.map(move |result| {
-                    match &result {
-                        Ok(Ok(Some(_))) => follower_log.accept_acknowledgment()?,
-                        Ok(Err(StreamAppendError::Conflict(_))) => follower_log.record_conflict(),
-                        _ => {}
-                    }
-                    result
-                });
-                return Ok(results.boxed());
+            let Some(reachability) = self.reachability.clone() else {
+                let kind = StreamKind::Replication(self.factory.retention.clone());
+                return append_stream(self.connection()?, requests, APPEND_TIMEOUT, kind).await;
             };
-            let opened =
-                append_stream(connection, requests, APPEND_TIMEOUT, StreamKind::Heartbeat(seconds)).await;
-            let results = opened.inspect_err(|error| reachability.record(Some(error)))?;
-            let results = results.inspect(move |result| {
-                reachability.record(result.as_ref().err());
-                if matches!(result, Ok(Err(StreamAppendError::Conflict(_)))) {
-                    follower_log.record_conflict();
-                }
-            });
-            Ok(results.boxed())
+            // Raft sends no further heartbeat until this one ends, so a late response must not delay the next.
+            // The hard limit is the heartbeat interval; the soft one would exclude links that keep up with that.
+            let heartbeat = tokio::time::timeout(option.hard_ttl(), self.send_heartbeat(requests));
+            let response = heartbeat.await.map_err(|_| network_error("request timed out"))?;
+            reachability.record(response.as_ref().err());
+            response
         })
     }
 
@@ -269,7 +259,6 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let message = rpc::vote_request_to_message(&request);
-        waive_raft_timeout();
         let response = self.call(message, vote_timeout(&option), |mut client, request| async move {
             client.vote(request).await
         });
@@ -285,7 +274,6 @@ impl RaftNetworkV2<TypeConfig> for Network {
             return Err(network_error("the previous election is still in flight"));
         }
         let message = rpc::vote_request_to_message(&request);
-        waive_raft_timeout();
         let response = self.call(message, timeout_with_connect(&option), |mut client, request| async move {
             client.pre_vote(request).await
         });
@@ -311,7 +299,6 @@ impl RaftNetworkV2<TypeConfig> for Network {
             format: file.header().map_err(|error| NetworkError::new(&error))?.format,
         };
         let chunks = snapshot_chunks(head, &file).await.map_err(|error| NetworkError::new(&error))?;
-        let follower_log = self.factory.log_losses.generation(self.target);
         let transfer = self.send_snapshot(chunks, &file);
         let response = tokio::select! {
             biased;
@@ -319,7 +306,6 @@ impl RaftNetworkV2<TypeConfig> for Network {
             closed = cancel => return Err(closed.into()),
         };
         let vote = vote_from_message(response.vote).map_err(malformed)?;
-        follower_log.accept_acknowledgment()?;
         Ok(SnapshotResponse::new(vote))
     }
 
@@ -329,7 +315,6 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let message = rpc::transfer_to_message(&request);
-        waive_raft_timeout();
         let response = self.call(message, timeout_with_connect(&option), |mut client, request| async move {
             client.transfer_leader(request).await
         });
@@ -396,18 +381,6 @@ mod tests {
 
     use super::*;
 
-    /// Refuses every connection.
-    #[derive(Debug)]
-    struct RefusingConnector;
-
-    #[tonic::async_trait]
-    impl PeerConnector for RefusingConnector {
-        async fn connect(&self, endpoint: Endpoint) -> Result<Channel, tonic::transport::Error> {
-            let refuse = |_| async { Err::<TokioIo<DuplexStream>, _>(io::Error::other("refused")) };
-            endpoint.connect_with_connector(tower::service_fn(refuse)).await
-        }
-    }
-
     const HANDSHAKE_DURATION: Duration = Duration::from_millis(300);
 
     /// Connects slowly to a peer that never responds.
@@ -440,7 +413,6 @@ mod tests {
             connector,
             metrics: Arc::default(),
             retention: LogRetention::default(),
-            log_losses: LogLosses::default(),
             election_timing: ElectionTiming::default(),
         }
     }
@@ -465,20 +437,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn backs_off_between_attempts_to_unreachable_peer() {
-        const ATTEMPTS: u32 = 20;
-        let mut factory = factory(Arc::new(RefusingConnector));
+    async fn heartbeat_to_an_unresponsive_peer_ends_after_one_interval() {
+        const INTERVAL: Duration = Duration::from_millis(100);
+        let connector = Arc::new(SlowConnector::default());
         let node = Node { peer_addr: "peer.test:1".to_owned() };
-        let option = RPCOption::new(Duration::from_millis(100));
-        let time_attempts = async |mut network: Network| {
+        let mut network = factory(connector).new_heartbeat_client(2, &node).await;
+        for _ in 0..10 {
             let start = Instant::now();
-            for _ in 0..ATTEMPTS {
-                assert!(network.stream_append(stream::pending(), option.clone()).await.is_err());
-            }
-            start.elapsed()
-        };
-        assert!(time_attempts(factory.new_client(2, &node).await).await >= RETRY_DELAY * ATTEMPTS);
-        let heartbeats = factory.new_heartbeat_client(2, &node).await;
-        assert_eq!(time_attempts(heartbeats).await, Duration::ZERO, "heartbeats must not back off");
+            assert!(network.stream_append(stream::pending(), RPCOption::new(INTERVAL)).await.is_err());
+            assert_eq!(start.elapsed(), INTERVAL);
+        }
     }
 }

@@ -1,8 +1,8 @@
 //! A stream that can be revoked from its reader.
 //!
-//! An HTTP/2 connection keeps polling the request stream of an abandoned call until the peer consumes it or
-//! the connection is found dead. It must not consume Raft's requests, because the next call reads from the
-//! same source.
+//! An HTTP/2 connection owns the request stream of an abandoned call until the peer consumes it or the connection
+//! is found dead. Raft's request streams share a lock on the log reader, so one that is neither polled nor dropped
+//! could block the next call.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};

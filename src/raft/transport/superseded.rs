@@ -84,10 +84,10 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::raft::types::{Node, NodeId, log_id};
+    use crate::raft::types::{RaftMembership, log_id};
 
     type Request = AppendEntriesRequest<TypeConfig>;
-    type Payload = EntryPayload<EncodedBatch, NodeId, Node>;
+    type Payload = EntryPayload<EncodedBatch, RaftMembership>;
 
     /// A request with these entries after index `prev`.
     fn request(prev: u64, payloads: impl IntoIterator<Item = Payload>, commit: u64) -> Request {
