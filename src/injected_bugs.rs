@@ -77,6 +77,8 @@ pub enum InjectedBug {
     IgnoresDeltaGaps,
     /// Provisional changes have no limit after the quorum returns.
     IgnoresProvisionalLimit,
+    /// A follower counts every heartbeat as fresh, even from a leader without a quorum.
+    IgnoresQuorumContactAge,
 }
 
 thread_local! {

@@ -11,6 +11,9 @@ pub struct AppendRequest {
     pub leader_commit: ::core::option::Option<
         ::rs_registry_core::encoding::message::LogId,
     >,
+    /// Time since the leader last reached a quorum. Versions before 0.9.0 omit it.
+    #[prost(uint64, tag = "5")]
+    pub quorum_contact_age_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendResponse {

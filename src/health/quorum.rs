@@ -30,10 +30,8 @@ pub(crate) struct QuorumObservation {
 }
 
 impl QuorumObservation {
-    /// A leader that has lost its quorum still sends heartbeats, so its own report overrules its followers'.
     fn has_quorum(&self) -> bool {
-        let mut leaders = self.leaders.values().flatten();
-        leaders.any(|leader| self.leaders.get(leader).is_none_or(|own| *own == Some(*leader)))
+        self.leaders.values().any(Option::is_some)
     }
 
     /// Nodes take turns by ID, so the next one steps in if a node cannot reach the receiver or runs an older version.
@@ -126,8 +124,6 @@ mod tests {
             ("alone", vec![(alone.clone(), 600)], Some(60)),
             ("first of two", vec![(seen(&[(2, 0), (3, 0)]), 600)], Some(60)),
             ("second of two", vec![(seen(&[(1, 0), (2, 0)]), 600)], Some(85)),
-            ("follows a leader without a quorum", vec![(seen(&[(2, 3), (3, 0)]), 600)], Some(60)),
-            ("leads without a quorum", vec![(seen(&[(2, 0), (3, 2)]), 600)], Some(60)),
             ("cut off from the leader only", vec![(seen(&[(2, 0), (3, 1)]), 600)], None),
             ("cannot poll its leader", vec![(seen(&[(2, 1)]), 600)], None),
             ("healthy", vec![(healthy.clone(), 600)], None),

@@ -1,17 +1,22 @@
 //! Handles incoming Raft RPCs: appends, votes and leadership transfers.
 
+use std::collections::VecDeque;
 use std::future::ready;
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 use openraft::Vote;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use rs_registry_core::encoding::DecodeError;
+use rs_registry_support::runtime::lock;
+use tokio::time::Instant;
 
-use super::consensus::{AppendStreamGuard, Consensus, DivergedHistory, FounderMismatch, NotAdmitted};
+use super::consensus::{
+    AppendStreamGuard, Consensus, DivergedHistory, FounderMismatch, LeaderMessage, NotAdmitted,
+};
 use super::rpc::{self, peer};
 use super::types::{NodeId, TypeConfig, log_id_at, position};
 use crate::state_machine::LogPosition;
@@ -68,6 +73,14 @@ fn leader_commit_index(request: &AppendEntriesRequest<TypeConfig>) -> u64 {
     committed.filter(|committed| committed.term == request.vote.leader_id.term).map_or(0, |it| it.index)
 }
 
+fn quorum_contact_age(request: &peer::AppendRequest) -> Duration {
+    #[cfg(feature = "injected-bugs")]
+    if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresQuorumContactAge) {
+        return Duration::ZERO;
+    }
+    Duration::from_millis(request.quorum_contact_age_ms)
+}
+
 impl Consensus {
     /// Checked before each request, because a stopped Raft logs an error for every request it receives.
     pub(super) fn check_running(&self) -> Result<(), IncomingError> {
@@ -86,26 +99,35 @@ impl Consensus {
     pub async fn append(&self, request: peer::AppendRequest) -> Result<peer::AppendResponse, IncomingError> {
         self.check_running()?;
         self.admission.check().await?;
+        let (request, message) = self.receive_append(request)?;
+        let response = self.raft.append_entries(request).await.map_err(stopped)?;
+        self.respond_to_append(&response, message)
+    }
+
+    fn receive_append(
+        &self,
+        request: peer::AppendRequest,
+    ) -> Result<(AppendEntriesRequest<TypeConfig>, LeaderMessage), IncomingError> {
+        let quorum_contact_age = quorum_contact_age(&request);
         let request = rpc::append_from_message(request, self.formats)
             .inspect_err(|error| self.log_decode_error(error))?;
         self.check_append(&request)?;
         self.identity().record_proposed_id(&request.entries);
         let leader_commit = leader_commit_index(&request);
-        let response = self.raft.append_entries(request).await.map_err(stopped)?;
-        self.respond_to_append(&response, leader_commit)
+        Ok((request, LeaderMessage { received_at: Instant::now(), leader_commit, quorum_contact_age }))
     }
 
     fn respond_to_append(
         &self,
         result: &AppendResult<TypeConfig>,
-        leader_commit: u64,
+        message: LeaderMessage,
     ) -> Result<peer::AppendResponse, IncomingError> {
         if !matches!(result, Err(AppendError::HigherVote(_))) {
             // Raft accepts a heartbeat without the disk, so both nodes would consider this one healthy.
             if let Some(stall) = self.disk_stall() {
                 return Err(IncomingError::DiskStalled(stall));
             }
-            self.contact.record_leader_message(leader_commit, self.machine().last_applied());
+            self.contact.record_leader_message(message, self.machine().last_applied());
         }
         Ok(rpc::append_response_to_message(result))
     }
@@ -145,23 +167,22 @@ impl Consensus {
     {
         self.check_running()?;
         self.admission.check().await?;
-        let committed = Arc::new(AtomicU64::new(0));
-        let leader_commit = committed.clone();
+        // Raft responds in order, and limits the number of appends in flight.
+        let in_flight = Arc::new(Mutex::new(VecDeque::new()));
+        let received = in_flight.clone();
         let consensus = self.clone();
         let requests = requests.scan(AppendStreamGuard(self.contact.clone()), move |_, request| {
-            let read = |request| rpc::append_from_message(request, consensus.formats);
-            let request = request.ok().map(read);
-            let request =
-                request.and_then(|read| read.inspect_err(|error| consensus.log_decode_error(error)).ok());
-            let request = request
-                .filter(|request| consensus.check_append(request).is_ok())
-                .inspect(|request| consensus.identity().record_proposed_id(&request.entries));
-            committed.fetch_max(request.as_ref().map_or(0, leader_commit_index), Ordering::Relaxed);
-            ready(request)
+            let Ok(Ok((request, message))) = request.map(|request| consensus.receive_append(request)) else {
+                return ready(None);
+            };
+            lock(&received).push_back(message);
+            ready(Some(request))
         });
         let consensus = self.clone();
         let responses = self.raft.stream_append(requests).map(move |result| {
-            consensus.respond_to_append(&result.map_err(stopped)?, leader_commit.load(Ordering::Relaxed))
+            let result = result.map_err(stopped)?;
+            let message = lock(&in_flight).pop_front().expect("each response follows its append");
+            consensus.respond_to_append(&result, message)
         });
         Ok(responses.boxed())
     }

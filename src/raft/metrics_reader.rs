@@ -5,6 +5,7 @@
 //!   nothing that it could lock.
 //! - Every append updates them, so one task picks out the changes of the role for all others.
 
+use std::fmt;
 use std::sync::Arc;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -24,6 +25,12 @@ type MetricsReceiver = WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>;
 pub(super) struct MetricsReader {
     all: MetricsReceiver,
     role_changes: watch::Receiver<()>,
+}
+
+impl fmt::Debug for MetricsReader {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("MetricsReader").finish_non_exhaustive()
+    }
 }
 
 impl MetricsReader {

@@ -21,6 +21,7 @@ mod metrics_reader;
 pub mod peer_service;
 mod peers;
 pub mod propose;
+mod quorum_contact;
 mod quorum_loss;
 mod recovery;
 mod rpc;

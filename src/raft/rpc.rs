@@ -8,7 +8,9 @@ use openraft::raft::{
 };
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::encoding::{DecodeError, message};
+use rs_registry_support::runtime::millis;
 
+use super::quorum_contact::QuorumContact;
 use super::types::{
     RaftLogId, TypeConfig, entry_from_message, entry_to_message, log_id_from_message, log_id_to_message,
     vote_from_message, vote_to_message,
@@ -32,12 +34,16 @@ fn decode_log_id(log_id: &Option<message::LogId>) -> Option<RaftLogId> {
     log_id.as_ref().map(log_id_from_message)
 }
 
-pub(crate) fn append_to_message(request: &AppendEntriesRequest<TypeConfig>) -> peer::AppendRequest {
+pub(crate) fn append_to_message(
+    request: &AppendEntriesRequest<TypeConfig>,
+    quorum_contact: &QuorumContact,
+) -> peer::AppendRequest {
     peer::AppendRequest {
         vote: Some(vote_to_message(&request.vote)),
         prev: encode_log_id(&request.prev_log_id),
         entries: request.entries.iter().map(entry_to_message).collect(),
         leader_commit: encode_log_id(&request.leader_commit),
+        quorum_contact_age_ms: millis(quorum_contact.age(request.vote.leader_id.term)),
     }
 }
 

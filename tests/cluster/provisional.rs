@@ -116,6 +116,33 @@ fn survivor_that_is_restarted_with_the_setting_shows_a_replacement_and_commits_n
 }
 
 #[test]
+fn follower_of_a_leader_without_a_quorum_is_isolated_until_the_quorum_returns() {
+    let mut cluster = Cluster::start_with(5, &ENABLED);
+    orders("old").register().expect_eventually(cluster.addrs()[0], 204);
+    cluster.wait_converged();
+    let leader = cluster.leader();
+    let follower = (leader + 1) % 5;
+    let addr = cluster.addrs()[follower];
+    let lost = [2, 3, 4].map(|offset| (leader + offset) % 5);
+    cluster.kill_together(&lost);
+    wait_until_isolated(addr);
+    // Spans a period with heartbeats and one without.
+    for _ in 0..20 {
+        assert_eq!(Request::get("/readyz").expect(addr).status, 503);
+        let registry = Request::get("/eureka/apps").expect(addr);
+        assert_eq!(registry.header("X-Registry-Known-Leader"), Some("false"));
+        assert!(registry.header("X-Registry-Last-Contact").unwrap().parse::<u64>().unwrap() > 5000);
+        thread::sleep(Duration::from_millis(100));
+    }
+    assert_eq!(orders("new").set("ipAddr", json!("10.0.0.2")).register().expect(addr).status, 503);
+    assert_eq!(orders("old").cancel().expect(addr).status, 503);
+    assert_eq!(listed(addr), ["new"]);
+
+    cluster.nodes[lost[0]].start();
+    cluster.nodes[follower].wait_ready();
+}
+
+#[test]
 fn provisional_changes_release_long_polls_and_block_only_their_own_drains() {
     let mut cluster = Cluster::start_with(3, &ENABLED);
     let drained = drain::register(cluster.addrs()[0]);

@@ -64,7 +64,7 @@ fn consensus(to: &mut Scrape, state: &AppState) {
     to.gauge("ready", help, u64::from(not_ready_reason(state).is_none()));
     to.gauge("has_leader", "1 if this node is in contact with a leader", u64::from(consensus.knows_leader()));
     to.gauge("is_leader", "1 if this node is the leader", u64::from(status.role == Role::Leader));
-    let help = "Seconds since this node last heard from the leader or, on the leader, from a quorum";
+    let help = "Seconds since the leader last reached a quorum, as far as this node knows";
     to.gauge("last_contact_seconds", help, status.last_contact.as_secs_f64());
     to.gauge("term", "Current Raft term", status.term);
     let format = state.state_machine.format().number();

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use openraft::{Instant as _, RaftMetrics, ServerState};
+use rs_registry_support::runtime::millis;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{Consensus, Leader};
-use crate::raft::types::{NodeId, TypeConfig};
+use crate::raft::quorum_contact::quorum_ack_age;
+use crate::raft::types::NodeId;
 use crate::state_machine::LogPosition;
 
 /// How often [`Consensus::wait_applied`] checks whether Raft has stopped.
@@ -24,9 +25,9 @@ pub(crate) const MAX_CAUGHT_UP_LAG: u64 = 1000;
 /// How stale this node's state may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Freshness {
-    /// Time since the last contact with the leader or, on the leader, with a quorum.
+    /// Time since the leader last reached a quorum, as far as this node knows.
     pub last_contact: Duration,
-    /// Whether this node is in contact with a leader. The leader itself must be in contact with a quorum.
+    /// Whether this node is in contact with a leader, and that leader with a quorum.
     pub knows_leader: bool,
 }
 
@@ -42,16 +43,14 @@ impl Consensus {
     pub fn freshness(&self) -> Freshness {
         let (leader, quorum_ack_age) =
             self.raft_metrics.read(|metrics| (Leader::from_metrics(metrics), quorum_ack_age(metrics)));
-        let last_contact = match quorum_ack_age {
-            Some(age) => {
-                self.contact.record_quorum_ack(age);
-                age
-            }
-            None => self.contact.since_last_contact(),
-        };
         let has_leader = self.unless_log_failed(leader) != Leader::Unknown;
         let contact_timeout = self.leader_lease * 3 / 2;
-        Freshness { last_contact, knows_leader: has_leader && last_contact <= contact_timeout }
+        let Some(age) = quorum_ack_age else {
+            let knows_leader = has_leader && self.contact.follows_working_leader(contact_timeout);
+            return Freshness { last_contact: self.contact.since_last_contact(), knows_leader };
+        };
+        self.contact.record_quorum_ack(age);
+        Freshness { last_contact: age, knows_leader: has_leader && age <= contact_timeout }
     }
 
     /// Whether this leader must skip a heartbeat. Once it has lost its quorum, it sends them only in alternate
@@ -164,26 +163,25 @@ impl Consensus {
     }
 }
 
-/// Time since a quorum acknowledged this leader. `None` before that, and on any other node.
-fn quorum_ack_age(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> {
-    if metrics.state != ServerState::Leader {
-        return None;
-    }
-    let voter_sets = metrics.membership_config.membership().get_joint_config();
-    let is_sole_voter = voter_sets.iter().all(|voters| voters.iter().eq([&metrics.id]));
-    if is_sole_voter {
-        return Some(Duration::ZERO);
-    }
-    metrics.last_quorum_acked.map(|acked| acked.elapsed())
+/// What an append shows about its leader.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LeaderMessage {
+    pub received_at: Instant,
+    /// 0 if the leader does not know its commit index yet.
+    pub leader_commit: u64,
+    /// Time from the leader's last contact with a quorum until it sent the append.
+    pub quorum_contact_age: Duration,
 }
 
-/// Lock-free because every request reads it and every append writes it. It is harmless if the timestamp and
-/// the commit index come from different appends.
+/// Lock-free because every request reads it and every append writes it. It is harmless if the fields
+/// come from different appends.
 #[derive(Debug)]
 pub(crate) struct LeaderContact {
     start: Instant,
     leader_contact_ms: AtomicU64,
-    /// Last quorum acknowledgment while this node was leader; 0 if never.
+    /// The `quorum_contact_age` of the last message.
+    reported_age_ms: AtomicU64,
+    /// When a quorum last acknowledged a leader, which may be this node; 0 if not since startup.
     quorum_ack_ms: AtomicU64,
     leader_commit: AtomicU64,
     caught_up: AtomicBool,
@@ -207,6 +205,7 @@ impl Default for LeaderContact {
         Self {
             start: Instant::now(),
             leader_contact_ms: AtomicU64::new(NEVER),
+            reported_age_ms: AtomicU64::new(0),
             quorum_ack_ms: AtomicU64::new(0),
             leader_commit: AtomicU64::new(0),
             caught_up: AtomicBool::new(false),
@@ -216,15 +215,16 @@ impl Default for LeaderContact {
 }
 
 impl LeaderContact {
-    /// Records a message from the leader. `leader_commit` is 0 if the leader does not know its commit index
-    /// yet; `applied` is this node's applied index.
-    pub(crate) fn record_leader_message(&self, leader_commit: u64, applied: u64) {
+    /// `applied` is this node's applied index.
+    pub(crate) fn record_leader_message(&self, message: LeaderMessage, applied: u64) {
         // Compare with the previous message: entries committed since then may still be in flight.
         if self.leader_commit() > 0 && applied >= self.leader_commit() {
             self.caught_up.store(true, Ordering::Relaxed);
         }
         self.leader_contact_ms.store(self.now_ms(), Ordering::Relaxed);
-        self.leader_commit.fetch_max(leader_commit, Ordering::Relaxed);
+        self.leader_commit.fetch_max(message.leader_commit, Ordering::Relaxed);
+        self.reported_age_ms.store(millis(message.quorum_contact_age), Ordering::Relaxed);
+        self.record_quorum_ack(message.quorum_contact_age.saturating_add(message.received_at.elapsed()));
     }
 
     /// Resolves once a leader's append stream has closed since the last call.
@@ -232,21 +232,30 @@ impl LeaderContact {
         self.stream_closed.notified().await;
     }
 
-    /// Records that a quorum acknowledged this leader `quorum_ago`. Call regularly while leading: after the
+    /// Records that a quorum acknowledged the leader `quorum_ago`. Call regularly while leading: after the
     /// node steps down, the most recent call determines its last contact time.
     pub(crate) fn record_quorum_ack(&self, quorum_ago: Duration) {
         let ago_ms = u64::try_from(quorum_ago.as_millis()).unwrap_or(u64::MAX);
         self.quorum_ack_ms.fetch_max(self.now_ms().saturating_sub(ago_ms), Ordering::Relaxed);
     }
 
-    /// Time since the last contact with a leader or quorum, or since startup if there was none.
+    /// Time since the last known contact of a leader with a quorum, or since startup if there was none.
     pub(crate) fn since_last_contact(&self) -> Duration {
-        let leader_contact_ms = match self.leader_contact_ms.load(Ordering::Relaxed) {
-            NEVER => 0,
-            leader_contact_ms => leader_contact_ms,
+        self.since(self.quorum_ack_ms.load(Ordering::Relaxed))
+    }
+
+    /// Each of the two hops may take `timeout`, because their sum can exceed it in a healthy cluster.
+    fn follows_working_leader(&self, timeout: Duration) -> bool {
+        let since_message = match self.leader_contact_ms.load(Ordering::Relaxed) {
+            NEVER => Duration::MAX,
+            leader_contact_ms => self.since(leader_contact_ms),
         };
-        let last_ms = leader_contact_ms.max(self.quorum_ack_ms.load(Ordering::Relaxed));
-        self.start.elapsed().saturating_sub(Duration::from_millis(last_ms))
+        let reported_age = Duration::from_millis(self.reported_age_ms.load(Ordering::Relaxed));
+        since_message.min(self.since_last_contact()) <= timeout && reported_age <= timeout
+    }
+
+    fn since(&self, uptime_ms: u64) -> Duration {
+        self.start.elapsed().saturating_sub(Duration::from_millis(uptime_ms))
     }
 
     fn now_ms(&self) -> u64 {
@@ -272,13 +281,44 @@ impl LeaderContact {
 mod tests {
     use super::*;
 
+    fn message(age_ms: u64) -> LeaderMessage {
+        LeaderMessage {
+            received_at: Instant::now(),
+            leader_commit: 0,
+            quorum_contact_age: Duration::from_millis(age_ms),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn follower_is_only_as_fresh_as_its_leader() {
+        for (age_ms, silence_ms, expected_ms, is_working) in [
+            (0, 0, 0, true),
+            (450, 450, 900, true),
+            (451, 0, 451, false),
+            (0, 451, 451, false),
+            (40_000, 10, 40_010, false),
+            (u64::MAX, 0, 60_000, false),
+        ] {
+            let contact = LeaderContact::default();
+            tokio::time::advance(Duration::from_secs(60)).await;
+            contact.record_leader_message(message(age_ms), 0);
+            tokio::time::advance(Duration::from_millis(silence_ms)).await;
+            assert_eq!(contact.since_last_contact(), Duration::from_millis(expected_ms));
+            assert_eq!(
+                contact.follows_working_leader(Duration::from_millis(450)),
+                is_working,
+                "{age_ms}, {silence_ms}"
+            );
+        }
+    }
+
     #[test]
     fn caught_up_after_applying_previous_leader_commit() {
         let contact = LeaderContact::default();
         for (leader_commit, applied, has_caught_up) in
             [(0, 0, false), (0, 0, false), (9, 0, false), (9, 8, false), (12, 9, true), (20, 9, true)]
         {
-            contact.record_leader_message(leader_commit, applied);
+            contact.record_leader_message(LeaderMessage { leader_commit, ..message(0) }, applied);
             assert_eq!(contact.has_caught_up(), has_caught_up, "{applied} of {leader_commit}");
         }
     }

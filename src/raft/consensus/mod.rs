@@ -27,7 +27,7 @@ use founders::FounderLists;
 pub(crate) use founders::FounderMismatch;
 pub use freshness::Freshness;
 use freshness::LeaderContact;
-pub(super) use freshness::{AppendStreamGuard, MAX_CAUGHT_UP_LAG};
+pub(super) use freshness::{AppendStreamGuard, LeaderMessage, MAX_CAUGHT_UP_LAG};
 use openraft::errors::{ClientWriteError, InitializeError, RaftError};
 use openraft::storage::RaftLogReader;
 use openraft::{Raft, ReadPolicy, SnapshotPolicy};
@@ -44,6 +44,7 @@ use super::election_timing::{ElectionTiming, TimedLog};
 use super::identity::ClusterIdentity;
 use super::log::NodeLog;
 use super::metrics_reader::MetricsReader;
+use super::quorum_contact::QuorumContact;
 use super::runtime::PanicMonitor;
 use super::transport::{AddressBook, LogRetention, NetworkFactory, PeerConnector};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
@@ -118,6 +119,7 @@ impl Consensus {
         let metrics = machine.metrics().clone();
         let log_retention = LogRetention::default();
         let election_timing = ElectionTiming::default();
+        let quorum_contact = QuorumContact::default();
         let network = NetworkFactory {
             identity: identity.clone(),
             addresses: addresses.clone(),
@@ -125,6 +127,7 @@ impl Consensus {
             metrics,
             retention: log_retention.clone(),
             election_timing: election_timing.clone(),
+            quorum_contact: quorum_contact.clone(),
         };
         let timed_log = TimedLog::new(log.clone(), config.node_id, election_timing.clone());
         let raft = Raft::new(config.node_id, Arc::new(settings), network, timed_log, machine.clone());
@@ -134,8 +137,10 @@ impl Consensus {
             Some(reason) => ConsensusError::Start(reason),
             None => ConsensusError::Storage(error.to_string()),
         })?;
+        let raft_metrics = MetricsReader::new(&raft);
+        quorum_contact.attach(raft_metrics.clone());
         Ok(Self {
-            raft_metrics: MetricsReader::new(&raft),
+            raft_metrics,
             raft,
             contact: Arc::default(),
             election_timing,

@@ -135,7 +135,7 @@ async fn entry_is_applied_once_leader_reports_commit() {
         entries: vec![RaftEntry { log_id: log_id(1, 1), payload: EntryPayload::Blank }],
         leader_commit: None,
     };
-    consensus.append(append_to_message(&request)).await.unwrap();
+    consensus.append(append_to_message(&request, &Default::default())).await.unwrap();
 
     let is_applied = async |term, timeout| {
         let deadline = Instant::now() + timeout;

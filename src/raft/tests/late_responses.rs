@@ -148,8 +148,9 @@ impl Fixture {
             metrics: Arc::default(),
             retention: LogRetention::default(),
             election_timing: Default::default(),
+            quorum_contact: Default::default(),
         };
-        // With one entry per append, the leader is still probing after the first response.
+        // With one entry per append, the first response leaves more to send.
         let config = openraft::Config {
             max_payload_entries: 1,
             ..openraft_config(&Config::single_node(dir)).unwrap()
@@ -158,8 +159,6 @@ impl Fixture {
         let node = |id| Node { peer_addr: format!("node{id}.test:1") };
         leader.initialize(BTreeMap::from([(1, node(1))])).await.unwrap();
         leader.wait(Some(TEST_TIMEOUT)).applied_index_at_least(Some(1), "elected").await.unwrap();
-        // Leaves entries to probe after the first one.
-        leader.write_blank().await.unwrap();
         leader.add_learner(FOLLOWER, node(FOLLOWER), false).await.unwrap();
         Self { leader, has_lost_disk, transfers }
     }
@@ -197,7 +196,12 @@ impl Fixture {
         };
         timeout(TEST_TIMEOUT, noticed).await.unwrap();
         _ = in_flight.acknowledge.send(());
-        let next = self.next_transfer().await;
+        let mut next = self.next_transfer().await;
+        // These were in flight behind it.
+        while next.kind == TransferKind::LaterEntry {
+            _ = next.acknowledge.send(());
+            next = self.next_transfer().await;
+        }
         assert_eq!(self.matched(), None);
         self.leader.shutdown().await.unwrap();
         next.kind

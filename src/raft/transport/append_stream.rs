@@ -23,6 +23,7 @@ use super::retention::LogRetention;
 use super::revocable::{RevokeOnDrop, revocable};
 use super::superseded::skip_superseded_appends;
 use super::{RpcError, malformed, network_error};
+use crate::raft::quorum_contact::QuorumContact;
 use crate::raft::rpc;
 use crate::raft::rpc::{AppendRange, peer};
 use crate::raft::types::TypeConfig;
@@ -43,6 +44,7 @@ struct InflightAppends {
     queue: Mutex<VecDeque<InflightAppend>>,
     /// Set when Raft produces an invalid request, after which nothing more is sent.
     invalid_request: OnceLock<String>,
+    quorum_contact: QuorumContact,
 }
 
 struct InflightAppend {
@@ -59,7 +61,7 @@ impl InflightAppends {
             drop(self.invalid_request.set(error.to_string()));
             return None;
         }
-        let message = rpc::append_to_message(request);
+        let message = rpc::append_to_message(request, &self.quorum_contact);
         self.queue().push_back(InflightAppend {
             sent_at: Instant::now(),
             unreported_bytes: message.encoded_len() as u64,
@@ -104,11 +106,12 @@ pub(crate) async fn append_stream<S>(
     requests: S,
     timeout: Duration,
     kind: StreamKind,
+    quorum_contact: QuorumContact,
 ) -> Result<BoxStream<'static, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
 {
-    let inflight = Arc::new(InflightAppends::default());
+    let inflight = Arc::new(InflightAppends { quorum_contact, ..InflightAppends::default() });
     let tracker = inflight.clone();
     let messages =
         skip_superseded_appends(requests).scan((), move |(), request| ready(tracker.message(&request)));
@@ -326,8 +329,15 @@ mod tests {
             retention.set_forced_purge(Some(forced_purge));
             let requests = stream::iter([request(7, 1, 7)]).chain(stream::pending());
             let kind = StreamKind::Replication(retention);
-            let mut results =
-                append_stream(&connection(), requests, Duration::from_secs(2), kind).await.unwrap();
+            let mut results = append_stream(
+                &connection(),
+                requests,
+                Duration::from_secs(2),
+                kind,
+                QuorumContact::default(),
+            )
+            .await
+            .unwrap();
             let error = results.next().await.unwrap().unwrap_err().to_string();
             assert!(error.contains(reason), "purge up to {forced_purge}: {error}");
         }
@@ -349,7 +359,10 @@ mod tests {
         const TIMEOUT: Duration = Duration::from_secs(2);
         let (sender, mut requests) = mpsc::unbounded_channel();
         let requests = stream::poll_fn(move |context| requests.poll_recv(context));
-        let mut responses = append_stream(&connection(), requests, TIMEOUT, replication()).await.unwrap();
+        let mut responses =
+            append_stream(&connection(), requests, TIMEOUT, replication(), QuorumContact::default())
+                .await
+                .unwrap();
         sender.send(request(1, 1, 1)).unwrap();
         assert!(responses.next().await.is_some_and(|result| result.is_err()));
         assert!(sender.is_closed());
@@ -361,8 +374,15 @@ mod tests {
         let mut gap = request(1, 2, 1);
         gap.entries.remove(0);
         let requests = stream::iter([gap]);
-        let mut responses =
-            append_stream(&connection(), requests, Duration::from_secs(2), replication()).await.unwrap();
+        let mut responses = append_stream(
+            &connection(),
+            requests,
+            Duration::from_secs(2),
+            replication(),
+            QuorumContact::default(),
+        )
+        .await
+        .unwrap();
         let error = responses.next().await.unwrap().unwrap_err().to_string();
         assert!(error.contains("entry 3 of term 1 does not follow entry 1 of term 1"), "{error}");
     }

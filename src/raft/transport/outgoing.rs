@@ -32,6 +32,7 @@ use super::retention::LogRetention;
 use super::{RpcError, malformed, network_error};
 use crate::raft::election_timing::ElectionTiming;
 use crate::raft::identity::ClusterIdentity;
+use crate::raft::quorum_contact::QuorumContact;
 use crate::raft::rpc;
 use crate::raft::rpc::peer;
 use crate::raft::snapshot::{RaftSnapshot, SnapshotData, verify_for_transfer};
@@ -65,6 +66,7 @@ pub(crate) struct NetworkFactory {
     pub metrics: Arc<Metrics>,
     pub retention: LogRetention,
     pub election_timing: ElectionTiming,
+    pub quorum_contact: QuorumContact,
 }
 
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
@@ -170,13 +172,22 @@ impl Network {
         Ok(result?.into_inner())
     }
 
+    async fn open_stream(
+        &mut self,
+        requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
+        kind: StreamKind,
+    ) -> Result<AppendResults<'static>, RpcError> {
+        let quorum_contact = self.factory.quorum_contact.clone();
+        append_stream(self.connection()?, requests, APPEND_TIMEOUT, kind, quorum_contact).await
+    }
+
     /// Sends the one heartbeat in `requests`, and returns once its response has arrived.
     async fn send_heartbeat(
         &mut self,
         requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
     ) -> Result<AppendResults<'static>, RpcError> {
         let kind = StreamKind::Heartbeat(self.round_trip_seconds.clone());
-        let mut results = append_stream(self.connection()?, requests, APPEND_TIMEOUT, kind).await?;
+        let mut results = self.open_stream(requests, kind).await?;
         let response =
             results.next().await.ok_or_else(|| network_error("the peer closed the append stream"))??;
         // Raft reads the stream to its end. Dropping it here would reset it.
@@ -225,7 +236,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         rpc::check_consecutive(&request).map_err(malformed)?;
-        let message = rpc::append_to_message(&request);
+        let message = rpc::append_to_message(&request, &self.factory.quorum_contact);
         let response = self
             .call(message, APPEND_TIMEOUT, |mut client, request| async move { client.append(request).await });
         rpc::append_response_from_message(response.await?, (&request).into()).map_err(malformed)
@@ -242,7 +253,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         Box::pin(async move {
             let Some(reachability) = self.reachability.clone() else {
                 let kind = StreamKind::Replication(self.factory.retention.clone());
-                return append_stream(self.connection()?, requests, APPEND_TIMEOUT, kind).await;
+                return self.open_stream(requests, kind).await;
             };
             // Raft sends no further heartbeat until this one ends, so a late response must not delay the next.
             // The hard limit is the heartbeat interval; the soft one would exclude links that keep up with that.
@@ -259,6 +270,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let message = rpc::vote_request_to_message(&request);
+        self.factory.quorum_contact.record_campaign(request.vote.leader_id.term);
         let response = self.call(message, vote_timeout(&option), |mut client, request| async move {
             client.vote(request).await
         });
@@ -414,6 +426,7 @@ mod tests {
             metrics: Arc::default(),
             retention: LogRetention::default(),
             election_timing: ElectionTiming::default(),
+            quorum_contact: QuorumContact::default(),
         }
     }
 
