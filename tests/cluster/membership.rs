@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::thread::{self, sleep};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rs_registry_testkit::{
     Cluster, Document, Node, NodeSpec, Request, SERVER, applications, free_addr, run_err, until,
@@ -242,6 +242,86 @@ fn changes_that_would_lose_quorum_are_rejected() {
     });
 }
 
+/// Leadership stays put, and a dead node counts as responsive for 10 s.
+const SLOW_DETECTION: [&str; 3] =
+    ["--heartbeat-interval-ms=1000", "--election-timeout-min-ms=4000", "--election-timeout-max-ms=6000"];
+
+/// Returns a healthy cluster, and the indexes of its leader and of its followers in ID order.
+fn start_with_slow_detection() -> (Cluster, usize, [usize; 2]) {
+    // The transfer at shutdown gets a fraction of the stop timeout.
+    let flags = [&SLOW_DETECTION[..], &["--stop-timeout-ms=80000"]].concat();
+    let mut cluster = Cluster::start_with(3, &flags);
+    cluster_command(&cluster.nodes[0], &["wait-healthy"]).expect("healthy");
+    cluster.wait_converged();
+    let leader = cluster.leader();
+    let mut followers = [(leader + 1) % 3, (leader + 2) % 3];
+    followers.sort_unstable();
+    (cluster, leader, followers)
+}
+
+#[test]
+fn removal_does_not_count_a_voter_that_just_died() {
+    let (mut cluster, leader, [alive, dead]) = start_with_slow_detection();
+    cluster.nodes[dead].kill();
+    let contact = &cluster.nodes[leader];
+    let [alive_id, dead_id] = [alive, dead].map(|index| cluster.nodes[index].spec.id.to_string());
+    let rejected = cluster_command(contact, &["remove", &alive_id]).expect_err("would lose the quorum");
+    assert!(rejected.contains("1 of 2 voters responding"), "{rejected}");
+    register(contact, "after-the-rejection");
+
+    cluster_command(contact, &["remove", &dead_id]).expect("removed");
+    assert_eq!(members(contact, "voters").len(), 2);
+    register(contact, "after-the-removal");
+}
+
+#[test]
+fn valid_removal_does_not_wait_for_a_dead_voter() {
+    const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+    // A busy machine can delay one attempt, but a wait for the dead voter would delay them all.
+    let is_prompt = (0..3).any(|_| {
+        let (mut cluster, leader, [_, dead]) = start_with_slow_detection();
+        cluster.nodes[dead].kill();
+        let removal = Request::delete(&format!("/api/cluster/members/{}", cluster.nodes[dead].spec.id));
+        let start = Instant::now();
+        let response = removal.expect(cluster.nodes[leader].spec.http);
+        assert_eq!(response.status, 200, "{}", response.text());
+        start.elapsed() < CONFIRM_TIMEOUT
+    });
+    assert!(is_prompt, "every removal took {CONFIRM_TIMEOUT:?} or more");
+}
+
+#[test]
+fn learner_that_just_died_is_not_promoted() {
+    let cluster = Cluster::start_with(1, &SLOW_DETECTION);
+    let leader = &cluster.nodes[0];
+    let mut learner = joining_node(&cluster, 2, "--auto-join");
+    learner.spec.extra_flags.extend(SLOW_DETECTION.map(str::to_owned));
+    learner.start();
+    cluster_command(leader, &["wait-healthy", "--member=2"]).expect("healthy");
+    learner.kill();
+    let rejected = cluster_command(leader, &["promote", "2"]).expect_err("would lose the quorum");
+    assert!(rejected.contains("node 2 is not responding"), "{rejected}");
+    register(leader, "after-the-rejection");
+}
+
+#[test]
+fn transfer_skips_a_voter_that_just_died() {
+    // Among equally up-to-date followers, the highest ID is preferred.
+    let (mut cluster, leader, [alive, dead]) = start_with_slow_detection();
+    cluster.nodes[dead].kill();
+    cluster_command(&cluster.nodes[leader], &["transfer-leader"]).expect("transferred");
+    assert_eq!(cluster.leader(), alive);
+}
+
+#[test]
+fn shutdown_skips_a_successor_that_just_died() {
+    let (mut cluster, leader, [alive, dead]) = start_with_slow_detection();
+    cluster.nodes[dead].kill();
+    cluster.nodes[leader].terminate();
+    // The survivor cannot win once the old leader has exited.
+    assert_eq!(cluster.leader(), alive);
+}
+
 /// The client disconnects while the new configuration has no quorum yet.
 #[test]
 fn membership_change_continues_after_client_disconnects() {
@@ -262,10 +342,15 @@ fn membership_change_continues_after_client_disconnects() {
         let is_leader = |node: &Node| node.view().is_ok_and(|view| view.is_leader());
         let leader = cluster.nodes.iter().position(is_leader).ok_or("no leader")?;
         let contact = &cluster.nodes[leader];
-        let paused = [&cluster.nodes[(leader + 1) % 3], &new];
-        paused.iter().for_each(|node| node.pause());
+        let followers = [1, 2].map(|offset| &cluster.nodes[(leader + offset) % 3]);
+        followers.iter().for_each(|node| node.pause());
         let mut client = TcpStream::connect(contact.spec.http).expect("connect");
         client.write_all(request.as_bytes()).expect("sent");
+        // The learner and a follower confirm the change in turn, but never run together to commit it.
+        sleep(Duration::from_millis(100));
+        new.pause();
+        followers[0].resume();
+        let paused = [followers[1], &new];
         client.set_nonblocking(true).expect("set nonblocking");
         let status = until("the change has started or was rejected", || {
             let status = Request::get("/api/cluster").expect(contact.spec.http).value();
@@ -290,27 +375,18 @@ fn membership_change_continues_after_client_disconnects() {
 }
 
 #[test]
-fn transfer_to_frozen_node_fails_and_reports_new_leader() {
-    // The third node must win before the transfer times out.
-    let mut cluster = Cluster::start_with_production_timers(3, &[]);
-    // The request goes to the leader first, and then through a follower.
-    for offset in [0, 1] {
-        // Retry if the leader detects the frozen node first, or is reelected.
-        until("the third node wins the election", || {
-            cluster_command(&cluster.nodes[0], &["wait-healthy"])?;
-            let leader = cluster.leader();
-            let node = |offset: usize| &cluster.nodes[(leader + offset) % 3];
-            let (third, frozen) = (node(1), node(2));
-            frozen.pause();
-            let request =
-                Request::post("/api/cluster/transfer-leader").json(json!({"to": frozen.spec.id}).to_string());
-            let response = request.expect(node(offset).spec.http);
-            frozen.resume();
-            let body = response.text();
-            assert_ne!(response.status, 200, "{body}");
-            let expected = format!("to node {} failed: node {} won", frozen.spec.id, third.spec.id);
-            if response.status == 409 && body.contains(&expected) { Ok(()) } else { Err(body) }
-        });
+fn transfer_to_frozen_node_is_rejected_and_keeps_the_leader() {
+    let (cluster, leader, [follower, frozen]) = start_with_slow_detection();
+    let frozen = &cluster.nodes[frozen];
+    let request =
+        Request::post("/api/cluster/transfer-leader").json(json!({"to": frozen.spec.id}).to_string());
+    frozen.pause();
+    for contact in [leader, follower].map(|index| &cluster.nodes[index]) {
+        let response = request.expect(contact.spec.http);
+        let body = response.text();
+        assert_eq!(response.status, 409, "{body}");
+        assert!(body.contains("is not responding"), "{body}");
+        assert_eq!(leader_id(contact), Some(cluster.nodes[leader].spec.id));
     }
 }
 

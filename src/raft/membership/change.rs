@@ -8,6 +8,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use tokio::time::{Instant, timeout};
 
+use super::confirm::CONFIRM_TIMEOUT;
 use super::message::{MembershipChange, MembershipError};
 use super::rules::{MembershipAction, plan_change};
 use crate::raft::consensus::{Consensus, Leader};
@@ -83,7 +84,11 @@ impl Consensus {
         if self.leader() != Leader::ThisNode || !self.wait_for_leader().await {
             return Err(MembershipError::NoLeader);
         }
-        let step = plan_change(&self.status(), change).map_err(MembershipError::Rejected)?;
+        let planned = self.confirm_plan(CONFIRM_TIMEOUT, |status| plan_change(status, change)).await;
+        if self.leader() != Leader::ThisNode {
+            return Err(MembershipError::NoLeader);
+        }
+        let step = planned.map_err(MembershipError::Rejected)?;
         let summary = match step {
             MembershipAction::NoOp(reason) => return self.verify_no_op(change).await.map(|()| reason),
             MembershipAction::TransferTo(successor) => {

@@ -1,8 +1,10 @@
 //! Membership changes: operator requests, auto-join, and replacement of a lost node.
 //!
-//! `message` defines the requests, `rules` validates them, and `change` executes them.
+//! `message` defines the requests, `rules` validates them, `confirm` checks that the nodes they need are running,
+//! and `change` executes them.
 
 mod change;
+mod confirm;
 mod join;
 mod message;
 mod replace;

@@ -9,7 +9,9 @@ use rs_registry_core::cluster::StorageFormatRange;
 use tonic::Request;
 
 use super::change::await_commit;
+use super::confirm::CONFIRM_TIMEOUT;
 use super::message::MembershipError;
+use super::rules::check_quorum;
 use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::{Consensus, Leader, MAX_CAUGHT_UP_LAG, RaftStatus, Role};
 use crate::raft::peers::Peers;
@@ -105,7 +107,15 @@ impl Consensus {
         if let Err(error) = formats.check("the cluster", self.machine().format()) {
             return JoinResult::Refused(error.to_string());
         }
-        let changed = match next_step(&self.status(), node_id, &peer_addr, replaces) {
+        let planned = self.confirm_plan(CONFIRM_TIMEOUT, |status| {
+            match next_step(status, node_id, &peer_addr, replaces) {
+                ReplacementStep::ChangeVoters => Ok(ReplacementStep::ChangeVoters),
+                // No other step affects the quorum, so it needs no confirmation.
+                step => Err(step),
+            }
+        });
+        let (Ok(step) | Err(step)) = planned.await;
+        let changed = match step {
             ReplacementStep::Joined => return JoinResult::Joined(true),
             ReplacementStep::Reject(reason) => {
                 tracing::debug!(node_id, replaces, "rejected join request: {reason}");
@@ -150,7 +160,7 @@ fn next_step(status: &RaftStatus, node_id: NodeId, peer_addr: &str, replaces: No
             ));
         }
         Some(_) if has_joined(status, node_id, replaces) => return ReplacementStep::Joined,
-        Some(_) if status.voters.contains(&node_id) => return ReplacementStep::ChangeVoters,
+        Some(_) if status.voters.contains(&node_id) => return swap_voters(status, node_id, replaces),
         Some(_) => {}
         None => {
             let highest = status.nodes.keys().max().copied().unwrap_or(0);
@@ -180,9 +190,19 @@ fn next_step(status: &RaftStatus, node_id: NodeId, peer_addr: &str, replaces: No
     let matched = status.matched.get(&node_id).copied().unwrap_or(0);
     // In a short log, a node without any entry is within the allowed lag.
     if status.is_responsive(node_id) && matched + MAX_CAUGHT_UP_LAG >= status.last_log_index {
-        ReplacementStep::ChangeVoters
+        swap_voters(status, node_id, replaces)
     } else {
         ReplacementStep::Wait("catching up with the leader".to_owned())
+    }
+}
+
+fn swap_voters(status: &RaftStatus, node_id: NodeId, replaces: NodeId) -> ReplacementStep {
+    let mut voters = status.voters.clone();
+    voters.insert(node_id);
+    voters.remove(&replaces);
+    match check_quorum(status, &voters) {
+        Ok(()) => ReplacementStep::ChangeVoters,
+        Err(reason) => ReplacementStep::Wait(reason),
     }
 }
 
@@ -252,6 +272,14 @@ mod tests {
         // The change completes even if the lost node has come back.
         joint.last_ack.insert(3, Some(Duration::ZERO));
         assert_eq!(next_step(&joint, 4, ADDR, 3), ReplacementStep::ChangeVoters);
+    }
+
+    #[test]
+    fn replacement_that_was_promoted_manually_waits_for_a_quorum() {
+        let mut status = with_learner(5000);
+        status.voters.extend([4, 5]);
+        status.last_ack.extend([(2, None), (3, Some(Duration::ZERO))]);
+        assert!(matches!(next_step(&status, 4, ADDR, 3), ReplacementStep::Wait(_)));
     }
 
     #[test]

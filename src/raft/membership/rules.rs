@@ -66,7 +66,7 @@ fn promote(status: &RaftStatus, node_id: NodeId) -> Result<MembershipAction, Str
     }
     let mut voters = status.voters.clone();
     voters.insert(node_id);
-    check_quorum(status, &voters)?;
+    check_joint_quorum(status, &voters)?;
     Ok(MembershipAction::AddVoter(node_id))
 }
 
@@ -86,7 +86,7 @@ fn remove(status: &RaftStatus, node_id: NodeId) -> Result<MembershipAction, Stri
     if voters.is_empty() {
         return Err(format!("cannot remove node {node_id}: it is the only voter"));
     }
-    check_quorum(status, &voters)?;
+    check_joint_quorum(status, &voters)?;
     if node_id == status.node_id {
         return Err(format!("node {node_id} is the leader; run transfer-leader first"));
     }
@@ -115,29 +115,43 @@ fn check_address_is_free(status: &RaftStatus, peer_addr: &str) -> Result<(), Str
 }
 
 fn transfer(status: &RaftStatus, to: Option<NodeId>) -> Result<MembershipAction, String> {
-    let can_lead = |node_id: NodeId| {
-        let matched = status.matched.get(&node_id).copied().unwrap_or(0);
-        status.is_responsive(node_id) && matched + MAX_CAUGHT_UP_LAG >= status.last_log_index
-    };
     match to {
         Some(to) if to == status.node_id => {
             Ok(MembershipAction::NoOp(format!("node {to} is already the leader")))
         }
         Some(to) if !status.voters.contains(&to) => Err(format!("node {to} is not a voter")),
-        Some(to) if !can_lead(to) => Err(format!("node {to} is not responding or has not caught up")),
+        Some(to) if !can_lead(status, to) => Err(format!("node {to} is not responding or has not caught up")),
         Some(to) => Ok(MembershipAction::TransferTo(to)),
-        None => {
-            let others = status.voters.iter().copied().filter(|id| *id != status.node_id && can_lead(*id));
-            let most_up_to_date = others.max_by_key(|id| status.matched.get(id).copied());
-            most_up_to_date
-                .map(MembershipAction::TransferTo)
-                .ok_or_else(|| "no other voter is responding and caught up".to_owned())
-        }
+        None => best_successor(status).map(MembershipAction::TransferTo),
     }
 }
 
+pub(super) fn best_successor(status: &RaftStatus) -> Result<NodeId, String> {
+    let others = status.voters.iter().copied().filter(|id| *id != status.node_id && can_lead(status, *id));
+    let most_up_to_date = others.max_by_key(|id| status.matched.get(id).copied());
+    most_up_to_date.ok_or_else(|| "no other voter is responding and caught up".to_owned())
+}
+
+fn can_lead(status: &RaftStatus, node_id: NodeId) -> bool {
+    let matched = status.matched.get(&node_id).copied().unwrap_or(0);
+    status.is_responsive(node_id) && matched + MAX_CAUGHT_UP_LAG >= status.last_log_index
+}
+
+/// Checks that a change to `new_voters` can commit. Joint consensus needs a quorum of the current voters too.
+fn check_joint_quorum(status: &RaftStatus, new_voters: &BTreeSet<NodeId>) -> Result<(), String> {
+    check_quorum(status, new_voters)?;
+    let responsive = status.voters.iter().filter(|id| status.is_responsive(**id)).count();
+    if responsive > status.voters.len() / 2 {
+        return Ok(());
+    }
+    Err(format!(
+        "the change cannot commit with {responsive} of {} current voters responding; restore the quorum first",
+        status.voters.len()
+    ))
+}
+
 /// Checks that a quorum of `voters` is currently responsive.
-fn check_quorum(status: &RaftStatus, voters: &BTreeSet<NodeId>) -> Result<(), String> {
+pub(super) fn check_quorum(status: &RaftStatus, voters: &BTreeSet<NodeId>) -> Result<(), String> {
     let unresponsive: Vec<String> =
         voters.iter().filter(|id| !status.is_responsive(**id)).map(NodeId::to_string).collect();
     let (responsive, quorum) = (voters.len() - unresponsive.len(), voters.len() / 2 + 1);

@@ -170,3 +170,14 @@ fn transfer_requires_responsive_caught_up_voter() {
     let alone = status_with(|it| it.last_ack.clear());
     assert!(rejection(&alone, transfer(None)).contains("no other voter"));
 }
+
+#[test]
+fn voter_change_requires_a_quorum_of_the_current_voters() {
+    let one_of_two = status_with(|status| {
+        status.voters.remove(&3);
+        status.last_ack.insert(2, STALE_ACK);
+    });
+    for change in [remove(2), promote(4)] {
+        assert!(rejection(&one_of_two, change).contains("1 of 2 current voters"));
+    }
+}
