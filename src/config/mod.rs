@@ -1,8 +1,8 @@
 //! Node configuration: definition, loading and validation.
 //!
 //! [`Config`] in `settings` has one field per setting. The flag, environment variable, config file key and
-//! help text are all derived from that field. `sources` loads the values. The other modules contain value
-//! types and validation.
+//! help text are all derived from that field. `sources` loads the values. `shared` declares which ones
+//! must agree on all nodes. The other modules contain value types and validation.
 
 mod cluster;
 mod dns;
@@ -14,6 +14,7 @@ mod ranges;
 mod security;
 mod server_list;
 mod settings;
+mod shared;
 mod sources;
 #[cfg(test)]
 pub(crate) mod tests;

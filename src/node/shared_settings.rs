@@ -13,11 +13,10 @@ use ring::digest::{SHA256, digest};
 use rs_registry_support::input::Watched;
 use rs_registry_support::metrics::{Metrics, Warning, WarningKind};
 use rs_registry_support::runtime::blocking;
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::auth::Accounts;
-use crate::config::{Config, EurekaPeer, Webhook};
+use crate::config::Config;
 use crate::raft::{NodeId, Peers, SharedSettings};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -103,39 +102,9 @@ impl SettingsExchange {
     }
 }
 
-/// These texts are compared across versions, so a change needs a new setting name.
 fn digests(config: &Config) -> Digests {
-    let webhook = |webhook: &Webhook| {
-        let Webhook { url, url_suffix, events, format, applications, include_secrets, .. } = webhook;
-        let applications = unordered(applications.iter().map(ToString::to_string));
-        let has_credentials = [webhook.secret_file.is_some(), webhook.token_file.is_some()];
-        format!(
-            "{url}{url_suffix} {events:?} {format:?} {applications} {include_secrets} {has_credentials:?}"
-        )
-    };
-    let eureka_peer = |peer: &EurekaPeer| unordered(peer.urls.iter().map(ToString::to_string));
-    let settings = [
-        ("webhook", unordered(config.webhook.iter().map(webhook))),
-        ("eureka_peer", unordered(config.eureka_peer.iter().map(eureka_peer))),
-        ("tls_client_ca_file", config.tls_client_ca_file.is_some().to_string()),
-        ("double_leases", config.double_leases.to_string()),
-        ("probe_networks", unordered(config.probe_networks.iter().map(ToString::to_string))),
-        ("lease_holds", config.lease_holds.to_string()),
-        ("floor_max_hold_ms", config.floor_max_hold_ms.to_string()),
-        ("issuer_max_hold_ms", config.issuer_max_hold_ms.to_string()),
-        ("self_preservation", config.self_preservation.to_string()),
-        ("self_preservation_threshold_percent", config.self_preservation_threshold_percent.to_string()),
-        ("self_preservation_above_floor", config.self_preservation_above_floor.to_string()),
-        ("self_preservation_window_ms", config.self_preservation_window_ms.to_string()),
-        ("self_preservation_longest_hold_ms", config.self_preservation_longest_hold_ms.to_string()),
-    ];
-    settings.map(|(name, text)| (name.to_owned(), digest(&SHA256, text.as_bytes()).as_ref().to_vec())).into()
-}
-
-fn unordered(items: impl Iterator<Item = String>) -> String {
-    let mut items: Vec<String> = items.collect();
-    items.sort_unstable();
-    json!(items).to_string()
+    let values = config.shared_values().into_iter();
+    values.map(|(name, text)| (name.to_owned(), digest(&SHA256, text.as_bytes()).as_ref().to_vec())).collect()
 }
 
 #[derive(Default)]

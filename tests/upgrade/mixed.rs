@@ -1,6 +1,6 @@
 //! Mixed-version clusters, with each version acting as leader and sending snapshots to the other.
 
-use rs_registry_testkit::{Cluster, NodeBinary, applications, until};
+use rs_registry_testkit::{Cluster, NodeBinary, Request, applications, until};
 
 use super::versions::{
     SHORT_LOG, STABLE_LEADER, assert_no_divergence, assert_upgraded, run_workload, start_released,
@@ -67,6 +67,28 @@ fn assert_replicates(cluster: &mut Cluster, leader: usize, lagging: usize, app: 
     let registries: Vec<_> = addrs.into_iter().map(applications).collect();
     assert!(registries[0].contains_key(app));
     assert!(registries.iter().all(|other| *other == registries[0]), "{app}: {registries:?}");
+}
+
+/// A setting that a release does not report must not count as a difference.
+#[test]
+#[ignore = "needs a released binary: tests/upgrade/run.sh"]
+fn upgraded_node_reports_only_real_configuration_drift() {
+    // The released nodes are the majority, so their digests are the reference.
+    let mut cluster = Cluster::start_prepared(5, |specs| {
+        specs.iter_mut().for_each(|spec| spec.binary = NodeBinary::Released);
+    });
+    cluster.nodes[1].restart_with(NodeBinary::Current);
+    // The real difference shows when the comparison has run.
+    cluster.nodes[2].spec.extra_flags.push("--provisional-changes=true".to_owned());
+    cluster.nodes[2].restart_with(NodeBinary::Current);
+    let drift = until("node 3 reports drift", || {
+        let metrics = Request::get("/metrics").expect(cluster.nodes[2].spec.http).text();
+        let series = metrics.lines().filter_map(|line| line.strip_prefix("rs_registry_config_drift"));
+        let drift: Vec<String> =
+            series.filter_map(|line| line.strip_suffix(" 1")).map(str::to_owned).collect();
+        if drift.is_empty() { Err("no drift".to_owned()) } else { Ok(drift) }
+    });
+    assert_eq!(drift, [r#"{setting="provisional_changes"}"#]);
 }
 
 /// The index of the node whose version differs from the other two.

@@ -202,6 +202,19 @@ fn drift_names_the_node_and_the_setting() {
 }
 
 #[test]
+fn drift_covers_opt_in_settings_but_not_local_ones() {
+    let cluster = Cluster::start_prepared(3, |specs| {
+        let flags = ["--provisional-changes=true", "--bootstrap-requires-all=true", "--max-connections=500"];
+        specs[..2].iter_mut().for_each(|spec| spec.extra_flags = flags.map(str::to_owned).into());
+    });
+    until_alerts(&cluster.nodes[0].spec, "config_drift", "both differences are reported", |text| {
+        assert!(!text.contains("max_connections"), "{text}");
+        let settings = ["provisional_changes", "bootstrap_requires_all"];
+        settings.iter().all(|setting| text.contains(&format!("3 differs from node 1 in {setting}")))
+    });
+}
+
+#[test]
 fn one_pinned_follower_keeps_the_format() {
     let mut cluster = Cluster::start_with(3, &["--max-format=8"]);
     for node in &mut cluster.nodes[..2] {
