@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{ChangeMembers, ServerState};
+use openraft::{ChangeMembers, EntryPayload, Precondition, ServerState};
 use tokio::time::{Instant, timeout};
 
 use super::confirm::CONFIRM_TIMEOUT;
@@ -24,6 +24,7 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a new node may take to respond, and how often it is probed.
 const NODE_START_TIMEOUT: Duration = Duration::from_secs(3);
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+const CHANGE_IN_PROGRESS: &str = "another membership change is in progress; retry when it completes";
 
 impl Consensus {
     /// Executes a change on the leader, forwarding it if necessary, and returns a summary for the operator.
@@ -76,6 +77,18 @@ impl Consensus {
         self.knows_leader()
     }
 
+    /// openraft rejects membership changes until the leader has committed an entry in its term.
+    async fn wait_for_first_commit(&self) {
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        loop {
+            let status = self.status();
+            if status.applied_term == status.term || Instant::now() >= deadline {
+                return;
+            }
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+        }
+    }
+
     async fn execute_change(
         &self,
         peers: &Peers,
@@ -84,6 +97,7 @@ impl Consensus {
         if self.leader() != Leader::ThisNode || !self.wait_for_leader().await {
             return Err(MembershipError::NoLeader);
         }
+        self.wait_for_first_commit().await;
         let planned = self.confirm_plan(CONFIRM_TIMEOUT, |status| plan_change(status, change)).await;
         if self.leader() != Leader::ThisNode {
             return Err(MembershipError::NoLeader);
@@ -114,35 +128,51 @@ impl Consensus {
                 format!("the peer address of node {node_id} is now {peer_addr}")
             }
             MembershipAction::AddVoter(node_id) => {
-                let changes = ChangeMembers::AddVoterIds(BTreeSet::from([node_id]));
-                self.commit_joint_change(changes).await?;
+                self.change_voters(Some(node_id), None).await?;
                 format!("node {node_id} is now a voter")
             }
             MembershipAction::RemoveVoter(node_id) => {
-                self.remove(node_id, ChangeMembers::RemoveVoters(BTreeSet::from([node_id]))).await?
+                self.change_voters(None, Some(node_id)).await?;
+                removal_summary(node_id)
             }
             MembershipAction::RemoveLearner(node_id) => {
-                self.remove(node_id, ChangeMembers::RemoveNodes(BTreeSet::from([node_id]))).await?
+                let changes = ChangeMembers::RemoveNodes(BTreeSet::from([node_id]));
+                await_commit(self.raft.change_membership(changes, false)).await?;
+                removal_summary(node_id)
             }
         };
         tracing::info!(?change, "membership changed: {summary}");
         Ok(summary)
     }
 
-    async fn remove(
+    /// Changes the voters by joint consensus, in two log entries.
+    ///
+    /// openraft would add or remove one voter in a single entry. The admission rules are verified only for joint
+    /// changes, and [`Self::voter_change`] reports only those, so the joint entry is appended explicitly.
+    pub(super) async fn change_voters(
         &self,
-        node_id: NodeId,
-        changes: ChangeMembers<NodeId, Node>,
-    ) -> Result<String, MembershipError> {
-        self.commit_joint_change(changes).await?;
-        Ok(format!("node {node_id} was removed; stop it and never reuse its ID"))
-    }
+        added: Option<NodeId>,
+        removed: Option<NodeId>,
+    ) -> Result<(), MembershipError> {
+        let stored = self.raft_metrics.read(|metrics| metrics.membership_config.clone());
+        let [from] = stored.membership().get_joint_config().as_slice() else {
+            // `complete_pending` finishes it.
+            return Err(MembershipError::Rejected(CHANGE_IN_PROGRESS.to_owned()));
+        };
+        let to: BTreeSet<NodeId> =
+            from.iter().copied().filter(|id| Some(*id) != removed).chain(added).collect();
+        let nodes: BTreeMap<NodeId, Node> =
+            stored.membership().nodes().map(|(id, node)| (*id, node.clone())).collect();
+        let joint = RaftMembership::new(vec![from.clone(), to], nodes)
+            .map_err(|error| MembershipError::Rejected(error.to_string()))?;
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
+        await_commit(self.raft.append_membership(joint, EntryPayload::Blank, [unchanged])).await?;
 
-    /// Commits a change that may need two log entries (joint consensus).
-    async fn commit_joint_change(&self, changes: ChangeMembers<NodeId, Node>) -> Result<(), MembershipError> {
+        // An empty change leaves joint consensus, and is harmless if another leader has already done so.
+        let changes = ChangeMembers::AddVoterIds(BTreeSet::new());
         match await_commit(self.raft.change_membership(changes, false)).await {
-            // The first entry may be committed already, and the next leader then completes the change.
-            Err(MembershipError::NoLeader) => {
+            // The first entry is committed, so the next leader completes the change.
+            Err(MembershipError::NoLeader | MembershipError::Rejected(_)) => {
                 Err(MembershipError::Unknown("this node lost leadership during the change".to_owned()))
             }
             result => result,
@@ -218,6 +248,10 @@ impl Consensus {
     }
 }
 
+fn removal_summary(node_id: NodeId) -> String {
+    format!("node {node_id} was removed; stop it and never reuse its ID")
+}
+
 /// Without a `requested` node, any new leader is a success.
 fn transfer_result(requested: Option<NodeId>, elected: NodeId) -> Result<String, MembershipError> {
     match requested {
@@ -240,11 +274,13 @@ where
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(NoLeader),
         Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => Err(match error {
-            ChangeMembershipError::InProgress(_) => {
-                Rejected("another membership change is in progress; retry when it completes".to_owned())
-            }
+            ChangeMembershipError::InProgress(_) => Rejected(CHANGE_IN_PROGRESS.to_owned()),
+            ChangeMembershipError::UncommittedLeaderLog(_) => NoLeader,
             error => Rejected(error.to_string()),
         }),
+        Ok(Err(RaftError::APIError(ClientWriteError::PreconditionFailed(_)))) => {
+            Err(Rejected(CHANGE_IN_PROGRESS.to_owned()))
+        }
         Ok(Err(error)) => Err(Unknown(error.to_string())),
         Err(_) => Err(Unknown("timed out waiting for the commit".to_owned())),
     }
@@ -322,10 +358,14 @@ impl Consensus {
     }
 
     async fn complete_pending(&self, pending: PendingMembership) {
+        self.wait_for_first_commit().await;
         let new_addresses =
             pending.new_addresses.iter().map(|(id, addr)| (*id, Node { peer_addr: addr.clone() }));
-        // Any membership entry leaves joint consensus, even one that changes no node.
-        let changes = ChangeMembers::SetNodes(new_addresses.collect());
+        // Only a voter change leaves joint consensus, even an empty one.
+        let changes = ChangeMembers::Batch(vec![
+            ChangeMembers::SetNodes(new_addresses.collect()),
+            ChangeMembers::AddVoterIds(BTreeSet::new()),
+        ]);
         match await_commit(self.raft.change_membership(changes, false)).await {
             Ok(()) => {
                 tracing::info!(

@@ -1,10 +1,8 @@
 //! Replaces a lost node with a new one. The leader adds the new node as a learner and, once it has caught up,
 //! promotes it and removes the lost node in one joint consensus change (Raft thesis, §4.3).
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
 use rs_registry_core::cluster::StorageFormatRange;
 use tonic::Request;
 
@@ -128,11 +126,7 @@ impl Consensus {
             }
             ReplacementStep::ChangeVoters => {
                 tracing::info!(node_id, replaces, "promoting replacement node and removing lost node");
-                let changes = ChangeMembers::Batch(vec![
-                    ChangeMembers::AddVoterIds(BTreeSet::from([node_id])),
-                    ChangeMembers::RemoveVoters(BTreeSet::from([replaces])),
-                ]);
-                await_commit(self.raft.change_membership(changes, false)).await
+                self.change_voters(Some(node_id), Some(replaces)).await
             }
         };
         match changed {
@@ -208,7 +202,7 @@ fn swap_voters(status: &RaftStatus, node_id: NodeId, replaces: NodeId) -> Replac
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
 
