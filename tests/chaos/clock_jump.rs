@@ -8,7 +8,8 @@ use std::{fs, thread};
 use rs_registry_testkit::{Cluster, Document, NodeSpec, Request, until};
 use serde_json::Value;
 
-use super::trial::{NODES, Trial};
+use super::topology::node_count;
+use super::trial::Trial;
 
 const LIBRARY_DIR: &str = "/usr/lib";
 const FAKETIME_LIBRARY: &str = "faketime/libfaketimeMT.so.1";
@@ -226,13 +227,13 @@ fn start(name: &str) -> (Trial, FakeClocks) {
     let library = library()
         .unwrap_or_else(|| panic!("{LIBRARY_DIR}/*/{FAKETIME_LIBRARY} not found: install libfaketime"));
     let clocks = FakeClocks { dir: tempfile::tempdir().expect("a temporary directory") };
-    (0..NODES as usize).for_each(|index| clocks.set(index, 0));
+    (0..node_count() as usize).for_each(|index| clocks.set(index, 0));
     let prepare = |specs: &mut [NodeSpec]| {
         for (index, spec) in specs.iter_mut().enumerate() {
             clocks.install(&library, index, spec);
         }
     };
-    (Trial::start_prepared(name, NODES, prepare), clocks)
+    (Trial::start_prepared(name, node_count(), prepare), clocks)
 }
 
 fn library() -> Option<PathBuf> {

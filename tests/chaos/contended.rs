@@ -28,8 +28,8 @@ use stats::OperationStats;
 use tokio::runtime::Runtime;
 
 use super::network::NamespaceNetwork;
+use super::topology::{self, node_count};
 use super::trial;
-use super::trial::NODES;
 use crate::linearizability::{CheckResult, InstanceAction, Operation, check, first_violation};
 
 const NAME: &str = "contended";
@@ -37,7 +37,8 @@ const NAME: &str = "contended";
 const DEFAULT_ROUNDS: u64 = 2 * Fault::ALL.len() as u64;
 /// The last client on each node is read-only.
 const CLIENTS_PER_NODE: u64 = 4;
-const INSTANCES: usize = 4;
+/// More would make the histories too expensive to check.
+const CLIENTS_PER_INSTANCE: u64 = 3;
 /// How long clients keep running after a fault heals, so that they observe its effects.
 const POST_FAULT_DURATION: Duration = Duration::from_secs(1);
 /// Number of preceding operations printed with a non-linearizable response.
@@ -78,8 +79,10 @@ struct ContentionTest {
 impl ContentionTest {
     fn start(seed: u64) -> Self {
         let network = NamespaceNetwork::build();
-        let cluster =
-            Cluster::start_in(trial::directory(NAME, seed), NODES, |specs| network.assign_namespaces(specs));
+        let cluster = Cluster::start_in(trial::directory(NAME, seed), node_count(), |specs| {
+            topology::assign_versions(specs);
+            network.assign_namespaces(specs);
+        });
         Self {
             seed,
             runtime: client_runtime(),
@@ -96,17 +99,19 @@ impl ContentionTest {
     /// Injects a fault while the clients run, and checks the histories.
     fn run_round(&mut self) {
         self.rounds += 1;
-        let ids: Vec<String> = (0..INSTANCES).map(|number| format!("i-{}-{number}", self.rounds)).collect();
+        topology::restore_leader_version(&mut self.cluster);
+        let instances = (node_count() * CLIENTS_PER_NODE).div_ceil(CLIENTS_PER_INSTANCE);
+        let ids: Vec<String> = (0..instances).map(|number| format!("i-{}-{number}", self.rounds)).collect();
         let ids = Arc::new(ids);
         let stop = Arc::<AtomicBool>::default();
-        let clients: Vec<_> = (0..NODES * CLIENTS_PER_NODE)
+        let clients: Vec<_> = (0..node_count() * CLIENTS_PER_NODE)
             .map(|number| {
-                let role = if number / NODES == CLIENTS_PER_NODE - 1 {
+                let role = if number / node_count() == CLIENTS_PER_NODE - 1 {
                     ClientRole::ReadOnly
                 } else {
                     ClientRole::ReadWrite
                 };
-                let choices = Workload::new(self.seed, self.rounds, (number, role), INSTANCES);
+                let choices = Workload::new(self.seed, self.rounds, (number, role), ids.len());
                 let run = self.client(number).run(ids.clone(), choices, stop.clone());
                 self.runtime.spawn(run)
             })
@@ -125,7 +130,7 @@ impl ContentionTest {
     }
 
     fn client(&self, number: u64) -> WorkloadClient {
-        let node = &self.cluster.nodes[(number % NODES) as usize].spec;
+        let node = &self.cluster.nodes[(number % node_count()) as usize].spec;
         WorkloadClient {
             number,
             node: node.id,
@@ -136,7 +141,7 @@ impl ContentionTest {
 
     /// Reads the final state of each instance from every node and adds the reads to the round's history.
     fn read_from_all_nodes(&self, ids: &[String]) {
-        for number in NODES * CLIENTS_PER_NODE..NODES * (CLIENTS_PER_NODE + 1) {
+        for number in node_count() * CLIENTS_PER_NODE..node_count() * (CLIENTS_PER_NODE + 1) {
             let mut reader = self.client(number);
             for id in ids {
                 until(&format!("node {} serves a read of {id}", reader.node), || {

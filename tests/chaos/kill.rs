@@ -40,7 +40,8 @@ fn all_nodes_are_killed_simultaneously() {
     let mut trial = Trial::start("kill -9 of all nodes simultaneously");
     for _ in 0..KILLS {
         trial.with_fault(|trial| {
-            trial.cluster.kill_together(&[0, 1, 2]);
+            let all: Vec<usize> = (0..trial.cluster.nodes.len()).collect();
+            trial.cluster.kill_together(&all);
             trial.cluster.start_nodes();
         });
     }

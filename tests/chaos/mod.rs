@@ -8,6 +8,7 @@
 //! - Tests of full and failing disks track registrations ([`registration_load`]): in the end, every node must have
 //!   every acknowledged one.
 //! - [`contended`] checks that the operations of many clients on a few instances are linearizable.
+//! - [`topology`] runs the trials and `contended` on more nodes, or mixed with a release.
 //!
 //! `tests/chaos/run.sh` installs the tools and runs these tests, which are otherwise ignored; pass a filter such as
 //! `pause::` to run one module. A test fails if a required tool or privilege is missing. Each run prints its seed;
@@ -35,6 +36,7 @@ mod registration_load;
 mod rolling_restart;
 mod slow_dns;
 mod strace;
+mod topology;
 mod trial;
 mod withdrawn;
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use rs_registry_testkit::NodeSpec;
 
 use super::run;
-use super::trial::NODES;
+use super::topology::node_count;
 
 const BLACKHOLE_MAC: &str = "02:00:00:00:00:ff";
 const HTTP_PORT: u16 = 8761;
@@ -39,7 +39,7 @@ impl NamespaceNetwork {
         ip(&["link", "add", bridge, "type", "bridge"])?;
         ip(&["addr", "add", &format!("{}/24", network.addr(CLIENT_HOST)), "dev", bridge])?;
         ip(&["link", "set", bridge, "up"])?;
-        for index in 0..NODES as usize {
+        for index in 0..node_count() as usize {
             let (namespace, outer) = (network.namespace(index), network.link(index));
             ip(&["netns", "add", &namespace])?;
             let inner = ["peer", "name", INTERFACE, "netns", &namespace];
@@ -120,7 +120,7 @@ impl NamespaceNetwork {
 impl Drop for NamespaceNetwork {
     fn drop(&mut self) {
         // Ignore errors: some resources do not exist if setup failed partway.
-        for index in 0..NODES as usize {
+        for index in 0..node_count() as usize {
             // Delete the link explicitly, because namespace deletion removes it only asynchronously.
             let _ = ip(&["link", "del", &self.link(index)]);
             let _ = ip(&["netns", "del", &self.namespace(index)]);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::LEASE;
 use super::network::NamespaceNetwork;
-use super::trial::{NODES, Trial};
+use super::topology::node_count;
+use super::trial::Trial;
 
 /// Longer than a node may take to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -29,7 +30,7 @@ fn messages_to_the_leader_are_dropped() {
 
 fn partition_leader(name: &str, outgoing: bool, incoming: bool) {
     let network = NamespaceNetwork::build();
-    let mut trial = Trial::start_prepared(name, NODES, |specs| network.assign_namespaces(specs));
+    let mut trial = Trial::start_prepared(name, node_count(), |specs| network.assign_namespaces(specs));
     trial.with_fault(|trial| {
         let leader = trial.cluster.leader();
         let others: Vec<usize> = (0..trial.cluster.nodes.len()).filter(|index| *index != leader).collect();

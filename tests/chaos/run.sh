@@ -15,6 +15,12 @@ if [ "${#missing[@]}" -gt 0 ]; then
     "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends "${missing[@]}"
 fi
 
+# A mixed cluster uses the latest release by default; see topology.rs.
+if [ -n "${CHAOS_LEADER:-}" ] && [ -z "${RELEASED_BINARY:-}" ]; then
+    RELEASED_BINARY=$(tests/upgrade/run.sh --print-binary)
+    export RELEASED_BINARY
+fi
+
 # Each client and each node has up to a thousand connections.
 ulimit -Sn "$(ulimit -Hn)"
 

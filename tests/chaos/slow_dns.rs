@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use rs_registry_testkit::NodeSpec;
 
 use super::run;
-use super::trial::{NODES, Trial};
+use super::topology::node_count;
+use super::trial::Trial;
 
 const SHIM_SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/chaos/slow_dns.c");
 /// Enough for several elections on a busy machine.
@@ -33,7 +34,7 @@ fn kill_leader_with_dns_delay(name: &str, delay_ms: u64) {
         .expect("this test needs a C compiler");
     let set_delay = |ms: u64| fs::write(&delay_file, ms.to_string()).expect("write the delay file");
     set_delay(0);
-    let mut trial = Trial::start_prepared(name, NODES, |specs| {
+    let mut trial = Trial::start_prepared(name, node_count(), |specs| {
         for spec in specs.iter_mut() {
             use_host_names(spec, &library, &delay_file);
         }

@@ -13,9 +13,9 @@ use tokio::runtime::Runtime;
 use super::checker::{self, RegistrationTimes};
 use super::load::{self, LEASES, RenewalLoad};
 use super::recorder::TrialRecorder;
+use super::topology::{self, node_count};
 use super::{LEASE, LEASE_SECS};
 
-pub const NODES: u64 = 3;
 /// Instances registered before each fault and never renewed.
 const DEAD_PER_FAULT: usize = 5;
 
@@ -34,7 +34,7 @@ pub struct Trial {
 
 impl Trial {
     pub fn start(name: &str) -> Self {
-        Self::start_prepared(name, NODES, |_| {})
+        Self::start_prepared(name, node_count(), |_| {})
     }
 
     /// Like [`Trial::start`], with a custom cluster size.
@@ -51,6 +51,7 @@ impl Trial {
             for spec in specs.iter_mut() {
                 spec.environment.push(("RS_REGISTRY_SELF_PRESERVATION".to_owned(), "false".to_owned()));
             }
+            topology::assign_versions(specs);
             prepare(specs);
         });
         let runtime = client_runtime();
@@ -70,6 +71,7 @@ impl Trial {
     /// Registers a few instances that are never renewed and calls `inject` after a random delay. Then waits
     /// until every client has renewed its lease and the dead instances have expired on every node.
     pub fn with_fault<T>(&mut self, inject: impl FnOnce(&mut Self) -> T) -> T {
+        topology::restore_leader_version(&mut self.cluster);
         thread::sleep(LEASE.mul_f32(self.rng.random::<f32>() / 4.0));
         self.register_dead();
         self.faults += 1;

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Runs tests/upgrade against each given release, or against all of them. Releases are built once and then cached.
 #
-# Usage: tests/upgrade/run.sh [--no-run] [COMMIT...] [MODULE::FILTER...]
-#   --no-run  Only build the releases and the tests.
+# Usage: tests/upgrade/run.sh [--no-run | --print-binary] [COMMIT...] [MODULE::FILTER...]
+#   --no-run        Only build the releases and the tests.
+#   --print-binary  Only build the last of the releases, and print its path.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/harness/suite.sh
@@ -12,13 +13,15 @@ all_releases=(d99bf53 3156618 40fcfd8 6c06c7b 4d66404 3044791 75e5283 0d72b4e)
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/releases"
 
 run=true
+print_binary=false
 releases=()
 filters=()
 for argument in "$@"; do
     case "$argument" in
     --no-run) run=false ;;
+    --print-binary) print_binary=true ;;
     -* | "")
-        echo "invalid argument \"$argument\"; usage: $0 [--no-run] [COMMIT...] [MODULE::FILTER...]" >&2
+        echo "invalid argument \"$argument\"; usage: $0 [--no-run | --print-binary] [COMMIT...] [MODULE::FILTER...]" >&2
         exit 2
         ;;
     *::*) filters+=("$argument") ;;
@@ -26,6 +29,9 @@ for argument in "$@"; do
     esac
 done
 [ ${#releases[@]} -gt 0 ] || releases=("${all_releases[@]}")
+if $print_binary; then
+    releases=("${releases[-1]}")
+fi
 
 build_release() (
     commit=$1
@@ -33,7 +39,7 @@ build_release() (
         echo "commit $commit not found; in a shallow clone, run: git fetch --unshallow" >&2
         exit 1
     fi
-    echo "--- building release $commit"
+    echo "--- building release $commit" >&2
     # The releases share compiled dependencies with each other, but not with the current tree, whose binary they would
     # overwrite.
     target="$(realpath -m "${CARGO_TARGET_DIR:-target}")/released"
@@ -62,6 +68,11 @@ for release in "${releases[@]}"; do
     fi
     [ -x "$cache/$release/rs-registry" ] || build_release "$release"
 done
+
+if $print_binary; then
+    echo "$cache/${releases[0]}/rs-registry"
+    exit
+fi
 
 cargo test -p rs-registry-suites --test upgrade --no-run
 $run || exit 0

@@ -44,17 +44,20 @@ impl Nemesis {
         );
         let leader = targets[0];
         match fault {
-            Fault::KillLeader | Fault::KillFollower | Fault::KillTwo | Fault::KillAll => {
+            Fault::KillLeader | Fault::KillFollower | Fault::KillMajority | Fault::KillAll => {
                 kill(cluster, &targets, hold);
             }
-            Fault::PauseLeader | Fault::PauseFollower | Fault::PauseTwo => pause(cluster, &targets, hold),
+            Fault::PauseLeader | Fault::PauseFollower | Fault::PauseMajority => {
+                pause(cluster, &targets, hold)
+            }
             Fault::RestartLeader | Fault::RestartFollower | Fault::RestartAll => restart(cluster, &targets),
             Fault::CutWhatLeaderSends => cut(network, &links(cluster, |from, _| from == leader), hold),
             Fault::CutWhatLeaderGets => cut(network, &links(cluster, |_, to| to == leader), hold),
-            Fault::CutOffLeader | Fault::CutOffFollower | Fault::CutOffAll => {
+            Fault::CutOffAll => cut(network, &links(cluster, |_, _| true), hold),
+            Fault::CutOffLeader | Fault::CutOffFollower => {
                 cut(
                     network,
-                    &links(cluster, |from, to| targets.contains(&from) || targets.contains(&to)),
+                    &links(cluster, |from, to| targets.contains(&from) != targets.contains(&to)),
                     hold,
                 );
             }
@@ -71,19 +74,22 @@ impl Nemesis {
 
 /// Returns the indexes of the nodes that a fault targets. The leader, if targeted, comes first.
 fn targets(fault: Fault, cluster: &mut Cluster) -> Vec<usize> {
-    let (leader, follower) = (cluster.leader(), cluster.follower());
-    let all = [leader].into_iter().chain((0..cluster.nodes.len()).filter(|index| *index != leader));
+    let leader = cluster.leader();
+    let size = cluster.nodes.len();
+    let tolerated = (size - 1) / 2;
+    let all = [leader].into_iter().chain((0..size).filter(|index| *index != leader));
     match fault {
         Fault::KillLeader
         | Fault::PauseLeader
-        | Fault::CutOffLeader
         | Fault::CutWhatLeaderSends
         | Fault::CutWhatLeaderGets
         | Fault::RestartLeader => vec![leader],
+        // With five nodes, the leader keeps a follower but loses its quorum.
+        Fault::CutOffLeader => all.take(tolerated).collect(),
         Fault::KillFollower | Fault::PauseFollower | Fault::CutOffFollower | Fault::RestartFollower => {
-            vec![follower]
+            all.skip(1).take(tolerated).collect()
         }
-        Fault::KillTwo | Fault::PauseTwo => vec![leader, follower],
+        Fault::KillMajority | Fault::PauseMajority => all.take(tolerated + 1).collect(),
         Fault::KillAll | Fault::CutOffAll | Fault::RestartAll => all.collect(),
     }
 }
