@@ -14,6 +14,8 @@ pub enum BugInjection {
     /// A bug in every disk.
     #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "used only with injected bugs"))]
     Disk(DiskBug),
+    /// Nodes cannot distinguish a closed port from an unreachable host, so a stopped node holds leases.
+    HidesClosedPorts,
     /// A server bug on every node.
     #[cfg(feature = "injected-bugs")]
     AllNodes(InjectedBug),

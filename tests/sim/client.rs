@@ -107,6 +107,25 @@ impl SimClient {
         }
     }
 
+    /// Sends an update to a node as soon as it stalls, gives up quickly, and sends a newer one to the next node.
+    pub async fn update_impatiently(mut self) {
+        const TIMEOUT: Duration = Duration::from_millis(100);
+        const POLL_INTERVAL: Duration = Duration::from_millis(5);
+        const UPDATE_INTERVAL_MS: u64 = 1000;
+        loop {
+            self.register().await;
+            let next_update_ms = self.now_ms() + UPDATE_INTERVAL_MS;
+            while self.now_ms() < next_update_ms && self.paused_node.load(Ordering::Relaxed) == 0 {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            self.switch_to_paused_node();
+            self.reported.since_ms = self.epoch_ms();
+            if tokio::time::timeout(TIMEOUT, self.register_once()).await.is_err() {
+                self.node_index = (self.node_index + 1) % self.nodes.len();
+            }
+        }
+    }
+
     /// Switches to the paused node, if there is one. Returns whether the client switched.
     fn switch_to_paused_node(&mut self) -> bool {
         let to = self.paused_node.load(Ordering::Relaxed);
@@ -272,6 +291,11 @@ impl SimClient {
 
     /// Acts as an operator who adds a node and later removes it, disconnecting during each voter change.
     pub async fn change_members(mut self, node: NodeId, until_ms: u64) {
+        // A learner could no longer join after a node with a higher ID.
+        let last_node = *self.nodes.last().expect("a node");
+        while !self.checker.is_member(last_node) {
+            tokio::time::sleep(REQUEST_TIMEOUT).await;
+        }
         let member = json!({"node_id": node, "peer_addr": peer_addr(node)});
         while !self.checker.is_member(node) && self.now_ms() < until_ms {
             self.sleep_random_secs(1..5).await;

@@ -25,6 +25,9 @@ pub enum FaultKind {
     CutLinks(u32),
     /// The leader reaches only one follower, and another follower is isolated.
     StrandLeader,
+    /// A follower loses the connections that it opened, and its new ones hang, while a client sends it updates. Only
+    /// for scripts: that client gives up so soon that other faults could legitimately reorder its writes.
+    SlowReconnect,
     /// A minority falls behind, all nodes stop, and one that was up to date loses its disk. They return in any order.
     StaggeredReturn,
     /// Log writes fail until the process is restarted.
@@ -70,6 +73,7 @@ pub enum FaultKind {
     RollingRestart,
     TransferLeadership,
     /// An operator stops a voter permanently, and starts an empty node that replaces it. At most once per run.
+    /// A script replaces node 3.
     ReplaceMember,
     /// Clients of the [fleet](super::fleet) cannot reach any node.
     CutOff(ClientGroup),
@@ -105,9 +109,13 @@ pub enum Corruption {
 pub enum TargetNodes {
     Leader,
     Follower,
+    /// The follower with the highest ID, which is the learner if there is one.
+    LastFollower,
     BothFollowers,
     /// The leader, and just enough followers to lose the quorum.
     Majority,
+    /// Just enough voters to lose the quorum. The leader keeps its learners, and one follower of four.
+    MajorityWithoutLeader,
     All,
     Node(NodeId),
 }
@@ -143,6 +151,16 @@ pub const FAULT_GROUPS: &[FaultGroup] = &[
         name: "links",
         enabled_by_default: true,
         kinds: &[FaultKind::CutLinks(15), FaultKind::CutLinks(35), FaultKind::StrandLeader],
+    },
+    FaultGroup {
+        name: "large_clusters",
+        enabled_by_default: true,
+        kinds: &[
+            FaultKind::Kill(TargetNodes::MajorityWithoutLeader),
+            FaultKind::Isolate(TargetNodes::MajorityWithoutLeader),
+            FaultKind::CutPower(TargetNodes::LastFollower),
+            FaultKind::Isolate(TargetNodes::LastFollower),
+        ],
     },
     FaultGroup {
         name: "storage_errors",
@@ -268,6 +286,7 @@ const COMMON_FAULTS: &[FaultKind] = &[
 
 /// The faults for runs with an injected bug. Excludes disk loss, because a diverged node is outvoted only if
 /// the others retain their data.
+#[cfg(feature = "injected-bugs")]
 pub fn for_injected_bugs() -> Vec<FaultKind> {
     [COMMON_FAULTS, ABANDONED_REQUESTS].concat()
 }

@@ -1,4 +1,4 @@
-//! Schedules a run's faults from its seed, and injects them.
+//! Schedules a run's faults from its script and its seed, and injects them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,6 +13,7 @@ use super::fault_kinds::{CLIENT_FAULTS, Corruption, DataLoss, FaultKind, OPERATO
 use super::host::{CpuAllocation, SimHost};
 use super::invariants::InvariantChecker;
 use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
+use super::scenario::{Scenario, end_of};
 
 /// Fault-free periods at the start and end of a run.
 pub const QUIET_START_MS: u64 = 5000;
@@ -67,29 +68,34 @@ pub struct FaultInjector {
 }
 
 impl FaultInjector {
-    /// Schedules faults drawn from `kinds`, for a cluster of `size` nodes.
     pub fn new(
         seed: u64,
-        run_ms: u64,
-        size: usize,
+        scenario: &Scenario,
         network: SimNetwork,
         checker: InvariantChecker,
         paused_node: Arc<AtomicU64>,
-        kinds: &[FaultKind],
     ) -> Self {
+        let run_ms = scenario.run_ms;
         let mut rng = StdRng::seed_from_u64(seed);
-        let (routines, kinds): (Vec<FaultKind>, Vec<FaultKind>) = kinds
+        let (routines, kinds): (Vec<FaultKind>, Vec<FaultKind>) = scenario
+            .random_faults
             .iter()
             .filter(|kind| !CLIENT_FAULTS.contains(kind))
             .partition(|kind| OPERATOR_ROUTINES.contains(kind));
         let mut faults = schedule_routines(&routines, run_ms, &mut StdRng::seed_from_u64(!seed));
-        let mut begin_ms = QUIET_START_MS;
-        while begin_ms + QUIET_END_MS < run_ms {
+        for (kind, period) in scenario.script.iter().filter(|(kind, _)| kind.cut_off_group().is_none()) {
+            faults.extend(expand(*kind, period.start, period.end));
+        }
+        let mut begin_ms = end_of(&scenario.script);
+        if !scenario.script.is_empty() {
+            begin_ms += rng.random_range(500..5000);
+        }
+        while !scenario.random_faults.is_empty() && begin_ms + QUIET_END_MS < run_ms {
             let kind = *kinds.choose(&mut rng).unwrap_or(&FaultKind::SlowDisks);
             let latest_ms = run_ms - QUIET_END_MS;
             let mut end_ms = (begin_ms + rng.random_range(300..MAX_FAULT_MS)).min(latest_ms);
             if kind == FaultKind::StaggeredReturn {
-                let stops = staggered_return(size, begin_ms, latest_ms, &mut rng);
+                let stops = staggered_return(scenario.topology.voters(), begin_ms, latest_ms, &mut rng);
                 end_ms = stops.iter().map(|stop| stop.end_ms).fold(begin_ms, u64::max);
                 faults.extend(stops);
             } else {
@@ -181,7 +187,7 @@ impl FaultInjector {
             FaultKind::ReplaceMember if hosts.iter().any(|host| host.id == REPLACEMENT_NODE) => {
                 self.faults[index].nodes.clone()
             }
-            _ => targets(kind, hosts),
+            _ => targets(kind, hosts, &self.checker),
         };
         let (witnesses, until_ms) = &self.witnesses;
         nodes.retain(|id| now_ms >= *until_ms || !witnesses.contains(id));
@@ -223,6 +229,10 @@ impl FaultInjector {
             FaultKind::Pause(_) | FaultKind::PauseAcrossPurge(_) => host.set_cpu(CpuAllocation::Paused),
             FaultKind::PauseWithRequests(_) => {
                 host.set_cpu(CpuAllocation::Paused);
+                self.paused_node.store(host.id, Ordering::Relaxed);
+            }
+            FaultKind::SlowReconnect => {
+                self.network.begin_reconnect(host.id);
                 self.paused_node.store(host.id, Ordering::Relaxed);
             }
             FaultKind::Starve(_) => host.set_cpu(CpuAllocation::Starved(self.rng.random_range(5..100))),
@@ -337,6 +347,10 @@ impl FaultInjector {
             }
             FaultKind::PauseWithRequests(_) => {
                 host.set_cpu(CpuAllocation::Unlimited);
+                self.paused_node.store(0, Ordering::Relaxed);
+            }
+            FaultKind::SlowReconnect => {
+                self.network.finish_reconnect(host.id);
                 self.paused_node.store(0, Ordering::Relaxed);
             }
             FaultKind::Restart(_) => {
@@ -456,7 +470,7 @@ fn schedule_routines(routines: &[FaultKind], run_ms: u64, rng: &mut StdRng) -> V
     {
         let mut steps = expand(kind, begin_ms, begin_ms + RESTART_MS);
         if kind == FaultKind::ReplaceMember {
-            steps[0].nodes.push(rng.random_range(1..=3));
+            steps[0].nodes = vec![rng.random_range(1..=3)];
             routines.retain(|other| *other != kind);
         }
         faults.extend(steps);
@@ -500,6 +514,9 @@ fn expand(kind: FaultKind, begin_ms: u64, end_ms: u64) -> Vec<ScheduledFault> {
         FaultKind::PauseAfterStall => {
             return pause_after(FaultKind::StallDisk(TargetNodes::All), begin_ms, end_ms);
         }
+        FaultKind::ReplaceMember => {
+            return vec![ScheduledFault { nodes: vec![3], ..fault(kind, begin_ms, end_ms) }];
+        }
         FaultKind::RollingRestart => {
             let restart = |(step, node): (u64, NodeId)| {
                 let delay_ms = step * RESTART_INTERVAL_MS;
@@ -540,7 +557,7 @@ fn expand(kind: FaultKind, begin_ms: u64, end_ms: u64) -> Vec<ScheduledFault> {
 }
 
 /// Selects the nodes for a fault, skipping those that are already down or impaired.
-fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
+fn targets(kind: FaultKind, hosts: &[SimHost], checker: &InvariantChecker) -> Vec<NodeId> {
     let target = match kind {
         // These faults need peers: a single node cannot recover lost data or swap its address.
         FaultKind::EmptyDisk(_)
@@ -576,6 +593,7 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
         | FaultKind::SlowNetwork
         | FaultKind::CutLinks(_) => TargetNodes::All,
         FaultKind::TransferLeadership | FaultKind::StrandLeader => TargetNodes::Leader,
+        FaultKind::SlowReconnect => TargetNodes::Follower,
         FaultKind::SwapClusters => return vec![3, NEIGHBOR_ID_OFFSET + 3],
         FaultKind::AbandonedMemberChange
         | FaultKind::IssuerOutage
@@ -596,14 +614,18 @@ fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
     let healthy = || hosts.iter().filter(|host| host.is_healthy());
     let followers = || healthy().filter(|host| !is_leader(host)).map(|host| host.id);
     let max_targets = if matches!(kind, FaultKind::SwapMembers(_)) { 2 } else { hosts.len() };
+    let voting_followers = || followers().filter(|id| checker.is_target_voter(*id));
+    let majority = healthy().filter(|host| checker.is_target_voter(host.id)).count() / 2 + 1;
     match target {
         TargetNodes::Leader => healthy().filter(is_leader).map(|host| host.id).take(1).collect(),
         TargetNodes::Follower => followers().take(1).collect(),
+        TargetNodes::LastFollower => followers().rfind(|id| checker.is_member(*id)).into_iter().collect(),
         TargetNodes::BothFollowers => followers().take(max_targets).collect(),
         TargetNodes::Majority => {
             let leader = healthy().filter(is_leader).map(|host| host.id);
-            leader.chain(followers()).take(healthy().count() / 2 + 1).collect()
+            leader.chain(voting_followers()).take(majority).collect()
         }
+        TargetNodes::MajorityWithoutLeader => voting_followers().take(majority).collect(),
         TargetNodes::Node(node) => healthy().map(|host| host.id).filter(|id| *id == node).collect(),
         TargetNodes::All => healthy().map(|host| host.id).take(max_targets).collect(),
     }

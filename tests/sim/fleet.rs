@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 use super::client::{ClientContext, ClientRequest, REQUEST_TIMEOUT};
 use super::fault_kinds::{ClientGroup, FaultKind};
 use super::faults::{MAX_FAULT_MS, QUIET_END_MS, QUIET_START_MS};
+use super::scenario::Scenario;
 
 /// The lane that the remote site replicates into.
 pub const SITE_LANE: &str = "eu";
@@ -39,10 +40,14 @@ const APPLICATIONS: &[(Option<&str>, &str, usize)] = &[
     (Some(LAPTOP_LANE), "ORDERS", 2),
 ];
 
-/// Starts the fleet's clients, unless `kinds` has no fault that affects them.
-pub fn spawn(runtime: &Runtime, context: &ClientContext, seed: u64, run_ms: u64, kinds: &[FaultKind]) {
+/// Starts the fleet's clients, unless the scenario has no fault that affects them.
+pub fn spawn(runtime: &Runtime, context: &ClientContext, seed: u64, scenario: &Scenario) {
+    let kinds = &scenario.random_faults;
+    let scripted =
+        scenario.script.iter().filter_map(|(kind, period)| Some((kind.cut_off_group()?, period.clone())));
+    let mut cut_offs: Vec<(ClientGroup, Range<u64>)> = scripted.collect();
     let groups: Vec<ClientGroup> = kinds.iter().filter_map(FaultKind::cut_off_group).collect();
-    if groups.is_empty() && !kinds.contains(&FaultKind::Proxy) {
+    if cut_offs.is_empty() && groups.is_empty() && !kinds.contains(&FaultKind::Proxy) {
         return;
     }
     let mut rng = StdRng::seed_from_u64(seed);
@@ -65,19 +70,22 @@ pub fn spawn(runtime: &Runtime, context: &ClientContext, seed: u64, run_ms: u64,
         }
     }
     let mut begin_ms = QUIET_START_MS + rng.random_range(0..10_000);
-    while begin_ms + QUIET_END_MS < run_ms
+    while begin_ms + QUIET_END_MS < scenario.run_ms
         && let Some(group) = groups.choose(&mut rng)
     {
         let end_ms = begin_ms + rng.random_range(CUT_OFF_MS);
+        cut_offs.push((*group, begin_ms..end_ms));
+        begin_ms = end_ms + rng.random_range(2000..15_000);
+    }
+    for (group, Range { start: begin_ms, end: end_ms }) in cut_offs {
         context.checker.trace(format!("{group:?} will be cut off from {begin_ms} to {end_ms}"));
         for client in &mut clients {
-            if client.is_in(*group, &mut rng) {
+            if client.is_in(group, &mut rng) {
                 // A few clients reconnect late, after self-preservation has ended.
                 let delay_ms = if rng.random_bool(0.15) { rng.random_range(0..10_000) } else { 0 };
                 client.cut_offs.push(begin_ms..end_ms + delay_ms);
             }
         }
-        begin_ms = end_ms + rng.random_range(2000..15_000);
     }
     for client in clients {
         runtime.spawn(client.run(RENEWAL_INTERVAL.mul_f64(rng.random())));

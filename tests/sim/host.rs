@@ -25,7 +25,7 @@ use rs_registry::state_machine::StateMachine;
 use rs_registry::storage::{self, SnapshotDir, StateStore};
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
-use rs_registry_support::runtime::{WallClock, lock};
+use rs_registry_support::runtime::{WallClock, lock, millis};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
@@ -97,6 +97,8 @@ pub struct SimHost {
     cpu: CpuAllocation,
     /// Time that elapsed while the process was paused.
     paused_ms: u64,
+    /// Time since the process began to serve.
+    uptime_ms: u64,
     /// The number of times the persisted state was lost to a power cut or disk loss.
     lost_states: u32,
     /// A backup of the log disk and the node's other files.
@@ -181,6 +183,7 @@ impl SimHost {
             has_storage_fault: false,
             cpu: CpuAllocation::Unlimited,
             paused_ms: 0,
+            uptime_ms: 0,
             lost_states: 0,
             backup: None,
             divergence: None,
@@ -224,7 +227,11 @@ impl SimHost {
                 lessor,
                 outgoing: Outgoing::default(),
                 issuers: Some(self.newest_token.clone()),
-                connector: Arc::new(SimConnector { network: self.network.clone(), from: self.id }),
+                connector: Arc::new(SimConnector {
+                    network: self.network.clone(),
+                    from: self.id,
+                    hides_closed_ports: self.bug == BugInjection::HidesClosedPorts,
+                }),
                 instance_connector: self.network.probes().connector(self.id),
                 wall_clock: WallClock::new(move || wall_ms.load(Ordering::Relaxed)),
             };
@@ -269,6 +276,7 @@ impl SimHost {
             drop(replica.serve_peers(self.network.listen(self.id), std::future::pending()))
         });
         self.paused_ms = 0;
+        self.uptime_ms = 0;
         let access_control = Arc::new(AccessControl::new(&self.config, None));
         self.process = Some(NodeProcess {
             pipeline: Arc::new(Pipeline::new(replica.http_service(), access_control, &self.config)),
@@ -318,12 +326,13 @@ impl SimHost {
         self.config.additional_members = None;
     }
 
-    /// Configures this host for a cluster that grows from the first of `nodes` to all of them, as the chart does.
-    pub fn configure_growth(&mut self, nodes: &[NodeId]) {
-        if self.id == nodes[0] {
-            self.configure_members(&nodes[..1]);
-            self.config.additional_members =
-                Some(initial_cluster(&nodes[1..]).parse().expect("valid members"));
+    /// Configures this host for a cluster that grows from the first `founders` of `nodes` to all of them, as the chart
+    /// does.
+    pub fn configure_growth(&mut self, nodes: &[NodeId], founders: usize) {
+        let (founders, joiners) = nodes.split_at(founders);
+        if founders.contains(&self.id) {
+            self.configure_members(founders);
+            self.config.additional_members = Some(initial_cluster(joiners).parse().expect("valid members"));
         } else {
             self.config.auto_join = true;
         }
@@ -481,6 +490,7 @@ impl SimHost {
         let Some(process) = &self.process else {
             return;
         };
+        self.uptime_ms += 1;
         let is_scheduled = match self.cpu {
             CpuAllocation::Unlimited => true,
             CpuAllocation::Paused => false,
@@ -585,6 +595,18 @@ impl SimHost {
             let _clock = process.runtime.enter();
             call(prober);
         }
+    }
+
+    /// What a read would report in `X-Registry-Last-Contact`, or `None` if the process did not run in this step.
+    pub fn reported_staleness_ms(&self) -> Option<u64> {
+        let process = self.process.as_ref().filter(|_| self.paused_ms == 0)?;
+        self.bug.activate_for(self.id, self.wall_ms.load(Ordering::Relaxed));
+        let _clock = process.runtime.enter();
+        Some(millis(process.consensus.freshness().last_contact))
+    }
+
+    pub fn uptime_ms(&self) -> u64 {
+        self.uptime_ms
     }
 
     pub fn provisional_changes(&self) -> usize {

@@ -217,6 +217,11 @@ impl InvariantChecker {
         self.observations().members.contains(&id_in_cluster(node))
     }
 
+    /// The leader of the highest term, even if it has stopped.
+    pub fn latest_leader(&self) -> Option<NodeId> {
+        self.observations().latest_election.map(|(_, leader, _)| leader)
+    }
+
     pub fn elected_ms(&self) -> Option<u64> {
         self.observations().latest_election.map(|(.., since_ms)| since_ms)
     }
@@ -227,6 +232,7 @@ impl InvariantChecker {
     }
 
     pub fn record_rollback(&self, node: NodeId) {
+        self.trace(format!("the disk of node {node} is rolled back"));
         let mut observations = self.observations();
         let now_ms = observations.now_ms;
         observations.rollback_times.insert(node, now_ms);

@@ -4,8 +4,8 @@
 //! Each run lasts two simulated minutes and checks the invariants in [`invariants`]: no live lease is lost, dead
 //! leases expire on time, acknowledged writes are durable, linearizable reads are current, each term has at
 //! most one leader, and all nodes have the same state. [`lease_model`] checks self-preservation,
-//! [`path_model`] the other holds, [`probe_model`] probes, and [`caller_model`] what Spring clients experience.
-//! [`fault_kinds`] lists the faults.
+//! [`path_model`] the other holds, [`probe_model`] probes, [`staleness_model`] the staleness that nodes report, and
+//! [`caller_model`] what Spring clients experience. [`fault_kinds`] lists the faults, and [`scenario`] the clusters.
 //!
 //! Run it with `tests/sim/run.sh`, which makes an optimized, deterministic build:
 //! - `SIM_SEEDS=1000` sets the number of seeds, or `SIM_HOURS=100` the total simulated time.
@@ -21,6 +21,7 @@ mod client;
 mod committed;
 mod corruption;
 mod disk;
+mod fault_effects;
 mod fault_kinds;
 mod faults;
 mod fleet;
@@ -34,7 +35,9 @@ mod network;
 mod path_model;
 mod probe_model;
 mod provisional_limit;
+mod scenario;
 mod spring_client;
+mod staleness_model;
 mod sticky_client;
 mod world;
 
@@ -45,9 +48,9 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Instant;
 
-use bug_injection::BugInjection;
 use fault_kinds::{Corruption, FaultKind, TargetNodes};
 use rs_registry_testkit::env_value;
+use scenario::{Features, RUN_MS, Scenario, Topology};
 use tokio::runtime::{Builder, Runtime};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
@@ -68,16 +71,16 @@ fn invariants_hold_under_faults() {
         let filter: Targets = filter.parse().expect("a log filter");
         let lines = fmt::layer().without_time().with_ansi(false);
         registry().with(filter).with(lines).init();
-        let run = world::run(seed, BugInjection::None);
+        let run = run_seed(seed);
         println!("{}", run.trace.join("\n"));
         assert_eq!(run.violations, Vec::<String>::new(), "seed {seed}");
         return;
     }
-    let hours = env_value::<u64>("SIM_HOURS").map(|hours| (hours * 3_600_000).div_ceil(world::RUN_MS));
+    let hours = env_value::<u64>("SIM_HOURS").map(|hours| (hours * 3_600_000).div_ceil(RUN_MS));
     let seeds = hours.or_else(|| env_value::<u64>("SIM_SEEDS")).unwrap_or(DEFAULT_SEEDS);
     let start = Instant::now();
     let SeedResults { failed, compared } = run_all(env_value::<u64>("SIM_FIRST_SEED").unwrap_or(1), seeds);
-    let simulated_s = (seeds * world::RUN_MS) as f64 / 1000.0;
+    let simulated_s = (seeds * RUN_MS) as f64 / 1000.0;
     let per_minute = simulated_s / 60.0 / start.elapsed().as_secs_f64();
     println!("simulation: {seeds} seeds, {simulated_s} simulated seconds, {per_minute:.2} hours a minute");
     println!("simulation: {compared} nodes had compared their state with another's at the end");
@@ -89,7 +92,7 @@ fn invariants_hold_under_faults() {
 #[cfg_attr(not(tokio_unstable), ignore = "deterministic only in the build of tests/sim/run.sh")]
 fn run_is_deterministic_for_a_seed() {
     let seed = env_value::<u64>("SEED").unwrap_or(1);
-    let (first, second) = (world::run(seed, BugInjection::None), world::run(seed, BugInjection::None));
+    let (first, second) = (run_seed(seed), run_seed(seed));
     let first_difference = first.trace.iter().zip(&second.trace).find(|(first, second)| first != second);
     assert_eq!(first_difference, None, "two runs of seed {seed} diverged");
     assert_eq!(first.trace.len(), second.trace.len());
@@ -105,7 +108,7 @@ fn corruption_is_repaired_or_raises_an_alarm() {
         .map(|seed| (seed, fault_kinds::CORRUPTION))
         .chain((1..=3).map(|seed| (seed, &copied_state[..])));
     for (seed, kinds) in runs {
-        let run = world::run_with(seed, BugInjection::None, kinds);
+        let run = world::run(&Scenario::random(seed, kinds));
         assert_eq!(run.violations, Vec::<String>::new(), "seed {seed} with {kinds:?}");
         quarantines += run.quarantines;
         restores += run.restores;
@@ -121,32 +124,35 @@ fn corruption_is_repaired_or_raises_an_alarm() {
 #[test]
 #[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
 fn stale_disk_rejoins_after_a_replacement() {
-    let kinds = [FaultKind::StaleDisk(TargetNodes::Follower), FaultKind::ReplaceMember];
-    let has_overlap = |seed| {
-        let run = world::run_with(seed, BugInjection::None, &kinds);
-        assert_eq!(run.violations, Vec::<String>::new(), "seed {seed}");
-        let Some(replaced) = run.trace.iter().position(|line| line.contains("[{1, 2, 3}, {")) else {
-            return false;
-        };
-        // The backup was taken before the replacement, on a node that stayed a member.
-        let backup = run.trace[..replaced].iter().rfind(|line| line.contains("StaleDisk"));
-        let node =
-            backup.filter(|line| line.ends_with("begins")).and_then(|line| line.split(['[', ']']).nth(1));
-        let new_voters = run.trace[replaced].rsplit('{').next().unwrap_or_default();
-        node.is_some_and(|node| !node.is_empty() && new_voters.contains(node))
-    };
-    let overlaps = (1..=20).filter(|seed| has_overlap(*seed)).take(2).count();
-    assert_eq!(overlaps, 2, "too few seeds overlap the two faults");
+    for node in [1, 2] {
+        let script = [
+            (FaultKind::StaleDisk(TargetNodes::Node(node)), 5000..20_000),
+            (FaultKind::ReplaceMember, 6000..7000),
+        ];
+        let run = world::run(&Scenario::scripted(Features::PRODUCTION, script));
+        assert_eq!(run.violations, Vec::<String>::new(), "node {node}");
+        let mut after_replacement = run.trace.iter().skip_while(|line| !line.contains("[{1, 2, 7}] vote"));
+        assert!(after_replacement.any(|line| line.contains("is rolled back")), "the faults did not overlap");
+    }
 }
 
 #[test]
 #[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
 fn slow_storage_does_not_depose_the_leader() {
-    for (seed, sync_ms) in [(1, 350), (2, 700), (3, 900)] {
-        let run = world::run_with(seed, BugInjection::None, &[FaultKind::SlowSharedStorage(sync_ms)]);
+    for (seed, topology, sync_ms) in
+        [(1, Topology::ThreeVoters, 350), (2, Topology::FiveVoters, 700), (3, Topology::ThreeVoters, 900)]
+    {
+        let run = world::run(&Scenario {
+            topology,
+            ..Scenario::random(seed, &[FaultKind::SlowSharedStorage(sync_ms)])
+        });
         assert_eq!(run.violations, Vec::<String>::new(), "seed {seed}");
         assert_eq!(run.last_term, 1, "seed {seed}");
     }
+}
+
+fn run_seed(seed: u64) -> world::RunResult {
+    world::run(&Scenario::random(seed, &fault_kinds::selected()))
 }
 
 #[derive(Default)]
@@ -162,7 +168,7 @@ fn run_all(first: u64, count: u64) -> SeedResults {
         while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| seed - first < count)
         {
             // A panic fails only its own seed.
-            let run = catch_unwind(|| world::run(seed, BugInjection::None));
+            let run = catch_unwind(|| run_seed(seed));
             let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
             results.compared += run.as_ref().map_or(0, |run| run.compared);
             let violations = run.map_or_else(|_| vec!["it panicked".to_owned()], |run| run.violations);

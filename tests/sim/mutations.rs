@@ -1,237 +1,325 @@
 //! Validates the invariant checks themselves: they must detect every injected bug.
+//!
+//! Each test scripts the faults that expose its bug, so that it depends on no particular seed.
 
 use rs_registry::injected_bugs::InjectedBug;
 
 use super::bug_injection::BugInjection;
 use super::disk::DiskBug;
-use super::fault_kinds::{self, ClientGroup, Corruption, FaultKind, TargetNodes};
+use super::fault_kinds::TargetNodes::{
+    All, BothFollowers, Follower, Leader, Majority, MajorityWithoutLeader,
+};
+use super::fault_kinds::{self, ClientGroup, Corruption, FaultKind};
+use super::scenario::{Features, Scenario, ScriptedFault, Topology};
 use super::world;
 
-/// Each bug must be detected within this many seeds. Some surface only if a power cut hits at the right time.
-const SEEDS: u64 = 40;
+/// The seed still decides what the clients do, so a script may need more than one.
+const MAX_SEEDS: u64 = 8;
 
-const BUGS: &[BugInjection] = &[
-    BugInjection::Disk(DiskBug::AcksBeforeSync),
-    BugInjection::Disk(DiskBug::DropsVotes),
-    BugInjection::AllNodes(InjectedBug::ExpiresRenewedLeases),
-    BugInjection::AllNodes(InjectedBug::SnapshotOmitsOverrides),
-    BugInjection::AllNodes(InjectedBug::SnapshotOmitsRenewals),
-    BugInjection::AllNodes(InjectedBug::AppliesWithLocalClock),
-    BugInjection::AllNodes(InjectedBug::RejectsFromLocalState),
-    BugInjection::AllNodes(InjectedBug::SkipsReadIndex),
-    BugInjection::AllNodes(InjectedBug::ProposesAbandonedWrites),
-    BugInjection::AllNodes(InjectedBug::FreezesLogTime),
-];
+const MINIMAL: Features = Features {
+    self_preservation: false,
+    lease_holds: false,
+    provisional_changes: false,
+    bootstrap_requires_all: false,
+    probes: false,
+};
+const SELF_PRESERVATION: Features = Features { self_preservation: true, ..MINIMAL };
+const LEASE_HOLDS: Features = Features { lease_holds: true, ..MINIMAL };
 
-/// All seeds, starting with one that is known to detect the bug. The order only saves time.
-fn seeds_from(first: u64) -> impl Iterator<Item = u64> {
-    (first..=SEEDS).chain(1..first)
+impl From<InjectedBug> for BugInjection {
+    fn from(bug: InjectedBug) -> Self {
+        Self::AllNodes(bug)
+    }
+}
+
+impl From<DiskBug> for BugInjection {
+    fn from(bug: DiskBug) -> Self {
+        Self::Disk(bug)
+    }
+}
+
+/// Asserts that `bug` causes the `expected` violation, and that the same run has no violation without it.
+#[track_caller]
+fn assert_detects(bug: impl Into<BugInjection>, scenario: &Scenario, expected: &str) {
+    let bug = bug.into();
+    for seed in 1..=MAX_SEEDS {
+        let violations = world::run(&Scenario { seed, bug, ..scenario.clone() }).violations;
+        println!("{bug:?} with seed {seed}: {:?}", violations.first());
+        if violations.iter().any(|violation| violation.contains(expected)) {
+            let control = Scenario { seed, ..scenario.clone() };
+            assert_eq!(world::run(&control).violations, Vec::<String>::new(), "{control:?}");
+            return;
+        }
+    }
+    panic!("{bug:?} did not cause {expected:?} with {:?}", scenario.script);
+}
+
+/// Runs a script `count` times, `interval_ms` apart.
+fn repeat(count: u64, interval_ms: u64, script: &[ScriptedFault]) -> Vec<ScriptedFault> {
+    let mut repeated = Vec::new();
+    for delay_ms in (0..count).map(|round| round * interval_ms) {
+        for (kind, period) in script {
+            repeated.push((*kind, period.start + delay_ms..period.end + delay_ms));
+        }
+    }
+    repeated
 }
 
 #[test]
-fn invariants_detect_every_injected_bug() {
-    let mut undetected = Vec::new();
-    for bug in BUGS {
-        let violation = |seed| Some((seed, world::run(seed, *bug).violations.first()?.clone()));
-        match (1..=SEEDS).find_map(violation) {
-            Some((seed, violation)) => {
-                println!("injected bug {bug:?} is found with seed {seed}: {violation}")
-            }
-            None => undetected.push(*bug),
-        }
-    }
-    assert_eq!(undetected, [], "bugs not detected within {SEEDS} seeds");
+fn invariants_detect_an_acknowledgment_before_its_sync() {
+    let scenario = Scenario::scripted(MINIMAL, [(FaultKind::SlowSharedStorage(100), 5000..7000)]);
+    assert_detects(DiskBug::AcksBeforeSync, &scenario, "is durable only on");
+}
+
+/// The nodes reuse a term, which can violate any of several invariants.
+#[test]
+fn invariants_detect_lost_votes() {
+    let script = [(FaultKind::Kill(Leader), 5000..6500), (FaultKind::CutPower(All), 8000..8500)];
+    assert_detects(DiskBug::DropsVotes, &Scenario::scripted(MINIMAL, repeat(2, 6000, &script)), "");
 }
 
 /// An isolated leader's log is truncated, and the same node must then lose power before its next purge.
 #[test]
 fn invariants_detect_a_lost_tail_after_a_truncation() {
-    let bug = BugInjection::Disk(DiskBug::LosesTailAfterTruncation);
-    let kinds = [FaultKind::Isolate(TargetNodes::Leader), FaultKind::CutPower(TargetNodes::All)];
-    let violation =
-        (1..=SEEDS).find_map(|seed| world::run_with(seed, bug, &kinds).violations.first().cloned());
-    let violation = violation.expect("a violation");
-    assert!(violation.contains("lost committed entry"), "{violation}");
+    let script = [(FaultKind::Isolate(Leader), 5000..6500), (FaultKind::CutPower(All), 7500..8000)];
+    let scenario = Scenario::scripted(MINIMAL, repeat(3, 5000, &script));
+    assert_detects(DiskBug::LosesTailAfterTruncation, &scenario, "lost committed entry");
 }
 
-/// A partition must end just after the clients have given up on a follower, which few seeds arrange.
+/// Slow syncs widen the race between an expiry and a renewal.
+#[test]
+fn invariants_detect_the_expiry_of_a_renewed_lease() {
+    let scenario = Scenario::scripted(MINIMAL, [(FaultKind::SlowSharedStorage(80), 5000..60_000)]);
+    assert_detects(InjectedBug::ExpiresRenewedLeases, &scenario, "before its lease expired");
+}
+
+/// After a power cut, a node rebuilds its state from the snapshot.
+#[test]
+fn invariants_detect_incomplete_snapshots() {
+    let script = repeat(8, 3000, &[(FaultKind::CutPower(Follower), 8000..8300)]);
+    let scenario = Scenario::scripted(MINIMAL, script);
+    assert_detects(InjectedBug::SnapshotOmitsOverrides, &scenario, "has a different state");
+    assert_detects(InjectedBug::SnapshotOmitsRenewals, &scenario, "has a different state");
+}
+
+#[test]
+fn invariants_detect_the_use_of_wall_clocks() {
+    let scenario = Scenario::scripted(MINIMAL, [(FaultKind::ShiftWallClock(Leader, 3_600_000), 5000..7000)]);
+    assert_detects(InjectedBug::AppliesWithLocalClock, &scenario, "has a different state");
+    assert_detects(InjectedBug::FreezesLogTime, &scenario, "log time advanced by");
+}
+
+#[test]
+fn invariants_detect_responses_from_local_state() {
+    let script = repeat(3, 8000, &[(FaultKind::Isolate(Follower), 5000..10_000)]);
+    let scenario = Scenario::scripted(MINIMAL, script);
+    assert_detects(InjectedBug::RejectsFromLocalState, &scenario, "never committed");
+    assert_detects(InjectedBug::SkipsReadIndex, &scenario, "read ");
+}
+
+#[test]
+fn invariants_detect_a_write_that_was_abandoned_at_a_paused_node() {
+    let script = repeat(3, 5000, &[(FaultKind::PauseWithRequests(Follower), 5000..8000)]);
+    let scenario = Scenario::scripted(MINIMAL, script);
+    assert_detects(InjectedBug::ProposesAbandonedWrites, &scenario, "by an abandoned request");
+}
+
+/// The follower connects after the client has given up, but before the leader would reject the batch as late.
 #[test]
 fn invariants_detect_a_write_that_was_abandoned_while_its_follower_connected() {
-    const SEED: u64 = 930_038;
-    let bug = BugInjection::AllNodes(InjectedBug::ForwardsAfterSlowConnection);
-    let violations = world::run_with(SEED, bug, &fault_kinds::selected()).violations;
-    assert!(violations.iter().any(|text| text.contains("by an abandoned request")), "{violations:?}");
+    let scenario = Scenario::scripted(MINIMAL, repeat(5, 1500, &[(FaultKind::SlowReconnect, 5000..5300)]));
+    assert_detects(InjectedBug::ForwardsAfterSlowConnection, &scenario, "by an abandoned request");
 }
 
 #[test]
-fn lease_model_detects_bugs_in_both_directions() {
-    let cut_off = FaultKind::CutOff(ClientGroup::Percent(80));
-    for (bug, fault, first_seed, expected) in [
-        (InjectedBug::MistakesRestartForOutage, FaultKind::RollingRestart, 23, "expired but must be held"),
-        (InjectedBug::HoldsBelowThreshold, FaultKind::TransferLeadership, 31, "is held but must expire"),
-        (InjectedBug::IgnoresOutages, FaultKind::Kill(TargetNodes::All), 17, "is held but must expire"),
-    ] {
-        let violation =
-            |seed| world::run_with(seed, BugInjection::AllNodes(bug), &[cut_off, fault]).violations.pop();
-        let violation =
-            seeds_from(first_seed).find_map(violation).unwrap_or_else(|| panic!("{bug:?} was not detected"));
-        assert!(violation.contains(expected), "{bug:?}: {violation}");
+fn staleness_model_detects_a_fresh_follower_of_a_leader_without_a_quorum() {
+    for topology in [Topology::FiveVoters, Topology::ThreeVotersAndLearner] {
+        let script = [(FaultKind::Kill(MajorityWithoutLeader), 5000..15_000)];
+        let scenario = Scenario { topology, ..Scenario::scripted(Features::PRODUCTION, script) };
+        assert_detects(InjectedBug::IgnoresQuorumContactAge, &scenario, "understates its staleness");
     }
+}
+
+#[test]
+fn lease_model_detects_a_misjudged_stop() {
+    for (bug, stop, expected) in [
+        (InjectedBug::MistakesRestartForOutage, 8000..8500, "expired but must be held"),
+        (InjectedBug::IgnoresOutages, 8000..16_000, "is held but must expire"),
+    ] {
+        let script =
+            [(FaultKind::CutOff(ClientGroup::Percent(100)), 7000..30_000), (FaultKind::Kill(All), stop)];
+        assert_detects(bug, &Scenario::scripted(SELF_PRESERVATION, script), expected);
+    }
+}
+
+#[test]
+fn lease_model_detects_unjustified_self_preservation() {
+    let script = repeat(3, 15_000, &[(FaultKind::CutOff(ClientGroup::Percent(25)), 7000..17_000)]);
+    let scenario = Scenario::scripted(SELF_PRESERVATION, script);
+    assert_detects(InjectedBug::HoldsBelowThreshold, &scenario, "is held but must expire");
+    assert_detects(InjectedBug::PreservesAboveFloor, &scenario, "is held but must expire");
 }
 
 #[test]
 fn path_model_detects_bugs_in_both_directions_for_each_cause() {
-    let causes = [
-        FaultKind::Pause(TargetNodes::Follower),
-        FaultKind::Overload(TargetNodes::Follower),
-        FaultKind::IssuerOutage,
-    ];
-    for cause in causes {
-        for (bug, expected) in [
-            (InjectedBug::IgnoresPathFaults, "expired on the broken path"),
-            (InjectedBug::HoldsEveryPath, "on the healthy path"),
-        ] {
-            let seed = seed_that_detects(bug, &[cause], expected);
-            assert_eq!(world::run_with(seed, BugInjection::None, &[cause]).violations, Vec::<String>::new());
-        }
+    for cause in [FaultKind::Pause(Follower), FaultKind::Overload(Follower), FaultKind::IssuerOutage] {
+        let scenario = Scenario::scripted(LEASE_HOLDS, [(cause, 10_000..25_000)]);
+        assert_detects(InjectedBug::IgnoresPathFaults, &scenario, "expired on the broken path");
+        assert_detects(InjectedBug::HoldsEveryPath, &scenario, "on the healthy path");
     }
-}
-
-/// The first seed that enables the lease holds and in which `bug` causes the `expected` violation.
-fn seed_that_detects(bug: InjectedBug, kinds: &[FaultKind], expected: &str) -> u64 {
-    let is_detected = |seed: &u64| {
-        let run = world::run_with(*seed, BugInjection::AllNodes(bug), kinds);
-        run.violations.iter().any(|violation| violation.contains(expected))
-    };
-    let seed = (2..=SEEDS).step_by(2).find(is_detected);
-    let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not detected with {kinds:?}"));
-    println!("injected bug {bug:?} is found with seed {seed} and {kinds:?}");
-    seed
 }
 
 #[test]
-fn models_detect_holds_that_are_too_long_or_too_short() {
-    // An issuer's outage leaves the cluster undisturbed, so that leases can become overdue between the other faults.
-    let after_election = [FaultKind::PauseAfterElection, FaultKind::IssuerOutage];
-    let after_stall = [FaultKind::PauseAfterStall, FaultKind::IssuerOutage];
-    let cut_off = [FaultKind::CutOff(ClientGroup::Percent(20)), FaultKind::IssuerOutage];
-    for (bug, kinds, expected) in [
-        (InjectedBug::PreservesAboveFloor, &cut_off[..], "is held but must expire"),
-        (InjectedBug::CountsReplacedInstances, &[FaultKind::Pause(TargetNodes::Follower)], "above the floor"),
-        (InjectedBug::HoldsOverdueLeases, &after_election, "was overdue before"),
-        (InjectedBug::HoldsOverdueLeases, &after_stall, "was overdue before"),
-        (InjectedBug::IgnoresQuorumLoss, &[FaultKind::CutPower(TargetNodes::Majority)], "no listed instance"),
-    ] {
-        let seed = seed_that_detects(bug, kinds, expected);
-        assert_eq!(world::run_with(seed, BugInjection::None, kinds).violations, Vec::<String>::new());
+fn path_model_detects_holds_after_a_leader_kill_or_a_rolling_restart() {
+    for fault in [(FaultKind::Kill(Leader), 15_000..25_000), (FaultKind::RollingRestart, 15_000..17_000)] {
+        let scenario = Scenario::scripted(LEASE_HOLDS, [fault]);
+        assert_detects(BugInjection::HidesClosedPorts, &scenario, "on the healthy path");
     }
+}
+
+/// The bug needs a real fault, whose holds it extends to every path. The transfers must not excuse that.
+#[test]
+fn path_model_detects_holds_after_a_transfer() {
+    let mut script = repeat(2, 10_000, &[(FaultKind::TransferLeadership, 9000..10_000)]);
+    script.push((FaultKind::Overload(Follower), 12_000..27_000));
+    assert_detects(
+        InjectedBug::HoldsEveryPath,
+        &Scenario::scripted(LEASE_HOLDS, script),
+        "on the healthy path",
+    );
+}
+
+/// The sticky clients deploy at 37 s.
+#[test]
+fn path_model_detects_a_floor_that_counts_replaced_instances() {
+    let scenario = Scenario::scripted(LEASE_HOLDS, [(FaultKind::Pause(Follower), 37_000..52_000)]);
+    assert_detects(InjectedBug::CountsReplacedInstances, &scenario, "above the floor");
+}
+
+#[test]
+fn path_model_detects_holds_of_overdue_leases() {
+    for fault in [FaultKind::PauseAfterElection, FaultKind::PauseAfterStall] {
+        let scenario = Scenario::scripted(LEASE_HOLDS, [(fault, 25_000..35_000)]);
+        assert_detects(InjectedBug::HoldsOverdueLeases, &scenario, "was overdue before");
+    }
+}
+
+#[test]
+fn caller_model_detects_unheld_leases_after_a_quorum_loss() {
+    let script = repeat(2, 30_000, &[(FaultKind::CutPower(Majority), 8000..21_000)]);
+    assert_detects(
+        InjectedBug::IgnoresQuorumLoss,
+        &Scenario::scripted(LEASE_HOLDS, script),
+        "no listed instance",
+    );
 }
 
 /// When the leader's address leads elsewhere, its followers receive the log, but cannot forward heartbeats.
 #[test]
 fn caller_model_detects_unheld_leases_of_followers_that_cannot_forward() {
-    // The swapped node must become the leader first.
-    let kinds = [FaultKind::SwapClusters, FaultKind::Kill(TargetNodes::Leader)];
-    let seed = seed_that_detects(InjectedBug::IgnoresForwardingFailures, &kinds, "no listed instance");
-    assert_eq!(world::run_with(seed, BugInjection::None, &kinds).violations, Vec::<String>::new());
+    // Node 1 leads first, so node 3, whose address is swapped, is the only one that can take over.
+    let script = [
+        (FaultKind::Kill(Follower), 4000..7000),
+        (FaultKind::TransferLeadership, 6000..7000),
+        (FaultKind::SwapClusters, 10_000..25_000),
+    ];
+    let scenario = Scenario::scripted(LEASE_HOLDS, script);
+    assert_detects(InjectedBug::IgnoresForwardingFailures, &scenario, "no listed instance");
 }
 
 #[test]
-fn caller_model_detects_stale_caches_and_empty_applications() {
-    for (bug, fault, expected) in [
-        (
-            InjectedBug::IgnoresDeltaGaps,
-            FaultKind::ShiftWallClock(TargetNodes::Leader, 200_000),
-            "stale cache",
-        ),
-        (InjectedBug::IgnoresFloor, FaultKind::Pause(TargetNodes::Follower), "has no listed instance"),
-    ] {
-        let seed = seed_that_detects(bug, &[fault], expected);
-        assert_eq!(world::run_with(seed, BugInjection::None, &[fault]).violations, Vec::<String>::new());
-    }
+fn caller_model_detects_an_application_without_a_floor() {
+    let script = repeat(3, 25_000, &[(FaultKind::Pause(Follower), 8000..23_000)]);
+    assert_detects(InjectedBug::IgnoresFloor, &Scenario::scripted(LEASE_HOLDS, script), "no listed instance");
 }
 
+/// The shifts add up, and each one empties the delta.
+#[test]
+fn caller_model_detects_stale_caches() {
+    let shifts = (10_000..30_000).step_by(2000);
+    let script = shifts.map(|begin_ms| (FaultKind::ShiftWallClock(Leader, 200_000), begin_ms..30_000));
+    assert_detects(InjectedBug::IgnoresDeltaGaps, &Scenario::scripted(MINIMAL, script), "stale cache");
+}
+
+/// The probe model has its own incidents.
 #[test]
 fn probe_model_detects_bugs_in_both_directions() {
-    let kinds = [FaultKind::CutOff(ClientGroup::Site)];
-    for (bug, expected) in [
-        (InjectedBug::ProbesWithoutWitnesses, "removed without evidence"),
-        (InjectedBug::IgnoresSuspects, "but is listed"),
-    ] {
-        let is_detected = |seed: &u64| {
-            let run = world::run_with(*seed, BugInjection::AllNodes(bug), &kinds);
-            run.violations.iter().any(|violation| violation.contains(expected))
-        };
-        let seed = (1..=SEEDS).filter(|seed| world::has_probes(*seed)).find(is_detected);
-        let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not detected"));
-        println!("injected bug {bug:?} is found with seed {seed}");
-        assert_eq!(world::run_with(seed, BugInjection::None, &kinds).violations, Vec::<String>::new());
-    }
+    let scenario = Scenario {
+        topology: Topology::SingleNode,
+        run_ms: 240_000,
+        ..Scenario::scripted(Features { probes: true, ..MINIMAL }, [])
+    };
+    assert_detects(InjectedBug::ProbesWithoutWitnesses, &scenario, "removed without evidence");
+    assert_detects(InjectedBug::IgnoresSuspects, &scenario, "but is listed");
 }
 
 #[test]
 fn invariants_detect_a_provisional_change_past_its_limit() {
-    let bug = BugInjection::AllNodes(InjectedBug::IgnoresProvisionalLimit);
-    let kinds = [FaultKind::Kill(TargetNodes::BothFollowers)];
-    let mut seeds = (1..=SEEDS).filter(|seed| world::has_provisional_changes(*seed));
-    let found = seeds.find_map(|seed| Some((seed, world::run_with(seed, bug, &kinds).violations.pop()?)));
-    let (seed, violation) = found.expect("a violation");
-    assert!(violation.contains("outlived its limit"), "seed {seed}: {violation}");
-    assert_eq!(world::run_with(seed, BugInjection::None, &kinds).violations, Vec::<String>::new());
+    let features = Features { provisional_changes: true, ..MINIMAL };
+    let scenario = Scenario::scripted(features, [(FaultKind::Kill(BothFollowers), 5000..35_000)]);
+    assert_detects(InjectedBug::IgnoresProvisionalLimit, &scenario, "outlived its limit");
+}
+
+/// An empty node is alone for longer than a bootstrap takes, and then meets the node that had fallen behind.
+#[test]
+fn invariants_detect_unsafe_admission() {
+    let script = [
+        (FaultKind::Kill(Follower), 5000..14_000),
+        (FaultKind::Kill(Leader), 6000..22_000),
+        (FaultKind::EmptyDisk(Follower), 6000..7000),
+    ];
+    let scenario = Scenario::scripted(MINIMAL, script);
+    assert_detects(InjectedBug::BootstrapsOnSilence, &scenario, "applied a conflicting entry");
 }
 
 #[test]
-fn invariants_detect_unsafe_admission_and_blocked_elections() {
-    for (bug, fault, first_seed, expected) in [
-        (InjectedBug::BootstrapsOnSilence, FaultKind::StaggeredReturn, 28, "applied a conflicting entry"),
-        (InjectedBug::HeartbeatsWithoutQuorum, FaultKind::StrandLeader, 1, "connected majority"),
-        (
-            InjectedBug::AbandonsSlowVotes,
-            FaultKind::FailoverOnSlowStorage { sync_ms: 700, is_crash: true },
-            1,
-            "connected majority",
-        ),
-    ] {
-        let is_detected = |seed: &u64| {
-            let run = world::run_with(*seed, BugInjection::AllNodes(bug), &[fault]);
-            println!("{bug:?} with seed {seed}: {:?}", run.violations.first());
-            run.violations.iter().any(|violation| violation.contains(expected))
-        };
-        let seed =
-            seeds_from(first_seed).find(is_detected).unwrap_or_else(|| panic!("{bug:?} was not detected"));
-        assert_eq!(world::run_with(seed, BugInjection::None, &[fault]).violations, Vec::<String>::new());
-    }
+fn invariants_detect_a_stranded_leader_that_blocks_elections() {
+    let script = [(FaultKind::StrandLeader, 5000..20_000)];
+    let scenario = Scenario { topology: Topology::FiveVoters, ..Scenario::scripted(MINIMAL, script) };
+    assert_detects(InjectedBug::HeartbeatsWithoutQuorum, &scenario, "connected majority");
 }
 
 #[test]
-fn withholding_heartbeats_early_deposes_a_leader_on_slow_storage() {
-    let bug = BugInjection::AllNodes(InjectedBug::WithholdsHeartbeatsEarly);
-    let kinds = [FaultKind::SlowSharedStorage(700)];
-    assert!((1..=3).any(|seed| world::run_with(seed, bug, &kinds).last_term > 1));
+fn invariants_detect_elections_that_fail_on_slow_storage() {
+    let script = [(FaultKind::FailoverOnSlowStorage { sync_ms: 700, is_crash: true }, 5000..20_000)];
+    assert_detects(
+        InjectedBug::AbandonsSlowVotes,
+        &Scenario::scripted(MINIMAL, script),
+        "connected majority",
+    );
+}
+
+/// The follower that the leader still reaches has the deciding vote. The run ends before the quorum counts as lost.
+#[test]
+fn withholding_heartbeats_early_deposes_a_leader_whose_quorum_is_late() {
+    let script = [(FaultKind::StrandLeader, 5000..10_000)];
+    let scenario =
+        Scenario { topology: Topology::FiveVoters, run_ms: 7500, ..Scenario::scripted(MINIMAL, script) };
+    assert_eq!(world::run(&scenario).last_term, 1);
+    let bug = InjectedBug::WithholdsHeartbeatsEarly.into();
+    assert!(world::run(&Scenario { bug, ..scenario }).last_term > 1);
 }
 
 #[test]
 fn invariants_detect_a_copied_state_outvoting_the_healthy_node() {
-    let kinds = [FaultKind::CorruptBeforeCatchUp(Corruption::State)];
-    let violation = |seed| {
-        world::run_with(seed, BugInjection::AllNodes(InjectedBug::TrustsCopies), &kinds).violations.pop()
-    };
-    let violation = (1..=SEEDS).find_map(violation).expect("a violation");
-    assert!(violation.contains("ends: state diverged"), "{violation}");
+    let script = [(FaultKind::CorruptBeforeCatchUp(Corruption::State), 5000..10_000)];
+    assert_detects(InjectedBug::TrustsCopies, &Scenario::scripted(MINIMAL, script), "ends: state diverged");
 }
 
-/// When one of three nodes diverges, that node stops and the others stay available.
+/// When one node diverges, that node stops and the others stay available.
 #[test]
 fn diverged_node_is_stopped() {
     const DIVERGING_NODE: u64 = 2;
-    const SEEDS: u64 = 7;
-    let mut stopped = 0;
-    for seed in 1..=SEEDS {
-        let run = world::run(seed, BugInjection::OneNode(DIVERGING_NODE, InjectedBug::AppliesWithLocalClock));
+    let bug = BugInjection::OneNode(DIVERGING_NODE, InjectedBug::AppliesWithLocalClock);
+    for (seed, topology) in
+        (1..).zip([Topology::ThreeVoters, Topology::FiveVoters, Topology::ThreeVotersAndLearner])
+    {
+        let run = world::run(&Scenario {
+            bug,
+            topology,
+            ..Scenario::random(seed, &fault_kinds::for_injected_bugs())
+        });
         assert_eq!(run.violations, Vec::<String>::new(), "seed {seed}");
-        assert!(run.stopped.iter().all(|node| *node == DIVERGING_NODE), "seed {seed}: {:?}", run.stopped);
-        stopped += run.stopped.len();
+        assert_eq!(run.stopped, [DIVERGING_NODE], "seed {seed}");
     }
-    println!("in {stopped} of {SEEDS} runs a node deviated and was stopped");
-    assert!(stopped > 0, "no diverged node was stopped");
 }

@@ -41,20 +41,38 @@ struct NetworkState {
     probes: ProbeModel,
     /// Pairs of nodes whose addresses are swapped.
     swapped: Vec<(NodeId, NodeId)>,
+    /// The nodes whose attempts to connect hang.
+    reconnecting: BTreeSet<NodeId>,
     pipes: Vec<Arc<Pipe>>,
+    /// `None` until first requested, so that they do not count toward the allocation budgets.
+    receipts: Option<Vec<Receipt>>,
+}
+
+/// Records that a process has read bytes from a peer.
+pub struct Receipt {
+    pub from: NodeId,
+    pub to: NodeId,
+    pub sent_ms: u64,
+}
+
+struct Segment {
+    sent_ms: u64,
+    due_ms: u64,
+    bytes: Bytes,
 }
 
 /// One direction of one connection.
 struct Pipe {
     from: NodeId,
     to: NodeId,
+    opened_by: NodeId,
     state: Mutex<PipeState>,
 }
 
 #[derive(Default)]
 struct PipeState {
-    in_transit: VecDeque<(u64, Bytes)>,
-    arrived: VecDeque<Bytes>,
+    in_transit: VecDeque<Segment>,
+    arrived: VecDeque<Segment>,
     /// How the sender closed. The reader sees it (`delivered_close`) only after all sent data has arrived.
     closed: Option<CloseKind>,
     delivered_close: Option<CloseKind>,
@@ -79,7 +97,9 @@ impl SimNetwork {
             powered_off: BTreeSet::new(),
             probes: ProbeModel::default(),
             swapped: Vec::new(),
+            reconnecting: BTreeSet::new(),
             pipes: Vec::new(),
+            receipts: None,
         })))
     }
 
@@ -108,6 +128,24 @@ impl SimNetwork {
 
     pub fn is_connected(&self, one: NodeId, other: NodeId) -> bool {
         !self.state().is_unreachable(one, other)
+    }
+
+    /// Resets the connections that `node` has opened. New ones hang until [`SimNetwork::finish_reconnect`].
+    pub fn begin_reconnect(&self, node: NodeId) {
+        let mut state = self.state();
+        state.reconnecting.insert(node);
+        for pipe in state.pipes.iter().filter(|pipe| pipe.opened_by == node) {
+            pipe.state().closed.get_or_insert(CloseKind::Reset);
+        }
+    }
+
+    pub fn finish_reconnect(&self, node: NodeId) {
+        self.state().reconnecting.remove(&node);
+    }
+
+    /// What the nodes have read since the last call.
+    pub fn take_receipts(&self) -> Vec<Receipt> {
+        self.state().receipts.replace(Vec::new()).unwrap_or_default()
     }
 
     /// Swaps the addresses of two nodes and resets their connections.
@@ -191,12 +229,12 @@ impl SimNetwork {
         let to = self.state().node_at(address_of);
         let round_trip_ms = 2 * self.latency_ms(from, to);
         tokio::time::sleep(Duration::from_millis(round_trip_ms)).await;
-        while self.state().is_unreachable(from, to) {
+        while !self.state().may_connect(from, to) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         let mut state = self.state();
-        let outbound = Arc::new(Pipe { from, to, state: Mutex::default() });
-        let inbound = Arc::new(Pipe { from: to, to: from, state: Mutex::default() });
+        let outbound = Arc::new(Pipe { from, to, opened_by: from, state: Mutex::default() });
+        let inbound = Arc::new(Pipe { from: to, to: from, opened_by: from, state: Mutex::default() });
         let stream = |reads: &Arc<Pipe>, writes: &Arc<Pipe>| SimStream {
             reads: reads.clone(),
             writes: writes.clone(),
@@ -233,6 +271,10 @@ impl NetworkState {
         self.cut.contains(&(from, to)) || self.cut.contains(&(to, from)) || self.powered_off.contains(&to)
     }
 
+    fn may_connect(&self, from: NodeId, to: NodeId) -> bool {
+        !self.is_unreachable(from, to) && !self.reconnecting.contains(&from)
+    }
+
     fn close_pipes(&mut self, node: NodeId, kind: CloseKind) {
         for pipe in self.pipes.iter().filter(|pipe| pipe.from == node || pipe.to == node) {
             let mut pipe_state = pipe.state();
@@ -252,9 +294,9 @@ impl Pipe {
 
 impl PipeState {
     fn deliver(&mut self, now_ms: u64) {
-        let due = self.in_transit.partition_point(|(due_ms, _)| *due_ms <= now_ms);
+        let due = self.in_transit.partition_point(|segment| segment.due_ms <= now_ms);
         let mut progressed = due > 0;
-        self.arrived.extend(self.in_transit.drain(..due).map(|(_, bytes)| bytes));
+        self.arrived.extend(self.in_transit.drain(..due));
         if self.in_transit.is_empty() && self.delivered_close != self.closed {
             self.delivered_close = self.closed;
             progressed = true;
@@ -288,7 +330,10 @@ impl Connected for SimStream {
 impl AsyncRead for SimStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut state = self.reads.state();
-        if let Some(bytes) = state.arrived.front_mut() {
+        if let Some(Segment { sent_ms, bytes, .. }) = state.arrived.front_mut() {
+            if let Some(receipts) = &mut self.network.state().receipts {
+                receipts.push(Receipt { from: self.reads.from, to: self.reads.to, sent_ms: *sent_ms });
+            }
             let len = bytes.len().min(buf.remaining());
             buf.put_slice(&bytes[..len]);
             bytes.advance(len);
@@ -316,8 +361,12 @@ impl AsyncWrite for SimStream {
         if pipe_state.delivered_close.is_some() || pipe_state.reader_dropped {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let last_ms = pipe_state.in_transit.back().map_or(0, |(due_ms, _)| *due_ms);
-        pipe_state.in_transit.push_back((due_ms.max(last_ms), Bytes::copy_from_slice(bytes)));
+        let last_ms = pipe_state.in_transit.back().map_or(0, |segment| segment.due_ms);
+        pipe_state.in_transit.push_back(Segment {
+            sent_ms: state.now_ms,
+            due_ms: due_ms.max(last_ms),
+            bytes: Bytes::copy_from_slice(bytes),
+        });
         Poll::Ready(Ok(bytes.len()))
     }
 
@@ -335,6 +384,7 @@ impl AsyncWrite for SimStream {
 pub struct SimConnector {
     pub network: SimNetwork,
     pub from: NodeId,
+    pub hides_closed_ports: bool,
 }
 
 impl std::fmt::Debug for SimConnector {
@@ -358,9 +408,15 @@ impl PeerConnector for SimConnector {
     async fn connect(&self, endpoint: Endpoint) -> Result<Channel, Error> {
         let (network, from) = (self.network.clone(), self.from);
         let to = endpoint.uri().port_u16().map_or(0, |port| NodeId::from(port) - 9000);
+        let hides_closed_ports = self.hides_closed_ports;
         let connector = tower::service_fn(move |_| {
             let network = network.clone();
-            async move { network.connect(from, to).await.map(TokioIo::new) }
+            async move {
+                match network.connect(from, to).await {
+                    Err(_) if hides_closed_ports => Err(io::ErrorKind::HostUnreachable.into()),
+                    result => result.map(TokioIo::new),
+                }
+            }
         });
         endpoint.connect_with_connector(connector).await
     }

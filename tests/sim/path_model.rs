@@ -6,13 +6,16 @@
 //! - A dead process leaves one lease after its last heartbeat, or after the last time that the lease clock may have
 //!   paused or restarted. It may stay for up to the limit only if a fault began before it was overdue, and either
 //!   affected its path or found fewer than half of its application healthy.
+//!
+//! [`super::fault_effects`] lists what each kind of fault can justify. A stopped node and an election justify no hold.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, Registry};
 use rs_registry_support::runtime::lock;
 
+use super::fault_effects::FaultEffect;
 use super::fault_kinds::{FaultKind, TargetNodes};
 use super::faults::FaultInjector;
 use super::fleet::LAPTOP_LANE;
@@ -26,6 +29,12 @@ const EXPIRY_LAG_MS: u64 = 1000;
 const VERIFICATION_LAG_MS: u64 = 1500;
 /// The same if the leader changes, because its successor cannot know what it was about to record.
 const HANDOVER_LAG_MS: u64 = 2500;
+/// How much longer a lease must be overdue if an election or a slow write may have delayed its heartbeat.
+const DELAYED_HEARTBEAT_MS: u64 = 3000;
+/// A node is unreachable after a second without a response, and the last one can be 300 ms older than the fault.
+const MIN_UNRESPONSIVE_MS: u64 = 700;
+/// A quorum loss of 5 s counts for every node. The nodes sample their contact, so they can overestimate it.
+const MIN_QUORUM_LOSS_MS: u64 = 4400;
 /// How long after its end a fault may still explain a missing heartbeat: the leader polls its peers every 5 s, and
 /// does not trust the heartbeats of the next 3 s.
 const MIN_AFTERMATH_MS: u64 = 9000;
@@ -51,9 +60,14 @@ pub struct FaultAftermath {
 
 impl FaultAftermath {
     pub fn record_fault(&mut self, at_ms: u64) {
-        if at_ms > self.last_ms + DETECTION_LAG_MS {
-            self.since_ms = at_ms;
+        self.record_period(at_ms.max(self.since_ms), at_ms);
+    }
+
+    fn record_period(&mut self, since_ms: u64, at_ms: u64) {
+        if since_ms > self.last_ms + DETECTION_LAG_MS {
+            self.since_ms = since_ms;
         }
+        self.since_ms = self.since_ms.min(since_ms);
         self.last_ms = self.last_ms.max(at_ms);
         let aftermath_ms = MIN_AFTERMATH_MS.max(self.last_ms - self.since_ms + DETECTION_LAG_MS);
         self.until_ms = self.until_ms.max(self.last_ms + aftermath_ms);
@@ -96,11 +110,23 @@ struct PathLease {
     may_be_held: bool,
     /// Before the lease was overdue, some node may have been unreachable.
     may_hang: bool,
+    /// The last election or slow write before the lease was overdue.
+    interrupted_ms: Option<u64>,
 }
 
 impl PathLease {
     fn overdue_after_ms(&self) -> u64 {
         self.heartbeat.lease_ms * 2 / 3
+    }
+
+    /// Only time in which the cluster accepts renewals counts, so an interruption can restart the period.
+    fn latest_overdue_ms(&self) -> u64 {
+        let heartbeat_ms = self.heartbeat.acknowledged_ms;
+        let silent_since_ms = match self.interrupted_ms {
+            Some(interrupted_ms) => interrupted_ms.max(heartbeat_ms + DELAYED_HEARTBEAT_MS),
+            None => heartbeat_ms,
+        };
+        silent_since_ms + self.overdue_after_ms()
     }
 
     fn is_healthy(&self, now_ms: u64) -> bool {
@@ -127,8 +153,15 @@ struct PathState {
     broken: BTreeMap<Dependency, FaultAftermath>,
     /// The faults in which a node neither responded nor refused connections.
     unreachable: FaultAftermath,
-    /// The faults in which the leader's lease clock may have paused or restarted.
+    /// The faults in which the leader's lease clock may have paused or restarted. That alone justifies no hold.
     disturbed: FaultAftermath,
+    /// Since when each member has been running without having caught up.
+    starting_ms: BTreeMap<NodeId, u64>,
+    /// Since when the latest leader has been unreachable.
+    leader_unreachable_ms: Option<u64>,
+    /// The newest log index, and when it was first applied.
+    committed_index: u64,
+    committed_ms: u64,
     /// When a fault other than a clock shift last affected a node.
     node_fault_ms: Option<u64>,
     log_time_ms: i64,
@@ -154,6 +187,7 @@ impl PathModel {
             is_alive: true,
             has_failed_over: false,
             may_hang: false,
+            interrupted_ms: None,
         };
         let mut state = lock(&self.state);
         state.applications.entry(key.app.clone()).or_default();
@@ -188,7 +222,7 @@ impl PathModel {
         else {
             return;
         };
-        state.observe_log_time(now_ms, newest.with_registry(Registry::now_ms), checker);
+        state.observe_log_time(now_ms, newest.with_registry(Registry::now_ms), hosts, checker);
         newest.with_registry(|registry| state.observe_floors(now_ms, registry));
 
         let PathState { leases, applications, disturbed, .. } = &mut *state;
@@ -250,15 +284,17 @@ impl PathState {
         for lease in self.leases.values_mut() {
             let may_explain =
                 |faults: &FaultAftermath| faults.may_explain_silence_after(lease.heartbeat.sent_ms);
-            let overdue_ms = lease.heartbeat.acknowledged_ms + lease.overdue_after_ms();
             let was_disturbed = may_explain(&self.disturbed);
             // The faults of a disturbed cluster are recorded late.
             let lag_ms = if was_disturbed { HANDOVER_LAG_MS } else { VERIFICATION_LAG_MS };
-            if now_ms >= overdue_ms + lag_ms {
+            if now_ms >= lease.latest_overdue_ms() + lag_ms {
                 continue;
             }
+            if self.disturbed.last_ms >= lease.heartbeat.sent_ms {
+                lease.interrupted_ms = Some(self.disturbed.last_ms);
+            }
             let mut path_faults = lease.heartbeat.path.iter().filter_map(|part| self.broken.get(part));
-            lease.may_be_held |= was_disturbed || path_faults.any(may_explain);
+            lease.may_be_held |= path_faults.any(may_explain);
             lease.may_hang |= may_explain(&self.unreachable);
         }
     }
@@ -275,15 +311,31 @@ impl PathState {
         }
     }
 
-    fn record_unreachable(&mut self, node: Dependency, now_ms: u64) {
-        self.broken.entry(node).or_default().record_fault(now_ms);
-        self.unreachable.record_fault(now_ms);
+    fn record_unreachable(&mut self, node: NodeId, since_ms: u64, now_ms: u64) {
+        self.broken.entry(Dependency::Node(node)).or_default().record_period(since_ms, now_ms);
+        self.unreachable.record_period(since_ms, now_ms);
     }
 
-    fn observe_log_time(&mut self, now_ms: u64, log_time_ms: i64, checker: &InvariantChecker) {
+    fn record_all_unreachable(&mut self, hosts: &[SimHost], since_ms: u64, now_ms: u64) {
+        self.disturbed.record_fault(now_ms);
+        for host in hosts {
+            self.record_unreachable(host.id, since_ms, now_ms);
+        }
+    }
+
+    fn observe_log_time(
+        &mut self,
+        now_ms: u64,
+        log_time_ms: i64,
+        hosts: &[SimHost],
+        checker: &InvariantChecker,
+    ) {
         let has_jumped = log_time_ms > self.log_time_ms.saturating_add_unsigned(MAX_AFTERMATH_MS);
         if has_jumped && self.node_fault_ms.is_some_and(|fault_ms| now_ms <= fault_ms + DETECTION_LAG_MS) {
             self.disturbed.record_clock_jump(now_ms);
+            for host in hosts {
+                self.broken.entry(Dependency::Node(host.id)).or_default().record_clock_jump(now_ms);
+            }
             checker.record_clock_jump_during_fault(now_ms);
         }
         self.log_time_ms = self.log_time_ms.max(log_time_ms);
@@ -298,7 +350,8 @@ impl PathState {
     ) {
         self.rejecting.clear();
         self.paused_followers.clear();
-        let mut impaired_nodes = 0;
+        let leader = checker.latest_leader();
+        let mut unreachable = BTreeSet::new();
         for (kind, nodes) in faults.active() {
             if !nodes.is_empty() && !matches!(kind, FaultKind::ShiftWallClock(..)) {
                 self.node_fault_ms = Some(now_ms);
@@ -306,32 +359,93 @@ impl PathState {
             if kind == FaultKind::Pause(TargetNodes::Follower) {
                 self.paused_followers.extend(nodes);
             }
-            let nodes = nodes.iter().copied().map(Dependency::Node);
-            match kind {
-                FaultKind::IssuerOutage => self.rejecting.push(Dependency::Issuer),
-                FaultKind::Overload(_) => self.rejecting.extend(nodes),
-                FaultKind::Pause(TargetNodes::Follower) => {
-                    impaired_nodes += 1;
-                    nodes.for_each(|node| self.record_unreachable(node, now_ms));
-                }
-                // A closed port is no broken path.
-                FaultKind::Kill(TargetNodes::Follower) => impaired_nodes += 1,
-                _ => self.disturbed.record_fault(now_ms),
+            let affects_leader = leader.is_some_and(|leader| nodes.contains(&leader));
+            match FaultEffect::of(kind, affects_leader) {
+                FaultEffect::None => {}
+                FaultEffect::IssuerDown => self.rejecting.push(Dependency::Issuer),
+                _ if nodes.is_empty() => {}
+                FaultEffect::DelaysWrites => self.disturbed.record_fault(now_ms),
+                FaultEffect::Overloaded => self.rejecting.extend(nodes.iter().copied().map(Dependency::Node)),
+                FaultEffect::Unreachable => unreachable.extend(nodes),
+                FaultEffect::AllUnreachable => self.record_all_unreachable(hosts, now_ms, now_ms),
             }
         }
         for part in &self.rejecting {
             self.broken.entry(*part).or_default().record_fault(now_ms);
         }
-        let has_quorum = checker.voters().iter().all(|voters| 2 * impaired_nodes < voters.len());
-        let elected_ms = checker.elected_ms().unwrap_or(now_ms);
-        self.disturbed.record_fault(if has_quorum { elected_ms } else { now_ms });
+        for node in &unreachable {
+            self.record_unreachable(*node, now_ms, now_ms);
+        }
         for host in hosts {
             host.set_overloaded(self.rejecting.contains(&Dependency::Node(host.id)));
-            if host.is_running() && host.consensus().is_none_or(|consensus| !consensus.was_caught_up()) {
-                self.record_unreachable(Dependency::Node(host.id), now_ms);
+        }
+        self.observe_starts(now_ms, hosts, checker);
+        self.observe_leadership(now_ms, hosts, &unreachable, checker);
+        self.observe_commits(now_ms, hosts, checker);
+    }
+
+    /// A starting node accepts connections, but may not respond before it has caught up.
+    fn observe_starts(&mut self, now_ms: u64, hosts: &[SimHost], checker: &InvariantChecker) {
+        for host in hosts {
+            if !host.is_running() || has_caught_up(host) || !checker.is_member(host.id) {
+                self.starting_ms.remove(&host.id);
+                continue;
+            }
+            let since_ms = *self.starting_ms.entry(host.id).or_insert(now_ms);
+            if now_ms >= since_ms + MIN_UNRESPONSIVE_MS {
+                self.record_unreachable(host.id, since_ms, now_ms);
             }
         }
     }
+
+    /// The lease clock restarts with each election, and runs only while a leader and a quorum work.
+    fn observe_leadership(
+        &mut self,
+        now_ms: u64,
+        hosts: &[SimHost],
+        unreachable: &BTreeSet<NodeId>,
+        checker: &InvariantChecker,
+    ) {
+        let is_working = |id: &NodeId| {
+            !unreachable.contains(id)
+                && hosts.iter().any(|host| host.id == *id && host.is_healthy() && has_caught_up(host))
+        };
+        let has_majority =
+            |voters: &BTreeSet<NodeId>| voters.iter().filter(|id| is_working(id)).count() > voters.len() / 2;
+        let leader = checker.latest_leader();
+        let accepts_writes =
+            leader.as_ref().is_some_and(is_working) && checker.voters().iter().all(has_majority);
+        let elected_ms = checker.elected_ms().unwrap_or(now_ms);
+        self.disturbed.record_fault(if accepts_writes { elected_ms } else { now_ms });
+
+        if leader.is_none_or(|leader| !unreachable.contains(&leader)) {
+            self.leader_unreachable_ms = None;
+            return;
+        }
+        // Unless it is replaced in time, an unreachable leader attributes the silence to the other nodes.
+        let since_ms = *self.leader_unreachable_ms.get_or_insert(now_ms);
+        if now_ms >= since_ms + MIN_UNRESPONSIVE_MS {
+            self.record_all_unreachable(hosts, since_ms, now_ms);
+        }
+    }
+
+    /// Clients write throughout a run, so a time without commits is a time without a quorum.
+    fn observe_commits(&mut self, now_ms: u64, hosts: &[SimHost], checker: &InvariantChecker) {
+        if checker.newest_index() > self.committed_index {
+            self.committed_index = checker.newest_index();
+            self.committed_ms = now_ms;
+        }
+        if now_ms >= self.committed_ms + MIN_UNRESPONSIVE_MS {
+            self.disturbed.record_fault(now_ms);
+        }
+        if now_ms >= self.committed_ms + MIN_QUORUM_LOSS_MS {
+            self.record_all_unreachable(hosts, self.committed_ms, now_ms);
+        }
+    }
+}
+
+fn has_caught_up(host: &SimHost) -> bool {
+    host.consensus().is_some_and(|consensus| consensus.was_caught_up())
 }
 
 /// The dead instances that a healthy one has replaced. A lease that its own path may hold is not replaced.

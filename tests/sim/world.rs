@@ -1,4 +1,4 @@
-//! Runs one seed: a cluster of one, three or five nodes, its clients and its faults, in one-millisecond steps.
+//! Runs one [`Scenario`]: a cluster, its clients and its faults, in one-millisecond steps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,21 +16,18 @@ use super::bug_injection::BugInjection;
 use super::caller_model::CallerModel;
 use super::client::{ClientContext, ClientRequest, SimClient};
 use super::committed::CommittedLog;
-use super::fault_kinds::{self, FaultKind};
+use super::fault_kinds::FaultKind;
 use super::faults::{FaultInjector, REPLACEMENT_NODE};
 use super::host::{SimHost, SimResponse, SimSocket};
 use super::invariants::{InvariantChecker, LATE_DISCONNECT_PREFIX, STEADY_PREFIX};
-use super::lease_model::HoldLimits;
 use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 use super::path_model::PathModel;
-use super::probe_model::{self, ProbeModel};
-use super::provisional_limit::{self, ProvisionalLimitCheck};
+use super::probe_model::ProbeModel;
+use super::provisional_limit::ProvisionalLimitCheck;
+use super::scenario::{MAX_HOLD_MS, Scenario, Topology};
+use super::staleness_model::StalenessModel;
 use super::{fleet, paused_runtime, sticky_client};
 
-const THREE_NODES: &[NodeId] = &[1, 2, 3];
-const FIVE_NODES: &[NodeId] = &[1, 2, 3, 4, 5];
-/// A single node cannot rely on missed peer messages to detect that it was paused.
-const SINGLE_NODE: &[NodeId] = &[1];
 /// A second cluster, which must stay separate from the first.
 const NEIGHBOR_NODES: &[NodeId] = &[NEIGHBOR_ID_OFFSET + 1, NEIGHBOR_ID_OFFSET + 2, NEIGHBOR_ID_OFFSET + 3];
 /// A node that an operator adds and removes.
@@ -41,14 +38,10 @@ const LAST_CHANGE_MS: u64 = 80_000;
 const WRITERS: usize = 2;
 /// The network ID shared by all clients.
 const CLIENT_NETWORK_ID: NodeId = 0;
-/// The simulated duration of a run.
-pub const RUN_MS: u64 = 120_000;
 /// Time allowed for all nodes to converge at the end of a run.
 const CONVERGENCE_TIMEOUT_MS: u64 = 1000;
 /// Interval between invariant checks.
 const CHECK_INTERVAL_MS: u64 = 10;
-/// Maximum time that a dead instance is held.
-const MAX_HOLD_MS: u64 = 15_000;
 
 pub struct RunResult {
     pub violations: Vec<String>,
@@ -113,33 +106,16 @@ enum ClientMessage {
     Response(SimResponse, oneshot::Sender<SimResponse>),
 }
 
-/// Runs a seed to completion, or until an invariant is violated.
-pub fn run(seed: u64, bug: BugInjection) -> RunResult {
-    let kinds =
-        if bug == BugInjection::None { fault_kinds::selected() } else { fault_kinds::for_injected_bugs() };
-    run_with(seed, bug, &kinds)
-}
-
-/// Like [`run`], but injects only the given kinds of faults.
-pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult {
+/// Runs a scenario to completion, or until an invariant is violated.
+pub fn run(scenario: &Scenario) -> RunResult {
+    let Scenario { seed, topology, features, bug, .. } = *scenario;
     simulate(seed);
     let mut rng = StdRng::seed_from_u64(seed);
-    // A growing cluster has one founder.
-    let (nodes, grows) = match rng.random_range(0..100) {
-        0..15 => (SINGLE_NODE, false),
-        15..30 => (THREE_NODES, true),
-        30..75 => (THREE_NODES, false),
-        _ => (FIVE_NODES, false),
-    };
-    let may_change_members = nodes != SINGLE_NODE && !grows;
-    let self_preservation = rng.random_bool(0.5);
-    // Without these holds, the lease model's bounds stay tight after every fault.
-    let lease_holds = seed.is_multiple_of(2);
-    let limits = HoldLimits {
-        self_preservation_ms: if self_preservation { MAX_HOLD_MS } else { 0 },
-        path_ms: if lease_holds { MAX_HOLD_MS } else { 0 },
-    };
+    let nodes = topology.nodes();
+    let may_change_members = topology.founders() > 1;
+    let limits = features.hold_limits();
     let checker = InvariantChecker::new(limits, bug.diverging_node());
+    checker.trace(format!("{topology:?} with {features:?}"));
     let network = SimNetwork::new(rng.random());
     let (outbox, received) = mpsc::unbounded_channel();
     let now_ms = Arc::new(AtomicU64::new(0));
@@ -151,15 +127,7 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         paused_node: paused_node.clone(),
         checker: checker.clone(),
     };
-    let faults = FaultInjector::new(
-        rng.random(),
-        RUN_MS,
-        nodes.len(),
-        network.clone(),
-        checker.clone(),
-        paused_node,
-        kinds,
-    );
+    let faults = FaultInjector::new(rng.random(), scenario, network.clone(), checker.clone(), paused_node);
     let mut new_cluster = |nodes, settings: &[_], checker| SimCluster {
         hosts: hosts(nodes, settings, bug, &network, &mut rng),
         checker,
@@ -167,16 +135,16 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     };
     let short_log =
         faults.includes(|kind| matches!(kind, FaultKind::PauseAcrossPurge(_) | FaultKind::Corrupt(..)));
-    let mut settings = settings(limits, short_log, has_provisional_changes(seed));
-    settings.extend(has_probes(seed).then(|| ("probe_networks", probe_model::NETWORK.to_owned())));
+    let settings = features.settings(short_log);
     let mut cluster = new_cluster(nodes, &settings, checker.clone());
     let mut neighbor_settings = settings.clone();
     // A new node has no cluster ID yet, so only the name can tell it which cluster is its own.
     if faults.replaced_member().is_some() {
         neighbor_settings.push(("cluster_name", "neighbor".to_owned()));
     }
-    let neighbor = (nodes != SINGLE_NODE && faults.includes(|kind| kind == FaultKind::SwapClusters))
-        .then(|| new_cluster(NEIGHBOR_NODES, &neighbor_settings, InvariantChecker::new(limits, None)));
+    let neighbor = (topology != Topology::SingleNode
+        && faults.includes(|kind| kind == FaultKind::SwapClusters))
+    .then(|| new_cluster(NEIGHBOR_NODES, &neighbor_settings, InvariantChecker::new(limits, None)));
     let clients = clients(&context, &mut rng);
     if let Some(neighbor) = &neighbor {
         let context = ClientContext {
@@ -188,8 +156,10 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
         // The check of log time needs entries more often than one client renews.
         clients.spawn(SimClient::new("neighbor-counter", &context, seed).increment_counter());
     }
-    if grows {
-        cluster.hosts.iter_mut().for_each(|host| host.configure_growth(nodes));
+    if topology.founders() < nodes.len() {
+        cluster.hosts.iter_mut().for_each(|host| host.configure_growth(nodes, topology.founders()));
+    }
+    if topology == Topology::Growing {
         clients.spawn(SimClient::new("operator", &context, rng.random()).promote_learners());
     }
     if may_change_members && faults.includes(|kind| kind == FaultKind::AbandonedMemberChange) {
@@ -217,13 +187,16 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     if faults.includes(|kind| matches!(kind, FaultKind::EmptyDisk(_) | FaultKind::StaleDisk(_))) {
         clients.spawn(SimClient::new("reader", &context, rng.random()).read_all_instances());
     }
-    fleet::spawn(&clients, &context, rng.random(), RUN_MS, kinds);
-    let paths = lease_holds.then(|| PathModel::new(MAX_HOLD_MS));
+    if faults.includes(|kind| kind == FaultKind::SlowReconnect) {
+        clients.spawn(SimClient::new("impatient", &context, rng.random()).update_impatiently());
+    }
+    fleet::spawn(&clients, &context, rng.random(), scenario);
+    let paths = features.lease_holds.then(|| PathModel::new(MAX_HOLD_MS));
     if let Some(model) = &paths {
         sticky_client::spawn(&clients, &context, model, rng.random());
     }
     let callers = CallerModel::spawn(&clients, &context, rng.random(), limits.path_ms);
-    let probes = has_probes(seed).then(|| network.probes());
+    let probes = features.probes.then(|| network.probes());
     if let Some(model) = &probes {
         model.spawn(&clients, &context, rng.random());
     }
@@ -236,7 +209,7 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     };
     let mut world =
         World { now_ms, network, cluster, neighbor, clients, client_network, faults, paths, probes, callers };
-    world.run();
+    world.run(scenario.run_ms);
     let (mut violations, trace) = checker.report();
     if let Some(neighbor) = &world.neighbor {
         let (neighbor_violations, _) = neighbor.checker.report();
@@ -253,33 +226,6 @@ pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult 
     let terms = hosts.iter().filter_map(SimHost::consensus).map(|consensus| consensus.status().term);
     let last_term = terms.max().unwrap_or(0);
     RunResult { violations, trace, compared, stopped, quarantines, restores, interventions, last_term }
-}
-
-/// Independent of the lease holds, which even seeds enable.
-pub fn has_provisional_changes(seed: u64) -> bool {
-    seed % 4 >= 2
-}
-
-/// Independent of both.
-pub fn has_probes(seed: u64) -> bool {
-    seed % 8 >= 4
-}
-
-/// Settings for all nodes, tuned to create and install snapshots often. With `short_log`, nodes snapshot
-/// every 100 entries and purge the whole log.
-fn settings(limits: HoldLimits, short_log: bool, provisional_changes: bool) -> Vec<(&'static str, String)> {
-    let (entries, retained_entries) = if short_log { (100, 0) } else { (200, 50) };
-    vec![
-        ("self_preservation", (limits.self_preservation_ms > 0).to_string()),
-        ("lease_holds", (limits.path_ms > 0).to_string()),
-        ("floor_max_hold_ms", MAX_HOLD_MS.to_string()),
-        ("issuer_max_hold_ms", MAX_HOLD_MS.to_string()),
-        ("self_preservation_longest_hold_ms", MAX_HOLD_MS.to_string()),
-        ("provisional_changes", provisional_changes.to_string()),
-        ("provisional_limit_ms", provisional_limit::LIMIT_MS.to_string()),
-        ("snapshot_entries", entries.to_string()),
-        ("snapshot_keep_entries", retained_entries.to_string()),
-    ]
 }
 
 fn hosts(
@@ -312,14 +258,16 @@ fn clients(context: &ClientContext, rng: &mut StdRng) -> Runtime {
 }
 
 impl World {
-    fn run(&mut self) {
+    fn run(&mut self, run_ms: u64) {
         for cluster in self.clusters() {
             cluster.hosts.iter_mut().for_each(SimHost::start);
         }
         let mut availability = AvailabilityCheck::default();
         let mut provisional_limit = ProvisionalLimitCheck::default();
-        for now_ms in 1..=RUN_MS {
+        let mut staleness = StalenessModel::default();
+        for now_ms in 1..=run_ms {
             self.step(now_ms);
+            staleness.observe(now_ms, &self.cluster.hosts, &self.network, &self.cluster.checker);
             if now_ms % CHECK_INTERVAL_MS == 0 {
                 availability.check(
                     now_ms,
@@ -331,6 +279,7 @@ impl World {
                 for cluster in self.clusters() {
                     cluster.checker.check(now_ms, &cluster.hosts);
                 }
+                staleness.check(now_ms, &self.cluster.hosts, &self.cluster.checker);
                 provisional_limit.check(now_ms, &self.cluster.hosts, &self.cluster.checker);
                 self.callers.check(now_ms, &self.cluster.hosts, &self.network, &self.cluster.checker);
                 if let Some(paths) = &self.paths {
@@ -344,7 +293,7 @@ impl World {
                 }
             }
         }
-        self.settle();
+        self.settle(run_ms);
         for cluster in self.clusters() {
             cluster.checker.check_final(&cluster.hosts);
         }
@@ -355,8 +304,8 @@ impl World {
     }
 
     /// Lets the nodes converge while the clients are paused.
-    fn settle(&mut self) {
-        for now_ms in RUN_MS + 1..RUN_MS + CONVERGENCE_TIMEOUT_MS {
+    fn settle(&mut self, run_ms: u64) {
+        for now_ms in run_ms + 1..run_ms + CONVERGENCE_TIMEOUT_MS {
             if self.clusters().all(|cluster| cluster.checker.have_converged(&cluster.hosts)) {
                 return;
             }
