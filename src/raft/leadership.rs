@@ -210,10 +210,7 @@ impl Consensus {
         if self.leader() != Leader::ThisNode || !self.knows_leader() {
             return;
         }
-        let status = self.status();
-        let others =
-            status.matched.into_iter().filter(|(id, _)| *id != self.node_id() && status.voters.contains(id));
-        let Some((successor, _)) = others.max_by_key(|(_, index)| *index) else {
+        let Some(successor) = self.choose_successor(timeout / 4).await else {
             return;
         };
         tracing::info!(target: "rs_registry::raft::leadership::transfer", successor, "transferring leadership before shutdown");
