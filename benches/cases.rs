@@ -16,7 +16,7 @@ use openraft::alias::EntryOf;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, LogId};
 use rs_registry::config::SelfPreservationSettings;
-use rs_registry::http::{Destination, EurekaAction, QueryParameters, RouteMatch};
+use rs_registry::http::{QueryParameters, resolve_route};
 use rs_registry::lessor::Lessor;
 use rs_registry::raft::TypeConfig;
 use rs_registry::state_machine::StateMachine;
@@ -90,9 +90,8 @@ pub fn decode_registration(format: RequestFormat, body: &[u8], app: &str) -> Val
 
 /// Converts a renewal's path and query to an encoded command, as the handler does.
 pub fn encode_renewal_request((path, query): &(String, String)) -> EncodedCommands {
-    let target = RouteMatch::new(&Method::PUT, path);
-    assert_eq!(target.destination, Destination::Eureka(EurekaAction::Renew), "{path}");
-    let [app, id] = target.names(path).unwrap();
+    let (_, names) = resolve_route(&Method::PUT, path).unwrap();
+    let [app, id]: [String; 2] = names.try_into().unwrap();
     black_box(response_format(Some("application/json, application/*+json"), None).unwrap());
     let key = InstanceKey::new(AppName::parse(&app).unwrap(), InstanceId::parse(&id).unwrap());
     let last_dirty_ms = QueryParameters::new(Some(query)).last_dirty_ms().unwrap();

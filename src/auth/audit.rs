@@ -5,7 +5,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::http::Extensions;
 use rs_registry_core::command::{AuditEntry, Command};
 use rs_registry_core::registry::{AlertUpdate, Author, CommandOutcome, Severity, redact_text};
 use rs_registry_support::logging::AUDIT_TARGET;
@@ -25,11 +24,6 @@ pub struct Requester {
 }
 
 impl Requester {
-    /// Returns the requester that the access control layer attached to the request.
-    pub fn from_extensions(extensions: &Extensions) -> Self {
-        extensions.get().cloned().unwrap_or_default()
-    }
-
     #[must_use]
     pub fn with_reason(&self, reason: Option<Arc<str>>) -> Self {
         // The reason is stored, logged and shown to every reader.

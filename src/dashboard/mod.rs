@@ -12,7 +12,7 @@ mod rates;
 mod timeline;
 
 pub(crate) use application::application_detail;
-pub(crate) use assets::{ASSETS, Asset, inline_script_hash};
+pub(crate) use assets::{ASSETS, inline_script_hash};
 pub(crate) use changes::{ChangesQuery, changes};
 pub(crate) use detail::{detail, detail_at_change, instance_history};
 pub(crate) use instance_list::{InstanceQuery, list_instances};

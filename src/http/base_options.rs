@@ -4,7 +4,7 @@
 //! The base URL is the only setting that every Eureka client exposes, and clients preserve extra path
 //! segments in it. Options never contain commas, because clients use commas to separate server URLs.
 
-use std::num::NonZeroU16;
+use std::borrow::Cow;
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
@@ -18,16 +18,18 @@ const MAX_APPLICATIONS: usize = 100;
 const MAX_FALLBACK_LANES: usize = 3;
 
 /// The base URL options of a request.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct BaseOptions {
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct BaseOptions {
     /// Long poll timeout for `GET apps/delta`.
     pub hold: Option<Duration>,
-    /// Path offset of the application names in `only-`.
-    only_at: Option<usize>,
-    /// Path offset of the client's lane name.
-    lane_at: Option<NonZeroU16>,
-    /// Path offsets of the fallback lanes, used for applications with no instance up in the client's lane.
-    else_at: [Option<NonZeroU16>; MAX_FALLBACK_LANES],
+    /// The sorted applications in `only-`, or `None` for all.
+    pub applications: Option<Vec<AppName>>,
+    /// The same, as the client spelled them.
+    pub raw_applications: Option<Box<str>>,
+    /// The lane that the client registers in.
+    pub lane: Option<LaneName>,
+    /// The lanes for applications with no instance up in the client's lane.
+    fallbacks: Vec<LaneName>,
     with_lanes: bool,
 }
 
@@ -55,102 +57,66 @@ pub enum BaseOptionError {
 }
 
 impl BaseOptions {
-    /// Adds the option `segment`, which starts at byte offset `start` of the path.
-    pub fn with(self, segment: &str, start: usize) -> Result<Self, BaseOptionError> {
-        if let Some(time) = segment.strip_prefix(HOLD) {
-            let hold = Some(parse_hold(time).ok_or(BaseOptionError::Hold)?);
-            return if self.hold.is_some() {
-                Err(BaseOptionError::Duplicate)
-            } else {
-                Ok(Self { hold, ..self })
-            };
+    /// Adds the option `segment`.
+    pub(crate) fn with(mut self, segment: &str) -> Result<Self, BaseOptionError> {
+        let is_duplicate = if let Some(time) = segment.strip_prefix(HOLD) {
+            self.hold.replace(parse_hold(time).ok_or(BaseOptionError::Hold)?).is_some()
+        } else if segment == WITH_LANES {
+            std::mem::replace(&mut self.with_lanes, true)
+        } else if let Some(name) = segment.strip_prefix(LANE) {
+            self.lane.replace(LaneName::parse(name)?).is_some()
+        } else if let Some(name) = segment.strip_prefix(ELSE) {
+            self.fallbacks.push(LaneName::parse(name)?);
+            false
+        } else {
+            let names = segment.strip_prefix(ONLY).unwrap_or_default();
+            self.raw_applications = Some(names.into());
+            self.applications.replace(parse_applications(names).ok_or(BaseOptionError::Only)?).is_some()
+        };
+        if is_duplicate {
+            Err(BaseOptionError::Duplicate)
+        } else if self.fallbacks.len() > MAX_FALLBACK_LANES {
+            Err(BaseOptionError::TooManyFallbacks)
+        } else if self.with_lanes && self.merges_lanes() {
+            Err(BaseOptionError::WithLanes)
+        } else {
+            Ok(self)
         }
-        if segment == WITH_LANES {
-            return if self.with_lanes {
-                Err(BaseOptionError::Duplicate)
-            } else {
-                Self { with_lanes: true, ..self }.validate()
-            };
-        }
-        if let Some(name) = segment.strip_prefix(LANE) {
-            LaneName::parse(name)?;
-            let lane_at = path_offset(start + LANE.len());
-            let is_duplicate = self.lane_at.is_some();
-            return if is_duplicate {
-                Err(BaseOptionError::Duplicate)
-            } else {
-                Self { lane_at, ..self }.validate()
-            };
-        }
-        if let Some(name) = segment.strip_prefix(ELSE) {
-            LaneName::parse(name)?;
-            let mut with = self;
-            let slot =
-                with.else_at.iter_mut().find(|at| at.is_none()).ok_or(BaseOptionError::TooManyFallbacks)?;
-            *slot = path_offset(start + ELSE.len());
-            return with.validate();
-        }
-        let names = segment.strip_prefix(ONLY).unwrap_or_default();
-        parse_applications(names).ok_or(BaseOptionError::Only)?;
-        let only_at = Some(start + ONLY.len());
-        if self.only_at.is_some() { Err(BaseOptionError::Duplicate) } else { Ok(Self { only_at, ..self }) }
     }
 
-    fn validate(self) -> Result<Self, BaseOptionError> {
-        let merges_lanes = self.lane_at.is_some() || self.else_at[0].is_some();
-        if self.with_lanes && merges_lanes { Err(BaseOptionError::WithLanes) } else { Ok(self) }
+    fn merges_lanes(&self) -> bool {
+        self.lane.is_some() || !self.fallbacks.is_empty()
     }
 
-    /// Returns the lane that the client registers in. `path` is the request path.
-    pub fn lane(&self, path: &str) -> Option<LaneName> {
-        lane_at(path, self.lane_at)
+    /// Returns the name that the client's instances of `app` are registered under.
+    pub(crate) fn qualify_app<'a>(&self, app: &'a str) -> Cow<'a, str> {
+        self.lane.as_ref().map_or(app.into(), |lane| lane.qualify_app(app).into())
     }
 
     /// Returns the lanes that the client reads, if any.
-    pub fn lanes(&self, path: &str) -> Option<LaneSelection> {
+    pub(crate) fn lanes(&self) -> Option<LaneSelection> {
         if self.with_lanes {
             return Some(LaneSelection::All);
         }
-        let (own_lane, mut fallbacks) =
-            (self.lane(path), self.else_at.into_iter().filter_map(|at| lane_at(path, at)));
-        let is_any = own_lane.is_some() || self.else_at[0].is_some();
-        is_any.then(|| LaneSelection::Layered(LaneLayers::new(own_lane, &mut fallbacks)))
+        let fallbacks = self.fallbacks.iter().cloned();
+        self.merges_lanes().then(|| LaneSelection::Layered(LaneLayers::new(self.lane.clone(), fallbacks)))
     }
 
     /// Returns the sorted names, including lane-qualified ones, under which the requested applications may be
     /// registered. `None` means all names.
-    pub fn registered_names(&self, path: &str) -> Option<Vec<AppName>> {
-        let applications = self.applications(path)?;
-        match self.lanes(path) {
-            None => Some(applications),
-            Some(LaneSelection::Layered(layers)) => Some(layers.names_of(&applications)),
+    pub(crate) fn registered_names(&self) -> Option<Vec<AppName>> {
+        let applications = self.applications.as_ref()?;
+        match self.lanes() {
+            None => Some(applications.clone()),
+            Some(LaneSelection::Layered(layers)) => Some(layers.names_of(applications)),
             Some(LaneSelection::All) => None,
         }
-    }
-
-    /// Returns the sorted applications in `only-`, or `None` for all. `path` is the request path.
-    pub fn applications(&self, path: &str) -> Option<Vec<AppName>> {
-        parse_applications(self.names(path)?)
-    }
-
-    /// Returns the unparsed application list of `only-`.
-    pub fn names<'p>(&self, path: &'p str) -> Option<&'p str> {
-        path.get(self.only_at?..)?.split(['/', ';']).next()
     }
 }
 
 /// Whether the path may have a `hold-` option. Much cheaper than routing it.
 pub(crate) fn may_hold(path: &str) -> bool {
     path.contains(HOLD)
-}
-
-/// An offset fits in a `u16` because the server rejects longer paths.
-fn path_offset(at: usize) -> Option<NonZeroU16> {
-    NonZeroU16::new(u16::try_from(at).ok()?)
-}
-
-fn lane_at(path: &str, at: Option<NonZeroU16>) -> Option<LaneName> {
-    LaneName::parse(path.get(usize::from(at?.get())..)?.split(['/', ';']).next()?).ok()
 }
 
 fn parse_hold(text: &str) -> Option<Duration> {
@@ -208,11 +174,8 @@ mod tests {
     fn lanes_are_layered_in_order_or_listed() {
         let lane = |name: &str| LaneName::parse(name).expect(name);
         let read = |path: &str| {
-            let segments = path.match_indices('/').map(|(at, _)| at + 1);
-            let options = segments.filter(|at| *at >= 8).try_fold(BaseOptions::default(), |options, at| {
-                options.with(path[at..].split('/').next().unwrap_or_default(), at)
-            });
-            options.map(|options| (options.lane(path), options.lanes(path)))
+            let options = path.split('/').skip(2).try_fold(BaseOptions::default(), BaseOptions::with);
+            options.map(|options| (options.lane.clone(), options.lanes()))
         };
         let layered = |own_lane, fallbacks: &[&'static str]| {
             Some(LaneSelection::Layered(LaneLayers::new(own_lane, fallbacks.iter().copied().map(lane))))
@@ -240,15 +203,13 @@ mod tests {
 
     #[test]
     fn duplicate_option_is_rejected() {
-        let options =
-            BaseOptions::default().with("hold-1s", 8).and_then(|options| options.with("only-A", 16));
+        let options = BaseOptions::default().with("hold-1s").and_then(|options| options.with("only-A"));
         let options = options.expect("both options are valid");
         assert_eq!(options.hold, Some(Duration::from_secs(1)));
-        let path = "/eureka/hold-1s/only-A/apps";
-        assert_eq!(options.applications(path), Some(vec![AppName::parse("A").unwrap()]));
-        assert_eq!(options.with("hold-1s", 23), Err(BaseOptionError::Duplicate));
-        assert_eq!(options.with("only-B", 23), Err(BaseOptionError::Duplicate));
-        assert_eq!(options.with("hold-1", 23), Err(BaseOptionError::Hold));
-        assert_eq!(BaseOptions::default().applications(path), None);
+        assert_eq!(options.applications, Some(vec![AppName::parse("A").unwrap()]));
+        assert_eq!(options.clone().with("hold-1s"), Err(BaseOptionError::Duplicate));
+        assert_eq!(options.clone().with("only-B"), Err(BaseOptionError::Duplicate));
+        assert_eq!(options.clone().with("hold-1"), Err(BaseOptionError::Hold));
+        assert_eq!(BaseOptions::default().applications, None);
     }
 }

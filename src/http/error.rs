@@ -2,6 +2,7 @@
 //! caused by an invalid request have a body.
 
 use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::IntoResponse;
 use rs_registry_core::eureka::{
     InvalidRegistration, MetadataNameTooLong, RequestFormat, UnsupportedMediaType, WireFormat,
     cannot_parse_body,
@@ -12,13 +13,17 @@ use rs_registry_core::registry::{
 
 use crate::auth::Forbidden;
 use crate::http::eureka::register::DeniedAddressError;
+use crate::http::path::PathError;
 use crate::http::rejection::with_reason;
-use crate::http::response::{HttpResponse, empty, text, with_header};
+use crate::http::response::{HttpResponse, empty, json_error, text, with_header};
 use crate::raft::NoQuorum;
 use crate::raft::propose::ProposeError;
 
+/// The error of the Eureka API.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
+    #[error(transparent)]
+    BadPath(#[from] PathError),
     #[error("the Accept header allows neither JSON nor XML")]
     NotAcceptable,
     #[error("missing Content-Type; use application/json, or application/xml for an instance in XML")]
@@ -58,6 +63,8 @@ pub enum HttpError {
     IncompleteBody,
     #[error("no leader with a quorum")]
     NoLeader,
+    #[error("this node is overloaded")]
+    Overloaded,
     #[error("this node has no registry data yet")]
     NoData,
     #[error("this node has not caught up with the cluster since it started")]
@@ -72,10 +79,10 @@ pub enum HttpError {
     AddressRejected(#[from] DeniedAddressError),
 }
 
-impl From<HttpError> for HttpResponse {
-    fn from(error: HttpError) -> Self {
-        let response = error.response();
-        match error {
+impl IntoResponse for HttpError {
+    fn into_response(self) -> HttpResponse {
+        let response = self.response();
+        match self {
             // Parser errors can quote the body.
             HttpError::MalformedBody { .. } => with_reason(response, "cannot parse request body"),
             error => with_reason(response, error),
@@ -92,6 +99,7 @@ impl HttpError {
                 with_message(StatusCode::UNSUPPORTED_MEDIA_TYPE)
             }
             HttpError::BadParameter(_)
+            | HttpError::BadPath(_)
             | HttpError::BadName(_)
             | HttpError::BadMetadata(_)
             | HttpError::AddressRejected(_) => with_message(StatusCode::BAD_REQUEST),
@@ -113,9 +121,61 @@ impl HttpError {
             HttpError::ProposalFailed(_)
             | HttpError::NoQuorum(_)
             | HttpError::NoLeader
+            | HttpError::Overloaded
             | HttpError::NoData
             | HttpError::NotCaughtUp
             | HttpError::BehindClient => unavailable(),
+        }
+    }
+}
+
+/// The error of the admin API.
+#[derive(Debug)]
+pub(crate) enum ApiError {
+    /// Gets the same response as in the Eureka API.
+    Common(HttpError),
+    /// A status with a JSON body.
+    Rejected(StatusCode, String),
+    MalformedJson(serde_json::Error),
+    /// A 400 in plain text.
+    InvalidFilter(String),
+    /// A retryable 503 with a JSON body.
+    Unavailable(&'static str),
+    /// A retryable 503 without a body. The reason is only logged.
+    Busy(&'static str),
+    Internal,
+}
+
+impl ApiError {
+    pub(crate) fn invalid(error: impl ToString) -> Self {
+        Self::Rejected(StatusCode::BAD_REQUEST, error.to_string())
+    }
+}
+
+impl<E: Into<HttpError>> From<E> for ApiError {
+    fn from(error: E) -> Self {
+        Self::Common(error.into())
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> HttpResponse {
+        match self {
+            Self::Common(error) => error.into_response(),
+            Self::Rejected(status, message) => json_error(status, message),
+            // Replace the logged reason: parser errors can quote the body.
+            Self::MalformedJson(error) => {
+                with_reason(json_error(StatusCode::BAD_REQUEST, error), "cannot parse request body")
+            }
+            Self::InvalidFilter(message) => {
+                with_reason(text(StatusCode::BAD_REQUEST, "text/plain", format!("{message}\n")), message)
+            }
+            Self::Unavailable(reason) => {
+                let response = json_error(StatusCode::SERVICE_UNAVAILABLE, reason);
+                with_header(response, header::RETRY_AFTER, HeaderValue::from_static("1"))
+            }
+            Self::Busy(reason) => with_reason(unavailable(), reason),
+            Self::Internal => empty(StatusCode::INTERNAL_SERVER_ERROR),
         }
     }
 }

@@ -10,9 +10,11 @@ use std::time::Duration;
 use rs_registry_core::view::View;
 use rs_registry_support::metrics::{GaugeGuard, Metrics, RENEWALS_AT_RISK, WarningKind};
 use rs_registry_support::runtime::lock;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
+/// A response with up to this many instances is cheap, and is never shed.
+pub(crate) const MAX_CHEAP_INSTANCES: usize = 100;
 /// Work that has queued for longer is shed. A client may wait for both, and must not time out, or the work is wasted.
 const MAX_HANDSHAKE_DELAY: Duration = Duration::from_millis(500);
 const MAX_FETCH_DELAY: Duration = Duration::from_secs(1);
@@ -39,9 +41,29 @@ pub(crate) enum Work {
     LongPoll,
 }
 
-/// Response extension for a request that was rejected because `max_requests_in_flight` is reached.
-#[derive(Clone, Copy)]
-pub(crate) struct InFlightLimitReached;
+/// A request's share of `max_requests_in_flight`.
+#[derive(Default)]
+pub(crate) enum InFlightPermit {
+    #[default]
+    Exempt,
+    Held(OwnedSemaphorePermit),
+    Released(Arc<Semaphore>),
+}
+
+impl InFlightPermit {
+    pub(crate) fn release(&mut self) {
+        if let Self::Held(permit) = self {
+            *self = Self::Released(permit.semaphore().clone());
+        }
+    }
+
+    /// Waits instead of failing if the limit is reached.
+    pub(crate) async fn reacquire(&mut self) {
+        if let Self::Released(limit) = self {
+            *self = limit.clone().acquire_owned().await.map_or(Self::Exempt, Self::Held);
+        }
+    }
+}
 
 /// A view, and the log index up to which it includes every entry.
 #[derive(Clone)]

@@ -7,7 +7,7 @@
 use std::fmt::Display;
 use std::net::SocketAddr;
 
-use axum::http::{Method, Request, Response};
+use axum::http::{Method, Response};
 use tracing::Level;
 
 const TARGET: &str = "rs_registry::http::error";
@@ -34,35 +34,19 @@ pub(crate) fn log_stream_rejection(from: SocketAddr, reason: impl Display) {
     tracing::debug!(target: TARGET, %from, error = reason.to_string(), "xDS stream rejected");
 }
 
-/// Identifies a request in the log, after the handler has consumed it.
-pub(crate) struct RequestSummary {
-    from: SocketAddr,
-    method: Method,
-    path: String,
-}
-
-impl RequestSummary {
-    /// Returns `None` if rejections are not logged. Boxed to keep the per-connection future small.
-    pub(crate) fn capture<B>(request: &Request<B>, from: SocketAddr) -> Option<Box<Self>> {
-        is_enabled().then(|| {
-            let path = request.uri().path().chars().take(MAX_PATH_CHARS).collect();
-            Box::new(Self { from, method: request.method().clone(), path })
-        })
-    }
-
-    /// Logs a response that has a reason. Others, such as a failed health check or a 404 for an unknown
-    /// instance, are the result of the request rather than a rejection.
-    pub(crate) fn log_if_rejected<B>(&self, response: &Response<B>) {
-        if let Some(RejectionReason(reason)) = response.extensions().get() {
-            tracing::debug!(
-                target: TARGET,
-                from = %self.from,
-                method = self.method.as_str(),
-                path = self.path.as_str(),
-                status = response.status().as_u16(),
-                error = reason.as_str(),
-                "request rejected"
-            );
-        }
+/// Logs a response that has a reason. Others, such as a failed health check or a 404 for an unknown
+/// instance, are the result of the request rather than a rejection.
+pub(crate) fn log_if_rejected<B>(response: &Response<B>, method: &Method, path: &str, from: SocketAddr) {
+    if let Some(RejectionReason(reason)) = response.extensions().get() {
+        let path: String = path.chars().take(MAX_PATH_CHARS).collect();
+        tracing::debug!(
+            target: TARGET,
+            %from,
+            method = method.as_str(),
+            path,
+            status = response.status().as_u16(),
+            error = reason.as_str(),
+            "request rejected"
+        );
     }
 }

@@ -26,10 +26,6 @@ pub struct ConnectedClient {
     pub heartbeats: Option<Arc<ConnectionHeartbeats>>,
 }
 
-/// Marks the response to a client's successful heartbeat, if probes are enabled.
-#[derive(Debug, Clone)]
-pub(crate) struct RenewedLease(pub InstanceKey);
-
 /// Marks a request that follows an idle period on its connection. The first request is never marked, because
 /// some clients open a new connection for every request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,10 +34,6 @@ pub struct AfterIdle;
 /// Marks the first request on a connection that the client intends to keep.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FirstRequest;
-
-/// Marks a request on a single-request connection slot, which must not be held for long.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct SingleRequestSlot;
 
 /// Form-decoded query parameters. The first value of a repeated name wins; unnamed values are ignored.
 pub struct QueryParameters<'a>(&'a str);
@@ -94,19 +86,6 @@ pub(crate) fn reason(raw: Option<&str>) -> Result<Option<Arc<str>>, HttpError> {
         return Err(HttpError::BadParameter("reason"));
     }
     Ok(reason.map(Arc::from))
-}
-
-/// The application name and instance ID from a request path, not yet validated.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct InstancePath<'p> {
-    pub app: &'p str,
-    pub id: &'p str,
-}
-
-impl InstancePath<'_> {
-    pub(crate) fn key(self) -> Result<InstanceKey, HttpError> {
-        key(self.app, self.id)
-    }
 }
 
 pub(crate) fn key(app: &str, id: &str) -> Result<InstanceKey, HttpError> {

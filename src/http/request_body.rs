@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::http::{HeaderMap, HeaderValue, Request, StatusCode, header};
+use axum::extract::{FromRequest, Request};
+use axum::http::{HeaderMap, HeaderValue, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use rs_registry_core::eureka::{RequestFormat, request_format};
 use rs_registry_support::input::gunzip;
 use serde::de::DeserializeOwned;
 
-use crate::http::error::HttpError;
-use crate::http::rejection::with_reason;
+use crate::http::error::{ApiError, HttpError};
+use crate::http::extract::RequestContext;
 use crate::http::request;
-use crate::http::response::{HttpResponse, json_error};
 use crate::http::state::AppState;
 
 /// Maximum length of a parse error in a response.
@@ -66,22 +66,20 @@ pub(crate) async fn read(
     }
 }
 
-/// Deserializes a JSON body, or returns the error response.
-pub(crate) async fn json<T: DeserializeOwned>(
-    state: &AppState,
-    request: Request<Body>,
-) -> Result<T, HttpResponse> {
-    let (head, body) = request.into_parts();
-    let is_json = head.headers.contains_key(header::CONTENT_TYPE)
-        && format(&head.headers).is_ok_and(|format| format == RequestFormat::Json);
-    if !is_json {
-        return Err(HttpError::UnsupportedMediaType.into());
+/// Extracts a JSON body. Unlike axum's `Json`, it accepts gzip and has a read timeout.
+pub(crate) struct Json<T>(pub T);
+
+impl<T: DeserializeOwned> FromRequest<RequestContext> for Json<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, context: &RequestContext) -> Result<Self, ApiError> {
+        let (head, body) = request.into_parts();
+        if !matches!(format(&head.headers), Ok(RequestFormat::Json)) {
+            return Err(HttpError::UnsupportedMediaType.into());
+        }
+        let payload = read(&context.state, &head.headers, body).await?;
+        serde_json::from_slice(&payload.bytes).map(Self).map_err(ApiError::MalformedJson)
     }
-    let payload = read(state, &head.headers, body).await?;
-    serde_json::from_slice(&payload.bytes).map_err(|error| {
-        // Replace the logged reason: parser errors can quote the body.
-        with_reason(json_error(StatusCode::BAD_REQUEST, error), "cannot parse request body")
-    })
 }
 
 /// Builds the error for an unparsable body. The response echoes the request's media type, without parameters.

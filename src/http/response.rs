@@ -45,13 +45,10 @@ pub(crate) fn text(status: StatusCode, media_type: &'static str, text: impl Into
     response
 }
 
-/// A 400 for a path segment that is not valid UTF-8 after percent-decoding.
-pub(crate) fn not_utf8() -> HttpResponse {
-    bad_request("path segment is not valid UTF-8".to_owned())
-}
-
-pub(crate) fn bad_request(message: String) -> HttpResponse {
-    with_reason(text(StatusCode::BAD_REQUEST, "text/plain", message.clone()), message.trim_end())
+/// Rounds `wait` up to whole seconds, with a minimum of one.
+pub(crate) fn retry_after(status: StatusCode, wait: Duration) -> HttpResponse {
+    let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+    with_header(empty(status), header::RETRY_AFTER, HeaderValue::from(seconds.max(1)))
 }
 
 pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> HttpResponse {

@@ -17,7 +17,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use rs_registry::http::{Destination, EurekaAction, QueryParameters, RouteMatch};
+use rs_registry::http::{QueryParameters, resolve_route};
 use rs_registry_testkit::search_size;
 
 #[test]
@@ -133,9 +133,8 @@ proptest! {
     fn names_round_trip_through_a_path(app in name(), id in name()) {
         let encode = |name: &str| utf8_percent_encode(name, NON_ALPHANUMERIC).to_string();
         let path = format!("/eureka/apps/{}/{};a=b/", encode(&app), encode(&id));
-        let target = RouteMatch::new(&Method::GET, &path);
-        prop_assert_eq!(target.destination, Destination::Eureka(EurekaAction::Instance), "{}", path);
-        prop_assert_eq!(target.names(&path), Ok([app.into(), id.into()]), "{}", path);
+        let expected = ("/eureka/apps/{app}/{id}", vec![app, id]);
+        prop_assert_eq!(resolve_route(&Method::GET, &path), Some(expected), "{}", path);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use axum::http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use rs_registry::http::{Destination, EurekaAction, QueryParameters, RouteMatch};
+use rs_registry::http::{QueryParameters, resolve_route};
 use rs_registry_core::eureka::{
     RequestFormat, ValidatedInstance, WireFormat, accepts_gzip, application_document, decode_applications,
     decode_batch, decode_batch_response, decode_document, instance_document, instance_fragment,
@@ -195,27 +195,21 @@ fn sanitize_tree_for_xml(tree: Value) -> Value {
 
 /// Asserts that the canonical path built from a path's names routes to the same target.
 fn assert_canonical_path_matches(method: &Method, path: &str) {
-    let target = RouteMatch::new(method, path);
-    let Destination::Eureka(action) = target.destination else { return };
-    let (kind, count) = match action {
-        EurekaAction::Application | EurekaAction::Register => ("apps", 1),
-        EurekaAction::Instance | EurekaAction::Renew | EurekaAction::Cancel => ("apps", 2),
-        EurekaAction::InstanceById => ("instances", 1),
-        EurekaAction::Vip => ("vips", 1),
-        EurekaAction::SecureVip => ("svips", 1),
-        _ => return,
-    };
-    let names = target.names(path).expect("path segments are UTF-8");
-    // A segment such as `;a=b` has an empty name, which has no canonical path.
-    if names[..count].iter().any(|name| name.is_empty()) {
-        return;
+    let Some((route, names)) = resolve_route(method, path) else { return };
+    let mut remaining = names.iter();
+    let mut canonical = String::new();
+    for segment in route.split('/').skip(1) {
+        canonical.push('/');
+        if !segment.starts_with('{') {
+            canonical.push_str(segment);
+            continue;
+        }
+        // A segment such as `;a=b` has an empty name, which has no canonical path.
+        let Some(name) = remaining.next().filter(|name| !name.is_empty()) else { return };
+        canonical.extend(utf8_percent_encode(name, NON_ALPHANUMERIC));
     }
-    let encoded = names[..count].iter().map(|name| utf8_percent_encode(name, NON_ALPHANUMERIC).to_string());
-    let canonical = format!("/eureka/{kind}/{}", encoded.collect::<Vec<_>>().join("/"));
-    let round_tripped = RouteMatch::new(method, &canonical);
-    assert_eq!(
-        (round_tripped.destination, round_tripped.names(&canonical)),
-        (target.destination, Ok(names)),
-        "{canonical}"
-    );
+    // Encoding can make a path too long for a URI.
+    if canonical.len() < usize::from(u16::MAX) {
+        assert_eq!(resolve_route(method, &canonical), Some((route, names)), "{canonical}");
+    }
 }

@@ -47,7 +47,8 @@ fn allocations_grow_linearly_with_input_length() {
     let includes_max_size = search_size(false, true);
     let mut failures = Vec::new();
     for shape in shapes {
-        let (base_cost, doubled_cost) = (shape.cost(BASE_INPUT_BYTES), shape.cost(2 * BASE_INPUT_BYTES));
+        let base_bytes = BASE_INPUT_BYTES.min(shape.max_bytes / 2);
+        let (base_cost, doubled_cost) = (shape.cost(base_bytes), shape.cost(2 * base_bytes));
         if doubled_cost > NEGLIGIBLE_BYTES && doubled_cost as f64 > base_cost as f64 * MAX_GROWTH_FACTOR {
             failures
                 .push(format!("{}: {base_cost} bytes, but {doubled_cost} for twice the input", shape.name));

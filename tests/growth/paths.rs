@@ -1,26 +1,29 @@
 //! Paths, queries and headers.
 
 use axum::http::Method;
-use rs_registry::http::{Destination, QueryParameters, RouteMatch};
+use rs_registry::http::{QueryParameters, resolve_route};
 use rs_registry_core::eureka::{accepts_gzip, request_format, response_format};
 
 use super::{InputShape, fill_to};
 
 /// The size limit for a request head.
 const MAX_HEAD_BYTES: usize = 128 << 10;
+/// A URI must be shorter than 64 KiB.
+const MAX_PATH_BYTES: usize = 63 << 10;
 
 pub fn shapes() -> Vec<InputShape> {
     [paths(), queries(), headers()].into_iter().flatten().collect()
 }
 
 fn paths() -> Vec<InputShape> {
+    // Builds the router, whose memory is not part of any request.
+    resolve_route(&Method::GET, "/");
     let shape = |name, accepted, input: fn(usize) -> Vec<u8>| {
         let parse = |input: &[u8]| {
             let path = str::from_utf8(input).expect("generated paths are UTF-8");
-            let target = RouteMatch::new(&Method::GET, path);
-            matches!(target.destination, Destination::Eureka(_)) && target.names(path).is_ok()
+            resolve_route(&Method::GET, path).is_some()
         };
-        InputShape { name, max_bytes: MAX_HEAD_BYTES, input, parse, accepted }
+        InputShape { name, max_bytes: MAX_PATH_BYTES, input, parse, accepted }
     };
     const INSTANCE_PATH_PREFIX: &str = "/eureka/apps/a/";
     vec![

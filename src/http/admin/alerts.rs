@@ -6,8 +6,8 @@ mod targets;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::{Request, StatusCode};
+use axum::extract::State;
+use axum::http::StatusCode;
 use rs_registry_api::alerts::{
     Alert, AlertList, AlertRequest, LegacyAcknowledgeRequest, LegacyAlert, LegacyAlertList, LegacyHeadline,
     LegacySummary, Severity,
@@ -25,10 +25,10 @@ use self::targets::{Target, TargetError};
 use crate::auth::audit::Requester;
 use crate::health::{AlertKind, Evaluation, HealthMonitor, update_command};
 use crate::http::admin::listings::{as_json, scan};
-use crate::http::error::HttpError;
-use crate::http::request::QueryParameters;
-use crate::http::request_body;
-use crate::http::response::{HttpResponse, empty, json_error};
+use crate::http::error::{ApiError, HttpError};
+use crate::http::extract::{Path, Query};
+use crate::http::request_body::Json;
+use crate::http::response::HttpResponse;
 use crate::http::state::AppState;
 use crate::raft::propose::WriteMode;
 
@@ -36,110 +36,110 @@ pub(crate) const DEFAULT_LIMIT: usize = 100;
 const MAX_LIMIT: usize = 10_000;
 const MAX_SILENCE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AlertAction {
-    Acknowledge,
-    Unacknowledge,
-    Silence,
-    Unsilence,
-}
-
-/// A request that is rejected with a JSON error.
-pub struct Rejection(StatusCode, String);
-
-impl From<Rejection> for HttpResponse {
-    fn from(Rejection(status, error): Rejection) -> Self {
-        json_error(status, error)
-    }
-}
-
-impl From<TargetError> for Rejection {
+impl From<TargetError> for ApiError {
     fn from(error: TargetError) -> Self {
         let status = match error {
             TargetError::UnknownKey(_) | TargetError::UnknownApplication(_) => StatusCode::NOT_FOUND,
             TargetError::OtherAlertFiring { .. } => StatusCode::CONFLICT,
         };
-        Self(status, error.to_string())
+        Self::Rejected(status, error.to_string())
     }
-}
-
-fn invalid(error: impl Into<String>) -> Rejection {
-    Rejection(StatusCode::BAD_REQUEST, error.into())
 }
 
 /// Runs `work` with the health monitor on a blocking thread, subject to the [`scan`] concurrency limit.
 pub(crate) async fn with_monitor<T: Send + 'static>(
     state: &AppState,
     work: impl FnOnce(&HealthMonitor) -> T + Send + 'static,
-) -> Result<T, HttpResponse> {
+) -> Result<T, ApiError> {
     let monitor = state.health.clone();
     scan(state, move || work(&monitor)).await
 }
 
-pub(crate) async fn list(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpResponse> {
+pub(crate) async fn alerts(
+    State(state): State<Arc<AppState>>,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
     let (mut app, mut limit) = (None, DEFAULT_LIMIT);
-    for (name, value) in QueryParameters::new(query).pairs() {
+    for (name, value) in query.parameters().pairs() {
         match name.as_str() {
-            "app" => app = Some(AppName::parse(&value).map_err(HttpError::from)?),
+            "app" => app = Some(AppName::parse(&value)?),
             "limit" => {
                 let parsed = value.parse().ok().filter(|limit| *limit <= MAX_LIMIT);
-                limit = parsed
-                    .ok_or_else(|| invalid(format!("invalid limit {value:?}: use 0 to {MAX_LIMIT}")))?;
+                limit = parsed.ok_or_else(|| {
+                    ApiError::invalid(format!("invalid limit {value:?}: use 0 to {MAX_LIMIT}"))
+                })?;
             }
-            _ => return Err(invalid(format!("unknown parameter {name:?}: use app or limit")).into()),
+            _ => return Err(ApiError::invalid(format!("unknown parameter {name:?}: use app or limit"))),
         }
     }
-    with_monitor(state, move |monitor| {
+    with_monitor(&state, move |monitor| {
         as_json(&monitor.evaluate().list(app.as_ref().map(AppName::as_str), limit))
     })
     .await
 }
 
-pub(crate) async fn apply_action(
-    state: &AppState,
-    action: AlertAction,
-    request: Request<Body>,
-) -> Result<HttpResponse, HttpResponse> {
-    let requester = Requester::from_extensions(request.extensions());
-    let AlertRequest { key, who, duration, reason } = request_body::json(state, request).await?;
-    let reason = reason.as_deref().map(str::trim).filter(|reason| !reason.is_empty());
-    let update = match action {
-        AlertAction::Acknowledge => acknowledgment(&requester, who.as_deref().unwrap_or_default())?,
-        AlertAction::Unacknowledge => AlertUpdate::Acknowledge { who: None },
-        AlertAction::Silence => silence(duration.as_deref(), reason)?,
-        AlertAction::Unsilence => AlertUpdate::Unsilence,
-    };
-    let reason = reason.filter(|_| action == AlertAction::Silence);
-    apply(state, &requester.with_reason(reason.map(Arc::from)), key, update).await
+pub(crate) async fn acknowledge_alert(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Json(body): Json<AlertRequest>,
+) -> Result<StatusCode, ApiError> {
+    let update = acknowledgment(&requester, body.who.as_deref().unwrap_or_default())?;
+    apply(&state, &requester, body.key, update).await
 }
 
-pub(crate) fn acknowledgment(requester: &Requester, name: &str) -> Result<AlertUpdate, Rejection> {
+pub(crate) async fn unacknowledge_alert(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Json(body): Json<AlertRequest>,
+) -> Result<StatusCode, ApiError> {
+    apply(&state, &requester, body.key, AlertUpdate::Acknowledge { who: None }).await
+}
+
+pub(crate) async fn silence_alert(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Json(body): Json<AlertRequest>,
+) -> Result<StatusCode, ApiError> {
+    let reason = body.reason.as_deref().map(str::trim).filter(|reason| !reason.is_empty());
+    let update = silence(body.duration.as_deref(), reason)?;
+    apply(&state, &requester.with_reason(reason.map(Arc::from)), body.key, update).await
+}
+
+pub(crate) async fn unsilence_alert(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Json(body): Json<AlertRequest>,
+) -> Result<StatusCode, ApiError> {
+    apply(&state, &requester, body.key, AlertUpdate::Unsilence).await
+}
+
+fn acknowledgment(requester: &Requester, name: &str) -> Result<AlertUpdate, ApiError> {
     let user = requester.author().user;
     let who = if user.is_empty() { name.trim() } else { &user };
     if who.is_empty() || who.len() > MAX_REASON_BYTES {
-        return Err(invalid(format!("who must be a name of 1 to {MAX_REASON_BYTES} bytes")));
+        return Err(ApiError::invalid(format!("who must be a name of 1 to {MAX_REASON_BYTES} bytes")));
     }
     Ok(AlertUpdate::Acknowledge { who: Some(who.to_owned()) })
 }
 
-fn silence(duration: Option<&str>, reason: Option<&str>) -> Result<AlertUpdate, Rejection> {
+fn silence(duration: Option<&str>, reason: Option<&str>) -> Result<AlertUpdate, ApiError> {
     if reason.is_none_or(|reason| reason.len() > MAX_REASON_BYTES) {
-        return Err(invalid(format!("a silence needs a reason of 1 to {MAX_REASON_BYTES} bytes")));
+        return Err(ApiError::invalid(format!("a silence needs a reason of 1 to {MAX_REASON_BYTES} bytes")));
     }
     let text = duration.unwrap_or_default();
     let duration = parse_duration(text).ok().filter(|it| !it.is_zero() && *it <= MAX_SILENCE);
     let duration = duration.ok_or_else(|| {
-        invalid(format!("invalid duration {text:?}: use a time of up to 30d, such as 45m or 2h"))
+        ApiError::invalid(format!("invalid duration {text:?}: use a time of up to 30d, such as 45m or 2h"))
     })?;
     Ok(AlertUpdate::Silence { duration_ms: millis(duration), application: None, max_severity: None })
 }
 
-pub(crate) async fn apply(
+async fn apply(
     state: &AppState,
     requester: &Requester,
     key: String,
     update: AlertUpdate,
-) -> Result<HttpResponse, HttpResponse> {
+) -> Result<StatusCode, ApiError> {
     let (machine, format) = (state.state_machine.clone(), state.state_machine.format());
     let requested = update.clone();
     let found = with_monitor(state, move |monitor| {
@@ -157,10 +157,8 @@ pub(crate) async fn apply(
         resolve(monitor.evaluate()).or_else(|_| resolve(monitor.evaluate_fresh()))
     });
     let mut commands = Vec::new();
-    for Target { key, application, max_severity, format: required } in
-        found.await?.map_err(Rejection::from)?
-    {
-        state.check_alert(requester, application.as_deref()).map_err(HttpError::from)?;
+    for Target { key, application, max_severity, format: required } in found.await?? {
+        state.check_alert(requester, application.as_deref())?;
         let update = match update.clone() {
             AlertUpdate::Silence { duration_ms, .. } => {
                 let max_severity = max_severity.filter(|_| format >= StorageFormat::ALERT_DELIVERIES);
@@ -171,26 +169,25 @@ pub(crate) async fn apply(
         let command = update_command(format, &key, update).filter(|_| format >= required);
         commands.push(command.ok_or(HttpError::NeedsUpgrade)?);
     }
-    let outcomes =
-        state.commit(requester, &commands, WriteMode::Batch).await.map_err(HttpError::from)?.outcomes;
+    let outcomes = state.commit(requester, &commands, WriteMode::Batch).await?.outcomes;
     if outcomes.iter().any(|outcome| *outcome != CommandOutcome::Done) {
         let error = format!(
             "the limit of {MAX_ALERT_RECORDS} alert records is reached; clear alerts or remove silences first"
         );
-        return Err(Rejection(StatusCode::CONFLICT, error).into());
+        return Err(ApiError::Rejected(StatusCode::CONFLICT, error));
     }
-    Ok(empty(StatusCode::NO_CONTENT))
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// `DELETE /api/applications/{app}/gone`: clears the application's outage and expired instances. Registered
 /// instances are not affected.
-pub(crate) async fn clear(
-    state: &AppState,
-    app: &str,
-    requester: &Requester,
-) -> Result<HttpResponse, HttpError> {
-    let app = AppName::parse(app)?;
-    state.check_change(requester, [&app])?;
+pub(crate) async fn clear_application(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Path(app): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let app = AppName::parse(&app)?;
+    state.check_change(&requester, [&app])?;
     let commands = if state.state_machine.format() >= StorageFormat::ALERTS {
         vec![Command::ClearApplication { app }]
     } else {
@@ -201,9 +198,9 @@ pub(crate) async fn clear(
             .collect()
     };
     if !commands.is_empty() {
-        state.commit(requester, &commands, WriteMode::Batch).await?;
+        state.commit(&requester, &commands, WriteMode::Batch).await?;
     }
-    Ok(empty(StatusCode::NO_CONTENT))
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Converts `list` to the version 0.3 summary. It must be the unfiltered list of `evaluation`.
@@ -276,8 +273,8 @@ fn legacy_kind(alert: &Alert, kind: AlertKind) -> &'static str {
     }
 }
 
-pub(crate) async fn list_legacy(state: &AppState) -> Result<HttpResponse, HttpResponse> {
-    with_monitor(state, |monitor| {
+pub(crate) async fn legacy_alerts(State(state): State<Arc<AppState>>) -> Result<HttpResponse, ApiError> {
+    with_monitor(&state, |monitor| {
         let evaluation = monitor.evaluate();
         let troubles = legacy_summary(&evaluation, &evaluation.list(None, DEFAULT_LIMIT));
         as_json(&LegacyAlertList { now_ms: evaluation.now_ms, troubles })
@@ -285,13 +282,12 @@ pub(crate) async fn list_legacy(state: &AppState) -> Result<HttpResponse, HttpRe
     .await
 }
 
-pub(crate) async fn acknowledge_legacy(
-    state: &AppState,
-    request: Request<Body>,
-) -> Result<HttpResponse, HttpResponse> {
-    let requester = Requester::from_extensions(request.extensions());
-    let LegacyAcknowledgeRequest { key, who } = request_body::json(state, request).await?;
+pub(crate) async fn acknowledge_legacy_alert(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Json(LegacyAcknowledgeRequest { key, who }): Json<LegacyAcknowledgeRequest>,
+) -> Result<StatusCode, ApiError> {
     let update =
         who.map_or(Ok(AlertUpdate::Acknowledge { who: None }), |who| acknowledgment(&requester, &who))?;
-    apply(state, &requester, key, update).await
+    apply(&state, &requester, key, update).await
 }

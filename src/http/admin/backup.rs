@@ -3,10 +3,11 @@
 //! The file is encoded while it streams, so only a few chunks are held in memory.
 
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{HeaderValue, Request, StatusCode, header};
+use axum::extract::State;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 use rs_registry_support::runtime::blocking;
@@ -15,9 +16,9 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::auth::audit::Requester;
-use crate::http::error::HttpError;
-use crate::http::request::QueryParameters;
-use crate::http::response::{HttpResponse, json_error, streaming, with_header};
+use crate::http::error::{ApiError, HttpError};
+use crate::http::extract::Query;
+use crate::http::response::{HttpResponse, streaming};
 use crate::http::state::AppState;
 use crate::raft::CapturedState;
 use crate::storage::low_priority;
@@ -32,38 +33,39 @@ const FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Streams a backup that includes every write acknowledged before the request. With `?consistency=local`,
 /// streams the local state instead.
-pub(crate) async fn backup(state: &AppState, request: Request<Body>) -> HttpResponse {
+pub(crate) async fn backup(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
     let Ok(permit) = state.operators.backups.clone().try_acquire_owned() else {
-        return unavailable("a backup of this node is already in progress; retry later or use another node");
+        return Err(ApiError::Unavailable(
+            "a backup of this node is already in progress; retry later or use another node",
+        ));
     };
-    match QueryParameters::new(request.uri().query()).first("consistency").as_deref() {
+    match query.parameters().first("consistency").as_deref() {
         None | Some("linearizable") => {
             if state.linearizer.wait().await.is_err() {
-                return unavailable(
+                return Err(ApiError::Unavailable(
                     "no leader with a quorum, or this node is lagging; use --consistency local to back up \
                      its local state",
-                );
+                ));
             }
         }
         Some("local") => {}
-        Some(_) => return HttpError::BadParameter("consistency").into(),
+        Some(_) => return Err(HttpError::BadParameter("consistency").into()),
     }
     if state.state_machine.import_gate().awaits_import() {
-        return unavailable("the initial registry is not imported yet");
+        return Err(ApiError::Unavailable("the initial registry is not imported yet"));
     }
     let (consensus, cluster) = (state.consensus.clone(), state.config.cluster_name.clone());
     let taken_ms = state.wall_clock.epoch_ms();
     let capture = blocking(move || consensus.capture_backup(&cluster, taken_ms));
     let Ok(Some(captured)) = capture.await else {
-        return unavailable("this node has no registry data yet");
+        return Err(ApiError::Unavailable("this node has no registry data yet"));
     };
-    state.audit.log_backup(&Requester::from_extensions(request.extensions()), captured.index());
-    stream_backup(captured, permit)
-}
-
-fn unavailable(reason: &str) -> HttpResponse {
-    let response = json_error(StatusCode::SERVICE_UNAVAILABLE, reason);
-    with_header(response, header::RETRY_AFTER, HeaderValue::from_static("1"))
+    state.audit.log_backup(&requester, captured.index());
+    Ok(stream_backup(captured, permit))
 }
 
 fn stream_backup(captured: CapturedState, permit: OwnedSemaphorePermit) -> HttpResponse {

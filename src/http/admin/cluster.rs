@@ -3,10 +3,11 @@
 //! Membership changes, accepted by any node. Bodies must have a JSON Content-Type, which prevents CSRF:
 //! browsers cannot send it cross-site without a preflight request.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::{Request, StatusCode};
+use axum::extract::State;
+use axum::http::StatusCode;
 use rs_registry_api::cluster::{
     ActivePreservation, AddMemberRequest, Blocker, ClusterStatus, EurekaPeerStatus, HeldInstance,
     MemberStatus, MembershipChanged, PreservationStatus, PromoteMemberRequest, SetMemberAddressRequest,
@@ -20,10 +21,10 @@ use crate::auth::audit::Requester;
 use crate::config::HostPort;
 use crate::health::holds::HoldEstimator;
 use crate::http::admin::probes::disk_failures;
-use crate::http::error::HttpError;
-use crate::http::request::QueryParameters;
-use crate::http::request_body;
-use crate::http::response::{HttpResponse, json as json_response, json_error};
+use crate::http::error::{ApiError, HttpError};
+use crate::http::extract::{Path, Query};
+use crate::http::request_body::Json;
+use crate::http::response::{HttpResponse, json as json_response};
 use crate::http::state::AppState;
 use crate::outgoing::eureka_peers::{PeerCounts, PeerStatus};
 use crate::raft::propose::{ClientConnection, ProposeError, Proposer, Submission, WriteMode};
@@ -31,12 +32,15 @@ use crate::raft::{self, MembershipChange, MembershipError, Role};
 
 /// `GET /api/cluster`. Shows the last known peer statuses. With `?ask=members`, queries the peers first,
 /// which takes 1.5 s if one is unresponsive.
-pub(crate) async fn cluster(state: &AppState, query: Option<&str>) -> HttpResponse {
-    let query_peers = QueryParameters::new(query).first("ask").as_deref() == Some("members");
+pub(crate) async fn cluster(State(state): State<Arc<AppState>>, query: Query) -> HttpResponse {
+    let query_peers = query.parameters().first("ask").as_deref() == Some("members");
     if query_peers {
         state.cluster.peers.poll_all().await;
     }
-    json_response(StatusCode::OK, &ClusterStatus { members_asked: Some(query_peers), ..cluster_state(state) })
+    json_response(
+        StatusCode::OK,
+        &ClusterStatus { members_asked: Some(query_peers), ..cluster_state(&state) },
+    )
 }
 
 pub(crate) fn cluster_state(state: &AppState) -> ClusterStatus {
@@ -195,75 +199,66 @@ fn active_preservation(
 }
 
 /// `POST /api/cluster/members` with body `{"node_id": 4, "peer_addr": "host:port"}`.
-pub(crate) async fn add_member(state: &AppState, request: Request<Body>) -> HttpResponse {
-    let requester = Requester::from_extensions(request.extensions());
-    match request_body::json::<AddMemberRequest>(state, request).await {
-        Ok(AddMemberRequest { node_id, peer_addr }) => match peer_addr.parse::<HostPort>() {
-            Ok(_) => {
-                change_membership(state, &requester, MembershipChange::AddLearner { node_id, peer_addr })
-                    .await
-            }
-            Err(error) => json_error(StatusCode::BAD_REQUEST, error),
-        },
-        Err(response) => response,
-    }
+pub(crate) async fn add_member(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Json(AddMemberRequest { node_id, peer_addr }): Json<AddMemberRequest>,
+) -> Result<HttpResponse, ApiError> {
+    peer_addr.parse::<HostPort>().map_err(ApiError::invalid)?;
+    change_membership(&state, requester, MembershipChange::AddLearner { node_id, peer_addr }).await
 }
 
 /// `POST /api/cluster/members/{id}/promote` with body `{}`.
-pub(crate) async fn promote_member(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
-    let requester = Requester::from_extensions(request.extensions());
-    match (id.parse(), request_body::json::<PromoteMemberRequest>(state, request).await) {
-        (Ok(node_id), Ok(PromoteMemberRequest {})) => {
-            change_membership(state, &requester, MembershipChange::Promote { node_id }).await
-        }
-        (Err(_), _) => invalid_id(id),
-        (_, Err(response)) => response,
-    }
+pub(crate) async fn promote_member(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Path(id): Path<String>,
+    body: Result<Json<PromoteMemberRequest>, ApiError>,
+) -> Result<HttpResponse, ApiError> {
+    let node_id = parse_node_id(&id)?;
+    let Json(PromoteMemberRequest {}) = body?;
+    change_membership(&state, requester, MembershipChange::Promote { node_id }).await
 }
 
 /// `POST /api/cluster/members/{id}/address` with body `{"peer_addr": "host:port"}`.
-pub(crate) async fn set_member_address(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
-    let requester = Requester::from_extensions(request.extensions());
-    match (id.parse(), request_body::json::<SetMemberAddressRequest>(state, request).await) {
-        (Ok(node_id), Ok(SetMemberAddressRequest { peer_addr })) => match peer_addr.parse::<HostPort>() {
-            Ok(_) => {
-                change_membership(state, &requester, MembershipChange::SetAddress { node_id, peer_addr })
-                    .await
-            }
-            Err(error) => json_error(StatusCode::BAD_REQUEST, error),
-        },
-        (Err(_), _) => invalid_id(id),
-        (_, Err(response)) => response,
-    }
+pub(crate) async fn set_member_address(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Path(id): Path<String>,
+    body: Result<Json<SetMemberAddressRequest>, ApiError>,
+) -> Result<HttpResponse, ApiError> {
+    let node_id = parse_node_id(&id)?;
+    let Json(SetMemberAddressRequest { peer_addr }) = body?;
+    peer_addr.parse::<HostPort>().map_err(ApiError::invalid)?;
+    change_membership(&state, requester, MembershipChange::SetAddress { node_id, peer_addr }).await
 }
 
 /// `DELETE /api/cluster/members/{id}`.
-pub(crate) async fn remove_member(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
-    let requester = Requester::from_extensions(request.extensions());
-    match id.parse() {
-        Ok(node_id) => change_membership(state, &requester, MembershipChange::Remove { node_id }).await,
-        Err(_) => invalid_id(id),
-    }
+pub(crate) async fn remove_member(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Path(id): Path<String>,
+) -> Result<HttpResponse, ApiError> {
+    let node_id = parse_node_id(&id)?;
+    change_membership(&state, requester, MembershipChange::Remove { node_id }).await
 }
 
 /// `POST /api/cluster/transfer-leader` with body `{}` or `{"to": 2}`.
-pub(crate) async fn transfer_leader(state: &AppState, request: Request<Body>) -> HttpResponse {
-    let requester = Requester::from_extensions(request.extensions());
-    match request_body::json::<TransferLeaderRequest>(state, request).await {
-        Ok(TransferLeaderRequest { to }) => {
-            change_membership(state, &requester, MembershipChange::TransferLeader { to }).await
-        }
-        Err(response) => response,
-    }
+pub(crate) async fn transfer_leadership(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    Json(TransferLeaderRequest { to }): Json<TransferLeaderRequest>,
+) -> Result<HttpResponse, ApiError> {
+    change_membership(&state, requester, MembershipChange::TransferLeader { to }).await
 }
 
 async fn change_membership(
     state: &AppState,
-    requester: &Requester,
+    requester: Requester,
     change: MembershipChange,
-) -> HttpResponse {
+) -> Result<HttpResponse, ApiError> {
     let (consensus, peers) = (state.consensus.clone(), state.cluster.peers.clone());
-    let (audit, requester, proposer) = (state.audit, requester.clone(), state.proposer.clone());
+    let (audit, proposer) = (state.audit, state.proposer.clone());
     // Spawned so that the audit line is written even if the client disconnects. Timeouts bound the task.
     let task = tokio::spawn(async move {
         let result = if requester.connection.is_disconnected() {
@@ -279,14 +274,14 @@ async fn change_membership(
     });
     let result = task.await;
     match result.unwrap_or_else(|error| Err(MembershipError::Unknown(error.to_string()))) {
-        Ok(done) => json_response(StatusCode::OK, &MembershipChanged { done }),
+        Ok(done) => Ok(json_response(StatusCode::OK, &MembershipChanged { done })),
         Err(error) => {
             let status = match error {
                 MembershipError::Rejected(_) => StatusCode::CONFLICT,
-                MembershipError::NoLeader => return HttpError::NoLeader.into(),
+                MembershipError::NoLeader => return Err(HttpError::NoLeader.into()),
                 MembershipError::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
             };
-            json_error(status, error)
+            Err(ApiError::Rejected(status, error.to_string()))
         }
     }
 }
@@ -304,6 +299,6 @@ async fn record_member_action(proposer: Proposer, change: MembershipChange, auth
     }
 }
 
-fn invalid_id(id: &str) -> HttpResponse {
-    json_error(StatusCode::BAD_REQUEST, format!("invalid node ID {id:?}"))
+fn parse_node_id(id: &str) -> Result<raft::NodeId, ApiError> {
+    id.parse().map_err(|_| ApiError::invalid(format!("invalid node ID {id:?}")))
 }

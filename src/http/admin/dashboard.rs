@@ -15,8 +15,9 @@ use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
+use axum::extract::State;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
 use futures_util::{Stream, StreamExt, stream};
 use rs_registry_api::applications::Overview;
 use rs_registry_api::dashboard::{DashboardLink, Hello, NodeState, Permissions, Rates, Tick, Viewer};
@@ -31,7 +32,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 use crate::auth::audit::Requester;
 use crate::auth::{AuthVersion, IdentitySource, Principal, Role};
 use crate::dashboard::{
-    Asset, CounterTotals, HealthyTrend, RateHistory, cluster_summary, inline_script_hash,
+    ASSETS, CounterTotals, HealthyTrend, RateHistory, cluster_summary, inline_script_hash,
 };
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary};
 use crate::http::admin::{cluster, probes, sign_in};
@@ -55,12 +56,15 @@ static CONTENT_SECURITY_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
     HeaderValue::from_str(&policy).expect("the policy is a valid header value")
 });
 
-pub(crate) fn serve_asset(asset: &'static Asset, headers: &HeaderMap) -> HttpResponse {
-    let use_gzip = accepts_gzip(joined_header(headers, &header::ACCEPT_ENCODING).as_deref());
+pub(crate) async fn dashboard(uri: Uri, headers: HeaderMap) -> HttpResponse {
+    let Some(asset) = ASSETS.iter().find(|asset| asset.path == uri.path()) else {
+        return empty(StatusCode::NOT_FOUND);
+    };
+    let use_gzip = accepts_gzip(joined_header(&headers, &header::ACCEPT_ENCODING).as_deref());
     let suffix = if use_gzip { "-gzip" } else { "" };
     let tag = HeaderValue::try_from(format!("\"{}{suffix}\"", asset.tag())).ok();
     let response = match &tag {
-        Some(tag) if matches_if_none_match(headers, tag) => not_modified(),
+        Some(tag) if matches_if_none_match(&headers, tag) => not_modified(),
         _ if use_gzip => {
             let compressed = text(StatusCode::OK, asset.media_type, asset.packed());
             with_header(compressed, header::CONTENT_ENCODING, HeaderValue::from_static("gzip"))
@@ -91,9 +95,13 @@ const SIGNED_OUT_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-regist
     <p><a href=\"../../\">Sign in again</a></p>";
 
 /// Returns 401 for the user who is signing out, and redirects any other user to the dashboard.
-pub(crate) fn sign_out(state: &AppState, head: &Parts) -> HttpResponse {
+pub(crate) async fn sign_out(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    head: Parts,
+) -> HttpResponse {
     let from = QueryParameters::new(head.uri.query()).first("from");
-    let principal = Requester::from_extensions(&head.extensions).principal;
+    let principal = requester.principal;
     let source = principal.as_ref().map(|principal| principal.source);
     let is_named = principal.is_some_and(|principal| from.as_deref() == Some(&*principal.name));
     let ends_session = match source {
@@ -101,8 +109,8 @@ pub(crate) fn sign_out(state: &AppState, head: &Parts) -> HttpResponse {
         // The cookie of an expired session would renew it.
         _ => has_only_session(&head.headers),
     };
-    match sign_in::accounts(head) {
-        Some(accounts) if ends_session => sign_in::sign_out(state, accounts),
+    match sign_in::accounts(&head) {
+        Some(accounts) if ends_session => sign_in::sign_out(&state, accounts),
         _ if is_named => unauthorized(&head.headers, SIGNED_OUT_PAGE),
         _ => redirect("../../"),
     }
@@ -149,7 +157,11 @@ async fn sample_healthy_instances(state: &Arc<AppState>) {
 }
 
 /// Responds with the current state, followed by one event per second.
-pub(crate) async fn stream_events(state: &Arc<AppState>, head: &Parts) -> HttpResponse {
+pub(crate) async fn dashboard_events(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    head: Parts,
+) -> HttpResponse {
     let Ok(permit) = state.operators.dashboard_feed.permits.clone().try_acquire_owned() else {
         return with_header(
             with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), "too many open dashboards"),
@@ -158,8 +170,7 @@ pub(crate) async fn stream_events(state: &Arc<AppState>, head: &Parts) -> HttpRe
         );
     };
     let latest = state.operators.dashboard_feed.latest.subscribe();
-    let requester = Requester::from_extensions(&head.extensions);
-    let hello = hello(state, &requester, sign_in::accounts(head).is_some(), current_state(state).await);
+    let hello = hello(&state, &requester, sign_in::accounts(&head).is_some(), current_state(&state).await);
     let limited = requester.principal.filter(|principal| principal.is_scoped());
     let permissions =
         limited.map(|principal| PermissionWatch { state: state.clone(), principal, last_sent: None });

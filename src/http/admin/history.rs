@@ -1,24 +1,21 @@
 //! The routes that read the event history. A disk that stalls them does not stall other listings.
 
-use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
+use axum::extract::State;
 use rs_registry_api::changes::{HistoryGap, InstanceHistory};
 use rs_registry_core::registry::{AppName, InstanceKey};
 use rs_registry_support::runtime::blocking;
 use tokio::time::timeout;
 
-use super::listings::{as_json, busy};
-use crate::dashboard::{
-    ChangesQuery, CurrentInstances, changes, instance_history, timeline, timeline_period,
-};
+use super::listings::as_json;
+use crate::dashboard::{self, ChangesQuery, CurrentInstances, instance_history, timeline_period};
 use crate::history::message::Gap;
 use crate::history::{GapCause, HistoryReader};
-use crate::http::error::HttpError;
-use crate::http::request::QueryParameters;
-use crate::http::response::{HttpResponse, json_error};
+use crate::http::error::ApiError;
+use crate::http::extract::{Path, Query};
+use crate::http::response::HttpResponse;
 use crate::http::state::AppState;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,7 +27,7 @@ async fn read<T: Send + 'static>(
     state: &Arc<AppState>,
     limit: Duration,
     work: impl FnOnce(&AppState, Option<HistoryReader>, i64) -> T + Send + 'static,
-) -> Result<T, HttpResponse> {
+) -> Result<T, ApiError> {
     let state = state.clone();
     let read = async move {
         let permit = state.operators.history_reads.clone().acquire_owned().await.ok()?;
@@ -41,35 +38,34 @@ async fn read<T: Send + 'static>(
         });
         task.await.ok()
     };
-    timeout(limit, read).await.ok().flatten().ok_or_else(|| busy("reading the event history timed out"))
+    timeout(limit, read).await.ok().flatten().ok_or(ApiError::Busy("reading the event history timed out"))
 }
 
-pub(super) async fn list_changes(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
-    let query = match ChangesQuery::parse(QueryParameters::new(query).pairs(), state.health.now_ms()) {
-        Ok(query) => query,
-        Err(error) => return json_error(StatusCode::BAD_REQUEST, error),
-    };
-    let response = read(state, QUERY_TIMEOUT, move |state, history, now_ms| {
-        as_json(&changes(history, &query, &state.state_machine.view(), now_ms))
+pub(crate) async fn changes(
+    State(state): State<Arc<AppState>>,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
+    let query =
+        ChangesQuery::parse(query.parameters().pairs(), state.health.now_ms()).map_err(ApiError::invalid)?;
+    let response = read(&state, QUERY_TIMEOUT, move |state, history, now_ms| {
+        as_json(&dashboard::changes(history, &query, &state.state_machine.view(), now_ms))
     });
-    response.await.unwrap_or_else(identity)
+    response.await
 }
 
-pub(super) async fn get_timeline(
-    state: &Arc<AppState>,
-    app: &str,
-    query: Option<&str>,
-) -> Result<HttpResponse, HttpError> {
-    let app = AppName::parse(app)?;
-    let period = match timeline_period(QueryParameters::new(query).pairs(), state.health.now_ms()) {
-        Ok(period) => period,
-        Err(error) => return Ok(json_error(StatusCode::BAD_REQUEST, error)),
-    };
-    let response = read(state, QUERY_TIMEOUT, move |state, history, now_ms| {
+pub(crate) async fn timeline(
+    State(state): State<Arc<AppState>>,
+    Path(app): Path<String>,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
+    let app = AppName::parse(&app)?;
+    let period =
+        timeline_period(query.parameters().pairs(), state.health.now_ms()).map_err(ApiError::invalid)?;
+    let response = read(&state, QUERY_TIMEOUT, move |state, history, now_ms| {
         let current = CurrentInstances::new(&app, &state.state_machine.view(), state.health.clock());
-        as_json(&timeline(&app, period, &current, history, now_ms))
+        as_json(&dashboard::timeline(&app, period, &current, history, now_ms))
     });
-    Ok(response.await.unwrap_or_else(identity))
+    response.await
 }
 
 pub(super) async fn of_instance(state: &Arc<AppState>, key: InstanceKey) -> InstanceHistory {

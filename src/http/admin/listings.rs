@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::extract::State;
+use axum::http::StatusCode;
 use rs_registry_api::InstanceRef;
 use rs_registry_api::applications::{ApplicationList, LaneApplicationSummary, LaneList, LaneSummary};
 use rs_registry_api::instances::{HeldInstance, HoldList, InstanceNotFound, LastHeartbeat, LeaseDetail};
@@ -24,11 +24,11 @@ use crate::health::scan::HealthClock;
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary, with_monitor};
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::admin::history;
-use crate::http::error::HttpError;
+use crate::http::error::{ApiError, HttpError};
 use crate::http::eureka::read;
-use crate::http::rejection::with_reason;
+use crate::http::extract::{Path, Query};
 use crate::http::request::{self, QueryParameters};
-use crate::http::response::{HttpResponse, empty, json as json_response, json_error, with_header};
+use crate::http::response::{HttpResponse, json as json_response, json_error};
 use crate::http::state::AppState;
 use crate::raft::{ClusterReaders, NodeId};
 use crate::readers::{Interest, ReaderInfo, ReaderQuery};
@@ -40,33 +40,28 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) async fn scan<T: Send + 'static>(
     state: &AppState,
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, HttpResponse> {
+) -> Result<T, ApiError> {
     let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
-        return Err(busy("too many concurrent listings"));
+        return Err(ApiError::Busy("too many concurrent listings"));
     };
-    blocking(work).await.map_err(|_| empty(StatusCode::INTERNAL_SERVER_ERROR))
-}
-
-pub(super) fn busy(reason: &'static str) -> HttpResponse {
-    let response = with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), reason);
-    with_header(response, header::RETRY_AFTER, HeaderValue::from_static("1"))
+    blocking(work).await.map_err(|_| ApiError::Internal)
 }
 
 /// Builds a response on a blocking thread, subject to the [`scan`] concurrency limit.
 pub(crate) async fn listing(
     state: &Arc<AppState>,
     work: impl FnOnce(&AppState) -> HttpResponse + Send + 'static,
-) -> HttpResponse {
+) -> Result<HttpResponse, ApiError> {
     let shared = state.clone();
-    scan(state, move || work(&shared)).await.unwrap_or_else(identity)
+    scan(state, move || work(&shared)).await
 }
 
-pub(crate) async fn get_instances(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
-    let query = match InstanceQuery::parse(QueryParameters::new(query).pairs()) {
-        Ok(query) => query,
-        Err(error) => return json_error(StatusCode::BAD_REQUEST, error),
-    };
-    listing(state, move |state| {
+pub(crate) async fn instances(
+    State(state): State<Arc<AppState>>,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
+    let query = InstanceQuery::parse(query.parameters().pairs()).map_err(ApiError::invalid)?;
+    listing(&state, move |state| {
         let view = state.state_machine.view();
         let clock = state.health.clock();
         let mut list = list_instances(&view, &query, &state.health.digests, clock);
@@ -81,13 +76,13 @@ pub(crate) async fn get_instances(state: &Arc<AppState>, query: Option<&str>) ->
     .await
 }
 
-pub(crate) async fn list_holds(
-    state: &Arc<AppState>,
-    query: Option<&str>,
-) -> Result<HttpResponse, HttpError> {
+pub(crate) async fn holds(
+    State(state): State<Arc<AppState>>,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
     const MAX_LISTED_HOLDS: usize = 1000;
-    let app = QueryParameters::new(query).first("app").map(|app| AppName::parse(&app)).transpose()?;
-    let response = listing(state, move |state| {
+    let app = query.parameters().first("app").map(|app| AppName::parse(&app)).transpose()?;
+    let response = listing(&state, move |state| {
         let clock = state.health.clock();
         let list = state.state_machine.with_registry(|registry| {
             let mut held = HoldEstimator::new(registry, clock)
@@ -101,23 +96,22 @@ pub(crate) async fn list_holds(
         });
         as_json(&list)
     });
-    Ok(response.await)
+    response.await
 }
 
-pub(crate) async fn list_provisional(
-    state: &Arc<AppState>,
-    query: Option<&str>,
-) -> Result<HttpResponse, HttpError> {
-    let app = QueryParameters::new(query).first("app").map(|app| AppName::parse(&app)).transpose()?;
-    Ok(listing(state, move |state| as_json(&state.provisional.list(app.as_ref()))).await)
+pub(crate) async fn provisional(
+    State(state): State<Arc<AppState>>,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
+    let app = query.parameters().first("app").map(|app| AppName::parse(&app)).transpose()?;
+    listing(&state, move |state| as_json(&state.provisional.list(app.as_ref()))).await
 }
 
-pub(crate) async fn get_instance(
-    state: &Arc<AppState>,
-    app: &str,
-    id: &str,
-) -> Result<HttpResponse, HttpError> {
-    let key = request::key(app, id)?;
+pub(crate) async fn instance(
+    State(state): State<Arc<AppState>>,
+    Path((app, id)): Path<(String, String)>,
+) -> Result<HttpResponse, ApiError> {
+    let key = request::key(&app, &id)?;
     // The history must explain the view, so it is read last. Locking the registry in between waits until the
     // view's last entry has reached the history.
     let machine = &state.state_machine;
@@ -125,8 +119,8 @@ pub(crate) async fn get_instance(
     // Views do not track lease ownership.
     let owner =
         machine.with_registry(|registry| registry.get(&key).map(|registration| registration.lease.owner));
-    let history = history::of_instance(state, key.clone()).await;
-    let response = listing(state, move |state| {
+    let history = history::of_instance(&state, key.clone()).await;
+    let response = listing(&state, move |state| {
         let clock = state.health.clock();
         match detail(&view, &key, owner, clock, history.clone()) {
             Some(mut detail) => {
@@ -148,7 +142,7 @@ pub(crate) async fn get_instance(
             ),
         }
     });
-    Ok(response.await)
+    response.await
 }
 
 /// Adds what a view does not know.
@@ -163,12 +157,12 @@ fn explain_lease(lease: &mut LeaseDetail, registry: &Registry, key: &InstanceKey
     });
 }
 
-pub(crate) async fn list_applications(
-    state: &AppState,
-    query: Option<&str>,
-) -> Result<HttpResponse, HttpResponse> {
-    let is_fresh = QueryParameters::new(query).first("fresh").is_some_and(|value| value == "yes");
-    with_monitor(state, move |monitor| {
+pub(crate) async fn applications(
+    State(state): State<Arc<AppState>>,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
+    let is_fresh = query.parameters().first("fresh").is_some_and(|value| value == "yes");
+    with_monitor(&state, move |monitor| {
         let evaluation = if is_fresh { monitor.evaluate_fresh() } else { monitor.evaluate() };
         let health = evaluation.list(None, DEFAULT_LIMIT);
         let overview = Cow::Borrowed(&evaluation.instances.overview);
@@ -177,9 +171,12 @@ pub(crate) async fn list_applications(
     .await
 }
 
-pub(crate) async fn get_application(state: &Arc<AppState>, app: &str) -> Result<HttpResponse, HttpError> {
-    let app = AppName::parse(app)?;
-    let response = listing(state, move |state| {
+pub(crate) async fn application(
+    State(state): State<Arc<AppState>>,
+    Path(app): Path<String>,
+) -> Result<HttpResponse, ApiError> {
+    let app = AppName::parse(&app)?;
+    let response = listing(&state, move |state| {
         let view = state.state_machine.view();
         let clock = state.health.clock();
         match application_detail(&app, &state.state_machine.with_registry(Registry::health), &view, clock) {
@@ -195,22 +192,25 @@ pub(crate) async fn get_application(state: &Arc<AppState>, app: &str) -> Result<
             None => json_error(StatusCode::NOT_FOUND, "no such application"),
         }
     });
-    Ok(response.await)
+    response.await
 }
 
 pub(crate) fn as_json(value: &impl Serialize) -> HttpResponse {
     with_nosniff(json_response(StatusCode::OK, value))
 }
 
-pub(crate) async fn list_lanes(state: &Arc<AppState>) -> HttpResponse {
-    listing(state, |state| {
-        as_json(&LaneList { now_ms: state.health.now_ms(), lanes: lanes(&state.state_machine.view()) })
+pub(crate) async fn lanes(State(state): State<Arc<AppState>>) -> Result<HttpResponse, ApiError> {
+    listing(&state, |state| {
+        as_json(&LaneList {
+            now_ms: state.health.now_ms(),
+            lanes: lane_summaries(&state.state_machine.view()),
+        })
     })
     .await
 }
 
 /// Returns all lanes, sorted by name.
-fn lanes(view: &View) -> Vec<LaneSummary> {
+fn lane_summaries(view: &View) -> Vec<LaneSummary> {
     let mut lanes: BTreeMap<&str, LaneSummary> = BTreeMap::new();
     for app in view.applications() {
         let Some(lane_app) = app.lane() else { continue };
@@ -231,25 +231,25 @@ fn lanes(view: &View) -> Vec<LaneSummary> {
 }
 
 /// Lists the overrides, optionally filtered by `?app=`.
-pub(crate) async fn list_overrides(
-    state: &Arc<AppState>,
-    query: Option<&str>,
-) -> Result<HttpResponse, HttpError> {
-    let app = QueryParameters::new(query).first("app").map(|app| AppName::parse(&app)).transpose()?;
-    let response = listing(state, move |state| {
+pub(crate) async fn overrides(
+    State(state): State<Arc<AppState>>,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
+    let app = query.parameters().first("app").map(|app| AppName::parse(&app)).transpose()?;
+    let response = listing(&state, move |state| {
         let (machine, now_ms) = (&state.state_machine, state.health.now_ms());
         let waiting = machine.with_registry(Registry::pending_overrides);
         as_json(&override_list(&machine.view(), &waiting, app.as_ref(), now_ms))
     });
-    Ok(response.await)
+    response.await
 }
 
 /// `GET /serverinfo/statusoverrides`: overrides by instance ID, in Eureka's format.
-pub(crate) async fn overrides_by_instance(
-    state: &AppState,
-    query: Option<&str>,
+pub(crate) async fn status_overrides(
+    State(state): State<Arc<AppState>>,
+    query: Query,
 ) -> Result<HttpResponse, HttpError> {
-    read::ensure_consistency(state, &QueryParameters::new(query)).await?;
+    read::ensure_consistency(&state, &query.parameters()).await?;
     let overrides = |registry: &Registry| {
         let waiting = registry.pending_overrides().into_iter();
         let waiting = waiting.map(|(key, pending)| (key.id.to_string(), pending.status));
@@ -264,11 +264,11 @@ pub(crate) async fn overrides_by_instance(
 
 /// `?behind=INDEX` selects readers that have not received that log index. `?name=NAME` selects readers that
 /// request that application or VIP by name. `?callers_of=APP` selects readers that a drain of APP waits for.
-pub(crate) async fn list_readers(state: &AppState, query: Option<&str>) -> HttpResponse {
-    let (mut query, callers_of) = match parse(&QueryParameters::new(query)) {
-        Ok(parsed) => parsed,
-        Err(error) => return json_error(StatusCode::BAD_REQUEST, error),
-    };
+pub(crate) async fn readers(
+    State(state): State<Arc<AppState>>,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
+    let (mut query, callers_of) = parse(&query.parameters()).map_err(ApiError::invalid)?;
     let peers = &state.cluster.peers;
     let cluster_readers = match callers_of {
         Some(app) => {
@@ -279,7 +279,7 @@ pub(crate) async fn list_readers(state: &AppState, query: Option<&str>) -> HttpR
         }
         None => peers.readers(&state.readers, query).await,
     };
-    with_nosniff(json_response(StatusCode::OK, &reader_list(&cluster_readers, Instant::now())))
+    Ok(as_json(&reader_list(&cluster_readers, Instant::now())))
 }
 
 fn parse(parameters: &QueryParameters<'_>) -> Result<(ReaderQuery, Option<AppName>), String> {
@@ -383,7 +383,7 @@ mod tests {
             up: instances,
         };
         let applications = vec![application("ORDERS", 2), application("PAY", 1)];
-        assert_eq!(lanes(&view), [LaneSummary { name: "a".to_owned(), since_ms: 7, applications }]);
+        assert_eq!(lane_summaries(&view), [LaneSummary { name: "a".to_owned(), since_ms: 7, applications }]);
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! `GET /metrics`, and the gauges that are sampled at scrape time.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
@@ -22,8 +24,9 @@ use crate::raft::Role;
 use crate::storage::DiskPart;
 
 /// Responds with OpenMetrics if the client explicitly accepts it, otherwise with the Prometheus text format.
-pub(crate) async fn handle(state: &AppState, headers: &HeaderMap) -> HttpResponse {
-    let accept = request::joined_header(headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
+pub(crate) async fn metrics(State(state): State<Arc<AppState>>, headers: HeaderMap) -> HttpResponse {
+    let state = &*state;
+    let accept = request::joined_header(&headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
     let format = if accept.contains("application/openmetrics-text") {
         ExpositionFormat::OpenMetrics
     } else {

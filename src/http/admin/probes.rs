@@ -1,8 +1,12 @@
 //! The `/livez` and `/readyz` health checks, and their Spring Boot Actuator equivalents.
 
+use std::sync::Arc;
+
+use axum::extract::State;
 use axum::http::StatusCode;
 use serde_json::json;
 
+use crate::http::extract::Query;
 use crate::http::request::QueryParameters;
 use crate::http::response::{HttpResponse, json as json_response, text};
 use crate::http::state::AppState;
@@ -11,8 +15,8 @@ use crate::serving::ClientKind;
 use crate::storage::DiskPart;
 
 /// `/livez` fails only if restarting the process would help.
-pub(crate) fn live(state: &AppState) -> HttpResponse {
-    match liveness_failure(state) {
+pub(crate) async fn live(State(state): State<Arc<AppState>>) -> HttpResponse {
+    match liveness_failure(&state) {
         None => text(StatusCode::OK, "text/plain", "ok\n"),
         Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, "text/plain", format!("{reason}\n")),
     }
@@ -25,14 +29,14 @@ pub(crate) fn liveness_failure(state: &AppState) -> Option<String> {
 
 /// `/readyz` succeeds if this node knows a leader, has caught up and is not shutting down.
 /// With `exclude=quorum`, it also succeeds without a leader, as long as this node can serve reads.
-pub(crate) fn ready(state: &AppState, query: Option<&str>) -> HttpResponse {
-    let reason = match excludes_quorum(&QueryParameters::new(query)) {
-        Ok(true) => not_ready_for_reads_reason(state),
-        Ok(false) => not_ready_reason(state),
+pub(crate) async fn ready(State(state): State<Arc<AppState>>, query: Query) -> HttpResponse {
+    let reason = match excludes_quorum(&query.parameters()) {
+        Ok(true) => not_ready_for_reads_reason(&state),
+        Ok(false) => not_ready_reason(&state),
         Err(message) => return text(StatusCode::BAD_REQUEST, "text/plain", message),
     };
     match reason {
-        None => text(StatusCode::OK, "text/plain", ready_body(&disk_failures(state))),
+        None => text(StatusCode::OK, "text/plain", ready_body(&disk_failures(&state))),
         Some(reason) => {
             let blockers = readiness_blockers(&state.consensus, &state.cluster.peers);
             text(StatusCode::SERVICE_UNAVAILABLE, "text/plain", not_ready_body(&reason, &blockers))
@@ -102,7 +106,7 @@ pub(crate) fn not_ready_reason(state: &AppState) -> Option<String> {
 }
 
 /// `GET /actuator`: the endpoint index. Links omit the host, because a proxy may expose a different one.
-pub(crate) fn actuator_index(state: &AppState) -> HttpResponse {
+pub(crate) async fn actuator(State(state): State<Arc<AppState>>) -> HttpResponse {
     let base = &*state.config.http_base_path;
     let link = |path: &str, templated| json!({"href": format!("{base}{path}"), "templated": templated});
     let links = json!({
@@ -115,8 +119,8 @@ pub(crate) fn actuator_index(state: &AppState) -> HttpResponse {
 }
 
 /// `GET /actuator/health` and `/actuator/health/readiness`: equivalent to `/readyz`.
-pub(crate) fn actuator_health(state: &AppState) -> HttpResponse {
-    match not_ready_reason(state) {
+pub(crate) async fn actuator_health(State(state): State<Arc<AppState>>) -> HttpResponse {
+    match not_ready_reason(&state) {
         None => json_response(StatusCode::OK, &json!({"status": "UP"})),
         Some(reason) => {
             let details = json!({"status": "OUT_OF_SERVICE", "details": {"reason": reason}});
@@ -126,8 +130,8 @@ pub(crate) fn actuator_health(state: &AppState) -> HttpResponse {
 }
 
 /// `GET /actuator/health/liveness`: equivalent to `/livez`.
-pub(crate) fn actuator_liveness(state: &AppState) -> HttpResponse {
-    match liveness_failure(state) {
+pub(crate) async fn actuator_liveness(State(state): State<Arc<AppState>>) -> HttpResponse {
+    match liveness_failure(&state) {
         None => json_response(StatusCode::OK, &json!({"status": "UP"})),
         Some(reason) => {
             let details = json!({"status": "DOWN", "details": {"reason": reason}});
@@ -137,7 +141,7 @@ pub(crate) fn actuator_liveness(state: &AppState) -> HttpResponse {
 }
 
 /// `GET /actuator/info`.
-pub(crate) fn actuator_info(state: &AppState) -> HttpResponse {
+pub(crate) async fn actuator_info(State(state): State<Arc<AppState>>) -> HttpResponse {
     let name = env!("CARGO_PKG_NAME");
     let info = json!({
         "build": {"artifact": name, "name": name, "version": env!("CARGO_PKG_VERSION")},

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use axum::extract::State;
 use axum::http::StatusCode;
 use rs_registry_api::instances::TargetGroup;
 use rs_registry_core::eureka::element_name;
@@ -14,27 +15,28 @@ use rs_registry_core::view::View;
 
 use crate::changes::InstanceFilter;
 use crate::http::admin::listings::listing;
-use crate::http::error::HttpError;
-use crate::http::request::QueryParameters;
-use crate::http::response::{HttpResponse, bad_request, json as json_response};
+use crate::http::error::{ApiError, HttpError};
+use crate::http::extract::Query;
+use crate::http::response::{HttpResponse, json as json_response};
 use crate::http::state::AppState;
 use crate::http::watch::watchers::candidates;
 use crate::serving::ClientKind;
 
 const LABEL_PREFIX: &str = "__meta_eureka_app_instance_";
 
-pub(crate) async fn handle(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
+pub(crate) async fn prometheus(
+    State(state): State<Arc<AppState>>,
+    query: Query,
+) -> Result<HttpResponse, ApiError> {
     let mut filter = InstanceFilter::default();
-    for (name, values) in QueryParameters::new(query).pairs() {
-        if let Err(error) = filter.add(&name, &values) {
-            return bad_request(format!("{error}\n"));
-        }
+    for (name, values) in query.parameters().pairs() {
+        filter.add(&name, &values).map_err(|error| ApiError::InvalidFilter(error.to_string()))?;
     }
     if !state.serving.current().serves(ClientKind::NoFailover) {
         // Prometheus keeps its targets on an error, but would accept an empty or stale list.
-        return HttpError::NotCaughtUp.into();
+        return Err(HttpError::NotCaughtUp.into());
     }
-    listing(state, move |state| json_response(StatusCode::OK, &groups(&state.state_machine.view(), &filter)))
+    listing(&state, move |state| json_response(StatusCode::OK, &groups(&state.state_machine.view(), &filter)))
         .await
 }
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
+use axum::extract::State;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use base64::Engine;
@@ -49,9 +50,8 @@ const STYLE: &str = ":root { color-scheme: light dark; font: 16px/1.5 system-ui,
     color: var(--accent); text-align: center; text-decoration: none }\
     a[data-issuer] { background: var(--accent); color: var(--ground) }";
 
-pub(super) fn whoami(head: &Parts) -> HttpResponse {
-    let identity =
-        Requester::from_extensions(&head.extensions).principal.map(|principal| principal.identity());
+pub(crate) async fn whoami(requester: Requester) -> HttpResponse {
+    let identity = requester.principal.map(|principal| principal.identity());
     let (name, source, role) = (ANONYMOUS.to_owned(), "none".to_owned(), Role::Admin.as_str().to_owned());
     no_store(as_json(&identity.unwrap_or(Identity { name, source, role, ..Identity::default() })))
 }
@@ -69,23 +69,23 @@ fn not_configured() -> HttpResponse {
     )
 }
 
-pub(super) async fn sign_in(state: &AppState, head: &Parts) -> HttpResponse {
-    let Some(accounts) = accounts(head) else { return not_configured() };
+pub(crate) async fn sign_in(State(state): State<Arc<AppState>>, head: Parts) -> HttpResponse {
+    let Some(accounts) = accounts(&head) else { return not_configured() };
     let parameters = QueryParameters::new(head.uri.query());
     let issuer = parameters.first("issuer");
     let Some(option) = accounts.sign_in_options().find(|it| Some(it.url()) == issuer.as_deref()) else {
-        return page(state, accounts, StatusCode::OK, "", session(&head.headers).as_deref());
+        return page(&state, accounts, StatusCode::OK, "", session(&head.headers).as_deref());
     };
     let host = head.headers.get("x-forwarded-host").or(head.headers.get(header::HOST));
     let host = host
         .and_then(|it| it.to_str().ok()?.split(',').next())
         .or(head.uri.authority().map(|it| it.as_str()));
     let root_url =
-        option.root_url(host.unwrap_or_default().trim(), state.scheme() == "https", base_path(state));
+        option.root_url(host.unwrap_or_default().trim(), state.scheme() == "https", base_path(&state));
     let fragment = fragment(&parameters.first("to").unwrap_or_default()).to_owned();
     match option.begin(format!("{root_url}api/dashboard/callback"), fragment).await {
         Ok((url, pending)) => {
-            let (mut response, path) = (redirect(&url), callback_path(state, option));
+            let (mut response, path) = (redirect(&url), callback_path(&state, option));
             set_cookie(
                 &mut response,
                 &pending_cookie(&pending.state()),
@@ -95,13 +95,13 @@ pub(super) async fn sign_in(state: &AppState, head: &Parts) -> HttpResponse {
             );
             no_store(response)
         }
-        Err(error) => failure(state, accounts, &error),
+        Err(error) => failure(&state, accounts, &error),
     }
 }
 
-pub(super) async fn callback(state: &AppState, head: &Parts) -> HttpResponse {
-    let Some(accounts) = accounts(head) else { return not_configured() };
-    finish(state, accounts, head).await.unwrap_or_else(|error| failure(state, accounts, &error))
+pub(crate) async fn sign_in_callback(State(state): State<Arc<AppState>>, head: Parts) -> HttpResponse {
+    let Some(accounts) = accounts(&head) else { return not_configured() };
+    finish(&state, accounts, &head).await.unwrap_or_else(|error| failure(&state, accounts, &error))
 }
 
 async fn finish(state: &AppState, accounts: &Accounts, head: &Parts) -> anyhow::Result<HttpResponse> {

@@ -1,21 +1,22 @@
 //! One Eureka read, from its arrival to its response: who the client is, which view it gets, and what it has afterward.
 //!
-//! The pipeline creates a [`ClientRead`], lets it select its view, and hands it to the handler. Once the response is
+//! A [`Fetch`](super::fetch::Fetch) creates a [`ClientRead`] and lets it select its view. Once the response is
 //! delivered, its [`PendingRead`] updates the reader.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::http::{HeaderMap, Method, Request, StatusCode, Uri, header};
-use rs_registry_core::view::View;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use rs_registry_core::view::{FetchKind, Resource, View};
+use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
 use super::delta::{self, Delta, DeltaChoice, DeltaClient, DeltaSource};
-use crate::http::overload::ViewSnapshot;
+use crate::http::error::HttpError;
+use crate::http::extract::Arrival;
+use crate::http::overload::{ViewSnapshot, Work};
 use crate::http::request::QueryParameters;
 use crate::http::response::{HttpResponse, etag_index};
-use crate::http::route_table::EurekaAction;
-use crate::http::routing::{Destination, RouteMatch};
 use crate::http::state::AppState;
 use crate::http::watch::reader_cookie::{
     self, CacheState, CookieIssuer, CookieOwner, ReaderCookie, RegistryVersion,
@@ -27,14 +28,13 @@ use crate::serving::ClientKind;
 
 pub(super) const CONSISTENCY: &str = "consistency";
 
-#[derive(Default)]
 pub(crate) struct ClientRead {
     /// `None` unless the client may cache what it reads.
     reading: Option<InFlightRead>,
     client: DeltaClient,
     selected: Option<SelectedView>,
-    /// Set once a response has registry data.
-    sent: Option<SentData>,
+    /// `None` unless this is a full or delta read.
+    kind: Option<FetchKind>,
 }
 
 /// What a read is served from.
@@ -48,15 +48,11 @@ pub(crate) struct SelectedView {
     choice: Option<DeltaChoice>,
 }
 
-struct SentData {
-    response: BulkResponse,
-    counts_for_drains: bool,
-}
-
-/// A response that is not delivered yet.
+/// Response extension, in an `Arc`: the registry data that a reader has once the response is delivered.
 pub(crate) struct PendingRead {
     reading: InFlightRead,
-    sent: SentData,
+    response: BulkResponse,
+    counts_for_drains: bool,
 }
 
 impl SelectedView {
@@ -71,47 +67,42 @@ impl SelectedView {
 }
 
 impl ClientRead {
-    /// Records the start of a read. Any other request gets the default value.
-    pub(crate) fn begin<B>(
-        state: &AppState,
-        target: &RouteMatch,
-        request: &Request<B>,
-        from: IpAddr,
-    ) -> Self {
-        if !is_eureka_read(target, request.method()) {
-            return Self::default();
-        }
-        let path = request.uri().path();
-        let mut cookie = ReaderCookie::own(request.headers());
+    /// Records the start of a read.
+    pub(crate) fn begin(state: &AppState, arrival: &Arrival, head: &Parts, resource: &Resource<'_>) -> Self {
+        let kind = if let Resource::Bulk { kind, .. } = resource { Some(*kind) } else { None };
+        let options = &arrival.path.options;
+        let from = arrival.connection.client.from.ip();
+        let mut cookie = ReaderCookie::own(&head.headers);
         // A proxy has given this reader's cookie to a client that looks the same, and one of the two has moved on.
         cookie.take_if(|cookie| {
             was_set_here(state, cookie) && state.readers.is_superseded(cookie.reader, cookie.issuer.serial)
         });
         // A cookie from another node shows that the client has one jar for all of them.
-        let absence = cookie
-            .filter(|cookie| was_set_here(state, cookie) && cookie.issuer.serial > 0 && target.reads_all());
+        let absence =
+            cookie.filter(|cookie| was_set_here(state, cookie) && cookie.issuer.serial > 0 && kind.is_some());
         let absence = absence.and_then(|cookie| state.readers.absence(cookie.reader, Instant::now()));
         let mut reading =
-            reading::begin(&state.readers, target, request, from, cookie.map(|cookie| cookie.reader));
-        let mut client = DeltaClient {
-            cookie,
-            absence,
-            reads_lanes: target.options.lanes(path).is_some(),
-            ..DeltaClient::default()
-        };
+            reading::begin(&state.readers, resource, options, head, from, cookie.map(|cookie| cookie.reader));
+        let mut client =
+            DeltaClient { cookie, absence, reads_lanes: options.lanes().is_some(), ..DeltaClient::default() };
         if let Some((reading, cookie)) = reading.as_mut().zip(cookie)
-            && target.reads_all()
+            && kind.is_some()
         {
             let bulk = BulkRequest {
-                path_hash: xxhash_rust::xxh3::xxh3_64(path.as_bytes()),
+                path_hash: xxhash_rust::xxh3::xxh3_64(arrival.path.as_sent().as_bytes()),
                 version: cookie.version.index,
-                is_full_fetch: !is_delta(target),
+                is_full_fetch: kind == Some(FetchKind::Full),
                 has_missed_poll: absence.is_some(),
                 is_congested: state.load_shedder.is_congested(),
             };
             client.history = reading.begin_bulk(bulk).unwrap_or_default();
         }
-        Self { reading, client, ..Self::default() }
+        Self { reading, client, selected: None, kind }
+    }
+
+    /// Whether the read covers everything that the client caches.
+    pub(crate) fn reads_all(&self) -> bool {
+        self.kind.is_some()
     }
 
     pub(crate) fn cookie(&self) -> Option<ReaderCookie> {
@@ -125,53 +116,45 @@ impl ClientRead {
     }
 
     /// Whether the current view can serve the request. If not, the handler waits or rejects it, and selects afterward.
-    pub(crate) fn is_servable(state: &AppState, uri: &Uri, headers: &HeaderMap) -> bool {
-        !is_linearizable(uri)
+    pub(crate) fn is_servable(state: &AppState, head: &Parts) -> bool {
+        !is_linearizable(&head.uri)
             && state.serving.current().serves(ClientKind::Polling)
-            && reader_cookie::unapplied_index(state, headers).is_none()
+            && reader_cookie::unapplied_index(state, &head.headers).is_none()
     }
 
     /// Selects the view that the handler serves, given a committed one.
-    pub(crate) fn select(
-        &mut self,
-        state: &AppState,
-        target: &RouteMatch,
-        uri: &Uri,
-        headers: &HeaderMap,
-        snapshot: ViewSnapshot,
-    ) -> &View {
-        &self.selected.insert(self.view_for(state, target, uri, headers, snapshot)).view
+    pub(crate) fn select(&mut self, state: &AppState, head: &Parts, snapshot: ViewSnapshot) -> &View {
+        &self.selected.insert(self.view_for(state, head, snapshot)).view
     }
 
-    /// Returns whether a view was selected.
-    pub(crate) fn discard_view(&mut self) -> bool {
-        self.selected.take().is_some()
+    /// Queues, and then selects the view that this read shares with those that queued with it.
+    pub(crate) async fn wait_for_turn<'s>(
+        &mut self,
+        state: &'s AppState,
+        head: &Parts,
+        work: Work,
+    ) -> Result<SemaphorePermit<'s>, HttpError> {
+        let has_view = self.selected.take().is_some();
+        let index = current_snapshot(state).index;
+        let slot = state.load_shedder.admit(work).await.ok_or(HttpError::Overloaded)?;
+        // A view from the time of arrival suffices only if this node could have served the request then.
+        if has_view {
+            self.select(state, head, state.load_shedder.snapshot(index, || current_snapshot(state)));
+        }
+        Ok(slot)
     }
 
     /// The view that was selected, or else the current one.
-    pub(crate) fn take_view(
-        &mut self,
-        state: &AppState,
-        target: &RouteMatch,
-        uri: &Uri,
-        headers: &HeaderMap,
-    ) -> SelectedView {
+    pub(crate) fn take_view(&mut self, state: &AppState, head: &Parts) -> SelectedView {
         let selected = self.selected.take();
-        selected.unwrap_or_else(|| self.view_for(state, target, uri, headers, current_snapshot(state)))
+        selected.unwrap_or_else(|| self.view_for(state, head, current_snapshot(state)))
     }
 
-    fn view_for(
-        &self,
-        state: &AppState,
-        target: &RouteMatch,
-        uri: &Uri,
-        headers: &HeaderMap,
-        snapshot: ViewSnapshot,
-    ) -> SelectedView {
+    fn view_for(&self, state: &AppState, head: &Parts, snapshot: ViewSnapshot) -> SelectedView {
         let mut provisional = state.provisional.view();
-        provisional.take_if(|_| is_linearizable(uri) || needs_committed_data(headers));
+        provisional.take_if(|_| is_linearizable(&head.uri) || needs_committed_data(&head.headers));
         let view = provisional.as_ref().map_or(snapshot.view, |provisional| provisional.view.clone());
-        let choice = is_delta(target)
+        let choice = (self.kind == Some(FetchKind::Delta))
             .then(|| delta::choose(&self.client, &delta_source(state, provisional.as_deref())));
         let view = match choice.map(|choice| choice.delta) {
             Some(Delta::Short { after }) => view.with_delta_after(after),
@@ -186,13 +169,12 @@ impl ClientRead {
     pub(crate) fn finish(
         &mut self,
         state: &AppState,
-        target: &RouteMatch,
         headers: &HeaderMap,
         selected: &SelectedView,
         response: &mut HttpResponse,
     ) {
-        let Some(reading) = &self.reading else { return };
-        let index = if target.reads_all() {
+        let Some(reading) = self.reading.take() else { return };
+        let index = if self.reads_all() {
             selected.committed_index()
         } else {
             // A response without an ETag has no version, so it does not constrain later reads.
@@ -204,7 +186,7 @@ impl ClientRead {
             _ => CacheState::of(selected.provisional.as_deref()),
         };
         // The clients behind a proxy share one quota of offers, but each needs the cookie of a full or delta response.
-        if target.reads_all() || reading.new_cookie().is_some() {
+        if self.reads_all() || reading.new_cookie().is_some() {
             let new_reader =
                 || CookieOwner::of(headers).claim(reading.new_cookie().unwrap_or_else(ReaderId::random));
             let issuer = CookieIssuer { node: node_tag(state), serial: reading.serial() };
@@ -213,28 +195,20 @@ impl ClientRead {
             response.headers_mut().extend(cookie.header().map(|value| (header::SET_COOKIE, value)));
         }
         let counts_as_repeat = cache == CacheState::Committed && response.status() == StatusCode::OK;
-        let response = BulkResponse { index: selected.index, version: version.index, counts_as_repeat };
-        self.sent = Some(SentData { response, counts_for_drains: !selected.forces_full_fetch() });
-    }
-
-    /// `None` unless a reader was sent registry data.
-    pub(crate) fn into_pending(self) -> Option<PendingRead> {
-        Some(PendingRead { reading: self.reading?, sent: self.sent? })
+        let sent = BulkResponse { index: selected.index, version: version.index, counts_as_repeat };
+        let read = PendingRead { reading, response: sent, counts_for_drains: !selected.forces_full_fetch() };
+        response.extensions_mut().insert(Arc::new(read));
     }
 }
 
 impl PendingRead {
     /// Call this once the socket has accepted the last byte.
     pub(crate) fn complete(self) {
-        self.reading.complete_bulk(self.sent.response);
-        if self.sent.counts_for_drains {
-            self.reading.delivered(self.sent.response.index, Instant::now());
+        self.reading.complete_bulk(self.response);
+        if self.counts_for_drains {
+            self.reading.delivered(self.response.index, Instant::now());
         }
     }
-}
-
-pub(crate) fn is_eureka_read(target: &RouteMatch, method: &Method) -> bool {
-    matches!(target.destination, Destination::Eureka(_)) && matches!(*method, Method::GET | Method::HEAD)
 }
 
 fn node_tag(state: &AppState) -> u8 {
@@ -243,10 +217,6 @@ fn node_tag(state: &AppState) -> u8 {
 
 fn was_set_here(state: &AppState, cookie: &ReaderCookie) -> bool {
     cookie.issuer.node == node_tag(state)
-}
-
-pub(crate) fn is_delta(target: &RouteMatch) -> bool {
-    target.destination == Destination::Eureka(EurekaAction::Delta)
 }
 
 /// Whether the read waits for the leader.

@@ -5,18 +5,21 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
-use axum::http::request::Parts;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, StatusCode};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
-use rs_registry_core::eureka::{WireFormat, check_metadata_names, instance_document};
-use rs_registry_core::registry::{CommandOutcome, LaneName, Metadata, Origin, Status};
+use rs_registry_core::eureka::{check_metadata_names, instance_document};
+use rs_registry_core::registry::{CommandOutcome, Metadata, Origin, Status};
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
 
 use crate::auth::audit::Requester;
 use crate::http::error::HttpError;
-use crate::http::request::{self, AfterIdle, InstancePath, QueryParameters, RenewedLease};
+use crate::http::eureka::extract::TargetInstance;
+use crate::http::extract::{Arrival, Query};
+use crate::http::rejection::with_reason;
+use crate::http::request::{self, AfterIdle, QueryParameters};
 use crate::http::response::{HttpResponse, empty, text};
 use crate::http::state::AppState;
 use crate::http::watch::drain;
@@ -25,15 +28,14 @@ use crate::raft::propose::WriteMode;
 /// `PUT apps/{app}/{id}`: renews a lease. The outcome always comes from the Raft log, never from possibly
 /// stale local state: a wrong 404 makes the client re-register, and a wrong 200 hides a lost lease.
 pub(crate) async fn renew(
-    state: &AppState,
-    requester: &Requester,
-    instance: InstancePath<'_>,
-    lane: Option<&LaneName>,
-    head: &Parts,
-    format: WireFormat,
+    State(state): State<Arc<AppState>>,
+    State(arrival): State<Arc<Arrival>>,
+    requester: Requester,
+    TargetInstance { key, lane, format, .. }: TargetInstance,
+    request: Request,
 ) -> Result<HttpResponse, HttpError> {
-    let origin = request::origin(&head.headers);
-    let parameters = QueryParameters::new(head.uri.query());
+    let origin = request::origin(request.headers());
+    let parameters = QueryParameters::new(request.uri().query());
     let overridden = match origin {
         Origin::Replication => {
             parameters.status("overriddenstatus")?.filter(|status| *status != Status::Unknown)
@@ -42,8 +44,10 @@ pub(crate) async fn renew(
     };
     // Eureka ignores this parameter, so an unknown status is not an error.
     let reported = parameters.first("status").and_then(|value| Status::from_exact(&value));
+    let prober = state.cluster.prober.as_deref().zip(arrival.connection.client.heartbeats.as_deref());
+    let probed = prober.map(|(prober, heartbeats)| (prober, heartbeats, key.clone()));
     let command = Command::Renew {
-        key: instance.key()?,
+        key,
         last_dirty_ms: parameters.last_dirty_ms()?,
         overridden,
         reported: reported.filter(|_| origin == Origin::Client),
@@ -53,16 +57,17 @@ pub(crate) async fn renew(
     if crate::injected_bugs::rejects_renewal_locally(&command, &state.state_machine) {
         return Ok(empty(StatusCode::NOT_FOUND));
     }
-    let deferrable = origin == Origin::Client && head.extensions.get::<AfterIdle>().is_some();
+    let deferrable = origin == Origin::Client && request.extensions().get::<AfterIdle>().is_some();
     let mode = if deferrable { WriteMode::Deferrable } else { WriteMode::Immediate };
-    let outcome = state.write(requester, command, mode).await?;
+    let outcome = state.write(&requester, command, mode).await?;
     Ok(match outcome {
         CommandOutcome::Done => {
-            let mut response = empty(StatusCode::OK);
-            if state.cluster.prober.is_some() && origin == Origin::Client {
-                response.extensions_mut().insert(RenewedLease(instance.key()?));
+            if origin == Origin::Client
+                && let Some((prober, heartbeats, key)) = probed
+            {
+                prober.record_heartbeat(heartbeats, &key);
             }
-            response
+            empty(StatusCode::OK)
         }
         CommandOutcome::Conflict(Some(stored)) => {
             let format = format.full();
@@ -76,13 +81,13 @@ pub(crate) async fn renew(
 
 /// `DELETE apps/{app}/{id}`: deregisters an instance.
 pub(crate) async fn cancel(
-    state: &AppState,
-    requester: &Requester,
-    instance: InstancePath<'_>,
-    head: &Parts,
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    instance: TargetInstance,
+    request: Request,
 ) -> Result<HttpResponse, HttpError> {
-    let command = Command::Cancel { key: instance.key()?, origin: request::origin(&head.headers) };
-    let requester = requester.with_reason(QueryParameters::new(head.uri.query()).reason()?);
+    let command = Command::Cancel { key: instance.key, origin: request::origin(request.headers()) };
+    let requester = requester.with_reason(QueryParameters::new(request.uri().query()).reason()?);
     Ok(match state.write(&requester, command, WriteMode::Immediate).await? {
         CommandOutcome::Done => empty(StatusCode::OK),
         _ => empty(StatusCode::NOT_FOUND),
@@ -93,19 +98,18 @@ const MAX_OVERRIDE_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// `PUT apps/{app}/{id}/status`: sets a status override.
 pub(crate) async fn set_status(
-    state: &Arc<AppState>,
-    requester: &Requester,
-    instance: InstancePath<'_>,
-    head: &Parts,
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    instance: TargetInstance,
+    request: Request,
 ) -> Result<HttpResponse, HttpError> {
-    let parameters = QueryParameters::new(head.uri.query());
-    let (key, status) =
-        (instance.key()?, parameters.status("value")?.ok_or(HttpError::BadParameter("value"))?);
+    let parameters = QueryParameters::new(request.uri().query());
+    let (key, status) = (instance.key, parameters.status("value")?.ok_or(HttpError::BadParameter("value"))?);
     let requester = requester.with_reason(parameters.reason()?);
     if drain::is_requested(&parameters, status)? {
-        return drain::drain_one(state, &requester, key, &parameters).await;
+        return drain::drain_one(&state, &requester, key, &parameters).await;
     }
-    let (origin, last_dirty_ms) = (request::origin(&head.headers), parameters.last_dirty_ms()?);
+    let (origin, last_dirty_ms) = (request::origin(request.headers()), parameters.last_dirty_ms()?);
     // A standard Eureka request has no `until`. It usually comes from the instance or its shutdown hook, not
     // from an operator.
     let command = match parameters.first("until").as_deref() {
@@ -122,24 +126,24 @@ pub(crate) async fn set_status(
             Command::SetTimedOverride { key, status, duration_ms }
         }
     };
-    write_status(state, &requester, command).await
+    write_status(&state, &requester, command).await
 }
 
 /// `DELETE apps/{app}/{id}/status`: removes a status override.
 pub(crate) async fn remove_status(
-    state: &AppState,
-    requester: &Requester,
-    instance: InstancePath<'_>,
-    head: &Parts,
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    instance: TargetInstance,
+    request: Request,
 ) -> Result<HttpResponse, HttpError> {
-    let parameters = QueryParameters::new(head.uri.query());
+    let parameters = QueryParameters::new(request.uri().query());
     let command = Command::RemoveStatus {
-        key: instance.key()?,
+        key: instance.key,
         status: parameters.status("value")?,
         last_dirty_ms: parameters.last_dirty_ms()?,
-        origin: request::origin(&head.headers),
+        origin: request::origin(request.headers()),
     };
-    write_status(state, &requester.with_reason(parameters.reason()?), command).await
+    write_status(&state, &requester.with_reason(parameters.reason()?), command).await
 }
 
 async fn write_status(
@@ -156,24 +160,30 @@ async fn write_status(
 
 /// `PUT apps/{app}/{id}/metadata`: merges key-value pairs into an instance's metadata.
 ///
-/// `lane_metadata` is set by the instance's lane and cannot be overwritten.
+/// The metadata that the instance's lane sets cannot be overwritten.
 pub(crate) async fn put_metadata(
-    state: &AppState,
-    requester: &Requester,
-    instance: InstancePath<'_>,
-    lane_metadata: &Metadata,
-    parameters: &QueryParameters<'_>,
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    TargetInstance { key, app, lane, .. }: TargetInstance,
+    query: Query,
 ) -> Result<HttpResponse, HttpError> {
-    let key = instance.key()?;
+    let lane_metadata = lane.map(|lane| lane.metadata(&app)).unwrap_or_default();
+    let parameters = query.parameters();
     // Like Eureka, use the first value of a repeated key. Skip `@class`, which marks empty metadata in JSON.
     let mut names = HashSet::from(["@class".to_owned()]);
     let first = parameters.pairs().filter(|(name, _)| names.insert(name.clone()));
-    let pairs = Metadata::from_pairs(first).merged(lane_metadata);
+    let pairs = Metadata::from_pairs(first).merged(&lane_metadata);
     check_metadata_names(&pairs)?;
     let command = Command::PutMetadata { key, pairs };
-    Ok(match state.write(requester, command, WriteMode::Immediate).await? {
+    Ok(match state.write(&requester, command, WriteMode::Immediate).await? {
         CommandOutcome::Done => empty(StatusCode::OK),
         CommandOutcome::TooLarge => return Err(HttpError::TooLarge),
         _ => empty(StatusCode::NOT_FOUND),
     })
+}
+
+/// `PUT asg/{name}/status`: sets the status of an AWS Auto Scaling group. Eureka servers outside AWS also return 400.
+pub(crate) async fn set_asg(headers: HeaderMap) -> Result<HttpResponse, HttpError> {
+    request::format(&headers)?;
+    Ok(with_reason(empty(StatusCode::BAD_REQUEST), "Auto Scaling groups are not supported"))
 }

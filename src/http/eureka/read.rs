@@ -1,8 +1,11 @@
 //! Registry reads, served from this node's view, and Eureka's server status document.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::response::IntoResponse;
 use rs_registry_core::eureka::WireFormat;
 use rs_registry_core::registry::AppName;
 use rs_registry_core::view::{FetchKind, LaneSelection, Page, PageQuery, Resource, View};
@@ -10,8 +13,10 @@ use rs_registry_support::runtime::{MAX_INLINE_INSTANCES, blocking};
 use serde_json::json;
 
 use super::client_read::{CONSISTENCY, SelectedView};
+use super::extract::PathNames;
+use super::fetch::Fetch;
 use crate::http::error::HttpError;
-use crate::http::request::QueryParameters;
+use crate::http::request::{self, QueryParameters};
 use crate::http::response::{
     HttpResponse, INDEX_HEADER, PROVISIONAL_HEADER, empty, json as json_response, matches_if_none_match,
     not_modified, page, text,
@@ -22,6 +27,36 @@ use crate::serving::ClientKind;
 
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-registry-known-leader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-registry-last-contact");
+
+pub(crate) async fn applications(mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
+    let only = fetch.arrival.path.options.applications.clone().map(Cow::Owned);
+    fetch.serve(Resource::Bulk { kind: FetchKind::Full, only }).await
+}
+
+pub(crate) async fn delta(mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
+    let only = fetch.arrival.path.options.applications.clone().map(Cow::Owned);
+    fetch.serve(Resource::Bulk { kind: FetchKind::Delta, only }).await
+}
+
+pub(crate) async fn application(path: PathNames, mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
+    fetch.serve(Resource::Application { app: path.app.into() }).await
+}
+
+pub(crate) async fn instance(path: PathNames, mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
+    fetch.serve(Resource::Instance { app: path.app.into(), id: path.id.into() }).await
+}
+
+pub(crate) async fn instance_by_id(path: PathNames, mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
+    fetch.serve(Resource::InstanceById { id: path.id.into() }).await
+}
+
+pub(crate) async fn vip(path: PathNames, mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
+    fetch.serve(Resource::Vip { name: path.name.into() }).await
+}
+
+pub(crate) async fn secure_vip(path: PathNames, mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
+    fetch.serve(Resource::SecureVip { name: path.name.into() }).await
+}
 
 /// Waits until this node can satisfy the request's `?consistency=`: `local` (the default) or `linearizable`.
 ///
@@ -48,12 +83,12 @@ pub(crate) async fn ensure_consistency(
 pub(crate) async fn read(
     state: &AppState,
     selected: &SelectedView,
-    query: PageQuery<'_>,
+    query: &PageQuery<'_>,
     registered_names: Option<&[AppName]>,
     headers: &HeaderMap,
 ) -> HttpResponse {
     let SelectedView { index, view, provisional, .. } = selected;
-    let mut response = match load_page(state, view, &query).await {
+    let mut response = match load_page(state, view, query).await {
         None => empty(StatusCode::NOT_FOUND),
         // An ETag would let the client validate its incomplete cache.
         Some(found) if selected.forces_full_fetch() => page(found),
@@ -130,7 +165,14 @@ fn add_freshness_headers(state: &AppState, index: u64, headers: &mut HeaderMap) 
 }
 
 /// `GET status`: Eureka's server status document, limited to the fields that apply here.
-pub(crate) fn server_status(state: &AppState, format: WireFormat) -> HttpResponse {
+pub(crate) async fn server_status(mut fetch: Fetch) -> Result<impl IntoResponse, HttpError> {
+    let waited = fetch.wait(None).await;
+    let format = request::format(&fetch.head.headers)?;
+    ensure_consistency(&fetch.state, &QueryParameters::new(fetch.head.uri.query())).await?;
+    Ok((waited.map(Extension), status_document(&fetch.state, format)))
+}
+
+fn status_document(state: &AppState, format: WireFormat) -> HttpResponse {
     let consensus = &state.consensus;
     let status = consensus.status();
     let peer_descriptions = state.cluster.peers.descriptions();

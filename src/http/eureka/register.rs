@@ -1,9 +1,10 @@
 //! `POST apps/{app}`: registers or re-registers an instance.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::request::Parts;
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
@@ -13,25 +14,27 @@ use rs_registry_core::registry::{LaneName, MAX_INSTANCE_BYTES, Origin, parse_add
 use crate::auth::audit::Requester;
 use crate::config::IpNetwork;
 use crate::http::error::HttpError;
+use crate::http::eureka::extract::PathNames;
 use crate::http::eureka::rejection_log;
-use crate::http::response::{HttpResponse, empty};
+use crate::http::extract::Arrival;
 use crate::http::state::AppState;
 use crate::http::{request, request_body};
 use crate::raft::propose::WriteMode;
 
-/// `app` is the name to register under. In a lane, it differs from the name that the client sent.
 pub(crate) async fn register(
-    state: &AppState,
-    requester: &Requester,
-    app: &str,
-    lane: Option<&LaneName>,
-    head: &Parts,
-    format: WireFormat,
-    body: Body,
-) -> Result<HttpResponse, HttpError> {
+    State(state): State<Arc<AppState>>,
+    State(arrival): State<Arc<Arrival>>,
+    requester: Requester,
+    path: PathNames,
+    request: Request,
+) -> Result<StatusCode, HttpError> {
+    let (head, body) = request.into_parts();
     let headers = &head.headers;
-    let registration = parse_registration(state, app, lane, headers, format, body).await;
-    let registration = registration.inspect_err(|error| rejection_log::log(requester, app, "", error))?;
+    let format = negotiate(&requester, &path.app, headers)?;
+    let app = &arrival.path.options.qualify_app(&path.app);
+    let lane = arrival.path.options.lane.as_ref();
+    let registration = parse_registration(&state, app, lane, headers, format, body).await;
+    let registration = registration.inspect_err(|error| rejection_log::log(&requester, app, "", error))?;
     state.misconfigurations.check(&registration);
     let origin = request::origin(headers);
     let is_new = || {
@@ -50,11 +53,23 @@ pub(crate) async fn register(
     let command = Command::Register {
         key: registration.key,
         instance: registration.instance.into(),
-        last_dirty_ms: registration.last_dirty_ms.or_else(|| default_last_dirty_ms(state, origin)),
+        last_dirty_ms: registration.last_dirty_ms.or_else(|| default_last_dirty_ms(&state, origin)),
         origin,
     };
-    state.write(requester, command, mode).await?;
-    Ok(empty(StatusCode::NO_CONTENT))
+    state.write(&requester, command, mode).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Negotiates the response format for a request with a body. Like Eureka, validates Content-Type before Accept.
+pub(super) fn negotiate(
+    requester: &Requester,
+    app: &str,
+    headers: &HeaderMap,
+) -> Result<WireFormat, HttpError> {
+    if headers.contains_key(header::CONTENT_TYPE) {
+        request_body::format(headers).inspect_err(|error| rejection_log::log(requester, app, "", error))?;
+    }
+    request::format(headers)
 }
 
 /// The `lastDirtyTimestamp` for a document that has none; `None` makes the registry use log time.

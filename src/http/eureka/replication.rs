@@ -1,7 +1,10 @@
 //! `POST peerreplication/batch`: a batch of changes replicated by, or imported from, a Eureka server. The
 //! items are proposed together, and each gets its own response, in order.
 
+use std::sync::Arc;
+
 use axum::body::Body;
+use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use rs_registry_core::command::Command;
 use rs_registry_core::eureka::{
@@ -15,7 +18,8 @@ use rs_registry_support::metrics::ReplicatedItems;
 
 use crate::auth::audit::Requester;
 use crate::http::error::HttpError;
-use crate::http::eureka::rejection_log;
+use crate::http::eureka::{register, rejection_log};
+use crate::http::extract::Arrival;
 use crate::http::request_body;
 use crate::http::response::{HttpResponse, text};
 use crate::http::state::AppState;
@@ -40,23 +44,25 @@ struct ItemRejection {
 }
 
 pub(crate) async fn replicate(
-    state: &AppState,
-    requester: &Requester,
-    lane: Option<&LaneName>,
-    headers: &HeaderMap,
+    State(state): State<Arc<AppState>>,
+    State(arrival): State<Arc<Arrival>>,
+    requester: Requester,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<HttpResponse, HttpError> {
-    let items = read_items(state, headers, body).await;
-    let mut items = items.inspect_err(|error| rejection_log::log(requester, "", "", error))?;
+    register::negotiate(&requester, "", &headers)?;
+    let lane = arrival.path.options.lane.as_ref();
+    let items = read_items(&state, &headers, body).await;
+    let mut items = items.inspect_err(|error| rejection_log::log(&requester, "", "", error))?;
     if let Some(lane) = lane {
         items.iter_mut().for_each(|item| move_to_lane(item, lane));
     }
-    let origin = origin(headers);
+    let origin = origin(&headers);
     let items: Vec<ValidatedItem> =
-        items.into_iter().map(|item| validate(state, requester, item, origin)).collect();
+        items.into_iter().map(|item| validate(&state, &requester, item, origin)).collect();
     let commands: Vec<Command> = items.iter().filter_map(ValidatedItem::command).cloned().collect();
     let replicated = &state.metrics.replicated;
-    let result = state.commit(requester, &commands, WriteMode::Batch).await.map(|batch| batch.outcomes);
+    let result = state.commit(&requester, &commands, WriteMode::Batch).await.map(|batch| batch.outcomes);
     let mut outcomes = result.inspect_err(|_| {
         replicated.unavailable.inc_by(items.len() as u64);
     })?;

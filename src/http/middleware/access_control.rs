@@ -7,22 +7,24 @@ use std::time::Duration;
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
+use percent_encoding::percent_decode_str;
 use rs_registry_api::auth::AUTH_ERROR_HEADER;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 
 use crate::auth::audit::Requester;
 use crate::auth::{
     AuthError, AuthVersion, Authenticator, IdentitySource, PresentedCredentials, Principal, RateLimiter,
-    Role, WriteAuthorizer, bearer_token,
+    Role, bearer_token,
 };
 use crate::config::{BasePath, Config};
-use crate::http::overload::InFlightLimitReached;
+use crate::http::extract::Arrival;
+use crate::http::overload::InFlightPermit;
 use crate::http::rejection::{log_stream_rejection, with_reason};
 use crate::http::request::ConnectedClient;
-use crate::http::response::{HttpResponse, empty, redirect, text, unauthorized, with_header};
-use crate::http::route_table::{EurekaAction, NodeAction};
-use crate::http::routing::{Destination, RouteMatch};
+use crate::http::response::{HttpResponse, empty, redirect, retry_after, text, unauthorized};
+use crate::http::routing::{Endpoint, SessionUse, Shedding};
 use crate::http::session::{PASSWORD_QUERY, SIGN_IN_PATH, has_only_session, session};
+use crate::http::state::AppState;
 
 /// Shown when the user cancels the browser's login prompt.
 const UNAUTHORIZED_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title>\
@@ -41,7 +43,7 @@ pub struct AccessControl {
     /// `None` disables authentication.
     authenticator: Option<Authenticator>,
     rate_limiter: Option<RateLimiter>,
-    in_flight: Semaphore,
+    in_flight: Arc<Semaphore>,
     base_path: BasePath,
 }
 
@@ -53,7 +55,7 @@ impl AccessControl {
         Self {
             authenticator,
             rate_limiter,
-            in_flight: Semaphore::new(config.max_requests_in_flight),
+            in_flight: Arc::new(Semaphore::new(config.max_requests_in_flight)),
             base_path: config.http_base_path.clone(),
         }
     }
@@ -64,35 +66,35 @@ impl AccessControl {
 
     /// Admits a request, or returns the rejection response. Hold the permit until the handler returns.
     /// Public routes need no permit.
-    pub async fn admit<B>(
+    pub(crate) async fn admit<B>(
         &self,
-        target: &RouteMatch,
+        endpoint: &Endpoint,
         request: &mut Request<B>,
-        client: &ConnectedClient,
-        write_permissions: &WriteAuthorizer,
-    ) -> Result<(Option<SemaphorePermit<'_>>, Requester), HttpResponse> {
+        arrival: &Arrival,
+        state: &AppState,
+    ) -> Result<(InFlightPermit, Requester), HttpResponse> {
+        let client = &arrival.connection.client;
         let from = client.from;
-        if let Some(authenticator) = self.authenticator.as_ref().filter(|_| target.needs_sign_in_options()) {
+        let role = endpoint.access.role(request.method());
+        let is_renewal = endpoint.shedding == Shedding::Renewal;
+        if let Some(authenticator) = self.authenticator.as_ref().filter(|_| endpoint.session.is_some()) {
             request.extensions_mut().insert(authenticator.accounts());
         }
-        // Sign-in is public, but makes this node call the provider.
-        let limiter =
-            self.rate_limiter.as_ref().filter(|_| target.role().is_some() || target.needs_sign_in_options());
+        let is_limited = role.is_some() || endpoint.session == Some(SessionUse::SignIn);
+        let limiter = self.rate_limiter.as_ref().filter(|_| is_limited);
         if let Some(Err(wait)) = limiter.map(|limiter| limiter.check(from.ip())) {
             return Err(with_reason(retry_after(StatusCode::TOO_MANY_REQUESTS, wait), RATE_LIMIT_REASON));
         }
-        let Some(required_role) = target.role() else {
-            return Ok((None, Requester::default()));
+        let Some(required_role) = role else {
+            return Ok((InFlightPermit::Exempt, Requester::default()));
         };
         if required_role > Role::Read && is_cross_site(request.headers()) {
             return Err(with_reason(empty(StatusCode::FORBIDDEN), "cross-site write from a browser"));
         }
-        let version =
-            self.authenticator.as_ref().filter(|_| target.is_stream()).map(Authenticator::auth_version);
+        let is_stream = endpoint.session == Some(SessionUse::Stream);
+        let version = self.authenticator.as_ref().filter(|_| is_stream).map(Authenticator::auth_version);
         let principal = self.authenticate(request.headers(), client).await;
-        if target.destination == Destination::Node(NodeAction::Dashboard)
-            && request.uri().query() == Some(PASSWORD_QUERY)
-        {
+        if endpoint.session == Some(SessionUse::Page) && request.uri().query() == Some(PASSWORD_QUERY) {
             return Err(match principal {
                 Ok(principal) if principal.as_ref().is_none_or(|it| it.source == IdentitySource::User) => {
                     redirect("./")
@@ -100,24 +102,23 @@ impl AccessControl {
                 _ => unauthorized(request.headers(), UNAUTHORIZED_PAGE),
             });
         }
-        let is_sign_out = target.destination == Destination::Node(NodeAction::SignOut);
+        let is_sign_out = endpoint.session == Some(SessionUse::SignOut);
         if is_sign_out && principal.is_err() && has_only_session(request.headers()) {
-            return Ok((None, Requester::default()));
+            return Ok((InFlightPermit::Exempt, Requester::default()));
         }
         let principal = principal.map_err(|rejection| self.reject(&rejection, request))?;
-        // The simulation has no auth file, and passes the principal of its tokens with the request.
-        #[cfg(feature = "injected-bugs")]
+        // Unit tests and the simulation have no auth file, and pass the principal with the request.
+        #[cfg(any(test, feature = "injected-bugs"))]
         let principal = principal.or_else(|| request.extensions().get::<Arc<Principal>>().cloned());
         if let Some((version, principal)) = version.zip(principal.as_ref()) {
             request.extensions_mut().insert(version.for_principal(principal));
         }
         if let Some(principal) = principal.as_ref().filter(|principal| principal.role < required_role) {
-            let path = request.uri().path();
-            let names = target.names(path).ok().filter(|_| target.application(path).is_some());
-            let application = names.map(|[application, _]| application.to_uppercase()).unwrap_or_default();
-            let forbidden = write_permissions.deny_for_role(principal, from.ip(), required_role, application);
+            let name = percent_decode_str(arrival.path.application().unwrap_or_default());
+            let application = name.decode_utf8().unwrap_or_default().to_uppercase();
+            let forbidden =
+                state.write_permissions.deny_for_role(principal, from.ip(), required_role, application);
             // Clients parse the body of any renewal response as an instance.
-            let is_renewal = target.destination == Destination::Eureka(EurekaAction::Renew);
             let response = if is_renewal {
                 empty(StatusCode::FORBIDDEN)
             } else {
@@ -126,18 +127,18 @@ impl AccessControl {
             return Err(with_reason(response, forbidden));
         }
         // Acquired last, so that requests that wait for a password verification cannot use up the permits.
-        let Ok(permit) = self.in_flight.try_acquire() else {
-            let mut response = retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO);
-            response.extensions_mut().insert(InFlightLimitReached);
+        let Ok(permit) = self.in_flight.clone().try_acquire_owned() else {
+            if is_renewal {
+                state.load_shedder.record_shed_renewal();
+            }
+            let response = retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO);
             return Err(with_reason(response, "max_requests_in_flight is reached"));
         };
-        let requester = target.needs_requester().then(|| Requester {
-            principal,
-            from: Some(from),
-            connection: client.connection.clone(),
-            reason: None,
-        });
-        Ok((Some(permit), requester.unwrap_or_default()))
+        let connection = client.connection.clone();
+        Ok((
+            InFlightPermit::Held(permit),
+            Requester { principal, from: Some(from), connection, reason: None },
+        ))
     }
 
     /// Admits a read-only stream, which does not count toward the in-flight limit. Returns a handle for
@@ -160,11 +161,6 @@ impl AccessControl {
             .await
             .inspect_err(|error| log_stream_rejection(from, error))?;
         Ok(permissions.zip(principal).map(|(version, principal)| version.for_principal(&principal)))
-    }
-
-    /// Reacquires an in-flight permit after a long poll or a queue. Waits instead of failing if the limit is reached.
-    pub async fn readmit(&self) -> Option<SemaphorePermit<'_>> {
-        self.in_flight.acquire().await.ok()
     }
 
     async fn authenticate(
@@ -249,12 +245,6 @@ fn rejection_response(rejection: &AuthError, headers: &HeaderMap) -> HttpRespons
         response.headers_mut().insert(AUTH_ERROR_HEADER, reason);
     }
     with_reason(response, rejection)
-}
-
-/// Rounds `wait` up to whole seconds, with a minimum of one.
-pub(crate) fn retry_after(status: StatusCode, wait: Duration) -> HttpResponse {
-    let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-    with_header(empty(status), header::RETRY_AFTER, HeaderValue::from(seconds.max(1)))
 }
 
 #[cfg(test)]

@@ -44,12 +44,8 @@ impl PendingDelivery {
     }
 
     /// Tracks a read or a watch until it is delivered.
-    pub(crate) fn track(
-        &self,
-        mut response: HttpResponse,
-        read: Option<PendingRead>,
-    ) -> Response<TrackedBody> {
-        let Some(read) = read else {
+    pub(crate) fn track(&self, mut response: HttpResponse) -> Response<TrackedBody> {
+        let Some(read) = response.extensions_mut().remove().and_then(Arc::<PendingRead>::into_inner) else {
             let progress = response.extensions_mut().remove().map(|progress| (progress, self.clone()));
             return response.map(|body| TrackedBody { progress, ..body.into() });
         };
@@ -150,7 +146,7 @@ mod tests {
         let chunks = ["one", "two"].map(|chunk| Ok::<_, Infallible>(Bytes::from(chunk)));
         let mut response: HttpResponse = Response::new(Body::from_stream(stream::iter(chunks)));
         response.extensions_mut().insert(progress.clone());
-        let mut body = pending_delivery.track(response, None).into_body();
+        let mut body = pending_delivery.track(response).into_body();
         for _ in 0..2 {
             assert!(body.frame().await.is_some());
             pending_delivery.on_flush();

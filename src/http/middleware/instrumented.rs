@@ -2,79 +2,54 @@
 //!
 //! Spans omit headers and the query string, which may contain secrets.
 
-use std::convert::Infallible;
+use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use axum::http::{Request, Response};
 use hyper::header::{HeaderMap, HeaderName};
-use hyper::service::Service;
 use hyper::{Method, StatusCode};
-use pin_project_lite::pin_project;
 use rs_registry_support::metrics::{Metrics, RouteLabel};
 use rs_registry_support::trace::{AttributeValue, Span, TraceParent, Traces, in_span};
 
+use crate::http::path::RequestPath;
 use crate::http::response::LongPollDuration;
-use crate::http::routing::RouteMatch;
 
-/// Per-connection service that resolves the route, passes it to the handler with the request, and records
-/// metrics.
-pub(crate) struct InstrumentedService<'m, A> {
-    inner: A,
+/// Measures a request until its response head is ready; the body may still be streaming.
+pub(super) struct RequestTimer<'m> {
     metrics: &'m Metrics,
+    label: RouteLabel,
+    start: Instant,
+    span: Option<Span>,
 }
 
-impl<'m, A> InstrumentedService<'m, A> {
-    pub(crate) fn new(inner: A, metrics: &'m Metrics) -> Self {
-        Self { inner, metrics }
-    }
-}
-
-impl<'m, A, F, B, C> Service<Request<B>> for InstrumentedService<'m, A>
-where
-    A: Fn(RouteMatch, Request<B>) -> F,
-    F: Future<Output = Response<C>>,
-{
-    type Response = Response<C>;
-    type Error = Infallible;
-    type Future = InstrumentedFuture<'m, F>;
-
-    fn call(&self, request: Request<B>) -> Self::Future {
-        let (start, metrics) = (Instant::now(), self.metrics);
-        let target = RouteMatch::new(request.method(), request.uri().path());
-        let span = begin_span(&metrics.traces, &target, &request);
-        let inner = in_span(span.as_ref().map(Span::context), || (self.inner)(target, request));
-        InstrumentedFuture { inner, label: target.label, start, metrics, span }
-    }
-}
-
-pin_project! {
-    /// Resolves with the response head; the body may still be streaming.
-    pub struct InstrumentedFuture<'m, F> {
-        #[pin]
-        inner: F,
-        label: RouteLabel,
-        start: Instant,
+impl<'m> RequestTimer<'m> {
+    pub(super) fn start<B>(
         metrics: &'m Metrics,
-        span: Option<Span>,
+        matched: RouteLabel,
+        path: &RequestPath,
+        request: &Request<B>,
+    ) -> Self {
+        let label = path.label(request.method(), matched);
+        Self {
+            metrics,
+            label,
+            start: Instant::now(),
+            span: begin_span(&metrics.traces, label, path, request),
+        }
     }
-}
 
-impl<B, F: Future<Output = Response<B>>> Future for InstrumentedFuture<'_, F> {
-    type Output = Result<Response<B>, Infallible>;
+    pub(super) async fn in_span<F: Future>(&self, mut future: Pin<&mut F>) -> F::Output {
+        poll_fn(|cx| in_span(self.span.as_ref().map(Span::context), || future.as_mut().poll(cx))).await
+    }
 
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = self.project();
-        let context = this.span.as_ref().map(Span::context);
-        let response = ready!(in_span(context, || this.inner.poll(cx)));
+    pub(super) fn finish<B>(self, response: &Response<B>) {
         let held = response.extensions().get().map_or(Duration::ZERO, |LongPollDuration(held)| *held);
-        if let Some(span) = this.span.take() {
+        if let Some(span) = self.span {
             end_span(span, response.status(), held);
         }
-        let latency = this.start.elapsed().saturating_sub(held);
-        this.metrics.http.record(*this.label, response.status().as_u16(), latency);
-        Poll::Ready(Ok(response))
+        let latency = self.start.elapsed().saturating_sub(held);
+        self.metrics.http.record(self.label, response.status().as_u16(), latency);
     }
 }
 
@@ -82,11 +57,16 @@ const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 /// Longer application names are truncated.
 const MAX_NAME_CHARS: usize = 128;
 
-fn begin_span<B>(traces: &Traces, target: &RouteMatch, request: &Request<B>) -> Option<Span> {
-    let mut span = traces.request(target.label.as_str(), || parent(request.headers()))?;
+fn begin_span<B>(
+    traces: &Traces,
+    label: RouteLabel,
+    path: &RequestPath,
+    request: &Request<B>,
+) -> Option<Span> {
+    let mut span = traces.request(label.as_str(), || parent(request.headers()))?;
     span.set_attribute("http.request.method", AttributeValue::Text(method(request.method())));
-    span.set_attribute("rs_registry.route", AttributeValue::Text(target.label.as_str()));
-    if let Some(application) = target.application(request.uri().path()) {
+    span.set_attribute("rs_registry.route", AttributeValue::Text(label.as_str()));
+    if let Some(application) = path.application() {
         let name = application.chars().take(MAX_NAME_CHARS).collect();
         span.set_attribute("rs_registry.application", AttributeValue::Owned(name));
     }

@@ -4,36 +4,41 @@ pub(crate) mod access_control;
 mod cors;
 pub(crate) mod delivery;
 pub(crate) mod idle_marker;
-pub(crate) mod instrumented;
-pub(crate) mod normalize_path;
+mod instrumented;
 pub(crate) mod vectored_body;
-mod wrong_url;
+pub(crate) mod wrong_url;
 
-use std::net::IpAddr;
+use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access_control::{AccessControl, retry_after};
-use axum::BoxError;
+use access_control::AccessControl;
 use axum::body::{Body, Bytes};
+use axum::response::IntoResponse;
+use axum::{BoxError, Router};
 use cors::Cors;
 use delivery::{PendingDelivery, TrackedBody};
+use futures_util::TryFutureExt;
 use http_body_util::{BodyExt, Collected};
-use hyper::header::{CONNECTION, HeaderValue};
-use hyper::{Request, Response, StatusCode};
-use tokio::sync::SemaphorePermit;
+use hyper::header::{CONNECTION, CONTENT_LENGTH, HeaderValue};
+use hyper::{Method, Request, Response, StatusCode};
+use instrumented::RequestTimer;
+use rs_registry_support::metrics::RouteLabel;
+use tower::Service;
 
 use crate::config::Config;
-use crate::http::eureka::client_read::is_linearizable;
-use crate::http::overload::{InFlightLimitReached, Work};
-use crate::http::rejection::{RequestSummary, with_reason};
-use crate::http::request::{ConnectedClient, RenewedLease, SingleRequestSlot};
-use crate::http::response::LongPollDuration;
-use crate::http::route_table::EurekaAction;
-use crate::http::routing::{Destination, RouteMatch};
+use crate::http::error::HttpError;
+use crate::http::extract::{Arrival, RequestContext};
+use crate::http::overload::{MAX_CHEAP_INSTANCES, Work};
+use crate::http::path::{RequestPath, is_eureka};
+use crate::http::rejection::{log_if_rejected, with_reason};
+use crate::http::request::ConnectedClient;
+use crate::http::response::{HttpResponse, redirect, retry_after};
+use crate::http::routing::{Endpoint, Shedding, lookup, router};
 use crate::http::service::HttpService;
+use crate::http::state::AppState;
 use crate::http::watch::long_poll::LastSentIndex;
-use crate::http::watch::reading::ReaderIdentity;
 
 /// State that the requests of one HTTP/1 connection share. Each HTTP/2 stream has its own.
 pub(crate) struct ConnectionState {
@@ -43,18 +48,29 @@ pub(crate) struct ConnectionState {
     pub pending_delivery: PendingDelivery,
 }
 
+impl ConnectionState {
+    pub(crate) fn new(client: ConnectedClient, is_single_request: bool) -> Arc<Self> {
+        let last_sent = (!is_single_request).then(LastSentIndex::default);
+        Arc::new(Self { client, last_sent, pending_delivery: PendingDelivery::default() })
+    }
+
+    pub(crate) fn is_single_request(&self) -> bool {
+        self.last_sent.is_none()
+    }
+}
+
+/// The axum router, with path normalization before it and delivery tracking after it.
 pub struct Pipeline {
-    cors: Cors,
-    access_control: Arc<AccessControl>,
-    /// The advertised URL of the Eureka API.
-    api_url: String,
-    service: HttpService,
+    router: Router,
+    state: Arc<AppState>,
 }
 
 impl Pipeline {
     pub fn new(service: HttpService, access_control: Arc<AccessControl>, config: &Config) -> Self {
         let cors = Cors::new(config.cors_origins.clone());
-        Self { cors, access_control, api_url: wrong_url::expected_url(config), service }
+        let middleware = Arc::new(RouteMiddleware { cors, access_control, state: service.state.clone() });
+        let router = router(move |endpoint, request| middleware.clone().serve(endpoint, request));
+        Self { router, state: service.state }
     }
 
     /// Serves a request as if it were the only one on its connection, and had been delivered. For the simulation,
@@ -65,13 +81,9 @@ impl Pipeline {
         request: Request<Body>,
         client: ConnectedClient,
     ) -> Response<Bytes> {
-        let target = RouteMatch::new(request.method(), request.uri().path());
-        let connection = ConnectionState {
-            client,
-            last_sent: Some(LastSentIndex::default()),
-            pending_delivery: PendingDelivery::default(),
-        };
-        let (head, body) = self.handle(target, request, &connection).await.into_parts();
+        let connection = ConnectionState::new(client, false);
+        let Ok(response) = self.handle(request, &connection).await;
+        let (head, body) = response.into_parts();
         let body = body.collect().await.map(Collected::to_bytes).unwrap_or_default();
         if let Some(delivery) = connection.pending_delivery.take() {
             delivery.complete();
@@ -79,126 +91,125 @@ impl Pipeline {
         Response::from_parts(head, body)
     }
 
-    /// Runs all steps in a single future: every connection holds one, and nesting would copy the request.
-    pub(crate) async fn handle<B>(
+    pub(crate) fn handle<B>(
         &self,
-        target: RouteMatch,
         mut request: Request<B>,
-        connection: &ConnectionState,
-    ) -> Response<TrackedBody>
+        connection: &Arc<ConnectionState>,
+    ) -> impl Future<Output = Result<Response<TrackedBody>, Infallible>>
     where
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        let Self { cors, access_control, service, .. } = self;
-        let ConnectionState { client, last_sent, pending_delivery } = connection;
-
-        // 1. CORS
-        if let Some(response) = cors.preflight(&request) {
-            return response.map(TrackedBody::from);
-        }
-        let allowed_origin = cors.allowed_origin(request.headers());
-        let summary = RequestSummary::capture(&request, client.from);
-        let finish = |response, read| {
-            let mut response = cors.add_headers(response, allowed_origin);
-            if let Some(summary) = summary {
-                summary.log_if_rejected(&response);
+        let path = RequestPath::normalize(&mut request, &self.state.config.http_base_path);
+        let keeps_zero_length = request.method() == Method::HEAD && !is_eureka(path.as_sent());
+        request.extensions_mut().insert(Arc::new(Arrival { path, connection: connection.clone() }));
+        let request = request.map(|body| if body.is_end_stream() { Body::empty() } else { Body::new(body) });
+        self.router.clone().call(request).map_ok(move |mut response| {
+            // axum adds this header even to a 204, where it is forbidden. hyper adds it where it is needed.
+            let headers = response.headers_mut();
+            if !keeps_zero_length && headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0") {
+                headers.remove(CONTENT_LENGTH);
             }
-            let is_denied = matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-            let needs_handshake =
-                client.certificate.as_ref().is_some_and(|certificate| certificate.retire_if_stale(is_denied));
-            // A shutdown releases long polls and drains before it closes connections. Without this header, the
-            // client or its proxy would send the next request on a connection that is about to close.
-            if service.is_stopping() || needs_handshake {
-                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-            }
-            pending_delivery.track(response, read)
-        };
+            connection.pending_delivery.track(response)
+        })
+    }
 
-        // 2. Rate limit, authentication and in-flight limit
-        let (mut permit, requester) =
-            match access_control.admit(&target, &mut request, client, service.write_permissions()).await {
-                Ok(admitted) => admitted,
-                Err(rejection) => {
-                    if target.destination == Destination::Eureka(EurekaAction::Renew)
-                        && rejection.extensions().get::<InFlightLimitReached>().is_some()
-                    {
-                        service.load_shedder().record_shed_renewal();
-                    }
-                    return finish(rejection, None);
-                }
-            };
-        wrong_url::log_if_wrong(&target, request.uri().path(), client.from, &self.api_url);
-
-        // 3. Reader tracking
-        if let Some(wait) = service.full_fetch_wait(&target, &request) {
-            drop(permit);
-            wait.await;
-            permit = access_control.readmit().await;
-        }
-        let mut read = service.begin_read(&target, &request, client.from.ip());
-        if target.is_watch() {
-            prepare_watch(&mut request, client.from.ip(), last_sent.is_none(), &mut permit);
-        }
-
-        // 4. Long poll, which does not count as in flight
-        let wait =
-            last_sent.as_ref().and_then(|last| service.pre_handler_wait(&target, &request, last, &read));
-        let mut waited = None;
-        if let Some(wait) = wait {
-            drop(permit);
-            waited = Some(wait.await);
-            permit = access_control.readmit().await;
-        }
-
-        // 5. View selection and load shedding. A queued request does not count as in flight, or it could keep renewals out.
-        let mut slot = None;
-        let is_expensive = service.select_view(&target, &request, &mut read);
-        if is_expensive {
-            drop(permit);
-            let work = if waited.is_some() { Work::LongPoll } else { Work::Fetch };
-            let Some(admitted) =
-                Box::pin(service.wait_for_turn(work, &target, &mut request, &mut read)).await
-            else {
-                let response = retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO);
-                return finish(with_reason(response, "this node is overloaded"), None);
-            };
-            // Listings have their own concurrency limit, and waiting for the leader must not block local reads.
-            let holds_slot =
-                matches!(target.destination, Destination::Eureka(_)) && !is_linearizable(request.uri());
-            slot = holds_slot.then_some(admitted);
-            permit = access_control.readmit().await;
-        }
-
-        // 6. Handler
-        let mut response = service.handle_routed(&target, request, requester, &mut read).await;
-        drop((permit, slot));
-        if let Some((prober, heartbeats)) = service.prober().zip(client.heartbeats.as_deref())
-            && let Some(RenewedLease(key)) = response.extensions().get()
-        {
-            prober.record_heartbeat(heartbeats, key);
-        }
-        if let Some(last_sent) = last_sent.as_ref().filter(|_| target.options.hold.is_some()) {
-            last_sent.record(&target, response.headers());
-        }
-        if let Some(waited) = waited {
-            response.extensions_mut().insert(LongPollDuration(waited));
-        }
-        finish(response, read.into_pending())
+    /// Counts, logs and responds to a request that its connection has no capacity for.
+    pub(crate) fn reject<B>(
+        &self,
+        mut request: Request<B>,
+        client: &ConnectedClient,
+        reason: &str,
+    ) -> HttpResponse {
+        let path = RequestPath::normalize(&mut request, &self.state.config.http_base_path);
+        let matched = lookup(request.method(), request.uri().path());
+        let label = matched.map_or(RouteLabel::Other, |(endpoint, _)| endpoint.label);
+        let response = with_reason(retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO), reason);
+        log_if_rejected(&response, request.method(), path.as_sent(), client.from);
+        RequestTimer::start(&self.state.metrics, label, &path, &request).finish(&response);
+        response
     }
 }
 
-/// Passes client details to a watch handler and releases the permit: watches do not count as in flight.
-fn prepare_watch<B>(
-    request: &mut Request<B>,
-    from: IpAddr,
-    is_single_request: bool,
-    permit: &mut Option<SemaphorePermit<'_>>,
-) {
-    *permit = None;
-    if is_single_request {
-        request.extensions_mut().insert(SingleRequestSlot);
+/// The steps between the router and a handler. They share one future, because a layer for each would allocate.
+struct RouteMiddleware {
+    cors: Cors,
+    access_control: Arc<AccessControl>,
+    state: Arc<AppState>,
+}
+
+impl RouteMiddleware {
+    async fn serve(self: Arc<Self>, endpoint: Arc<Endpoint>, mut request: Request<Body>) -> HttpResponse {
+        let arrival: Arc<Arrival> = request.extensions_mut().remove().expect("set by `Pipeline::handle`");
+        let client = &arrival.connection.client;
+        let method = request.method().clone();
+
+        // 1. Metrics and traces
+        let timer = RequestTimer::start(&self.state.metrics, endpoint.label, &arrival.path, &request);
+
+        // 2. CORS
+        if let Some(response) = self.cors.preflight(&request) {
+            timer.finish(&response);
+            return response;
+        }
+        let allowed_origin = self.cors.allowed_origin(request.headers());
+
+        let response = timer.in_span(pin!(self.admit_and_call(&endpoint, &arrival, request))).await;
+        let mut response = self.cors.add_headers(response, allowed_origin);
+        log_if_rejected(&response, &method, arrival.path.as_sent(), client.from);
+        let is_denied = matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        let needs_handshake =
+            client.certificate.as_ref().is_some_and(|certificate| certificate.retire_if_stale(is_denied));
+        // A shutdown releases long polls and drains before it closes connections. Without this header, the
+        // client or its proxy would send the next request on a connection that is about to close.
+        if self.state.serving.is_stopping() || needs_handshake {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        timer.finish(&response);
+        response
     }
-    if let Some(identity) = ReaderIdentity::of(request, from) {
-        request.extensions_mut().insert(identity);
+
+    async fn admit_and_call(
+        &self,
+        endpoint: &Endpoint,
+        arrival: &Arc<Arrival>,
+        mut request: Request<Body>,
+    ) -> HttpResponse {
+        let Self { access_control, state, .. } = self;
+
+        // 3. Rate limit, authentication, role and in-flight limit
+        let (mut permit, requester) = match access_control.admit(endpoint, &mut request, arrival, state).await
+        {
+            Ok(admitted) => admitted,
+            Err(rejection) => return rejection,
+        };
+        let base_path = &*state.config.http_base_path;
+        if arrival.path.as_sent() == base_path
+            && let Some((_, last)) = base_path.rsplit_once('/')
+        {
+            return redirect(&format!("{last}/"));
+        }
+
+        // 4. Load shedding. A fetch queues in its handler, after its long poll.
+        match endpoint.shedding {
+            Shedding::Listing if state.state_machine.view().instance_count() > MAX_CHEAP_INSTANCES => {
+                permit.release();
+                // Listings have their own concurrency limit, so they do not hold the slot.
+                if Box::pin(state.load_shedder.admit(Work::Fetch)).await.is_none() {
+                    return HttpError::Overloaded.into_response();
+                }
+                permit.reacquire().await;
+            }
+            Shedding::Watch => permit.release(),
+            Shedding::Direct | Shedding::Renewal | Shedding::Fetch | Shedding::Listing => {}
+        }
+
+        // 5. Handler
+        let context = RequestContext {
+            state: state.clone(),
+            arrival: arrival.clone(),
+            requester,
+            permit: permit.into(),
+        };
+        (endpoint.handler)(request, context).await
     }
 }

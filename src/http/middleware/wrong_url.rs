@@ -4,12 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use axum::http::Method;
 use rs_registry_support::logging::DistinctLogThrottle;
 use rs_registry_support::runtime::lock;
 
 use crate::config::Config;
-use crate::http::routing::{Destination, RouteMatch};
+use crate::http::path::{canonical_path, segments};
 
 /// Minimum interval between log lines for the same address.
 const LOG_INTERVAL: Duration = Duration::from_secs(600);
@@ -22,19 +21,28 @@ static LOG_THROTTLE: Mutex<DistinctLogThrottle> = Mutex::new(DistinctLogThrottle
 const COLLECTIONS: [&str; 4] = ["apps", "instances", "vips", "svips"];
 
 /// Returns the Eureka URL that clients of this node should be configured with.
-pub(crate) fn expected_url(config: &Config) -> String {
+fn expected_url(config: &Config) -> String {
     let scheme = if config.client_tls().is_some() { "https" } else { "http" };
     format!("{scheme}://{}/eureka/", config.advertised_http_addr())
 }
 
 /// Logs the request if it looks like a Eureka API call to the wrong path.
-pub(crate) fn log_if_wrong(target: &RouteMatch, path: &str, from: SocketAddr, expected_url: &str) {
-    if has_slash_in_name(target, path) {
+pub(crate) fn log_unknown_path(path: &str, from: SocketAddr, config: &Config) {
+    if has_slash_in_name(path) {
         log_slash_in_name(path, from);
+    } else if has_wrong_prefix(path) {
+        log_wrong_prefix(path, from, config);
     }
-    if !has_wrong_prefix(target, path) {
-        return;
+}
+
+pub(crate) fn log_unsupported_method(path: &str, from: SocketAddr, config: &Config) {
+    if repeats_apps(path) {
+        log_wrong_prefix(path, from, config);
     }
+}
+
+fn log_wrong_prefix(path: &str, from: SocketAddr, config: &Config) {
+    let expected_url = expected_url(config);
     if let Some(suppressed) = lock(&LOG_THROTTLE).try_acquire(&from.ip().to_string()) {
         let path: String = path.chars().take(MAX_PATH_CHARS).collect();
         tracing::info!(
@@ -61,33 +69,25 @@ fn log_slash_in_name(path: &str, from: SocketAddr) {
 }
 
 /// Detects an unescaped slash in a name: the base URL is correct, but the rest of the path matches no route.
-fn has_slash_in_name(target: &RouteMatch, path: &str) -> bool {
-    if target.destination != Destination::NotFound {
-        return false;
-    }
-    let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+fn has_slash_in_name(path: &str) -> bool {
+    let segments: Vec<&str> = segments(path).collect();
     let Some(start) = segments.iter().position(|segment| COLLECTIONS.contains(segment)) else {
         return false;
     };
     let (base, rest) = segments.split_at(start);
     // `apps/apps` comes from a base URL that ends with `apps/`.
     !matches!(rest, [_] | ["apps", "apps", ..])
-        && RouteMatch::new(&Method::GET, &format!("/{}/apps", base.join("/"))).reads_all()
+        && canonical_path(&format!("/{}/apps", base.join("/"))) == "/eureka/apps"
 }
 
-/// Whether an unmatched path is a Eureka path with the wrong prefix: `/apps/A`, `/eureka/eureka/apps/A`, or
-/// `/eureka/apps/apps/A`. The last one matches the instance route, which does not allow `POST`.
-fn has_wrong_prefix(target: &RouteMatch, path: &str) -> bool {
-    let mut segments = path.split('/').filter(|segment| !segment.is_empty());
-    match target.destination {
-        Destination::NotFound => {
-            segments.any(|segment| segment == "apps") && !has_slash_in_name(target, path)
-        }
-        Destination::MethodNotAllowed(_) => {
-            segments.find(|segment| *segment == "apps").and(segments.next()) == Some("apps")
-        }
-        _ => false,
-    }
+/// Whether an unmatched path is a Eureka path with the wrong prefix, such as `/apps/A` or `/eureka/eureka/apps/A`.
+fn has_wrong_prefix(path: &str) -> bool {
+    segments(path).any(|segment| segment == "apps") && !has_slash_in_name(path)
+}
+
+/// A registration at `/eureka/apps/apps/A` matches the instance route, which does not allow `POST`.
+fn repeats_apps(path: &str) -> bool {
+    segments(path).skip_while(|segment| *segment != "apps").nth(1) == Some("apps")
 }
 
 #[cfg(test)]
@@ -96,24 +96,17 @@ mod tests {
 
     #[test]
     fn detects_only_eureka_paths_with_wrong_prefix() {
-        let is_wrong = |method: Method, path: &str| has_wrong_prefix(&RouteMatch::new(&method, path), path);
-        for path in ["/apps/A", "/eureka/eureka/apps/A", "/eureka/apps/apps/A", "/registry/eureka/apps/A"] {
-            assert!(is_wrong(Method::POST, path), "{path}");
+        for path in ["/apps/", "/apps/A", "/eureka/eureka/apps/delta", "/registry/eureka/apps/A"] {
+            assert!(has_wrong_prefix(path), "{path}");
         }
-        assert!(is_wrong(Method::GET, "/apps/") && is_wrong(Method::GET, "/eureka/eureka/apps/delta"));
-        for path in
-            ["/eureka/apps/A", "/v2/apps/A", "/eureka/apps/A/apps", "/eureka", "/favicon.ico", "/readyz"]
-        {
-            assert!(!is_wrong(Method::POST, path) && !is_wrong(Method::GET, path), "{path}");
-        }
+        assert!(!has_wrong_prefix("/eureka") && !has_wrong_prefix("/favicon.ico"));
+        assert!(repeats_apps("/eureka/apps/apps/A"));
+        assert!(!repeats_apps("/eureka/apps/A/apps") && !repeats_apps("/readyz"));
     }
 
     #[test]
     fn slash_in_name_is_not_reported_as_wrong_prefix() {
-        let classify = |path: &str| {
-            let target = RouteMatch::new(&Method::PUT, path);
-            (has_slash_in_name(&target, path), has_wrong_prefix(&target, path))
-        };
+        let classify = |path| (has_slash_in_name(path), has_wrong_prefix(path));
         for path in [
             "/eureka/apps/A/host/a:80",
             "/eureka/apps/A/host/a:80/status",
@@ -129,6 +122,5 @@ mod tests {
         {
             assert_eq!(classify(path), (false, true), "{path}");
         }
-        assert_eq!(classify("/eureka/apps/A/a%2Fb"), (false, false));
     }
 }

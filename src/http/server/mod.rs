@@ -15,6 +15,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::service::service_fn;
 use rs_registry_support::metrics::{GaugeGuard, Metrics};
 use rs_registry_support::stream::HookedStream;
 use rs_registry_support::tls::{
@@ -26,16 +27,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 use crate::auth::ClientCertificate;
-use crate::config::{BasePath, Config};
+use crate::config::Config;
 use crate::http::middleware::access_control::AccessControl;
-use crate::http::middleware::delivery::PendingDelivery;
 use crate::http::middleware::idle_marker::IdleMarker;
-use crate::http::middleware::instrumented::InstrumentedService;
-use crate::http::middleware::normalize_path::NormalizePath;
 use crate::http::middleware::{ConnectionState, Pipeline};
 use crate::http::overload::Work;
 use crate::http::request::ConnectedClient;
-use crate::http::routing::RouteMatch;
 use crate::http::server::client_stream::{ClientIo, ClientStream, lingering, with_write_timeout};
 use crate::http::server::http1::{Http1Connection, Http1Settings};
 use crate::http::server::http2::{Http2Port, is_http2};
@@ -43,7 +40,6 @@ pub(crate) use crate::http::server::listener::LISTEN_BACKLOG;
 use crate::http::server::listener::{AcceptedConnection, LimitedListener};
 use crate::http::server::read_ahead::ReadAhead;
 use crate::http::service::HttpService;
-use crate::http::watch::long_poll::LastSentIndex;
 use crate::probes::ConnectionHeartbeats;
 
 /// Header read timeout for single-request connections.
@@ -56,7 +52,6 @@ struct ClientPort {
     http2: Http2Port,
     tls: Option<ClientTls>,
     pipeline: Pipeline,
-    base_path: BasePath,
     service: HttpService,
     metrics: Arc<Metrics>,
 }
@@ -83,7 +78,6 @@ pub async fn serve(
         http2: Http2Port::new(service.xds(), access_control.clone(), config.max_connections),
         tls,
         pipeline: Pipeline::new(service.clone(), access_control, config),
-        base_path: config.http_base_path.clone(),
         service,
         metrics,
     });
@@ -136,12 +130,8 @@ impl ClientPort {
             return;
         }
 
-        // Long polls are not allowed in single-request slots.
-        let last_sent = (!is_single_request).then(LastSentIndex::default);
-        let state = &ConnectionState { client, last_sent, pending_delivery: PendingDelivery::default() };
-        let handler = |target: RouteMatch, request| self.pipeline.handle(target, request, state);
-        let service = InstrumentedService::new(handler, &self.metrics);
-        let service = IdleMarker::new(NormalizePath::new(service, self.base_path.clone()));
+        let state = &ConnectionState::new(client, is_single_request);
+        let service = IdleMarker::new(service_fn(|request| self.pipeline.handle(request, state)));
         let stream = HookedStream { stream: lingering(stream), hook: state.pending_delivery.clone() };
         if let Err(error) =
             Http1Connection::new(stream, input, accepted_at, service, settings, stop).serve().await

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::http::{HeaderValue, Request, StatusCode, header};
+use axum::extract::State;
+use axum::http::{HeaderValue, StatusCode, header};
 use futures_util::stream;
 use http_body_util::BodyExt;
 use rs_registry_api::InstanceRef;
@@ -22,10 +23,11 @@ use tokio::time::{Instant, timeout};
 
 use crate::auth::audit::Requester;
 use crate::drain::{Drain, DrainOutcome, DrainProgress, DrainTimeouts, MAX_LISTED, advice};
-use crate::http::error::HttpError;
+use crate::http::error::{ApiError, HttpError};
+use crate::http::extract::Query;
 use crate::http::rejection::with_reason;
 use crate::http::request::{QueryParameters, key, reason};
-use crate::http::request_body;
+use crate::http::request_body::Json;
 use crate::http::response::{
     HttpResponse, LongPollDuration, empty, json as json_response, streaming, with_header,
 };
@@ -99,41 +101,28 @@ async fn run_to_completion(mut drain: Drain) -> HttpResponse {
 
 /// `POST /api/drains`: drains several instances concurrently. Streams a JSON line on every state change and
 /// once per second; the last line has the outcome.
-pub(crate) async fn drain_many(state: &Arc<AppState>, request: Request<Body>) -> HttpResponse {
-    let requester = Requester::from_extensions(request.extensions());
+pub(crate) async fn drain(
+    State(state): State<Arc<AppState>>,
+    requester: Requester,
+    query: Query,
+    Json(drain_request): Json<DrainRequest>,
+) -> Result<HttpResponse, ApiError> {
     // Also accepted in the query, which older versions ignore; they reject an unknown field in the body.
-    let peer_wait = QueryParameters::new(request.uri().query()).first("peer_wait").map(String::from);
-    let drain_request = match request_body::json::<DrainRequest>(state, request).await {
-        Ok(drain_request) => {
-            DrainRequest { peer_wait: drain_request.peer_wait.or(peer_wait), ..drain_request }
-        }
-        Err(response) => return response,
-    };
-    match start_drain(state, &requester, drain_request).await {
-        Ok(drain) => stream_progress(drain),
-        Err(error) => error.into(),
-    }
-}
-
-async fn start_drain(
-    state: &Arc<AppState>,
-    requester: &Requester,
-    drain_request: DrainRequest,
-) -> Result<Drain, HttpError> {
+    let peer_wait = query.parameters().first("peer_wait");
     if drain_request.instances.len() > MAX_DRAIN_INSTANCES {
-        return Err(HttpError::TooLarge);
+        return Err(HttpError::TooLarge.into());
     }
     let timeouts = timeouts(
         drain_request.settle.as_deref(),
         drain_request.timeout.as_deref(),
-        drain_request.peer_wait.as_deref(),
+        drain_request.peer_wait.as_deref().or(peer_wait.as_deref()),
     )?;
     let keys = drain_request.instances.iter().map(|instance| key(&instance.app, &instance.id));
     let mut keys = keys.collect::<Result<Vec<InstanceKey>, _>>()?;
     keys.sort_unstable();
     keys.dedup();
     let requester = requester.with_reason(reason(drain_request.reason.as_deref())?);
-    authorize_and_start(state, &requester, keys, timeouts).await
+    Ok(stream_progress(authorize_and_start(&state, &requester, keys, timeouts).await?))
 }
 
 fn timeouts(

@@ -11,17 +11,16 @@ use axum::http::{HeaderMap, HeaderName, header};
 use prometheus_client::metrics::gauge::Gauge;
 use rs_registry_core::eureka::{WireFormat, accepts_gzip};
 use rs_registry_core::registry::AppName;
-use rs_registry_core::view::FetchKind;
+use rs_registry_core::view::{FetchKind, Resource};
 use rs_registry_support::metrics::GaugeGuard;
 use rs_registry_support::runtime::{blocking, lock};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
 use crate::changes::{ChangeListener, ChangeTopic};
+use crate::http::base_options::BaseOptions;
 use crate::http::request::{self, joined_header};
 use crate::http::response::etag_index;
-use crate::http::route_table::EurekaAction;
-use crate::http::routing::{Destination, RouteMatch};
 use crate::http::state::AppState;
 use crate::http::watch::reader_cookie::{CacheState, ReaderCookie};
 use crate::serving::ClientKind;
@@ -51,20 +50,18 @@ pub(crate) struct LongPoll {
 }
 
 impl LongPoll {
-    /// Returns `None` unless the request is a delta read with a `hold-` option.
+    /// Returns `None` if the client accepts no supported format.
     pub(crate) fn new(
-        target: &RouteMatch,
-        path: &str,
+        max_wait: Duration,
+        options: &BaseOptions,
         headers: &HeaderMap,
         client: ClientPosition,
         cookie: Option<ReaderCookie>,
     ) -> Option<Self> {
-        let max_wait =
-            target.options.hold.filter(|_| target.destination == Destination::Eureka(EurekaAction::Delta))?;
         let gzip = accepts_gzip(joined_header(headers, &header::ACCEPT_ENCODING).as_deref());
         let encoding = DeltaEncoding { format: request::format(headers).ok()?, gzip };
-        let names = target.options.registered_names(path);
-        let reads_lanes = target.options.lanes(path).is_some();
+        let names = options.registered_names();
+        let reads_lanes = options.lanes().is_some();
         Some(Self { max_wait, names, reads_lanes, client, cookie, encoding })
     }
 
@@ -181,8 +178,8 @@ const PROXY_HEADERS: [HeaderName; 3] =
     [header::VIA, header::FORWARDED, HeaderName::from_static("x-forwarded-for")];
 
 /// The log index of the last response on a connection, or 0 if there was none.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct LastSentIndex(Arc<AtomicU64>);
+#[derive(Debug, Default)]
+pub(crate) struct LastSentIndex(AtomicU64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClientPosition {
@@ -247,8 +244,10 @@ impl LastSentIndex {
     }
 
     /// Records the response's index if it covers everything that the client reads.
-    pub(crate) fn record(&self, target: &RouteMatch, response_headers: &HeaderMap) {
-        if let Some(index) = etag_index(response_headers, &header::ETAG).filter(|_| target.reads_all()) {
+    pub(crate) fn record(&self, resource: &Resource<'_>, response_headers: &HeaderMap) {
+        if let Resource::Bulk { .. } = resource
+            && let Some(index) = etag_index(response_headers, &header::ETAG)
+        {
             self.0.store(index, Ordering::Relaxed);
         }
     }
@@ -292,7 +291,7 @@ mod tests;
 
 #[cfg(test)]
 mod client_tests {
-    use axum::http::{HeaderValue, Method};
+    use axum::http::HeaderValue;
 
     use super::*;
 
@@ -310,7 +309,7 @@ mod client_tests {
     fn position_comes_from_etag_then_cookie_then_connection() {
         let (new, used) = (LastSentIndex::default(), LastSentIndex::default());
         used.record(
-            &RouteMatch::new(&Method::GET, "/eureka/apps"),
+            &Resource::Bulk { kind: FetchKind::Full, only: None },
             &headers(&[("etag", "W/\"7-json-gzip\"")]),
         );
         let (tag, cookie) = (("if-none-match", "W/\"5-json\""), ("cookie", "rs-registry=abc.6.9f"));
@@ -352,13 +351,13 @@ mod client_tests {
     fn only_full_and_delta_reads_update_last_sent_index() {
         let connection = LastSentIndex::default();
         let tag = headers(&[("etag", "W/\"7-json\"")]);
-        for path in ["/eureka/apps/A", "/eureka/apps/A/i", "/eureka/vips/v"] {
-            connection.record(&RouteMatch::new(&Method::GET, path), &tag);
-            assert_eq!(connection.index(), None, "{path}");
+        for resource in [Resource::Application { app: "A".into() }, Resource::Vip { name: "v".into() }] {
+            connection.record(&resource, &tag);
+            assert_eq!(connection.index(), None);
         }
-        connection.record(&RouteMatch::new(&Method::GET, "/eureka/hold-1s/apps/delta"), &tag);
+        connection.record(&Resource::Bulk { kind: FetchKind::Delta, only: None }, &tag);
         assert_eq!(connection.index(), Some(7));
-        connection.record(&RouteMatch::new(&Method::GET, "/eureka/apps/delta"), &headers(&[]));
+        connection.record(&Resource::Bulk { kind: FetchKind::Delta, only: None }, &headers(&[]));
         assert_eq!(connection.index(), Some(7), "error responses have no ETag");
     }
 

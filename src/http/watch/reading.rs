@@ -1,15 +1,16 @@
 //! Identifies requests that read the registry, and the clients that send them.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 
-use axum::http::{HeaderMap, HeaderName, Method, Request, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, Method, header};
 use percent_encoding::percent_decode_str;
 use rs_registry_core::registry::AppName;
-use rs_registry_core::view::LaneSelection;
+use rs_registry_core::view::{FetchKind, LaneSelection, Resource};
 use tokio::time::Instant;
 
-use crate::http::route_table::EurekaAction;
-use crate::http::routing::{Destination, RouteMatch};
+use crate::http::base_options::BaseOptions;
 use crate::readers::{
     CacheBehavior, InFlightRead, Interest, ReadRequester, ReaderId, ReaderTracker, is_tool,
 };
@@ -30,8 +31,7 @@ pub(crate) struct ReaderIdentity {
 
 impl ReaderIdentity {
     /// Returns `None` for the rs-registry CLI.
-    pub(crate) fn of<B>(request: &Request<B>, from: IpAddr) -> Option<Self> {
-        let headers = request.headers();
+    pub(crate) fn of(headers: &HeaderMap, from: IpAddr) -> Option<Self> {
         (!is_cli(headers)).then(|| Self { address: from, agent: agent(headers).into() })
     }
 
@@ -60,73 +60,54 @@ fn agent(headers: &HeaderMap) -> &str {
 
 /// Records that a client is reading one or more applications. Single-instance lookups are not tracked,
 /// because clients do not cache them for routing.
-pub(crate) fn begin<B>(
+pub(crate) fn begin(
     readers: &ReaderTracker,
-    target: &RouteMatch,
-    request: &Request<B>,
+    resource: &Resource<'_>,
+    options: &BaseOptions,
+    head: &Parts,
     from: IpAddr,
     cookie: Option<ReaderId>,
 ) -> Option<InFlightRead> {
-    let Destination::Eureka(action) = target.destination else {
-        return None;
-    };
-    if request.method() != Method::GET {
+    let headers = &head.headers;
+    if head.method != Method::GET || is_cli(headers) {
         return None;
     }
-    let path = request.uri().path();
-    let name = || target.names(path).ok().map(|[name, _]| name);
-    let interest = if let Some(lanes) = target.options.lanes(path) {
-        interest_in_lanes(target, action, path, &lanes)?
-    } else {
-        match action {
-            EurekaAction::Applications | EurekaAction::Delta => match target.options.names(path) {
-                None => Interest::Everything,
-                Some(names) => Interest::Applications(percent_decode_str(names).decode_utf8_lossy()),
-            },
-            EurekaAction::Application => Interest::Applications(name()?),
-            EurekaAction::Vip | EurekaAction::SecureVip => Interest::Vip(name()?),
-            _ => return None,
-        }
-    };
-    let headers = request.headers();
-    if is_cli(headers) {
-        return None;
-    }
+    let interest = interest(resource, options)?;
     let requester = ReadRequester { address: from, agent: agent(headers), cookie };
-    Some(readers.begin(requester, interest, cache_behavior(target, action, headers), Instant::now()))
+    Some(readers.begin(requester, interest, cache_behavior(resource, options, headers), Instant::now()))
 }
 
-/// The interest of a client that reads lanes. It covers every lane-qualified name of an application, so that
+/// The interest of a client that reads lanes covers every lane-qualified name of an application, so that
 /// drains in a lane wait for this client.
-fn interest_in_lanes<'p>(
-    target: &RouteMatch,
-    action: EurekaAction,
-    path: &'p str,
-    lanes: &LaneSelection,
-) -> Option<Interest<'p>> {
-    let [name, _] = target.names(path).ok()?;
-    let names = match (action, lanes) {
-        (EurekaAction::Applications | EurekaAction::Delta, _) => target.options.registered_names(path),
-        (EurekaAction::Application, LaneSelection::Layered(layers)) => {
-            Some(layers.names_of(&[AppName::parse(&name).ok()?]))
+fn interest<'r>(resource: &'r Resource<'_>, options: &'r BaseOptions) -> Option<Interest<'r>> {
+    let joined = |names: Vec<AppName>| names.iter().map(AppName::as_str).collect::<Vec<_>>().join("+").into();
+    let names = match (resource, options.lanes()) {
+        (Resource::Bulk { .. }, None) => {
+            options.raw_applications.as_deref().map(|names| percent_decode_str(names).decode_utf8_lossy())
         }
-        (EurekaAction::Application, LaneSelection::All) => return Some(Interest::Applications(name)),
-        (EurekaAction::Vip | EurekaAction::SecureVip, _) => return Some(Interest::Vip(name)),
-        _ => return None,
+        (Resource::Bulk { .. }, Some(_)) => options.registered_names().map(joined),
+        (Resource::Application { app }, Some(LaneSelection::Layered(layers))) => {
+            Some(joined(layers.names_of(&[AppName::parse(app).ok()?])))
+        }
+        (Resource::Application { app }, _) => Some(Cow::Borrowed(&**app)),
+        (Resource::Vip { name } | Resource::SecureVip { name }, _) => {
+            return Some(Interest::Vip(Cow::Borrowed(name)));
+        }
+        (Resource::Instance { .. } | Resource::InstanceById { .. }, _) => return None,
     };
-    let joined = |names: Vec<AppName>| names.iter().map(AppName::as_str).collect::<Vec<_>>().join("+");
-    Some(names.map_or(Interest::Everything, |names| Interest::Applications(joined(names).into())))
+    Some(names.map_or(Interest::Everything, Interest::Applications))
 }
 
-fn cache_behavior(target: &RouteMatch, action: EurekaAction, headers: &HeaderMap) -> CacheBehavior {
+fn cache_behavior(resource: &Resource<'_>, options: &BaseOptions, headers: &HeaderMap) -> CacheBehavior {
+    let is_delta = matches!(resource, Resource::Bulk { kind: FetchKind::Delta, .. });
     let user_agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
     if headers.contains_key(IDENTITY) {
         // Only Eureka clients send this header.
         CacheBehavior::Caches
     } else if user_agent.is_some_and(is_tool) {
         // A tool that long polls is waiting for changes, so it may be caching the registry.
-        if target.options.hold.is_some() { CacheBehavior::Unknown } else { CacheBehavior::NoCache }
-    } else if action == EurekaAction::Delta || headers.contains_key(header::IF_NONE_MATCH) {
+        if options.hold.is_some() { CacheBehavior::Unknown } else { CacheBehavior::NoCache }
+    } else if is_delta || headers.contains_key(header::IF_NONE_MATCH) {
         CacheBehavior::Caches
     } else {
         CacheBehavior::Unknown
@@ -138,18 +119,22 @@ mod tests {
     use std::net::Ipv4Addr;
     use std::sync::Arc;
 
-    use axum::http::HeaderValue;
+    use axum::http::{HeaderValue, Request};
     use rs_registry_core::view::View;
 
     use super::*;
 
+    const FULL: Resource = Resource::Bulk { kind: FetchKind::Full, only: None };
+    const DELTA: Resource = Resource::Bulk { kind: FetchKind::Delta, only: None };
+
     #[test]
     fn cli_is_not_tracked_as_reader() {
         let readers = ReaderTracker::new(|| Arc::new(View::default()), false);
-        let target = RouteMatch::new(&Method::GET, "/eureka/apps");
+        let options = BaseOptions::default();
         let is_reader = |agent: &str| {
             let request = Request::get("/eureka/apps").header(header::USER_AGENT, agent).body(()).unwrap();
-            begin(&readers, &target, &request, Ipv4Addr::LOCALHOST.into(), None).is_some()
+            begin(&readers, &FULL, &options, &request.into_parts().0, Ipv4Addr::LOCALHOST.into(), None)
+                .is_some()
         };
         assert!(is_reader("Apache-HttpClient/5.4") && is_reader("rs-registry-watcher"));
         assert!(!is_reader("rs-registry/0.1.0"));
@@ -157,24 +142,25 @@ mod tests {
 
     #[test]
     fn caching_is_inferred_from_request() {
+        let plain = BaseOptions::default();
+        let held = BaseOptions::default().with("hold-4s").unwrap();
+        let orders = Resource::Application { app: "ORDERS".into() };
         let cache_behavior =
-            |path: &str, agent: &'static str, extra_headers: &[(HeaderName, &'static str)]| {
-                let target = RouteMatch::new(&Method::GET, path);
-                let Destination::Eureka(action) = target.destination else { panic!("{path}") };
+            |resource, options, agent: &'static str, extra_headers: &[(HeaderName, &'static str)]| {
                 let mut headers: HeaderMap = extra_headers
                     .iter()
                     .map(|(name, value)| (name.clone(), HeaderValue::from_static(value)))
                     .collect();
                 headers.insert(header::USER_AGENT, HeaderValue::from_static(agent));
-                super::cache_behavior(&target, action, &headers)
+                super::cache_behavior(&resource, options, &headers)
             };
         let (curl, python) = ("curl/8.5.0", "python-httpx/0.28.1");
         let tag = [(header::IF_NONE_MATCH, "W/\"7-1\"")];
-        assert_eq!(cache_behavior("/eureka/apps", python, &[]), CacheBehavior::Unknown);
-        assert_eq!(cache_behavior("/eureka/apps/delta", python, &[]), CacheBehavior::Caches);
-        assert_eq!(cache_behavior("/eureka/apps/ORDERS", python, &tag), CacheBehavior::Caches);
-        assert_eq!(cache_behavior("/eureka/apps/delta", curl, &tag), CacheBehavior::NoCache);
-        assert_eq!(cache_behavior("/eureka/hold-4s/apps/delta", curl, &[]), CacheBehavior::Unknown);
-        assert_eq!(cache_behavior("/eureka/apps", curl, &[(IDENTITY, "10.0.0.7")]), CacheBehavior::Caches);
+        assert_eq!(cache_behavior(FULL, &plain, python, &[]), CacheBehavior::Unknown);
+        assert_eq!(cache_behavior(DELTA, &plain, python, &[]), CacheBehavior::Caches);
+        assert_eq!(cache_behavior(orders, &plain, python, &tag), CacheBehavior::Caches);
+        assert_eq!(cache_behavior(DELTA, &plain, curl, &tag), CacheBehavior::NoCache);
+        assert_eq!(cache_behavior(DELTA, &held, curl, &[]), CacheBehavior::Unknown);
+        assert_eq!(cache_behavior(FULL, &plain, curl, &[(IDENTITY, "10.0.0.7")]), CacheBehavior::Caches);
     }
 }

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use crate::auth::audit::Requester;
 use crate::auth::{Principal, Role};
-use crate::http::HttpService;
-use crate::http::route_table::{EUREKA_ROUTES, NODE_ROUTES, RouteAccess, Verb};
+use crate::http::routing::RouteAccess;
+use crate::http::{HttpService, routes};
 use crate::node::single_node_leader;
 
 /// How a route treats a user without write permission for the application.
@@ -119,15 +119,11 @@ fn request(route: &str, raw_name: &str) -> (Method, String, Value) {
 
 #[test]
 fn every_write_route_has_a_rule() {
-    let name = |verb: Verb, prefix: &str, segments: &[&str]| {
-        format!("{} {prefix}/{}", verb.as_str().split(',').next().unwrap_or_default(), segments.join("/"))
-    };
     let mut routes: BTreeMap<String, RouteAccess> = BTreeMap::new();
-    for path in EUREKA_ROUTES {
-        routes.extend(path.verbs().map(|verb| (name(verb, "/eureka", path.segments), path.access)));
-    }
-    for path in NODE_ROUTES {
-        routes.extend(path.verbs().map(|verb| (name(verb, "", path.segments), path.access)));
+    for route in routes::all() {
+        routes.extend(
+            route.methods.iter().map(|(method, _)| (format!("{method} {}", route.path), route.access)),
+        );
     }
     routes.retain(|route, access| !route.starts_with("GET ") || *access == RouteAccess::Admin);
     for (route, access) in &routes {

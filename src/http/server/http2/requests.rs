@@ -1,16 +1,13 @@
 //! Admits the requests of one connection, and adapts plain ones to the pipeline.
 
 use std::convert::Infallible;
-use std::future::ready;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http_body::Body;
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_LENGTH, HOST, HeaderValue};
-use hyper::service::Service;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::header::{HOST, HeaderValue};
+use hyper::{Request, Response, StatusCode};
 use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 use tonic::Status;
@@ -18,15 +15,9 @@ use tonic::Status;
 use super::grpc::is_grpc;
 use super::response::{FlushTracker, OpenStream, ResponseBody};
 use crate::http::middleware::ConnectionState;
-use crate::http::middleware::access_control::retry_after;
-use crate::http::middleware::delivery::PendingDelivery;
-use crate::http::middleware::instrumented::InstrumentedService;
-use crate::http::middleware::normalize_path::NormalizePath;
-use crate::http::rejection::{RequestSummary, log_stream_rejection, with_reason};
+use crate::http::rejection::log_stream_rejection;
 use crate::http::request::ConnectedClient;
-use crate::http::routing::RouteMatch;
 use crate::http::server::ClientPort;
-use crate::http::watch::long_poll::LastSentIndex;
 
 /// Concurrent plain requests that a connection may have without a shared slot, so that other connections cannot
 /// block its heartbeats.
@@ -95,7 +86,7 @@ impl Http2Requests {
         }
         match self.admit() {
             Ok(stream) => Box::pin(async move { Ok(self.handle_plain(request, stream).await) }),
-            Err(reason) => Box::pin(async move { Ok(self.reject(request, reason).await) }),
+            Err(reason) => Box::pin(async move { Ok(self.reject(request, reason)) }),
         }
     }
 
@@ -132,15 +123,8 @@ impl Http2Requests {
     }
 
     /// The response has no body, so a client that does not read cannot make the node buffer it.
-    async fn reject(&self, request: Request<Incoming>, reason: &'static str) -> Response<ResponseBody> {
-        let handler = |_: RouteMatch, request: Request<Incoming>| {
-            let response = with_reason(retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO), reason);
-            if let Some(summary) = RequestSummary::capture(&request, self.client.from) {
-                summary.log_if_rejected(&response);
-            }
-            ready(response.map(|_| ResponseBody::Empty))
-        };
-        self.instrumented(handler, request).await
+    fn reject(&self, request: Request<Incoming>, reason: &'static str) -> Response<ResponseBody> {
+        self.port.pipeline.reject(request, &self.client, reason).map(|_| ResponseBody::Empty)
     }
 
     async fn handle_plain(
@@ -157,36 +141,17 @@ impl Http2Requests {
         if let Some(Ok(host)) = request.uri().authority().map(|host| HeaderValue::from_str(host.as_str())) {
             request.headers_mut().insert(HOST, host);
         }
-        let is_head = request.method() == Method::HEAD;
-        let state = ConnectionState {
-            client: self.client.clone(),
-            // Not shared: streams may belong to different clients, and a reset one has not received its response.
-            last_sent: (!self.is_single_request).then(LastSentIndex::default),
-            pending_delivery: PendingDelivery::default(),
-        };
-        let handler = |target: RouteMatch, request| self.port.pipeline.handle(target, request, &state);
-        let (mut head, body) = self.instrumented(handler, request).await.into_parts();
+        // Not shared: streams may belong to different clients, and a reset one has not received its response.
+        let state = ConnectionState::new(self.client.clone(), self.is_single_request);
+        let Ok(response) = self.port.pipeline.handle(request, &state).await;
+        let (head, body) = response.into_parts();
         let delivery = state.pending_delivery.clone();
         // Only hyper's HTTP/1 server omits the body of these responses.
         let forbids_body = matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-        if !is_head && !forbids_body && !body.is_end_stream() {
+        if !forbids_body && !body.is_end_stream() {
             return Response::from_parts(head, ResponseBody::Plain { body, delivery, stream });
-        }
-        if let Some(length) = body.size_hint().exact().filter(|length| *length > 0 && !forbids_body) {
-            head.headers.entry(CONTENT_LENGTH).or_insert(HeaderValue::from(length));
         }
         stream.on_taken(0, delivery.take());
         Response::from_parts(head, ResponseBody::Empty)
-    }
-
-    async fn instrumented<F: Future<Output = Response<B>>, B>(
-        &self,
-        handler: impl Fn(RouteMatch, Request<Incoming>) -> F,
-        request: Request<Incoming>,
-    ) -> Response<B> {
-        let service = InstrumentedService::new(handler, &self.port.metrics);
-        let response = NormalizePath::new(service, self.port.base_path.clone()).call(request);
-        let Ok(response) = response.await;
-        response
     }
 }

@@ -2,7 +2,6 @@ use std::future::pending;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use axum::http::Method;
 use rs_registry_core::registry::Registry;
 use tokio::sync::Notify;
 
@@ -10,25 +9,6 @@ use super::*;
 use crate::changes::ChangeFeed;
 
 const HOLD: Duration = Duration::from_millis(900);
-
-#[test]
-fn only_delta_reads_long_poll() {
-    let is_held = |method, path| {
-        let target = RouteMatch::new(&method, path);
-        LongPoll::new(&target, path, &HeaderMap::new(), ClientPosition::Unknown, None).is_some()
-    };
-    assert!(is_held(Method::GET, "/eureka/hold-1s/apps/delta"));
-    assert!(is_held(Method::GET, "/v2/only-A/hold-1s/apps/delta"));
-    for (method, path) in [
-        (Method::GET, "/eureka/apps/delta"),
-        (Method::GET, "/eureka/only-A/apps/delta"),
-        (Method::GET, "/eureka/hold-1s/apps"),
-        (Method::PUT, "/eureka/hold-1s/apps/A/i"),
-        (Method::PUT, "/eureka/hold-1s/apps/delta"),
-    ] {
-        assert!(!is_held(method, path), "{path}");
-    }
-}
 
 /// Long poll state, and the index of the latest change.
 struct LongPollFixture {

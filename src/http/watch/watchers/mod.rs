@@ -12,30 +12,37 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use axum::extract::{Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderName, header};
 use rs_registry_support::input::parse_duration;
 pub(crate) use snapshot::candidates;
 use tokio::time::timeout;
 
 use crate::auth::AuthVersion;
 use crate::changes::{ChangeListener, FeedPosition, InstanceFilter, QualifiedPosition};
+use crate::http::error::ApiError;
+use crate::http::extract::Arrival;
 use crate::http::rejection::with_reason;
-use crate::http::request::{QueryParameters, SingleRequestSlot, joined_header};
-use crate::http::response::{HttpResponse, bad_request, empty, streaming, with_header};
+use crate::http::request::{QueryParameters, joined_header};
+use crate::http::response::{HttpResponse, streaming};
 use crate::http::state::AppState;
 use crate::http::watch::reading::ReaderIdentity;
 use crate::readers::{Interest, SubscriberGuard};
 use crate::serving::{ClientKind, ServingState};
 
-pub(crate) async fn handle(state: &Arc<AppState>, head: &Parts) -> HttpResponse {
-    let request = match WatchRequest::parse(head, state.state_machine.cluster_tag()) {
-        Ok(request) => request,
-        Err(message) => return bad_request(message + "\n"),
-    };
+pub(crate) async fn watch(
+    State(state): State<Arc<AppState>>,
+    State(arrival): State<Arc<Arrival>>,
+    request: Request,
+) -> Result<HttpResponse, ApiError> {
+    let (head, _) = request.into_parts();
+    let mut request =
+        WatchRequest::parse(&head, state.state_machine.cluster_tag()).map_err(ApiError::InvalidFilter)?;
+    request.identity = ReaderIdentity::of(&head.headers, arrival.connection.client.from.ip());
     let accept = joined_header(&head.headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
     let is_stream = accept.contains("text/event-stream");
-    let is_single_request = head.extensions.get::<SingleRequestSlot>().is_some();
+    let is_single_request = arrival.connection.is_single_request();
     let rejection = if state.serving.is_stopping() {
         Some("this node is shutting down")
     } else if !state.serving.current().serves(ClientKind::Polling) {
@@ -44,18 +51,14 @@ pub(crate) async fn handle(state: &Arc<AppState>, head: &Parts) -> HttpResponse 
         is_single_request.then_some("max_connections is almost reached")
     };
     match (is_stream, rejection) {
-        (true, None) => events(stream::events(state, request)),
+        (true, None) => Ok(events(stream::events(&state, request))),
         // EventSource gives up after an error status, but reconnects when a stream ends.
         (true, Some(reason)) => {
             let retry = frames::retry(if is_single_request { 5000 } else { reconnect_jitter_ms() });
-            with_reason(events(retry.into()), reason)
+            Ok(with_reason(events(retry.into()), reason))
         }
-        (false, None) => poll::handle(state, request).await,
-        (false, Some(reason)) => with_header(
-            with_reason(empty(StatusCode::SERVICE_UNAVAILABLE), reason),
-            header::RETRY_AFTER,
-            HeaderValue::from_static("1"),
-        ),
+        (false, None) => Ok(poll::handle(&state, request).await),
+        (false, Some(reason)) => Err(ApiError::Busy(reason)),
     }
 }
 
@@ -149,7 +152,7 @@ impl WatchRequest {
             start = position.map_or(WatchStart::Unknown, |position| WatchStart::after(position, cluster));
         }
         let permissions = head.extensions.get::<AuthVersion>().cloned();
-        Ok(Self { filter, start, wait, permissions, identity: head.extensions.get().cloned() })
+        Ok(Self { filter, start, wait, permissions, identity: None })
     }
 
     /// Whether the watcher's permissions are still valid.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::IntoResponse;
 use futures_util::{Stream, StreamExt, stream};
 use rs_registry_core::registry::{ExpiryPolicy, InstanceKey};
 use rs_registry_support::metrics::GaugeGuard;
@@ -128,7 +129,7 @@ async fn snapshot_response(
 
 /// A 503 that makes the client fail over, as for other reads on a lagging node.
 fn lagging_response(started_at: Instant) -> HttpResponse {
-    let mut response = HttpResponse::from(HttpError::BehindClient);
+    let mut response = HttpError::BehindClient.into_response();
     response.extensions_mut().insert(LongPollDuration(started_at.elapsed()));
     response
 }
