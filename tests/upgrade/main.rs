@@ -4,6 +4,7 @@
 //! `tests/upgrade/run.sh` builds each release and runs these tests against it; they are ignored otherwise.
 
 mod mixed;
+mod requests;
 mod rolling;
 mod stored;
 mod versions;

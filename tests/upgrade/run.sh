@@ -79,6 +79,10 @@ $run || exit 0
 
 for release in "${releases[@]}"; do
     echo "upgrade: testing from $release"
+    # Older releases lack some routes.
+    skipped=()
+    [ "$release" = "${all_releases[-1]}" ] || skipped=(--skip requests::)
     TEST_TIMERS=production RELEASED_BINARY="$cache/$release/rs-registry" \
-        run_tests "" -p rs-registry-suites --test upgrade -- --include-ignored --nocapture --test-threads=1 "${filters[@]}"
+        run_tests "" -p rs-registry-suites --test upgrade -- --include-ignored --nocapture --test-threads=1 \
+        "${skipped[@]}" "${filters[@]}"
 done

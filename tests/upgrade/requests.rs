@@ -1,0 +1,142 @@
+//! Seeded random requests get the same responses from the latest release and the current tree. Set `SEED` for others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::prelude::*;
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
+use rs_registry_testkit::{Cluster, Credentials, NodeBinary, Request, Response, env_value};
+
+use crate::versions::document;
+
+const REQUESTS_PER_BASE_PATH: usize = 4000;
+/// Each line starts with a path. Leave out a new route in [`paths`] until it is released.
+const ROUTES: &str = include_str!("../../src/http/routing/expected_routes.txt");
+
+const METHODS: &str = "GET GET GET GET PUT PUT POST POST DELETE HEAD OPTIONS PATCH TRACE PURGE";
+const SEGMENTS: &str = "eureka v1 v2 apps delta status api A i . .. ; ;x % %2F %25 %2541 %00 %ff %C5%BC + * \
+    hold-1ms hold-1 only-A only-%ff lane-x else-y with-lanes";
+const QUERIES: &str = "value=DOWN value=up value=UP&value=x lastDirtyTimestamp=x consistency=x \
+    consistency=linearizable app=A app=%00 limit=x exclude=x sign-in=password =&%ff";
+const HEADERS: [(&str, &str); 7] = [
+    ("Accept", "application/json"),
+    ("Accept", "text/html"),
+    ("Content-Type", "text/plain"),
+    ("Content-Encoding", "br"),
+    ("Origin", "https://portal.example"),
+    ("Access-Control-Request-Method", "GET"),
+    ("X-Netflix-Discovery-Replication", "true"),
+];
+/// Of the other headers, only the names are compared.
+const COMPARED_HEADERS: [&str; 5] = ["allow", "location", "content-type", "www-authenticate", "retry-after"];
+
+#[test]
+#[ignore = "needs a released binary; run tests/upgrade/run.sh"]
+fn random_requests_get_the_same_responses() {
+    let seed = env_value("SEED").unwrap_or(1);
+    let mut rng = StdRng::seed_from_u64(seed);
+    let paths = paths();
+    for base in ["", "/registry", "/eureka"] {
+        let dir = tempfile::tempdir().expect("create temp dir");
+        let auth_file = dir.path().join("auth.toml");
+        write_auth_file(&auth_file, PASSWORD);
+        let clusters = [Some(NodeBinary::Released), None].map(|binary| {
+            Cluster::start_prepared(1, |specs| {
+                let spec = &mut specs[0];
+                spec.binary = binary.unwrap_or(spec.binary);
+                spec.extra_flags.push(format!("--http-base-path={base}"));
+                spec.extra_flags.push("--cors-origins=https://portal.example".to_owned());
+                enable_auth(spec, &auth_file);
+            })
+        });
+        let addrs = clusters.each_ref().map(|cluster| cluster.addrs()[0]);
+        let mut statuses = BTreeSet::new();
+        for index in 0..REQUESTS_PER_BASE_PATH {
+            let request = match index % 50 {
+                0 => document("A", "i").register().with(&basic("writer", PASSWORD)),
+                _ => random_request(&mut rng, base, &paths),
+            };
+            // A backup's permit is released only after its response, so the next one may get a 503.
+            let [released, current] = addrs.map(|addr| request.expect_available(addr));
+            let sent = String::from_utf8_lossy(&request.bytes(addrs[1])).into_owned();
+            assert_eq!(
+                summary(&request, &current),
+                summary(&request, &released),
+                "seed {seed}, base path {base:?}:\n{sent}"
+            );
+            statuses.insert(current.status);
+        }
+        assert!(statuses.is_superset(&[200, 204, 400, 401, 403, 404, 405, 406, 415].into()), "{statuses:?}");
+    }
+}
+
+fn paths() -> Vec<&'static str> {
+    let paths = ROUTES.lines().filter_map(|line| line.split([' ', ':']).next());
+    // The event stream does not end.
+    paths.filter(|path| *path != "/api/dashboard/events").collect()
+}
+
+/// The parts of a response that depend on neither the time nor the version.
+fn summary<'r>(
+    request: &Request,
+    response: &'r Response,
+) -> (u16, BTreeMap<String, &'r str>, Option<String>) {
+    let headers = response.headers().iter().map(|(name, value)| {
+        let name = name.to_lowercase();
+        let value = if COMPARED_HEADERS.contains(&name.as_str()) { value.as_str() } else { "" };
+        (name, value)
+    });
+    let mut headers: BTreeMap<_, _> = headers.collect();
+    // Cookies are offered at a limited rate.
+    headers.remove("set-cookie");
+    // 0.8.0 sends this optional header with only some of its empty responses to HEAD.
+    if request.method() == "HEAD" && response.header("content-length") == Some("0") {
+        headers.remove("content-length");
+    }
+    let is_rejection = response.status >= 400 && response.status != 404;
+    (response.status, headers, is_rejection.then(|| response.text()))
+}
+
+fn random_request(rng: &mut StdRng, base: &str, paths: &[&str]) -> Request {
+    let base = if rng.random() { base } else { "" };
+    let route = paths.choose(rng).unwrap();
+    let mut path = mutate(rng, &format!("{base}{route}"));
+    if rng.random_bool(0.4) {
+        path = format!("{path}?{}", pick(rng, QUERIES));
+    }
+    let method = pick(rng, METHODS);
+    let mut request = Request::new(method, &path);
+    for (name, value) in HEADERS {
+        if rng.random_bool(0.1) {
+            request = request.header(name, value);
+        }
+    }
+    if method == "POST" && rng.random_bool(0.8) {
+        let instance = document("A", "i").json();
+        request = request.json(*[instance.as_str(), "{", "{}", r#"{"key":"x"}"#].choose(rng).unwrap());
+    }
+    // Wrong passwords are rate limited, so their status would depend on the time.
+    request.with(&match rng.random_range(0..10) {
+        0 => Credentials::default(),
+        1 => Credentials { authorization: Some("Basic !".to_owned()), tls: None },
+        2 => bearer(&format!("ci.{PASSWORD}")),
+        _ => basic(pick(rng, "reader writer admin admin"), PASSWORD),
+    })
+}
+
+fn mutate(rng: &mut StdRng, path: &str) -> String {
+    let segments = path.split('/').skip(1).map(|segment| match rng.random_range(0..36) {
+        0 => format!("//{segment}"),
+        1 => format!("/{segment}/"),
+        2 => format!("/{segment};a=%ff"),
+        3 => format!("/{}", pick(rng, SEGMENTS)),
+        4 | 5 => format!("/{segment}/{}", pick(rng, SEGMENTS)),
+        6 if !segment.is_empty() => format!("/%{:02x}{}", segment.as_bytes()[0], &segment[1..]),
+        7 => "/;v=1".to_owned(),
+        _ => format!("/{segment}"),
+    });
+    segments.collect()
+}
+
+fn pick(rng: &mut StdRng, words: &'static str) -> &'static str {
+    words.split(' ').choose(rng).unwrap()
+}
