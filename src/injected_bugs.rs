@@ -35,7 +35,7 @@ pub enum InjectedBug {
     ProposesAbandonedWrites,
     /// The leader stamps batches with its wall clock alone, so log time freezes after a forward jump.
     FreezesLogTime,
-    /// A state copied from another node's snapshot counts as an independent witness.
+    /// A state copied from another node's snapshot counts as independent.
     TrustsCopies,
     /// A leader treats its own last restart as a long stop of the whole cluster.
     MistakesRestartForOutage,

@@ -20,6 +20,7 @@
 
 #![warn(unreachable_pub)]
 
+mod alerting;
 pub mod auth;
 mod changes;
 pub mod cli;
@@ -27,7 +28,6 @@ pub mod config;
 mod dashboard;
 mod dns;
 mod drain;
-mod health;
 pub mod history;
 pub mod http;
 pub mod lessor;

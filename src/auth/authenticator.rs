@@ -113,7 +113,7 @@ impl Authenticator {
         jwt::maintain(self.accounts.clone(), cache_dir, metrics)
     }
 
-    pub fn token_witness(&self) -> Arc<dyn jwt::TokenWitness> {
+    pub fn issuer_activity(&self) -> Arc<dyn jwt::IssuerActivity> {
         Arc::new(self.accounts.clone())
     }
 

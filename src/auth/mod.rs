@@ -35,7 +35,7 @@ pub use certificate::ClientCertificate;
 pub use credentials::{GrpcToken, SecretError, hash};
 pub(crate) use credentials::{bearer_token, random, verify};
 pub use denied_writes::DeniedWrite;
-pub use jwt::TokenWitness;
+pub use jwt::IssuerActivity;
 pub use rate_limiter::RateLimiter;
 use rs_registry_api::auth::Identity;
 use rs_registry_core::registry::IssuerId;

@@ -20,8 +20,8 @@ use tempfile::NamedTempFile;
 use super::nodes::NodesArgs;
 use super::output::OutputArgs;
 use super::{load_node_config, print_to_stderr};
+use crate::alerting::plural;
 use crate::config::{InitialCluster, check_cluster_name};
-use crate::health::plural;
 use crate::node::{self, RestoreTarget};
 use crate::storage::{Backup, read_backup};
 

@@ -10,8 +10,8 @@ use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{AppName, ExpiredInstance, HealthState};
 use rs_registry_core::view::{AppView, View};
 
-use crate::health::reachability::{LookupNameCounter, is_local, warnings};
-use crate::health::scan::{HealthClock, ScannedApplication, ScannedInstance, scan};
+use crate::alerting::reachability::{LookupNameCounter, is_local, warnings};
+use crate::alerting::scan::{HealthClock, ScannedApplication, ScannedInstance, scan};
 
 /// Response size limits: metadata can differ on every instance.
 const MAX_METADATA_KEYS: usize = 100;

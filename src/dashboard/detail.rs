@@ -11,7 +11,7 @@ use rs_registry_core::registry::{Instance, InstanceKey, InstanceSummary, LeaseOw
 use rs_registry_core::view::{AppView, View};
 
 use super::changes::{api_diff, api_gaps, author_and_reason, non_empty};
-use crate::health::scan::HealthClock;
+use crate::alerting::scan::HealthClock;
 use crate::history::message::{Event, EventKind};
 use crate::history::{EventRange, HistoryReader};
 

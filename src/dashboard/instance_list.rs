@@ -17,8 +17,8 @@ use rs_registry_core::view::{AppView, View};
 
 use self::natural::NaturalKey;
 use super::changes::author_and_reason;
-use crate::health::DigestCache;
-use crate::health::scan::{HealthClock, ScannedInstance};
+use crate::alerting::DigestCache;
+use crate::alerting::scan::{HealthClock, ScannedInstance};
 
 /// Maximum number of zones in a response. Most registries have only a few.
 const MAX_ZONES: usize = 100;

@@ -1,5 +1,5 @@
 //! Dashboard content: static assets, instance lists and details, changes, deployments, timelines and rates.
-//! [`crate::http`] serves it. Alerts come from [`crate::health`].
+//! [`crate::http`] serves it. Alerts come from [`crate::alerting`].
 
 mod application;
 mod assets;

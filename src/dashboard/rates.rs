@@ -7,7 +7,7 @@ use std::time::Duration;
 use rs_registry_api::dashboard::{ClusterSummary, Rates};
 use rs_registry_support::metrics::{Metrics, RouteLabel};
 
-use crate::health::{Alert, AlertKind};
+use crate::alerting::{Alert, AlertKind};
 use crate::raft::NodeId;
 
 const READ_ROUTES: [RouteLabel; 7] = [

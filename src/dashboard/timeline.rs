@@ -10,7 +10,7 @@ use rs_registry_core::view::{AppView, View};
 
 use super::changes::{MAX_LIMIT, RowBuilder, api_gaps, parse_time};
 use super::instance_list::QueryError;
-use crate::health::scan::{HealthClock, ScannedInstance};
+use crate::alerting::scan::{HealthClock, ScannedInstance};
 use crate::history::message::{Event, EventKind, Gap, InstanceCounts};
 use crate::history::{EventRange, HistoryReader, TimelineRole};
 

@@ -6,7 +6,7 @@ use rs_registry_support::metrics::RouteLabel as Label;
 
 use crate::dashboard::ASSETS;
 use crate::http::admin::{
-    self, alerts, backup, cluster, dashboard, history, listings, metrics, probes, prometheus, sign_in,
+    self, alerts, backup, cluster, dashboard, health_checks, history, listings, metrics, prometheus, sign_in,
 };
 use crate::http::eureka::{instance, read, register, replication};
 use crate::http::path::{MAX_SEGMENTS, segments};
@@ -48,21 +48,21 @@ fn eureka_api() -> Vec<Route> {
 #[rustfmt::skip]
 fn monitoring() -> Vec<Route> {
     vec![
-        route("/livez", Open).get(probes::live, Label::Livez, Direct),
-        route("/readyz", Open).get(probes::ready, Label::Readyz, Direct),
+        route("/livez", Open).get(health_checks::live, Label::Livez, Direct),
+        route("/readyz", Open).get(health_checks::ready, Label::Readyz, Direct),
         route("/metrics", Registry).get(metrics::metrics, Label::Metrics, Direct),
-        route("/actuator", Registry).get(probes::actuator, Label::Actuator, Direct),
+        route("/actuator", Registry).get(health_checks::actuator, Label::Actuator, Direct),
         // Spring Boot health checks send no credentials.
-        route("/actuator/health", Open).get(probes::actuator_health, Label::Actuator, Direct),
-        route("/actuator/health/liveness", Open).get(probes::actuator_liveness, Label::Actuator, Direct),
-        route("/actuator/health/readiness", Open).get(probes::actuator_health, Label::Actuator, Direct),
-        route("/actuator/info", Registry).get(probes::actuator_info, Label::Actuator, Direct),
+        route("/actuator/health", Open).get(health_checks::actuator_health, Label::Actuator, Direct),
+        route("/actuator/health/liveness", Open).get(health_checks::actuator_liveness, Label::Actuator, Direct),
+        route("/actuator/health/readiness", Open).get(health_checks::actuator_health, Label::Actuator, Direct),
+        route("/actuator/info", Registry).get(health_checks::actuator_info, Label::Actuator, Direct),
         route("/actuator/prometheus", Registry).get(metrics::metrics, Label::Metrics, Direct),
         // Spring Boot 1 and JHipster paths, polled by scripts that wait for a Eureka server.
-        route("/health", Open).get(probes::actuator_health, Label::Actuator, Direct),
-        route("/info", Registry).get(probes::actuator_info, Label::Actuator, Direct),
-        route("/management/health", Open).get(probes::actuator_health, Label::Actuator, Direct),
-        route("/management/info", Registry).get(probes::actuator_info, Label::Actuator, Direct),
+        route("/health", Open).get(health_checks::actuator_health, Label::Actuator, Direct),
+        route("/info", Registry).get(health_checks::actuator_info, Label::Actuator, Direct),
+        route("/management/health", Open).get(health_checks::actuator_health, Label::Actuator, Direct),
+        route("/management/info", Registry).get(health_checks::actuator_info, Label::Actuator, Direct),
         route("/management/prometheus", Registry).get(metrics::metrics, Label::Metrics, Direct),
     ]
 }

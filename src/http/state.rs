@@ -7,11 +7,11 @@ use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::WallClock;
 use tokio::sync::{Semaphore, watch};
 
+use crate::alerting::HealthMonitor;
 use crate::auth::audit::AuditLog;
 use crate::auth::{AuditedProposer, WriteAuthorizer};
 use crate::config::Config;
 use crate::drain::{DrainContext, MAX_CONCURRENT_DRAINS};
-use crate::health::HealthMonitor;
 use crate::http::admin::dashboard::DashboardFeed;
 use crate::http::eureka::rejection_log::MisconfigurationLog;
 use crate::http::eureka::reregistrations::ReregistrationTracker;

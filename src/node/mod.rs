@@ -179,7 +179,8 @@ impl Node {
             Some(tls) => Arc::new(TlsPeerConnector { tls: tls.clone(), resolver: Resolver::system() }),
         };
         let wall_clock = WallClock::system();
-        let issuers = guard.access_control.authenticator().map(|authenticator| authenticator.token_witness());
+        let issuers =
+            guard.access_control.authenticator().map(|authenticator| authenticator.issuer_activity());
         let dependencies = NodeDependencies {
             log,
             state_machine,

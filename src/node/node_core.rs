@@ -19,7 +19,7 @@ use super::initial_source::InitialSource;
 use super::path_monitor::PathMonitor;
 use super::rejoin_check::bootstrap_nodes;
 use super::supervisor::{TaskSupervisor, first_panic, unexpected_exit};
-use crate::auth::TokenWitness;
+use crate::auth::IssuerActivity;
 use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
 use crate::lessor::Lessor;
@@ -46,7 +46,7 @@ pub struct NodeDependencies<L> {
     pub log: L,
     pub state_machine: StateMachine,
     pub lessor: Arc<Lessor>,
-    pub issuers: Option<Arc<dyn TokenWitness>>,
+    pub issuers: Option<Arc<dyn IssuerActivity>>,
     pub outgoing: Outgoing,
     pub connector: Arc<dyn PeerConnector>,
     pub addresses: AddressBook,

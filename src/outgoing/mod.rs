@@ -17,7 +17,7 @@ use rs_registry_core::registry::PeerProgress;
 use rs_registry_support::runtime::blocking;
 use webhooks::Webhooks;
 
-use crate::health::HealthMonitor;
+use crate::alerting::HealthMonitor;
 use crate::raft::propose::{Proposer, Submission};
 use crate::state_machine::StateMachine;
 

@@ -63,7 +63,7 @@ pub struct FaultInjector {
     /// The node that most recently lost its disk, and the cluster's last applied index at that time.
     lost_disk: Option<(NodeId, u64)>,
     /// The nodes that can detect a stale disk, and the time until which they are exempt from new faults.
-    witnesses: (Vec<NodeId>, u64),
+    detectors: (Vec<NodeId>, u64),
     pub corrupter: Corrupter,
 }
 
@@ -116,7 +116,7 @@ impl FaultInjector {
             paused_node,
             fault_free_since_ms: Some(0),
             lost_disk: None,
-            witnesses: (Vec::new(), 0),
+            detectors: (Vec::new(), 0),
             corrupter: Corrupter::default(),
         }
     }
@@ -189,8 +189,8 @@ impl FaultInjector {
             }
             _ => targets(kind, hosts, &self.checker),
         };
-        let (witnesses, until_ms) = &self.witnesses;
-        nodes.retain(|id| now_ms >= *until_ms || !witnesses.contains(id));
+        let (detectors, until_ms) = &self.detectors;
+        nodes.retain(|id| now_ms >= *until_ms || !detectors.contains(id));
         let loses_data = matches!(
             kind,
             FaultKind::Corrupt(..) | FaultKind::ReplaceMember | FaultKind::FailBarrierWrites(_)
@@ -288,15 +288,15 @@ impl FaultInjector {
         let applied = hosts.iter().map(SimHost::last_applied).max().unwrap_or(0);
         // A stale disk is undetectable while the nodes that hold the missing writes are down.
         if let FaultKind::StaleDisk(_) = kind {
-            let is_witness = |host: &&SimHost| {
+            let can_detect = |host: &&SimHost| {
                 host.is_healthy() && host.last_applied() == applied && !nodes.contains(&host.id)
             };
-            let witnesses: Vec<NodeId> = hosts.iter().filter(is_witness).map(|host| host.id).collect();
+            let detectors: Vec<NodeId> = hosts.iter().filter(can_detect).map(|host| host.id).collect();
             // A node that another fault has stopped stays down until that fault ends.
             let is_stopped =
                 |host: &SimHost| nodes.contains(&host.id) && (!host.is_running() || host.has_storage_fault);
-            may_lose_disk &= !witnesses.is_empty() && !hosts.iter().any(is_stopped);
-            self.witnesses = (witnesses, now_ms + STALE_DISK_DETECTION_MS);
+            may_lose_disk &= !detectors.is_empty() && !hosts.iter().any(is_stopped);
+            self.detectors = (detectors, now_ms + STALE_DISK_DETECTION_MS);
         }
         for host in hosts.iter_mut().filter(|host| nodes.contains(&host.id)) {
             let loses_data = matches!(kind, FaultKind::EmptyDisk(_) | FaultKind::StaleDisk(_));

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use rs_registry::auth::{Principal, TokenWitness};
+use rs_registry::auth::{IssuerActivity, Principal};
 use rs_registry::config::{Config, ConfigFlags};
 use rs_registry::http::{AccessControl, ConnectedClient, HttpService, Pipeline};
 use rs_registry::lessor::Lessor;
@@ -67,7 +67,7 @@ impl NewestToken {
     }
 }
 
-impl TokenWitness for NewestToken {
+impl IssuerActivity for NewestToken {
     fn newest_tokens(&self) -> Vec<(Arc<str>, Option<tokio::time::Instant>)> {
         vec![(ISSUER_URL.into(), *lock(&self.0))]
     }

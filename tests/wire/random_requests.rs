@@ -19,7 +19,7 @@ const SEED: u64 = 0x5EED;
 fn node_survives_random_and_mutated_requests() {
     let mut cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    let canary = Document::new("WITNESS", "untouched-by-any-recorded-request");
+    let canary = Document::new("CANARY", "untouched-by-any-recorded-request");
     assert_eq!(canary.register().expect(addr).status, 204);
     let recorded: Vec<Vec<u8>> = GROUPS
         .into_iter()
@@ -42,7 +42,7 @@ fn node_survives_random_and_mutated_requests() {
     assert_eq!(Request::get("/livez").expect(addr).status, 200);
     assert_eq!(canary.renew().expect(addr).status, 200);
     let before = stable_registry(addr);
-    assert!(before["WITNESS"].contains_key(&canary.id));
+    assert!(before["CANARY"].contains_key(&canary.id));
     cluster.nodes[0].restart();
     assert_eq!(stable_registry(addr), before, "the registry differs after a restart");
 }

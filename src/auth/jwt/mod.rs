@@ -56,7 +56,7 @@ pub(super) struct Issuer {
     pub grants: Vec<ClaimRule>,
     pub keys: KeySource,
     pub sign_in: Option<SignInClient>,
-    /// See [`TokenWitness::newest_tokens`].
+    /// See [`IssuerActivity::newest_tokens`].
     pub newest_token: Mutex<Option<Instant>>,
 }
 
@@ -353,12 +353,12 @@ fn explain(error: &ErrorKind, token: &[u8], audiences: &[String]) -> AuthError {
 }
 
 /// Only a new token shows that an issuer works. Its keys can be available while it issues none, and vice versa.
-pub trait TokenWitness: Send + Sync {
+pub trait IssuerActivity: Send + Sync {
     /// The URL of each issuer, and when it issued the newest token that a client has shown to this node.
     fn newest_tokens(&self) -> Vec<(Arc<str>, Option<Instant>)>;
 }
 
-impl TokenWitness for Watched<Accounts> {
+impl IssuerActivity for Watched<Accounts> {
     fn newest_tokens(&self) -> Vec<(Arc<str>, Option<Instant>)> {
         self.current()
             .issuers

@@ -4,7 +4,7 @@ use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::AppName;
 
 use super::SortColumn;
-use crate::health::scan::ScannedInstance;
+use crate::alerting::scan::ScannedInstance;
 
 pub(crate) const MAX_LIMIT: usize = 200;
 const DEFAULT_LIMIT: usize = 50;

@@ -22,8 +22,8 @@ use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
 
 use self::targets::{Target, TargetError};
+use crate::alerting::{AlertKind, Evaluation, HealthMonitor, update_command};
 use crate::auth::audit::Requester;
-use crate::health::{AlertKind, Evaluation, HealthMonitor, update_command};
 use crate::http::admin::listings::{as_json, scan};
 use crate::http::error::{ApiError, HttpError};
 use crate::http::extract::{Path, Query};

@@ -17,10 +17,10 @@ use rs_registry_core::command::{ClusterEvent, Command};
 use rs_registry_core::registry::{Author, InstanceKey, PeerProgress, PreservationScope, SelfPreservation};
 use rs_registry_support::runtime::millis;
 
+use crate::alerting::holds::HoldEstimator;
 use crate::auth::audit::Requester;
 use crate::config::HostPort;
-use crate::health::holds::HoldEstimator;
-use crate::http::admin::probes::disk_failures;
+use crate::http::admin::health_checks::disk_failures;
 use crate::http::error::{ApiError, HttpError};
 use crate::http::extract::{Path, Query};
 use crate::http::request_body::Json;

@@ -35,7 +35,7 @@ use crate::dashboard::{
     ASSETS, CounterTotals, HealthyTrend, RateHistory, cluster_summary, inline_script_hash,
 };
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary};
-use crate::http::admin::{cluster, probes, sign_in};
+use crate::http::admin::{cluster, health_checks, sign_in};
 use crate::http::rejection::with_reason;
 use crate::http::request::{QueryParameters, joined_header};
 use crate::http::response::{
@@ -148,7 +148,7 @@ pub async fn send_dashboard_events(state: Arc<AppState>) {
 
 async fn sample_healthy_instances(state: &Arc<AppState>) {
     let mut healthy = None;
-    if probes::not_ready_reason(state).is_none() {
+    if health_checks::not_ready_reason(state).is_none() {
         let shared = state.clone();
         healthy =
             blocking(move || shared.health.evaluate_in_background().instances.overview.counts.up).await.ok();
@@ -292,7 +292,7 @@ fn node_state(state: &AppState) -> NodeState {
         instances: view.instance_count(),
         statuses: statuses.into(),
         leases_run_since_ms: clock.leases_restarted_ms,
-        not_ready: probes::not_ready_reason(state),
+        not_ready: health_checks::not_ready_reason(state),
         awaiting_heartbeat: awaiting_heartbeat(&evaluation.instances.overview, &view),
         healthy_trend: lock(&state.operators.dashboard_feed.healthy_trend).to_vec(),
         troubles: legacy_summary(&evaluation, &health),

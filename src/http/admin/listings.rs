@@ -17,10 +17,10 @@ use rs_registry_support::runtime::{blocking, millis};
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
+use crate::alerting::holds::HoldEstimator;
+use crate::alerting::scan::HealthClock;
 use crate::dashboard::{InstanceQuery, application_detail, detail, list_instances, override_list};
 use crate::drain::DrainCallers;
-use crate::health::holds::HoldEstimator;
-use crate::health::scan::HealthClock;
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary, with_monitor};
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::admin::history;

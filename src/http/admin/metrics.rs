@@ -14,8 +14,8 @@ use rs_registry_support::metrics::{ExpositionFormat, LabeledFamily, ProcessStats
 use rs_registry_support::runtime::blocking;
 use tokio::time::Instant;
 
-use crate::health::holds::HoldEstimator;
-use crate::http::admin::probes::not_ready_reason;
+use crate::alerting::holds::HoldEstimator;
+use crate::http::admin::health_checks::not_ready_reason;
 use crate::http::request;
 use crate::http::response::{HttpResponse, empty, text};
 use crate::http::state::AppState;

@@ -4,10 +4,10 @@ pub(crate) mod alerts;
 pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod dashboard;
+pub(crate) mod health_checks;
 pub(crate) mod history;
 pub(crate) mod listings;
 pub(crate) mod metrics;
-pub(crate) mod probes;
 pub(crate) mod prometheus;
 pub(crate) mod sign_in;
 

@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 use tracker::{Dependency, FaultTracker, Observation};
 
 use super::background::BackgroundTasks;
-use crate::auth::TokenWitness;
+use crate::auth::IssuerActivity;
 use crate::raft::propose::Submission;
 use crate::raft::{NodeId, QuorumLossDetector, RaftStatus, Role};
 
@@ -39,7 +39,7 @@ const MIN_VERIFY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct PathMonitor {
     node: BackgroundTasks,
-    issuers: Option<Arc<dyn TokenWitness>>,
+    issuers: Option<Arc<dyn IssuerActivity>>,
     wall_clock: WallClock,
     /// When each node last refused a connection.
     refused_at: Mutex<BTreeMap<NodeId, Instant>>,
@@ -52,7 +52,7 @@ pub(super) struct PathMonitor {
 impl PathMonitor {
     pub(super) fn new(
         node: BackgroundTasks,
-        issuers: Option<Arc<dyn TokenWitness>>,
+        issuers: Option<Arc<dyn IssuerActivity>>,
         wall_clock: WallClock,
     ) -> Self {
         let polled_at = Mutex::new(Instant::now());

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use rs_registry_core::registry::{LeaseFacts, LeaseProfile, LogTime, Registry, Timestamp};
 
-use crate::health::MAX_TOLERATED_STALL_MS;
+use crate::alerting::MAX_TOLERATED_STALL_MS;
 
 /// The latest cutoff that excludes only marked leases, for a path that worked until `worked_until_ms`. Renewals were
 /// last blocked during `stall_ms`.

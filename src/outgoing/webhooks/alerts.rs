@@ -17,7 +17,7 @@ use super::format_7::{self, LocalRecords};
 use super::message::{WebhookEvent, batch_len};
 use super::reconcile::{PendingMessage, difference, pending, pending_among};
 use super::{Webhook, Webhooks};
-use crate::health::HealthMonitor;
+use crate::alerting::HealthMonitor;
 use crate::outgoing::run_blocking;
 use crate::raft::propose::{Proposer, Submission};
 use crate::state_machine::StateMachine;

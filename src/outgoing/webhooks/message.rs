@@ -8,10 +8,10 @@ use rs_registry_core::registry::{
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::alerting::is_shell_safe;
 use crate::changes::{ChangeKind, ChangeRecord};
 use crate::config::WebhookEvents;
 use crate::dashboard::detail_at_change;
-use crate::health::is_shell_safe;
 
 /// Maximum lines in the text summary. Chat services do not display more.
 const MAX_TEXT_LINES: usize = 20;

@@ -19,7 +19,7 @@ use super::Webhook;
 use super::alerts::{POLL_INTERVAL, backoff};
 use super::delivery::{DeliveryFailure, DeliveryFailureKind, WebhookSender};
 use super::message::WebhookEvent;
-use crate::health::{HealthMonitor, QUORUM_RESTORED, QuorumNotifier, QuorumState};
+use crate::alerting::{HealthMonitor, QUORUM_RESTORED, QuorumNotifier, QuorumState};
 use crate::outgoing::run_blocking;
 use crate::raft::Peers;
 

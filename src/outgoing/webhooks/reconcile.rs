@@ -10,7 +10,7 @@ use std::collections::HashSet;
 
 use rs_registry_core::registry::{AlertEvent, AlertRecord, AlertTransition, AlertUpdate, Severity};
 
-use crate::health::Evaluation;
+use crate::alerting::Evaluation;
 
 /// A message, and the updates to its alert's record that track the delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -21,8 +21,8 @@ use super::delivery::{
 use super::message::{WebhookEvent, request_id};
 use super::resume::{ResumePoint, initial_progress};
 use super::{CHECKPOINT_INTERVAL, Webhook};
+use crate::alerting::HealthMonitor;
 use crate::changes::PositionOutOfRange;
-use crate::health::HealthMonitor;
 use crate::outgoing::{ChangeSink, run_blocking};
 use crate::raft::propose::Proposer;
 use crate::state_machine::StateMachine;

@@ -2,7 +2,7 @@
 //! difference means corruption or incompatible versions. These are pure functions; `comparer` acts on their
 //! results.
 //!
-//! Only a *witness* counts toward a majority: a voter that derived its state itself, or whose copy of another
+//! Only an *independent* voter counts toward a majority: one that derived its state itself, or whose copy of another
 //! node's snapshot has been confirmed. Otherwise one corrupt node and its copy could outvote the healthy one.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ pub struct StateComparison {
     pub disputes: StateDifferences,
     /// Set if a majority of the voters independently computed a different state.
     pub deviation: Option<StateDeviation>,
-    /// The last log index at which a majority of voters witnessed this state, or all voters agreed on it.
+    /// The last log index at which a majority of voters had this state independently, or all voters agreed on it.
     pub confirmed_at: Option<u64>,
 }
 
@@ -62,21 +62,21 @@ impl ReplicaHashes {
 
     /// The state hash that a majority of voters computed independently at `local.index`, and their IDs.
     fn majority(&self, local: Checkpoint) -> Option<(u64, BTreeSet<NodeId>)> {
-        let mut witnesses: BTreeMap<u64, BTreeSet<NodeId>> = BTreeMap::new();
+        let mut voters_by_hash: BTreeMap<u64, BTreeSet<NodeId>> = BTreeMap::new();
         for (id, checkpoint) in self.checkpoints_at(local.index) {
             // A different term means a different log. Rebuilding the state cannot repair that, and the node
             // detects it from the leader's appends.
             if self.hashes[&id].is_computed_independently_at(local.index)
                 && !checkpoint.has_conflicting_term(local)
             {
-                witnesses.entry(checkpoint.hash).or_default().insert(id);
+                voters_by_hash.entry(checkpoint.hash).or_default().insert(id);
             }
         }
-        witnesses.into_iter().find(|(_, ids)| ids.len() > self.voters.len() / 2)
+        voters_by_hash.into_iter().find(|(_, ids)| ids.len() > self.voters.len() / 2)
     }
 
     /// Whether all voters agree. This confirms even copied states, since no other state could be the correct
-    /// one. Without this rule, a cluster that grew from one node would never have a majority of witnesses.
+    /// one. Without this rule, a cluster that grew from one node would never have a majority of independent voters.
     fn is_unanimous(&self, local: Checkpoint) -> bool {
         self.checkpoints_at(local.index).filter(|(_, other)| other.hash == local.hash).count()
             == self.voters.len()
@@ -135,11 +135,12 @@ pub(crate) fn check_source(
     if sender_comparison.deviation.is_some() {
         return Err(UntrustedSnapshot::Outvoted);
     }
-    let is_witness = |id| replicas.hashes.get(&id).is_some_and(|hashes| hashes.independent_from.is_some());
+    let is_independent =
+        |id| replicas.hashes.get(&id).is_some_and(|hashes| hashes.independent_from.is_some());
     let disputes = compare(this, replicas, disputes).disputes;
     let is_unsettled = disputes.values().any(|since| sender_comparison.confirmed_at < Some(*since));
-    // This node may hold the only correct state, and a non-witness sender may have copied the disputed state.
-    if is_witness(this) && is_unsettled && (disputes.contains_key(&sender) || !is_witness(sender)) {
+    // This node may hold the only correct state, and a sender that is not independent may have copied the disputed state.
+    if is_independent(this) && is_unsettled && (disputes.contains_key(&sender) || !is_independent(sender)) {
         return Err(UntrustedSnapshot::Disputed);
     }
     Ok(())

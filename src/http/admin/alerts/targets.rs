@@ -3,7 +3,7 @@
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{AlertUpdate, AppName, Severity};
 
-use crate::health::{Alert, Evaluation, MAX_KEY_BYTES, application_silence_key};
+use crate::alerting::{Alert, Evaluation, MAX_KEY_BYTES, application_silence_key};
 
 /// The prefix of an application's availability alert, which is what the CLI sends for a bare name.
 const AVAILABILITY_PREFIX: &str = "application ";

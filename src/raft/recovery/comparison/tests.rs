@@ -5,7 +5,7 @@ use super::*;
 const OWN: u64 = 7;
 const OTHER: u64 = 8;
 
-/// Voters `1..=voters`, all of them witnesses. `nodes` has each node's hashes at indexes 256, 512 and so on.
+/// Voters `1..=voters`, all of them independent. `nodes` has each node's hashes at indexes 256, 512 and so on.
 fn replicas(voters: u64, nodes: &[(NodeId, &[u64])]) -> ReplicaHashes {
     let hashes = |hashes: &[u64]| StateHashes {
         checkpoints: (1..)
@@ -81,7 +81,7 @@ fn without_a_majority_a_difference_is_a_dispute() {
 }
 
 #[test]
-fn a_copy_is_confirmed_by_a_majority_of_witnesses_or_by_unanimity() {
+fn a_copy_is_confirmed_by_a_majority_of_independent_voters_or_by_unanimity() {
     let all = || replicas(3, &[(1, &[OWN]), (2, &[OWN]), (3, &[OWN])]);
     assert_eq!(all().with_copies(&[1]).compare_as(1).confirmed_at, Some(256));
     assert_eq!(all().with_copies(&[1, 2]).compare_as(1).confirmed_at, Some(256));
@@ -153,7 +153,7 @@ fn snapshot_does_not_overwrite_disputed_state() {
 
 proptest! {
     /// Each node has hashes for a different index range, and any node may have copied the corrupt node's
-    /// state. A node deviates iff it is corrupt at an index where three healthy witnesses have a hash.
+    /// state. A node deviates iff it is corrupt at an index where three healthy independent voters have a hash.
     #[test]
     fn only_corrupt_nodes_deviate(
         windows in proptest::collection::vec((0_u64..20, 0_u64..20), 5),

@@ -3,8 +3,8 @@
 use rs_registry_core::registry::Severity;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
-use crate::health::Alert;
-use crate::health::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
+use crate::alerting::Alert;
+use crate::alerting::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
 
 /// Three healthy nodes, seen from the leader, node 1.
 fn healthy() -> ClusterSnapshot {

@@ -44,7 +44,7 @@ pub(crate) async fn ready(State(state): State<Arc<AppState>>, query: Query) -> H
     }
 }
 
-/// Rejects unknown values, so that a typo cannot silently select the stricter probe.
+/// Rejects unknown values, so that a typo cannot silently select the stricter check.
 fn excludes_quorum(parameters: &QueryParameters<'_>) -> Result<bool, String> {
     let mut is_excluded = false;
     for (_, value) in parameters.pairs().filter(|(name, _)| name == "exclude") {

@@ -210,7 +210,7 @@ mod tests {
     use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 
     use super::*;
-    use crate::health::scan::{HealthClock, scan};
+    use crate::alerting::scan::{HealthClock, scan};
 
     #[test]
     fn single_edit_counts_as_misspelling() {

@@ -1,7 +1,7 @@
 //! Checks notifications and the timeline against a world that knows which processes are alive.
 //!
 //! Processes send real commands to a state machine, each at its own moment of the default 30 s interval. The
-//! expectations are the bounds in `docs/monitoring.md`, and use nothing from `src/health`.
+//! expectations are the bounds in `docs/monitoring.md`, and use nothing from `src/alerting`.
 //!
 //! `ALERT_SEEDS=2000 ALERT_FIRST_SEED=1` selects the seeds.
 
@@ -18,11 +18,11 @@ use rs_registry_core::registry::{
 use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 use rs_registry_testkit::{env_value, search_size};
 
+use crate::alerting::DigestCache;
+use crate::alerting::evaluation::{Evaluation, InstanceReport, RegistryFacts};
+use crate::alerting::notifier::Notifier;
+use crate::alerting::scan::HealthClock;
 use crate::dashboard::{CurrentInstances, timeline};
-use crate::health::DigestCache;
-use crate::health::evaluation::{Evaluation, InstanceReport, RegistryFacts};
-use crate::health::notifier::Notifier;
-use crate::health::scan::HealthClock;
 use crate::history::tests::{EPOCH_MS, TestNode};
 
 /// An attempt of a crash loop raised the threshold of its own alert.

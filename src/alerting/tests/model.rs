@@ -16,9 +16,9 @@ use rs_registry_core::registry::{
 use rs_registry_testkit::{env_value, search_size};
 
 use super::*;
+use crate::alerting::alert::Inhibition;
+use crate::alerting::{AlertKind, application_silence_key};
 use crate::dashboard::{InstanceQuery, list_instances};
-use crate::health::alert::Inhibition;
-use crate::health::{AlertKind, application_silence_key};
 use crate::outgoing::webhooks::reconcile::pending;
 
 /// Seeds that found bugs: a deployment as self-preservation ended, a recovery before the alert was sent, a silence

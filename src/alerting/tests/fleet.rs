@@ -6,8 +6,8 @@ use rs_registry_core::registry::{
 };
 
 use super::*;
-use crate::health::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
-use crate::health::holds::HoldEstimator;
+use crate::alerting::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
+use crate::alerting::holds::HoldEstimator;
 
 const STEP_MS: i64 = 5000;
 const INTERVAL_MS: i64 = 30_000;

@@ -7,8 +7,8 @@ use rs_registry_core::registry::{AlertUpdate, LaneName, MIN_INSTANCES_KEY, Overd
 use serde_json::json;
 
 use super::*;
-use crate::health::application_silence_key;
-use crate::health::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
+use crate::alerting::application_silence_key;
+use crate::alerting::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot};
 
 /// An action, the seconds to wait after it, and the alerts expected at that point.
 type Step = (fn(&mut World), i64, &'static [&'static str]);
