@@ -1,5 +1,13 @@
 //! A replicated service registry that implements the Netflix Eureka REST API.
 //!
+//! # The core
+//!
+//! - [`http`] is the axum facade for the Eureka API and the admin API.
+//! - [`rs_registry_core::command`] has the commands that writes become.
+//! - [`raft`] replicates them with openraft, over a tonic transport.
+//! - [`state_machine`] applies them, and [`storage`] keeps a copy of the state in sled.
+//! - [`lessor`] runs on the leader, and proposes the expiry of leases that are due.
+//!
 //! # Write path
 //!
 //! A client sends a request to any node. [`http`] routes it, [`auth`] authenticates and authorizes it, and
@@ -14,34 +22,43 @@
 //! touch neither the log nor the disk. For a linearizable read, the node first fetches the commit index from
 //! the leader.
 //!
-//! See `docs/architecture.md` for the allowed dependencies between modules.
+//! See `docs/architecture.md` for a code map and the allowed dependencies between modules.
 //!
 //! The Rust items of this crate are internal and may change in any release.
 
 #![warn(unreachable_pub)]
 
-mod alerting;
-pub mod auth;
-mod changes;
-pub mod cli;
-pub mod config;
-mod dashboard;
-mod dns;
-mod drain;
-pub mod history;
+// The core.
 pub mod http;
 pub mod lessor;
-pub mod node;
-pub mod outgoing;
-pub mod probes;
-pub mod provisional;
 pub mod raft;
-pub mod readers;
-mod serving;
-mod setup;
 pub mod state_machine;
 pub mod storage;
+
+// Running a node.
+pub mod auth;
+pub mod cli;
+pub mod config;
+pub mod node;
+mod serving;
+mod setup;
+
+// Other ways to read the registry.
+mod changes;
+mod dns;
+pub mod outgoing;
 pub mod xds;
+
+// Keeping callers away from instances that are stopping or dead.
+mod drain;
+pub mod probes;
+pub mod provisional;
+pub mod readers;
+
+// For operators.
+mod alerting;
+mod dashboard;
+pub mod history;
 
 #[cfg(feature = "injected-bugs")]
 pub mod injected_bugs;
