@@ -166,10 +166,10 @@ fn add_freshness_headers(state: &AppState, index: u64, headers: &mut HeaderMap) 
 
 /// `GET status`: Eureka's server status document, limited to the fields that apply here.
 pub(crate) async fn server_status(mut fetch: Fetch) -> Result<impl IntoResponse, HttpError> {
-    let waited = fetch.wait(None).await;
     let format = request::format(&fetch.head.headers)?;
-    ensure_consistency(&fetch.state, &QueryParameters::new(fetch.head.uri.query())).await?;
-    Ok((waited.map(Extension), status_document(&fetch.state, format)))
+    let waited = fetch.wait(None).await;
+    let consistency = ensure_consistency(&fetch.state, &QueryParameters::new(fetch.head.uri.query())).await;
+    Ok((waited.map(Extension), consistency.map(|()| status_document(&fetch.state, format))))
 }
 
 fn status_document(state: &AppState, format: WireFormat) -> HttpResponse {
