@@ -8,12 +8,14 @@
 //! long. For that time it neither requests nor grants a pre-vote. This can only delay an election, so safety does
 //! not depend on it.
 
+use std::fmt::Debug;
 use std::io;
+use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::OptionalSend;
-use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 
@@ -67,7 +69,7 @@ impl<L> TimedLog<L> {
 }
 
 impl<L: NodeLog> RaftLogStorage<TypeConfig> for TimedLog<L> {
-    type LogReader = L::LogReader;
+    type LogReader = UnleasedReader<L::LogReader>;
 
     async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
         let started_at = Instant::now();
@@ -90,7 +92,7 @@ impl<L: NodeLog> RaftLogStorage<TypeConfig> for TimedLog<L> {
     }
 
     async fn get_log_reader(&mut self) -> Self::LogReader {
-        self.log.get_log_reader().await
+        UnleasedReader { reader: self.log.get_log_reader().await, node_id: self.node_id }
     }
 
     async fn save_committed(&mut self, committed: Option<RaftLogId>) -> io::Result<()> {
@@ -111,6 +113,37 @@ impl<L: NodeLog> RaftLogStorage<TypeConfig> for TimedLog<L> {
 
     async fn truncate_after(&mut self, last_log_id: Option<RaftLogId>) -> io::Result<()> {
         self.log.truncate_after(last_log_id).await
+    }
+}
+
+/// Reads the stored vote for another leader as a vote for that candidate.
+///
+/// openraft would otherwise grant that leader a new lease at startup, which delays the election after an outage. Only
+/// lease reads depend on it, and this server has none. The vote still excludes every other candidate of its term, and
+/// the leader's next message restores the rest.
+pub(crate) struct UnleasedReader<R> {
+    reader: R,
+    node_id: NodeId,
+}
+
+impl<R: RaftLogReader<TypeConfig>> RaftLogReader<TypeConfig> for UnleasedReader<R> {
+    async fn read_vote(&mut self) -> io::Result<Option<RaftVote>> {
+        let Some(mut vote) = self.reader.read_vote().await? else { return Ok(None) };
+        if vote.leader_id.voted_for != self.node_id {
+            vote.committed = false;
+        }
+        Ok(Some(vote))
+    }
+
+    async fn try_get_log_entries<B>(&mut self, range: B) -> io::Result<Vec<RaftEntry>>
+    where
+        B: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        self.reader.try_get_log_entries(range).await
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
+        self.reader.limited_get_log_entries(start, end).await
     }
 }
 

@@ -72,7 +72,7 @@ impl Consensus {
     ///
     /// A follower normally waits for the election timeout before it campaigns. A node that has just started
     /// has no leader to wait for, so it sends PreVote requests sooner (Raft thesis, §9.6). Peers that are in
-    /// contact with a leader reject them, and Raft sends none during one leader lease after a follower restarts.
+    /// contact with a leader reject them.
     pub async fn campaign_early(&self, min_election_timeout: Duration) {
         self.wait_for_admission().await;
         let (start, term) = (Instant::now(), self.status().term);
@@ -80,7 +80,7 @@ impl Consensus {
             let delay =
                 RaftRuntime::thread_rng().random_range(min_election_timeout / 8..min_election_timeout / 2);
             tokio::time::sleep(delay).await;
-            if start.elapsed() >= self.leader_lease + min_election_timeout || !self.is_idle_voter(term) {
+            if start.elapsed() >= min_election_timeout || !self.is_idle_voter(term) {
                 return;
             }
             if self.raft.trigger().elect(true).await.is_err() {

@@ -88,7 +88,7 @@ pub struct Consensus {
     identity: ClusterIdentity,
     node_id: NodeId,
     /// `election_timeout_max_ms`: for this long after a heartbeat, a follower votes for no other candidate.
-    pub(super) leader_lease: Duration,
+    leader_lease: Duration,
     /// See [`RaftStatus::unresponsive_after`].
     unresponsive_after: Duration,
 }
