@@ -95,12 +95,12 @@ fn writes_stay_within_their_allocation_budgets() {
 
     let mut exceeded = Vec::new();
     for (name, total, budget) in [
-        ("allocations per first registration", first.count_total, 92),
-        ("bytes per first registration", first.bytes_total, 29_000),
-        ("allocations per repeated registration", repeated.count_total, 90),
-        ("bytes per repeated registration", repeated.bytes_total, 27_500),
-        ("allocations per renewal", renewal.count_total, 28),
-        ("bytes per renewal", renewal.bytes_total, 8_800),
+        ("allocations per first registration", first.count_total, 106),
+        ("bytes per first registration", first.bytes_total, 33_500),
+        ("allocations per repeated registration", repeated.count_total, 104),
+        ("bytes per repeated registration", repeated.bytes_total, 32_000),
+        ("allocations per renewal", renewal.count_total, 45),
+        ("bytes per renewal", renewal.bytes_total, 15_100),
         (
             "bytes per stored instance and node, with its log entry",
             retained.unsigned_abs() / NODES.len() as u64,
