@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# For three nodes. Without the changed dependency each takes 26 MiB more.
+# For three nodes.
 most_more_kib=$((3 * 1024))
 http_port=${HTTP_PORT:-28761}
 peer_port=${PEER_PORT:-29761}
