@@ -1,5 +1,5 @@
 //! Replicated alert state: the last notification, what each webhook received, the acknowledgment and the
-//! silence. The leader decides which alerts fire; see the server's `health` module.
+//! silence. The leader decides which alerts fire; see the server's `alerting` module.
 
 use std::collections::BTreeMap;
 
