@@ -65,6 +65,28 @@ fn write_to_any_node_wakes_long_poll() {
 }
 
 #[test]
+fn only_delta_reads_long_poll() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    assert_eq!(Document::new("HOLD", "i-1").register().expect(addr).status, 204);
+    let cached = Request::get("/eureka/apps").accept_json().expect(addr);
+    let long_poll = start_long_poll(&read_after(DELTA, &cached), addr);
+    for path in [
+        "/eureka/apps/delta",
+        "/eureka/only-HOLD/apps/delta",
+        "/eureka/hold-30s/apps",
+        "/eureka/hold-30s/apps/HOLD",
+    ] {
+        let start = Instant::now();
+        let response = read_after(path, &cached).expect(addr);
+        assert!(matches!(response.status, 200 | 304), "{path}: {response:?}");
+        assert!(start.elapsed() < MAX_WAKEUP_TIME, "{path} was held");
+    }
+    assert_eq!(Document::new("HOLD", "i-2").register().expect(addr).status, 204);
+    assert_eq!(long_poll.join().expect("response").0.status, 200);
+}
+
+#[test]
 fn client_without_etags_long_polls_on_same_connection() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
