@@ -10,6 +10,9 @@ use tokio::time::Instant;
 
 /// Log time has jumped if it gains this much on the monotonic clock between two readings.
 const MAX_GAIN: Duration = Duration::from_secs(1);
+/// A gain between this and [`MAX_GAIN`] is a step, as when a wall clock that was behind is corrected. Commit latency
+/// can cause one too, so it is only deducted from the silence, which continues.
+const MIN_STEP: Duration = Duration::from_millis(100);
 /// A smaller jump hardly changes which removals are recent.
 const MAX_HARMLESS_GAIN: Duration = Duration::from_secs(60);
 
@@ -18,11 +21,20 @@ pub(super) struct ProbeTime {
     pub now_ms: i64,
     /// The end of the last jump.
     jumped_to_ms: i64,
+    last_step: ClockStep,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct ClockStep {
+    from_ms: i64,
+    to_ms: i64,
 }
 
 impl ProbeTime {
     pub(super) fn silent_ms(self, renewed_ms: i64) -> u64 {
-        u64::try_from(self.now_ms - renewed_ms.max(self.jumped_to_ms)).unwrap_or(0)
+        let since_ms = renewed_ms.max(self.jumped_to_ms);
+        let skipped_ms = self.last_step.to_ms.min(self.now_ms) - self.last_step.from_ms.max(since_ms);
+        u64::try_from(self.now_ms - since_ms - skipped_ms.max(0)).unwrap_or(0)
     }
 }
 
@@ -44,16 +56,21 @@ impl ProbeClock {
     /// `health` is the registry's at `now_ms`.
     pub(super) fn advance(&mut self, now_ms: i64, health: &HealthState) -> ProbeTime {
         let mut jumped_to_ms = 0;
+        let mut last_step = ClockStep::default();
         if let Some(last) = self.last.take() {
             let expected_ms = last.time.now_ms.saturating_add_unsigned(millis(last.at.elapsed()));
             let gain = Duration::from_millis(u64::try_from(now_ms - expected_ms).unwrap_or(0));
             // The estimate returns from a jump of this node's wall clock that never entered the log.
             jumped_to_ms = if gain > MAX_GAIN { now_ms } else { last.time.jumped_to_ms.min(now_ms) };
+            last_step = last.time.last_step;
+            if (MIN_STEP..=MAX_GAIN).contains(&gain) {
+                last_step = ClockStep { from_ms: expected_ms, to_ms: now_ms };
+            }
             if gain > MAX_HARMLESS_GAIN {
                 self.retain_totals(&last);
             }
         }
-        let time = ProbeTime { now_ms, jumped_to_ms };
+        let time = ProbeTime { now_ms, jumped_to_ms, last_step };
         self.last = Some(ClockReading { at: Instant::now(), time, health: health.clone() });
         time
     }
@@ -110,5 +127,18 @@ mod tests {
         }
         advance(WitnessCount::RECENT_REMOVAL).await;
         assert_eq!(clock.min_total(&app), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn small_step_neither_counts_as_silence_nor_restarts_it() {
+        let mut clock = ProbeClock::default();
+        let health = HealthState::default();
+        clock.advance(10_000, &health);
+        advance(Duration::from_secs(1)).await;
+        clock.advance(11_880, &health);
+        advance(Duration::from_secs(1)).await;
+        let time = clock.advance(12_880, &health);
+        assert_eq!(time.silent_ms(9000), 3000);
+        assert_eq!(time.silent_ms(12_000), 880);
     }
 }
