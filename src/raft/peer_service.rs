@@ -254,7 +254,7 @@ impl Peer for PeerService {
             report: Some(self.consensus.report(&self.peers).into()),
             longest_interval_ms: u64::try_from(max_poll_interval.as_millis()).ok(),
             token_ages_ms: self.peers.local_token_ages_ms(),
-            unreachable_leader: self.peers.unreachable_leader(),
+            unreachable_leader: self.peers.unreachable_leader(self.consensus.current_vote().leader_id.term),
             quorum_alerts: self.peers.local_quorum_alerts(),
             first_term: self.consensus.first_term(),
         }))

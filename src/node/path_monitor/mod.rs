@@ -227,7 +227,7 @@ impl PathMonitor {
         if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresForwardingFailures) {
             return false;
         }
-        self.node.peers.cannot_forward(id, status.node_id)
+        self.node.peers.cannot_forward(id, status.node_id, status.term)
     }
 
     async fn probe_unresponsive_nodes(&self) {

@@ -28,6 +28,7 @@ pub fn check_forwarding(consensus: Consensus, peers: Arc<Peers>) -> impl Future<
                 sleep(LEADER_POLL_INTERVAL).await;
                 continue;
             };
+            let term = consensus.current_vote().leader_id.term;
             let last_failure = || Some(peers.poll_results().get(&leader)?.1.failure()?.to_owned());
             // An earlier failure may date from before that node started.
             if peers.take_failed_forward() || failures > 0 || last_failure().is_some() {
@@ -37,7 +38,7 @@ pub fn check_forwarding(consensus: Consensus, peers: Arc<Peers>) -> impl Future<
                 last_failure().map(|reason| format!("cannot forward writes to node {leader}: {reason}"));
             failures = if failure.is_some() { failures.saturating_add(1) } else { 0 };
             // The leader must hold short leases before this node would become unready.
-            peers.set_unreachable_leader(failure.is_some().then_some(leader));
+            peers.set_unreachable_leader(failure.is_some().then_some((leader, term)));
             if failures == 0 || failures >= MAX_FAILURES {
                 consensus.blockers().set_forwarding_failure(failure);
             }

@@ -50,7 +50,8 @@ pub struct Peers {
     callers: DescribeCallers,
     /// Whether a forwarded batch has failed since the leader was last checked.
     has_failed_forward: AtomicBool,
-    unreachable_leader: Mutex<Option<NodeId>>,
+    /// With the term in which it was unreachable.
+    unreachable_leader: Mutex<Option<(NodeId, u64)>>,
 }
 
 impl Peers {
@@ -212,12 +213,14 @@ impl Peers {
     }
 
     /// The leader from which this node receives the log, but to which it cannot forward writes.
-    pub(super) fn unreachable_leader(&self) -> Option<NodeId> {
-        *lock(&self.unreachable_leader)
+    pub(super) fn unreachable_leader(&self, term: u64) -> Option<NodeId> {
+        let (leader, failed_in_term) = (*lock(&self.unreachable_leader))?;
+        // A leader that has restarted can be elected again.
+        (failed_in_term == term).then_some(leader)
     }
 
-    pub(super) fn set_unreachable_leader(&self, leader: Option<NodeId>) {
-        *lock(&self.unreachable_leader) = leader;
+    pub(super) fn set_unreachable_leader(&self, leader_and_term: Option<(NodeId, u64)>) {
+        *lock(&self.unreachable_leader) = leader_and_term;
     }
 
     /// Returns the open forwarding stream to `leader`, or opens one.

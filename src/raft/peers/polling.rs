@@ -204,10 +204,11 @@ impl Peers {
         lock(&self.poll_results).get(&id).and_then(PeerPollResult::report).is_some_and(warns)
     }
 
-    /// Whether the peer reported in the last poll that it cannot forward writes to `leader`.
-    pub fn cannot_forward(&self, id: NodeId, leader: NodeId) -> bool {
-        let has_responded = lock(&self.poll_results).get(&id).is_some_and(PeerPollResult::is_reachable);
-        has_responded
+    /// Whether the peer reported in the last poll that it cannot forward writes to the `leader` of `term`.
+    pub fn cannot_forward(&self, id: NodeId, leader: NodeId, term: u64) -> bool {
+        let reported_term =
+            lock(&self.poll_results).get(&id).and_then(PeerPollResult::report).map(|report| report.term);
+        reported_term == Some(term)
             && lock(&self.descriptions).get(&id).is_some_and(|peer| peer.unreachable_leader == Some(leader))
     }
 
