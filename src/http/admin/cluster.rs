@@ -258,7 +258,8 @@ async fn change_membership(
     change: MembershipChange,
 ) -> Result<HttpResponse, ApiError> {
     let (consensus, peers) = (state.consensus.clone(), state.cluster.peers.clone());
-    let (audit, proposer) = (state.audit, state.proposer.clone());
+    let audit = state.audit;
+    let proposer = state.proposer.clone();
     // Spawned so that the audit line is written even if the client disconnects. Timeouts bound the task.
     let task = tokio::spawn(async move {
         let result = if requester.connection.is_disconnected() {

@@ -85,7 +85,8 @@ pub(crate) async fn sign_in(State(state): State<Arc<AppState>>, head: Parts) -> 
     let fragment = fragment(&parameters.first("to").unwrap_or_default()).to_owned();
     match option.begin(format!("{root_url}api/dashboard/callback"), fragment).await {
         Ok((url, pending)) => {
-            let (mut response, path) = (redirect(&url), callback_path(&state, option));
+            let mut response = redirect(&url);
+            let path = callback_path(&state, option);
             set_cookie(
                 &mut response,
                 &pending_cookie(&pending.state()),

@@ -104,12 +104,14 @@ pub(crate) async fn set_status(
     request: Request,
 ) -> Result<HttpResponse, HttpError> {
     let parameters = QueryParameters::new(request.uri().query());
-    let (key, status) = (instance.key, parameters.status("value")?.ok_or(HttpError::BadParameter("value"))?);
+    let key = instance.key;
+    let status = parameters.status("value")?.ok_or(HttpError::BadParameter("value"))?;
     let requester = requester.with_reason(parameters.reason()?);
     if drain::is_requested(&parameters, status)? {
         return drain::drain_one(&state, &requester, key, &parameters).await;
     }
-    let (origin, last_dirty_ms) = (request::origin(request.headers()), parameters.last_dirty_ms()?);
+    let origin = request::origin(request.headers());
+    let last_dirty_ms = parameters.last_dirty_ms()?;
     // A standard Eureka request has no `until`. It usually comes from the instance or its shutdown hook, not
     // from an operator.
     let command = match parameters.first("until").as_deref() {

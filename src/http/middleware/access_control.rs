@@ -77,11 +77,13 @@ impl AccessControl {
         let from = client.from;
         let role = endpoint.access.role(request.method());
         let is_renewal = endpoint.shedding == Shedding::Renewal;
-        if let Some(authenticator) = self.authenticator.as_ref().filter(|_| endpoint.session.is_some()) {
+        if endpoint.session.is_some()
+            && let Some(authenticator) = &self.authenticator
+        {
             request.extensions_mut().insert(authenticator.accounts());
         }
         let is_limited = role.is_some() || endpoint.session == Some(SessionUse::SignIn);
-        let limiter = self.rate_limiter.as_ref().filter(|_| is_limited);
+        let limiter = if is_limited { self.rate_limiter.as_ref() } else { None };
         if let Some(Err(wait)) = limiter.map(|limiter| limiter.check(from.ip())) {
             return Err(with_reason(retry_after(StatusCode::TOO_MANY_REQUESTS, wait), RATE_LIMIT_REASON));
         }
@@ -92,7 +94,8 @@ impl AccessControl {
             return Err(with_reason(empty(StatusCode::FORBIDDEN), "cross-site write from a browser"));
         }
         let is_stream = endpoint.session == Some(SessionUse::Stream);
-        let version = self.authenticator.as_ref().filter(|_| is_stream).map(Authenticator::auth_version);
+        let version =
+            if is_stream { self.authenticator.as_ref().map(Authenticator::auth_version) } else { None };
         let principal = self.authenticate(request.headers(), client).await;
         if endpoint.session == Some(SessionUse::Page) && request.uri().query() == Some(PASSWORD_QUERY) {
             return Err(match principal {
