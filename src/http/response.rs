@@ -97,9 +97,16 @@ pub(crate) fn with_header(mut response: HttpResponse, name: HeaderName, value: H
 }
 
 pub(crate) fn page(page: Page) -> HttpResponse {
-    let (media_type, gzip, remaining) = (page.media_type(), page.gzip(), page.len() as u64);
-    let mut response = Response::new(Body::new(PageBody { chunks: page.into_iter(), remaining }));
+    let media_type = page.media_type();
+    let gzip = page.gzip();
+    let remaining = page.len() as u64;
+    let is_streamed = page.is_streamed();
+    let body = PageBody { chunks: page.into_iter(), remaining, is_streamed, must_yield: false };
+    let mut response = Response::new(Body::new(body));
     let headers = response.headers_mut();
+    if is_streamed {
+        headers.insert(header::CONTENT_LENGTH, remaining.into());
+    }
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     if gzip {
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
@@ -107,10 +114,13 @@ pub(crate) fn page(page: Page) -> HttpResponse {
     response
 }
 
-/// Streams a page's chunks without copying them, with an exact size hint.
+/// Sends a page's chunks without copying them.
 struct PageBody {
     chunks: PageChunks,
     remaining: u64,
+    /// See [`Page::is_streamed`]. Such a body yields after each chunk, so that it cannot delay heartbeats.
+    is_streamed: bool,
+    must_yield: bool,
 }
 
 impl http_body::Body for PageBody {
@@ -119,8 +129,13 @@ impl http_body::Body for PageBody {
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
+        cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        if std::mem::take(&mut self.must_yield) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        self.must_yield = self.is_streamed;
         let next = self.chunks.next();
         self.remaining -= next.as_ref().map_or(0, |chunk| chunk.len() as u64);
         Poll::Ready(next.map(|chunk| Ok(Frame::data(chunk))))
@@ -131,7 +146,8 @@ impl http_body::Body for PageBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.remaining)
+        // A body of an exact size is read many chunks ahead.
+        if self.is_streamed { SizeHint::default() } else { SizeHint::with_exact(self.remaining) }
     }
 }
 

@@ -10,6 +10,18 @@ use crate::registry::{AppName, Registration};
 const APPLICATION_LEVEL: usize = 1;
 const INSTANCE_LEVEL: usize = APPLICATION_LEVEL + 1;
 
+/// Receives the text of an application, which can be too large to hold in memory.
+pub trait TextSink {
+    /// The buffer to append to. It is requested again for each instance, so the sink can consume it in between.
+    fn buffer(&mut self) -> &mut Vec<u8>;
+}
+
+impl TextSink for Vec<u8> {
+    fn buffer(&mut self) -> &mut Vec<u8> {
+        self
+    }
+}
+
 /// Appends an instance as a child of an application.
 pub fn instance_fragment(format: WireFormat, registration: &Registration, out: &mut Vec<u8>) {
     match format {
@@ -27,12 +39,12 @@ pub fn application_fragment<'r>(
     format: WireFormat,
     name: &AppName,
     instances: impl Iterator<Item = &'r Registration>,
-    out: &mut Vec<u8>,
+    out: &mut dyn TextSink,
 ) {
     match format {
         WireFormat::Json | WireFormat::CompactJson => json_application(format, name, instances, out),
         WireFormat::Xml | WireFormat::CompactXml => {
-            xml_application(format, name, instances, &mut xml_writer(format, APPLICATION_LEVEL, out));
+            xml_application(format, name, instances, APPLICATION_LEVEL, out);
         }
     }
 }
@@ -91,18 +103,25 @@ pub fn application_document<'r>(
     instances: impl Iterator<Item = &'r Registration>,
 ) -> Vec<u8> {
     let mut out = Vec::new();
+    write_application_document(format, name, instances, &mut out);
+    out
+}
+
+/// Like [`application_document`], but writes to `out`.
+pub fn write_application_document<'r>(
+    format: WireFormat,
+    name: &AppName,
+    instances: impl Iterator<Item = &'r Registration>,
+    out: &mut dyn TextSink,
+) {
     match format {
         WireFormat::Json | WireFormat::CompactJson => {
-            out.extend_from_slice(b"{\"application\":");
-            json_application(format, name, instances, &mut out);
-            out.push(b'}');
+            out.buffer().extend_from_slice(b"{\"application\":");
+            json_application(format, name, instances, out);
+            out.buffer().push(b'}');
         }
-        WireFormat::Xml | WireFormat::CompactXml => {
-            xml_application(format, name, instances, &mut xml_writer(format, 0, &mut out));
-            trim_trailing_newline(&mut out);
-        }
+        WireFormat::Xml | WireFormat::CompactXml => xml_application(format, name, instances, 0, out),
     }
-    out
 }
 
 /// Encodes the response body for a single instance. The compact formats fall back to the full encoding.
@@ -126,36 +145,44 @@ fn json_application<'r>(
     format: WireFormat,
     name: &AppName,
     instances: impl Iterator<Item = &'r Registration>,
-    out: &mut Vec<u8>,
+    out: &mut dyn TextSink,
 ) {
-    out.extend_from_slice(b"{\"name\":");
-    scalar(name.as_str(), out);
-    out.extend_from_slice(b",\"instance\":[");
+    out.buffer().extend_from_slice(b"{\"name\":");
+    scalar(name.as_str(), out.buffer());
+    out.buffer().extend_from_slice(b",\"instance\":[");
     for (index, registration) in instances.enumerate() {
+        let buffer = out.buffer();
         if index > 0 {
-            out.push(b',');
+            buffer.push(b',');
         }
-        instance_fragment(format, registration, out);
+        instance_fragment(format, registration, buffer);
     }
-    out.extend_from_slice(b"]}");
+    out.buffer().extend_from_slice(b"]}");
 }
 
 fn xml_application<'r>(
     format: WireFormat,
     name: &AppName,
     instances: impl Iterator<Item = &'r Registration>,
-    xml: &mut XmlWriter<'_>,
+    level: usize,
+    out: &mut dyn TextSink,
 ) {
+    let mut xml = xml_writer(format, level, out.buffer());
     xml.open("application", "");
     xml.text("name", name.as_str());
     for registration in instances {
+        let mut xml = xml_writer(format, level + 1, out.buffer());
         if format == WireFormat::CompactXml {
-            xml_encode::compact_instance(registration, xml);
+            xml_encode::compact_instance(registration, &mut xml);
         } else {
-            xml_encode::instance(registration, xml);
+            xml_encode::instance(registration, &mut xml);
         }
     }
-    xml.close("application");
+    let buffer = out.buffer();
+    xml_writer(format, level + 1, buffer).close("application");
+    if level == 0 {
+        trim_trailing_newline(buffer);
+    }
 }
 
 fn xml_writer(format: WireFormat, level: usize, out: &mut Vec<u8>) -> XmlWriter<'_> {

@@ -38,8 +38,8 @@ pub use decode::{
 };
 pub use document::{DeclaredDataCenter, InstanceDocument};
 pub use envelope::{
-    application_document, application_fragment, applications_header, applications_separator,
-    applications_trailer, instance_document, instance_fragment,
+    TextSink, application_document, application_fragment, applications_header, applications_separator,
+    applications_trailer, instance_document, instance_fragment, write_application_document,
 };
 pub use format::{RequestFormat, WireFormat};
 pub use negotiate::{

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
-use super::gzip::{self, Checksum, Deflater};
+use super::gzip::{self, Checksum, DeflatingSink};
 use super::instance::InstanceView;
 use super::lanes::LaneMembership;
 use super::members::RoutableInstance;
-use super::page::{Page, PerFormat};
+use super::page::{Page, PageEncoding, PerFormat};
 use crate::eureka::{
-    StatusCounts, WireFormat, application_document, application_fragment, applications_separator,
+    StatusCounts, TextSink, WireFormat, application_fragment, applications_separator,
+    write_application_document,
 };
 use crate::registry::{AppName, InstanceId, InstanceKey, LaneApp, Registration};
 
@@ -29,6 +30,8 @@ pub struct AppView {
     statuses: StatusCounts,
     lane_members: LaneMembership,
     changed_at: u64,
+    /// The costs of its instances and VIP names; see [`super::usage`].
+    pub(super) costs: u64,
 }
 
 impl AppView {
@@ -38,6 +41,7 @@ impl AppView {
             name,
             instances: OrdMap::new(),
             changed_at: 0,
+            costs: 0,
             fragments: FragmentCache::default(),
             documents: PerFormat::default(),
             statuses: StatusCounts::default(),
@@ -146,10 +150,12 @@ impl AppView {
     }
 
     /// The single-application response, uncompressed. Renewal times are as of the first encoding.
-    pub(super) fn page(&self, format: WireFormat) -> Page {
+    pub(super) fn page(&self, format: WireFormat, encoding: PageEncoding) -> Page {
         let encode_page = || {
             let current = self.current();
-            Page::from_body(format, application_document(format, &self.name, current.iter()))
+            Page::from_text(format, encoding, |out| {
+                write_application_document(format, &self.name, current.iter(), out)
+            })
         };
         self.documents.get_or_init(format, encode_page).clone()
     }
@@ -177,6 +183,7 @@ impl Clone for AppView {
             name: self.name.clone(),
             instances: self.instances.clone(),
             changed_at: self.changed_at,
+            costs: self.costs,
             statuses: self.statuses,
             lane_members: self.lane_members.clone(),
             fragments: FragmentCache::default(),
@@ -190,7 +197,7 @@ impl FragmentSource for AppView {
         &self.fragments
     }
 
-    fn encode(&self, format: WireFormat, out: &mut Vec<u8>) {
+    fn encode(&self, format: WireFormat, out: &mut dyn TextSink) {
         application_fragment(format, &self.name, self.current().iter(), out);
     }
 }
@@ -200,7 +207,7 @@ pub(super) trait FragmentSource {
     fn fragments(&self) -> &FragmentCache;
 
     /// Appends the application as it appears in an envelope, without a separator.
-    fn encode(&self, format: WireFormat, out: &mut Vec<u8>);
+    fn encode(&self, format: WireFormat, out: &mut dyn TextSink);
 }
 
 /// The cached encodings of a fragment. Compressing does not also cache the plain text, which is ten times
@@ -216,8 +223,11 @@ pub(super) struct FragmentCache {
 }
 
 impl FragmentCache {
-    pub(super) fn is_cached(&self, format: WireFormat, gzip: bool) -> bool {
-        if gzip { self.deflated.get(format).is_some() } else { self.plain.get(format).is_some() }
+    pub(super) fn is_cached(&self, format: WireFormat, encoding: PageEncoding) -> bool {
+        match encoding {
+            PageEncoding::Plain => self.plain.get(format).is_some(),
+            PageEncoding::Deflated | PageEncoding::Gzip => self.deflated.get(format).is_some(),
+        }
     }
 }
 
@@ -233,8 +243,7 @@ struct DeflatedFragment {
 #[derive(Default)]
 pub(super) struct FragmentEncoder {
     text: Vec<u8>,
-    compressed: Vec<u8>,
-    deflater: Option<Deflater>,
+    sink: DeflatingSink,
 }
 
 impl FragmentEncoder {
@@ -274,22 +283,16 @@ impl FragmentEncoder {
 
     fn deflate(&mut self, application: &impl FragmentSource, format: WireFormat) -> DeflatedFragment {
         let separator = applications_separator(format);
-        self.compressed.clear();
         if !separator.is_empty() {
-            gzip::store(separator, false, &mut self.compressed);
+            self.sink.store_prefix(separator);
         }
-        self.text.clear();
-        let text = match application.fragments().plain.get(format) {
-            Some(plain) => &plain[separator.len()..],
-            None => {
-                application.encode(format, &mut self.text);
-                &self.text
-            }
-        };
-        self.deflater.get_or_insert_with(Deflater::new).deflate(text, &mut self.compressed);
-        let without_separator = Checksum::of(text);
+        match application.fragments().plain.get(format) {
+            Some(plain) => self.sink.buffer().extend_from_slice(&plain[separator.len()..]),
+            None => application.encode(format, &mut self.sink),
+        }
+        let (bytes, without_separator) = self.sink.finish();
         DeflatedFragment {
-            bytes: Bytes::copy_from_slice(&self.compressed),
+            bytes,
             without_separator,
             with_separator: Checksum::of(separator).combine(without_separator),
         }

@@ -6,7 +6,8 @@ use imbl::OrdMap;
 
 use super::application::{FragmentCache, FragmentSource};
 use super::lanes::LaneMembership;
-use crate::eureka::{WireFormat, application_fragment};
+use super::usage::instance_cost;
+use crate::eureka::{TextSink, WireFormat, application_fragment};
 use crate::registry::{Action, AppName, InstanceId, InstanceKey, Registration};
 
 /// Delta entries grouped by application, so that a change re-encodes only its own application's entries.
@@ -14,6 +15,7 @@ use crate::registry::{Action, AppName, InstanceId, InstanceKey, Registration};
 pub(super) struct DeltaView {
     groups: OrdMap<AppName, Arc<DeltaGroup>>,
     entries: usize,
+    costs: EntryCosts,
     /// The log index of the most recently added entry.
     latest_index: u64,
 }
@@ -27,9 +29,35 @@ pub(super) struct DeltaGroup {
     /// The log index of the most recently added entry.
     latest_index: u64,
     lane_members: LaneMembership,
+    costs: EntryCosts,
     fragments: FragmentCache,
     /// See [`DeltaGroup::after`].
     suffixes: Mutex<Vec<Arc<DeltaGroup>>>,
+}
+
+/// Sums of [`instance_cost`] over delta entries.
+#[derive(Debug, Clone, Copy, Default)]
+struct EntryCosts {
+    all: u64,
+    /// Only these entries own their documents.
+    removed: u64,
+}
+
+impl EntryCosts {
+    fn of(registration: &Registration) -> Self {
+        let all = instance_cost(&registration.instance);
+        Self { all, removed: if registration.action == Action::Deleted { all } else { 0 } }
+    }
+
+    fn add(&mut self, other: Self) {
+        self.all += other.all;
+        self.removed += other.removed;
+    }
+
+    fn subtract(&mut self, other: Self) {
+        self.all -= other.all;
+        self.removed -= other.removed;
+    }
 }
 
 impl DeltaView {
@@ -40,11 +68,17 @@ impl DeltaView {
             .entry(key.app.clone())
             .or_insert_with(|| Arc::new(DeltaGroup::empty(key.app.clone())));
         let group = Arc::make_mut(group);
+        self.costs.subtract(group.costs);
         group.lane_members.add(registration);
+        group.costs.add(EntryCosts::of(registration));
         match group.entries.insert(seq, (key.id.clone(), registration.clone(), index)) {
             None => self.entries += 1,
-            Some((_, previous, _)) => group.lane_members.remove(&previous),
+            Some((_, previous, _)) => {
+                group.lane_members.remove(&previous);
+                group.costs.subtract(EntryCosts::of(&previous));
+            }
         }
+        self.costs.add(group.costs);
         group.latest_index = index;
         self.latest_index = index;
     }
@@ -54,6 +88,8 @@ impl DeltaView {
         let group = Arc::make_mut(group);
         let Some((_, previous, _)) = group.entries.remove(&seq) else { return };
         group.lane_members.remove(&previous);
+        group.costs.subtract(EntryCosts::of(&previous));
+        self.costs.subtract(EntryCosts::of(&previous));
         self.entries -= 1;
         if group.entries.is_empty() {
             self.groups.remove(app);
@@ -73,9 +109,11 @@ impl DeltaView {
     pub(super) fn copy_group(&mut self, app: &AppName, source: &Self) {
         if let Some(previous) = self.groups.remove(app) {
             self.entries -= previous.entries.len();
+            self.costs.subtract(previous.costs);
         }
         if let Some(group) = source.groups.get(app) {
             self.entries += group.entries.len();
+            self.costs.add(group.costs);
             self.groups.insert(app.clone(), group.clone());
         }
     }
@@ -90,6 +128,7 @@ impl DeltaView {
         for group in self.groups.values().filter(|group| group.latest_index > index) {
             let group = group.after(index);
             recent.entries += group.entries.len();
+            recent.costs.add(group.costs);
             recent.groups.insert(group.app.clone(), group);
         }
         recent
@@ -120,6 +159,14 @@ impl DeltaView {
         self.latest_index
     }
 
+    pub(super) fn entry_costs(&self) -> u64 {
+        self.costs.all
+    }
+
+    pub(super) fn removed_costs(&self) -> u64 {
+        self.costs.removed
+    }
+
     pub(super) fn entry_count(&self) -> usize {
         self.entries
     }
@@ -133,6 +180,7 @@ impl DeltaGroup {
             entries: OrdMap::new(),
             latest_index: 0,
             lane_members,
+            costs: EntryCosts::default(),
             fragments: FragmentCache::default(),
             suffixes: Mutex::default(),
         }
@@ -153,14 +201,23 @@ impl DeltaGroup {
         if let Some(cached) = suffixes.iter().find(|suffix| suffix.entries.len() == len) {
             return cached.clone();
         }
-        let entries = self.entries.iter().rev().take(len).map(|(seq, entry)| (*seq, entry.clone())).collect();
-        let suffix = Arc::new(Self { entries, ..Self::clone(self) });
+        let mut entries = OrdMap::new();
+        let mut costs = EntryCosts::default();
+        for (seq, entry) in self.entries.iter().rev().take(len) {
+            costs.add(EntryCosts::of(&entry.1));
+            entries.insert(*seq, entry.clone());
+        }
+        let suffix = Arc::new(Self { entries, costs, ..Self::clone(self) });
         suffixes.push(suffix.clone());
         suffix
     }
 
     pub(super) fn app(&self) -> &AppName {
         &self.app
+    }
+
+    pub(super) fn removed_costs(&self) -> u64 {
+        self.costs.removed
     }
 
     pub(super) fn lane_members(&self) -> &LaneMembership {
@@ -191,6 +248,7 @@ impl Clone for DeltaGroup {
             entries: self.entries.clone(),
             latest_index: self.latest_index,
             lane_members: self.lane_members.clone(),
+            costs: self.costs,
             fragments: FragmentCache::default(),
             suffixes: Mutex::default(),
         }
@@ -202,7 +260,7 @@ impl FragmentSource for DeltaGroup {
         &self.fragments
     }
 
-    fn encode(&self, format: WireFormat, out: &mut Vec<u8>) {
+    fn encode(&self, format: WireFormat, out: &mut dyn TextSink) {
         encode_changes(format, &self.app, || self.entries().map(|(_, change)| change), out);
     }
 }
@@ -213,7 +271,7 @@ pub(super) fn encode_changes<'r, I>(
     format: WireFormat,
     app: &AppName,
     changes: impl Fn() -> I,
-    out: &mut Vec<u8>,
+    out: &mut dyn TextSink,
 ) where
     I: Iterator<Item = &'r Registration>,
 {

@@ -1,8 +1,11 @@
 //! Building blocks for assembling a gzip member (RFC 1951, RFC 1952): independently deflated segments that
 //! can be concatenated in any order, and the member's header and trailer.
 
-use flate2::{Compress, Compression, FlushCompress};
+use bytes::{Buf, Bytes};
+use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress};
 use zlib_rs::crc32::{crc32_combine_gen, crc32_combine_op};
+
+use crate::eureka::TextSink;
 
 /// Magic number, deflate method, no flags, no mtime (for reproducible output), no extra flags, unknown OS.
 pub(super) const MEMBER_HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
@@ -15,6 +18,9 @@ const STORED_MAX_BYTES: usize = u16::MAX as usize;
 /// zlib compression level. Measured with 100,000 instances in 1,000 applications: level 6 saves under 1% of
 /// the bytes for 25% more time, level 9 saves 3% for twice the time, and level 1 makes responses 60% larger.
 const COMPRESSION_LEVEL: u32 = 5;
+
+/// Longer text is compressed in segments of about this size, so that it is never in memory as a whole.
+const SEGMENT_BYTES: usize = 256 * 1024;
 
 /// The CRC-32 and length of a byte string, which suffice to compute the checksum of a concatenation.
 #[derive(Debug, Clone, Copy)]
@@ -30,6 +36,10 @@ impl Checksum {
     pub(super) fn of(text: &[u8]) -> Self {
         let len_bytes = text.len() as u64;
         Self { crc: crc32fast::hash(text), len_bytes, shift: crc32_combine_gen(len_bytes) }
+    }
+
+    pub(super) fn text_len(self) -> usize {
+        self.len_bytes as usize
     }
 
     /// The checksum of this text followed by `other`.
@@ -66,6 +76,92 @@ pub(super) fn store(text: &[u8], last: bool, out: &mut Vec<u8>) {
             return;
         }
         rest = after;
+    }
+}
+
+/// Compresses text while it is being encoded. Reusable after [`Self::finish`].
+#[derive(Default)]
+pub(super) struct DeflatingSink {
+    text: Vec<u8>,
+    compressed: Vec<u8>,
+    checksum: Option<Checksum>,
+    deflater: Option<Deflater>,
+}
+
+impl DeflatingSink {
+    /// Starts the output with a stored block, which the checksum omits.
+    pub(super) fn store_prefix(&mut self, prefix: &[u8]) {
+        store(prefix, false, &mut self.compressed);
+    }
+
+    /// Returns the unterminated deflate stream and the checksum of its text.
+    pub(super) fn finish(&mut self) -> (Bytes, Checksum) {
+        let checksum = self.compress_segment();
+        self.checksum = None;
+        let bytes = if self.compressed.len() > SEGMENT_BYTES {
+            Bytes::from(std::mem::take(&mut self.compressed).into_boxed_slice())
+        } else {
+            Bytes::copy_from_slice(&self.compressed)
+        };
+        self.compressed.clear();
+        (bytes, checksum)
+    }
+
+    /// Returns the checksum of all text so far.
+    fn compress_segment(&mut self) -> Checksum {
+        self.deflater.get_or_insert_with(Deflater::new).deflate(&self.text, &mut self.compressed);
+        let segment = Checksum::of(&self.text);
+        self.text.clear();
+        *self.checksum.insert(self.checksum.map_or(segment, |before| before.combine(segment)))
+    }
+}
+
+impl TextSink for DeflatingSink {
+    fn buffer(&mut self) -> &mut Vec<u8> {
+        if self.text.len() >= SEGMENT_BYTES {
+            self.compress_segment();
+        }
+        &mut self.text
+    }
+}
+
+/// Decompresses a deflate stream of a known text length, a little at a time.
+#[derive(Debug)]
+pub(super) struct Inflater {
+    stream: Decompress,
+    input: Bytes,
+    remaining_bytes: usize,
+}
+
+impl Inflater {
+    /// Bounds the memory of a response, and the time for which it occupies a thread.
+    const CHUNK_BYTES: usize = 64 * 1024;
+
+    pub(super) fn new(text_len: usize) -> Self {
+        Self { stream: Decompress::new(false), input: Bytes::new(), remaining_bytes: text_len }
+    }
+
+    /// The next chunk of text. Panics if `source` is not a deflate stream of the announced length.
+    pub(super) fn next_chunk(&mut self, source: &mut impl Iterator<Item = Bytes>) -> Option<Bytes> {
+        if self.remaining_bytes == 0 {
+            return None;
+        }
+        let mut text = Vec::with_capacity(self.remaining_bytes.min(Self::CHUNK_BYTES));
+        loop {
+            let before = self.stream.total_in();
+            self.stream
+                .decompress_vec(&self.input, &mut text, FlushDecompress::None)
+                .expect("this process compressed the stream");
+            self.input.advance((self.stream.total_in() - before) as usize);
+            if text.len() == text.capacity() {
+                break;
+            }
+            if self.input.is_empty() {
+                self.input = source.next().expect("the stream has the announced length");
+            }
+        }
+        self.remaining_bytes -= text.len();
+        Some(text.into())
     }
 }
 

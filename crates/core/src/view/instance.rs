@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use foldhash::HashMap;
 
 use super::members::RoutableInstance;
-use super::page::{Page, PerFormat};
+use super::page::{Page, PageEncoding, PerFormat};
 use crate::eureka::{WireFormat, instance_document};
 use crate::lock;
 use crate::registry::{AppName, Change, ChangeCause, InstanceId, InstanceKey, Lease, Registration};
@@ -124,7 +124,11 @@ impl InstanceView {
     }
 
     /// The single-instance response, with the current renewal time.
-    pub(super) fn page(&self, format: WireFormat) -> Page {
+    pub(super) fn page(&self, format: WireFormat, encoding: PageEncoding) -> Page {
+        if encoding != PageEncoding::Plain {
+            // One instance is encoded as quickly as it would be decompressed.
+            return Page::from_body(format, instance_document(format, &self.current()));
+        }
         let text = self.documents.get_or_init(Box::default).get_or_init(format, || {
             DocumentTemplate::new(|renewed_ms| {
                 instance_document(format, &renewed_at(&self.registration, renewed_ms))

@@ -8,7 +8,7 @@ use super::delta::DeltaGroup;
 use super::lanes::{AppLayer, LaneLayers, LaneSelection, ResolvedApp, merge_instances, visible_layers};
 use super::page::{Envelope, Page};
 use super::{FULL_FETCH_VERSION, FetchKind, View, delta_version, vip};
-use crate::eureka::{StatusCounts, WireFormat, application_document, instance_document};
+use crate::eureka::{StatusCounts, WireFormat, instance_document, write_application_document};
 use crate::lock;
 use crate::registry::{Action, AppName, InstanceId, LaneApp, Registration, VipAddresses, vip_names};
 
@@ -121,7 +121,7 @@ impl View {
         if bulk == FetchKind::Full {
             let envelope = Envelope { format, version: FULL_FETCH_VERSION, hash };
             if !gzip {
-                return envelope.plain(apps.iter());
+                return envelope.page(apps.iter(), self.encoding(gzip));
             }
             // Most pieces are identical to those of the regular page.
             let pieces = self.pieces.get(format).or(self.previous_pieces.get(format));
@@ -133,13 +133,13 @@ impl View {
                 let is_selected =
                     |app: &AppName| only.is_none_or(|only| matches_only_filter(app, self.lane_of(app), only));
                 let groups = self.delta.groups().into_iter().filter(|group| is_selected(group.app()));
-                envelope.page(groups, gzip)
+                envelope.page(groups, self.encoding(gzip))
             }
             LaneSelection::Layered(layers) => {
                 let mut changed = self.changed_apps(layers);
                 changed.retain(|app| only.is_none_or(|only| only.contains(app)));
                 let changes = changed.iter().filter_map(|app| self.resolve_changes(app, layers));
-                envelope.page(changes.collect::<Vec<_>>().iter(), gzip)
+                envelope.page(changes.collect::<Vec<_>>().iter(), self.encoding(gzip))
             }
         }
     }
@@ -166,7 +166,9 @@ impl View {
         format: WireFormat,
     ) -> Option<Page> {
         let registrations = self.resolve_app(app, layers)?.into_registrations();
-        Some(Page::from_body(format, application_document(format, app, registrations.iter())))
+        Some(Page::from_text(format, self.encoding(false), |out| {
+            write_application_document(format, app, registrations.iter(), out);
+        }))
     }
 
     /// [`View::instance`] for a lane reader.
@@ -233,9 +235,9 @@ impl View {
         let members = apps.iter().filter_map(|app| {
             let mut registrations = self.resolve_app(app, layers)?.into_registrations();
             registrations.retain(&has_name);
-            (!registrations.is_empty()).then_some((app, registrations))
+            (!registrations.is_empty()).then(|| ResolvedApp::merged(app, registrations.into_iter()))
         });
-        vip::encode(format, &members.collect::<Vec<_>>())
+        vip::encode(format, self.encoding(false), &members.collect::<Vec<_>>())
     }
 }
 

@@ -7,7 +7,7 @@ use std::fmt;
 use super::View;
 use super::application::{AppView, FragmentCache, FragmentSource};
 use super::delta::{DeltaGroup, encode_changes};
-use crate::eureka::{StatusCounts, WireFormat, application_fragment};
+use crate::eureka::{StatusCounts, TextSink, WireFormat, application_fragment};
 use crate::registry::{AppName, LaneApp, LaneName, Registration, Status};
 
 /// How a client reads lanes.
@@ -42,7 +42,7 @@ pub(super) enum ResolvedApp<'v, F> {
 #[derive(Debug)]
 pub(super) struct MergedApp {
     app: AppName,
-    registrations: Vec<Registration>,
+    pub(super) registrations: Vec<Registration>,
     fragments: FragmentCache,
 }
 
@@ -198,7 +198,7 @@ impl FragmentSource for ResolvedApp<'_, AppView> {
         }
     }
 
-    fn encode(&self, format: WireFormat, out: &mut Vec<u8>) {
+    fn encode(&self, format: WireFormat, out: &mut dyn TextSink) {
         match self {
             Self::Shared(app) => app.encode(format, out),
             Self::Merged(merged) => {
@@ -216,7 +216,7 @@ impl FragmentSource for ResolvedApp<'_, DeltaGroup> {
         }
     }
 
-    fn encode(&self, format: WireFormat, out: &mut Vec<u8>) {
+    fn encode(&self, format: WireFormat, out: &mut dyn TextSink) {
         match self {
             Self::Shared(group) => group.encode(format, out),
             Self::Merged(merged) => {

@@ -8,7 +8,8 @@
 //! Clients read through [`View::page`]. Encoding is lazy and cached. An application's fragment stays valid
 //! until one of its instances changes. A bulk [`Page`] is a list of fragments between a header and a trailer,
 //! so a change costs one re-encoded application and one new list. The gzip variant likewise joins separately
-//! compressed fragments into a single gzip member.
+//! compressed fragments into a single gzip member. A large registry caches only compressed fragments, and
+//! decompresses them for each client that does not accept gzip.
 //!
 //! A view is internally consistent: its delta, `apps__hashcode`, `versions__delta` and instances all reflect
 //! the same log index, so a client's reconciliation never sees a mismatch.
@@ -35,6 +36,7 @@ mod selection;
 #[cfg(test)]
 mod tests;
 mod update;
+mod usage;
 mod vip;
 
 use std::borrow::Borrow;
@@ -56,6 +58,7 @@ pub use page::{Page, PageChunks};
 use pieces::Piece;
 pub use query::{PageQuery, Resource};
 use selection::AppChangeIndexes;
+pub use usage::{MIN_INSTANCE_COST, instance_cost};
 use vip::VipIndex;
 
 use crate::eureka::{StatusCounts, WireFormat};
@@ -100,6 +103,8 @@ pub struct View {
     /// The share of `statuses` that belongs to lanes.
     lane_statuses: StatusCounts,
     instances: usize,
+    /// The sum of [`AppView::costs`].
+    instance_costs: u64,
     renewal_index: RenewalIndex,
     pages: BulkPages,
     lane_pages: LanePageCache,
@@ -165,7 +170,7 @@ impl View {
             FetchKind::Full => {
                 let envelope = Envelope { format, version: FULL_FETCH_VERSION, hash };
                 if !gzip {
-                    return envelope.plain(apps());
+                    return envelope.page(apps(), self.encoding(gzip));
                 }
                 let previous = self.previous_pieces.get(format).map_or(&[][..], |previous| previous);
                 let (page, pieces) = envelope.gzip(apps(), previous);
@@ -175,7 +180,7 @@ impl View {
             FetchKind::Delta => {
                 let version = &delta_version(self.index);
                 let groups = self.delta.groups().into_iter().filter(|group| !self.is_lane_group(group));
-                Envelope { format, version, hash }.page(groups, gzip)
+                Envelope { format, version, hash }.page(groups, self.encoding(gzip))
             }
         }
     }
@@ -183,7 +188,7 @@ impl View {
     /// The uncompressed response for one application, or `None` if it has no instances. `app` must be
     /// uppercase.
     fn app(&self, app: &(impl Borrow<str> + ?Sized), format: WireFormat) -> Option<Page> {
-        self.application(app).map(|app| app.page(format))
+        self.application(app).map(|app| app.page(format, self.encoding(false)))
     }
 
     /// Returns the application's page only if it is cached. Never encodes.
@@ -193,7 +198,7 @@ impl View {
 
     /// The uncompressed response for one instance, with its current renewal time.
     fn instance(&self, app: &(impl Borrow<str> + ?Sized), id: &str, format: WireFormat) -> Option<Page> {
-        self.application(app)?.instance(id).map(|instance| instance.page(format))
+        self.application(app)?.instance(id).map(|instance| instance.page(format, self.encoding(false)))
     }
 
     /// Looks up an instance by ID alone, taking the first match by application name and skipping lanes. Like
@@ -201,19 +206,22 @@ impl View {
     /// instance.
     fn instance_by_id(&self, id: &str, format: WireFormat) -> Option<Page> {
         let apps = self.applications().filter(|app| app.lane().is_none());
-        { apps }.find_map(|app| app.instance(id)).map(|instance| instance.page(format))
+        { apps }.find_map(|app| app.instance(id)).map(|instance| instance.page(format, self.encoding(false)))
     }
 
     /// An uncompressed, possibly empty envelope of the instances whose VIP address includes `name`. As in
     /// Eureka, `apps__hashcode` covers only these instances and the version is `-1`.
     fn vip(&self, name: &str, format: WireFormat) -> Page {
-        self.vips.page(name, format, &self.apps, |registration| registration.instance.vips().vip_address)
+        self.vips.page(name, format, self.encoding(false), &self.apps, |registration| {
+            registration.instance.vips().vip_address
+        })
     }
 
     /// Like [`View::vip`], for secure VIP addresses.
     fn svip(&self, name: &str, format: WireFormat) -> Page {
-        self.secure_vips
-            .page(name, format, &self.apps, |registration| registration.instance.vips().secure_vip_address)
+        self.secure_vips.page(name, format, self.encoding(false), &self.apps, |registration| {
+            registration.instance.vips().secure_vip_address
+        })
     }
 
     /// The applications that have instances with this plain or secure VIP. Matches by normalized name, so it

@@ -8,9 +8,18 @@ use std::sync::{Arc, OnceLock};
 use bytes::{Bytes, BytesMut};
 
 use super::application::{FragmentEncoder, FragmentSource};
-use super::gzip::{self, Checksum};
+use super::gzip::{self, Checksum, DeflatingSink, Inflater};
 use super::pieces::{DeflatedChunk, Piece, PieceBuilder};
-use crate::eureka::{WireFormat, applications_header, applications_trailer};
+use crate::eureka::{TextSink, WireFormat, applications_header, applications_trailer};
+
+/// How a page is stored and sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PageEncoding {
+    Plain,
+    /// Stored as a deflate stream, and decompressed while it is sent.
+    Deflated,
+    Gzip,
+}
 
 /// An encoded response body: a list of chunks with their content type and encoding. Chunks are reference
 /// counted and shared between clones and between pages.
@@ -19,21 +28,44 @@ pub struct Page {
     chunks: Arc<[Bytes]>,
     len_bytes: usize,
     media_type: &'static str,
-    gzip: bool,
+    encoding: PageEncoding,
 }
 
 impl Page {
-    pub(super) fn new(format: WireFormat, gzip: bool, chunks: Vec<Bytes>) -> Self {
+    /// A page whose chunks are sent unchanged.
+    fn new(format: WireFormat, encoding: PageEncoding, chunks: Vec<Bytes>) -> Self {
         let len_bytes = chunks.iter().map(Bytes::len).sum();
-        Self { chunks: chunks.into(), len_bytes, media_type: format.media_type(), gzip }
+        Self { chunks: chunks.into(), len_bytes, media_type: format.media_type(), encoding }
+    }
+
+    fn deflated(format: WireFormat, chunks: Vec<Bytes>, text_len: usize) -> Self {
+        Self { len_bytes: text_len, ..Self::new(format, PageEncoding::Deflated, chunks) }
+    }
+
+    /// A page that is sent uncompressed, and shares nothing with others.
+    pub(super) fn from_text(
+        format: WireFormat,
+        encoding: PageEncoding,
+        write: impl FnOnce(&mut dyn TextSink),
+    ) -> Self {
+        if encoding == PageEncoding::Plain {
+            let mut body = Vec::new();
+            write(&mut body);
+            return Self::from_body(format, body);
+        }
+        let mut sink = DeflatingSink::default();
+        write(&mut sink);
+        let (bytes, checksum) = sink.finish();
+        Self::deflated(format, vec![bytes], checksum.text_len())
     }
 
     /// An uncompressed page with a single chunk.
     pub(super) fn from_body(format: WireFormat, body: Vec<u8>) -> Self {
         // Drop spare capacity, which would otherwise stay allocated for the page's lifetime.
-        Self::new(format, false, vec![Bytes::from(body.into_boxed_slice())])
+        Self::new(format, PageEncoding::Plain, vec![Bytes::from(body.into_boxed_slice())])
     }
 
+    /// The chunks as they are stored. Iterate over the page to get the body.
     pub fn chunks(&self) -> &[Bytes] {
         &self.chunks
     }
@@ -55,12 +87,19 @@ impl Page {
 
     /// Whether the body is one gzip member, to be sent with `Content-Encoding: gzip`.
     pub fn gzip(&self) -> bool {
-        self.gzip
+        self.encoding == PageEncoding::Gzip
+    }
+
+    /// Whether iterating decompresses, so that each chunk costs CPU time and new memory.
+    pub fn is_streamed(&self) -> bool {
+        self.encoding == PageEncoding::Deflated
     }
 
     /// The body as one contiguous buffer. Copies only if there are multiple chunks.
     pub fn into_bytes(self) -> Bytes {
-        if let [only] = &*self.chunks {
+        if let [only] = &*self.chunks
+            && !self.is_streamed()
+        {
             return only.clone();
         }
         let mut buffer = BytesMut::with_capacity(self.len_bytes);
@@ -74,18 +113,36 @@ impl IntoIterator for Page {
     type IntoIter = PageChunks;
 
     fn into_iter(self) -> PageChunks {
-        PageChunks { chunks: self.chunks, next: 0 }
+        let inflater = self.is_streamed().then(|| Box::new(Inflater::new(self.len_bytes)));
+        PageChunks { stored: StoredChunks { chunks: self.chunks, next: 0 }, inflater }
     }
 }
 
 /// An owning iterator over the chunks of a [`Page`]. It can outlive the view.
 #[derive(Debug)]
 pub struct PageChunks {
+    stored: StoredChunks,
+    inflater: Option<Box<Inflater>>,
+}
+
+impl Iterator for PageChunks {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        match &mut self.inflater {
+            Some(inflater) => inflater.next_chunk(&mut self.stored),
+            None => self.stored.next(),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct StoredChunks {
     chunks: Arc<[Bytes]>,
     next: usize,
 }
 
-impl Iterator for PageChunks {
+impl Iterator for StoredChunks {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
@@ -93,14 +150,7 @@ impl Iterator for PageChunks {
         self.next += 1;
         Some(chunk)
     }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        let remaining = self.chunks.len() - self.next;
-        (remaining, Some(remaining))
-    }
 }
-
-impl ExactSizeIterator for PageChunks {}
 
 #[derive(Debug)]
 pub(super) struct PerFormat<T>([OnceLock<T>; 4]);
@@ -151,14 +201,41 @@ pub(super) struct Envelope<'a> {
 
 impl Envelope<'_> {
     /// Builds a page without reusing pieces of a previous one.
-    pub(super) fn page<'a, F>(&self, applications: impl Iterator<Item = &'a F>, gzip: bool) -> Page
+    pub(super) fn page<'a, F>(
+        &self,
+        applications: impl Iterator<Item = &'a F>,
+        encoding: PageEncoding,
+    ) -> Page
     where
         F: FragmentSource + 'a,
     {
-        if gzip { self.gzip(applications, &[]).0 } else { self.plain(applications) }
+        match encoding {
+            PageEncoding::Plain => self.plain(applications),
+            PageEncoding::Deflated => self.deflated(applications),
+            PageEncoding::Gzip => self.gzip(applications, &[]).0,
+        }
     }
 
-    pub(super) fn plain<'a, F>(&self, applications: impl Iterator<Item = &'a F>) -> Page
+    /// Shares its fragments with the gzip pages.
+    fn deflated<'a, F>(&self, applications: impl Iterator<Item = &'a F>) -> Page
+    where
+        F: FragmentSource + 'a,
+    {
+        let mut encoder = FragmentEncoder::default();
+        let header = self.header();
+        let trailer = self.trailer();
+        let mut text_len = header.len() + trailer.len();
+        let mut chunks = vec![stored_block(&header)];
+        for (position, application) in applications.enumerate() {
+            let (bytes, checksum) = encoder.deflated(application, self.format, position == 0);
+            text_len += checksum.text_len();
+            chunks.push(bytes);
+        }
+        chunks.push(stored_block(&trailer));
+        Page::deflated(self.format, chunks, text_len)
+    }
+
+    fn plain<'a, F>(&self, applications: impl Iterator<Item = &'a F>) -> Page
     where
         F: FragmentSource + 'a,
     {
@@ -168,7 +245,7 @@ impl Envelope<'_> {
             chunks.push(encoder.plain(application, self.format, position == 0));
         }
         chunks.push(Bytes::from(self.trailer()));
-        Page::new(self.format, false, chunks)
+        Page::new(self.format, PageEncoding::Plain, chunks)
     }
 
     /// Builds a single gzip member, reusing unchanged pieces of the previous page. The header and trailer use
@@ -199,9 +276,11 @@ impl Envelope<'_> {
         let all = pieces.checksum().map_or(end, |before| before.combine(end));
         closing.extend_from_slice(&all.member_trailer());
         pieces.push(DeflatedChunk { bytes: Bytes::from(closing), checksum: end });
-        let pieces = pieces.finish();
+        let mut pieces = pieces.finish();
         let chunks = pieces.iter().map(|piece| piece.bytes().clone()).collect();
-        (Page::new(self.format, true, chunks), pieces)
+        // Reusing any other piece saves nothing, and would retain a large fragment after it has changed.
+        pieces.retain(Piece::is_coalesced);
+        (Page::new(self.format, PageEncoding::Gzip, chunks), pieces)
     }
 
     fn header(&self) -> Vec<u8> {
@@ -211,4 +290,10 @@ impl Envelope<'_> {
     fn trailer(&self) -> Vec<u8> {
         applications_trailer(self.format, self.version, self.hash)
     }
+}
+
+fn stored_block(text: &[u8]) -> Bytes {
+    let mut block = Vec::new();
+    gzip::store(text, false, &mut block);
+    block.into()
 }

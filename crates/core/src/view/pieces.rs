@@ -132,6 +132,10 @@ impl OpenPiece {
 }
 
 impl Piece {
+    pub(super) fn is_coalesced(&self) -> bool {
+        self.parts.len() > 1
+    }
+
     pub(super) fn bytes(&self) -> &Bytes {
         &self.combined.bytes
     }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{FetchKind, LaneLayers, LaneSelection, Page, View};
+use super::{FetchKind, LaneLayers, LaneSelection, MIN_INSTANCE_COST, Page, View};
 use crate::eureka::WireFormat;
 use crate::registry::AppName;
 
@@ -120,15 +120,17 @@ impl View {
         }
     }
 
-    /// An upper bound on the instances that [`View::page`] encodes, or `None` if it has to scan the registry.
+    /// An upper bound on the instances that [`View::page`] encodes, or `None` if it has to scan the registry. A large
+    /// instance counts as several.
     pub fn instances_to_encode(&self, query: &PageQuery<'_>) -> Option<usize> {
         match (&query.resource, query.layers()) {
-            (Resource::Application { app }, None) => {
-                Some(self.application(app.to_uppercase().as_str()).map_or(0, |app| app.instance_count()))
-            }
+            (Resource::Application { app }, None) => Some(
+                self.application(app.to_uppercase().as_str())
+                    .map_or(0, |app| (app.costs / MIN_INSTANCE_COST) as usize),
+            ),
             (Resource::Instance { .. }, None) => Some(1),
             (Resource::Bulk { kind: FetchKind::Delta, .. }, _) if query.lanes.is_none() => {
-                Some(self.delta_count())
+                Some((self.delta.entry_costs() / MIN_INSTANCE_COST) as usize)
             }
             _ => None,
         }

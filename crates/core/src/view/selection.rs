@@ -24,11 +24,11 @@ impl View {
         match bulk {
             FetchKind::Full => {
                 let envelope = Envelope { format, version: FULL_FETCH_VERSION, hash };
-                envelope.page(self.selected_apps(apps), gzip)
+                envelope.page(self.selected_apps(apps), self.encoding(gzip))
             }
             FetchKind::Delta => {
                 let envelope = Envelope { format, version, hash };
-                envelope.page(self.selected_groups(apps).into_iter(), gzip)
+                envelope.page(self.selected_groups(apps).into_iter(), self.encoding(gzip))
             }
         }
     }
@@ -41,11 +41,15 @@ impl View {
         format: WireFormat,
         gzip: bool,
     ) -> Option<Page> {
+        let encoding = self.encoding(gzip);
         let is_cached = match bulk {
-            FetchKind::Full => self.selected_apps(apps).all(|app| app.fragments().is_cached(format, gzip)),
-            FetchKind::Delta => {
-                self.selected_groups(apps).into_iter().all(|group| group.fragments().is_cached(format, gzip))
+            FetchKind::Full => {
+                self.selected_apps(apps).all(|app| app.fragments().is_cached(format, encoding))
             }
+            FetchKind::Delta => self
+                .selected_groups(apps)
+                .into_iter()
+                .all(|group| group.fragments().is_cached(format, encoding)),
         };
         is_cached.then(|| self.selected(apps, bulk, format, gzip))
     }
@@ -108,6 +112,15 @@ impl AppChangeIndexes {
     pub(super) fn record_removal(&mut self, app: &AppName, index: u64) {
         self.by_app.remove(app);
         self.fallback_index = index;
+    }
+
+    /// The applications that have instances or delta entries.
+    pub(super) fn apps(&self) -> impl Iterator<Item = &AppName> {
+        self.by_app.keys()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_app.len()
     }
 
     /// The most recent change to any of `apps`.

@@ -7,6 +7,7 @@ use super::application::AppView;
 use super::instance::{InstanceView, RenewalIndex};
 use super::page::PerFormat;
 use super::selection::AppChangeIndexes;
+use super::usage::{VIP_COST, instance_cost};
 use super::vip::VipCounts;
 use super::{DELTA_WINDOWS, View};
 use crate::registry::{AppName, Change, InstanceKey, Registration, Registry};
@@ -33,12 +34,14 @@ impl View {
                 view.statuses.add(registration.status);
                 view.renewal_index.put(InstanceKey::new(name.clone(), id.clone()), instance.clone());
                 app.put(id.clone(), instance);
+                app.costs += instance_cost(&registration.instance);
             }
             app.set_changed_at(index);
             view.instances += app.instance_count();
             view.lane_statuses.add_all(&app.lane_statuses());
-            view.vips.insert_all(&by_vip, name);
-            view.secure_vips.insert_all(&by_secure_vip, name);
+            app.costs += VIP_COST * view.vips.insert_all(&by_vip, name);
+            app.costs += VIP_COST * view.secure_vips.insert_all(&by_secure_vip, name);
+            view.instance_costs += app.costs;
             view.app_names.insert(name);
             view.apps.insert(name.clone(), Arc::new(app));
             view.last_changes.record(name, index);
@@ -149,6 +152,7 @@ impl View {
             statuses: self.statuses,
             lane_statuses: self.lane_statuses,
             instances: self.instances,
+            instance_costs: self.instance_costs,
             renewal_index: self.renewal_index.clone(),
             pages: Default::default(),
             lane_pages: Default::default(),
@@ -198,11 +202,16 @@ impl View {
         self.statuses.remove(previous.status);
     }
 
-    /// Adds an instance to the status counts and VIP indexes.
+    /// Adds an instance to the status counts, VIP indexes and costs.
     fn index_instance(&mut self, app: &AppName, registration: &Registration) {
         let vips = registration.instance.vips();
-        self.vips.insert(vips.vip_address, app);
-        self.secure_vips.insert(vips.secure_vip_address, app);
+        let names =
+            self.vips.insert(vips.vip_address, app) + self.secure_vips.insert(vips.secure_vip_address, app);
+        let cost = instance_cost(&registration.instance) + names * VIP_COST;
+        self.instance_costs += cost;
+        if let Some(app) = self.apps.get_mut(app) {
+            Arc::make_mut(app).costs += cost;
+        }
         self.statuses.add(registration.status);
     }
 
@@ -223,12 +232,17 @@ impl View {
         self.unindex_instance(&key.app, previous.registration());
     }
 
-    /// Removes an instance from the status counts and VIP indexes.
+    /// Removes an instance from the status counts, VIP indexes and costs.
     fn unindex_instance(&mut self, app: &AppName, previous: &Registration) {
         self.statuses.remove(previous.status);
         let vips = previous.instance.vips();
-        self.vips.remove(vips.vip_address, app);
-        self.secure_vips.remove(vips.secure_vip_address, app);
+        let names =
+            self.vips.remove(vips.vip_address, app) + self.secure_vips.remove(vips.secure_vip_address, app);
+        let cost = instance_cost(&previous.instance) + names * VIP_COST;
+        self.instance_costs -= cost;
+        if let Some(app) = self.apps.get_mut(app) {
+            Arc::make_mut(app).costs -= cost;
+        }
     }
 }
 

@@ -6,12 +6,10 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::application::AppView;
+use super::lanes::ResolvedApp;
 use super::members::NameIndex;
-use super::page::{Page, PerFormat};
-use crate::eureka::{
-    StatusCounts, WireFormat, application_fragment, applications_header, applications_separator,
-    applications_trailer,
-};
+use super::page::{Envelope, Page, PageEncoding, PerFormat};
+use crate::eureka::{StatusCounts, WireFormat};
 use crate::registry::{AppName, Registration, vip_names};
 
 /// The `versions__delta` of VIP pages, which are unversioned in Eureka.
@@ -26,7 +24,8 @@ pub(super) struct VipIndex(OrdMap<Arc<str>, Arc<VipEntry>>, NameIndex<Arc<str>>)
 #[derive(Debug, Default)]
 struct VipEntry {
     apps: OrdMap<AppName, usize>,
-    pages: PerFormat<Page>,
+    /// `None` for a page that is built for each request.
+    pages: PerFormat<Option<Page>>,
 }
 
 /// The number of an application's instances per VIP address. Usually they all have the same one.
@@ -42,43 +41,52 @@ impl<'i> VipCounts<'i> {
 }
 
 impl VipIndex {
-    /// Counts one instance of `app` under each name in `address`.
-    pub(super) fn insert(&mut self, address: Option<&str>, app: &AppName) {
-        self.insert_many(address, app, 1);
+    /// Counts one instance of `app` under each name in `address`. Returns how many names are new to `app`.
+    pub(super) fn insert(&mut self, address: Option<&str>, app: &AppName) -> u64 {
+        self.insert_many(address, app, 1)
     }
 
-    /// Counts all instances of `app` in bulk.
-    pub(super) fn insert_all(&mut self, counts: &VipCounts<'_>, app: &AppName) {
-        for (address, instances) in &counts.0 {
-            self.insert_many(Some(address), app, *instances);
-        }
+    /// Like [`Self::insert`], for all instances of `app`.
+    pub(super) fn insert_all(&mut self, counts: &VipCounts<'_>, app: &AppName) -> u64 {
+        counts.0.iter().map(|(address, instances)| self.insert_many(Some(address), app, *instances)).sum()
     }
 
-    fn insert_many(&mut self, address: Option<&str>, app: &AppName, instances: usize) {
+    fn insert_many(&mut self, address: Option<&str>, app: &AppName, instances: usize) -> u64 {
+        let mut added = 0;
         for name in names(address) {
             if let Some(entry) = self.0.get_mut(name) {
-                Arc::make_mut(entry).insert(app, instances);
+                added += u64::from(Arc::make_mut(entry).insert(app, instances));
                 continue;
             }
             let mut entry = VipEntry::default();
-            entry.insert(app, instances);
+            added += u64::from(entry.insert(app, instances));
             let name = Arc::from(name);
             self.1.insert(&name);
             self.0.insert(name, Arc::new(entry));
         }
+        added
     }
 
-    /// Removes one instance of `app` from each name in `address`.
-    pub(super) fn remove(&mut self, address: Option<&str>, app: &AppName) {
+    /// Removes one instance of `app` from each name in `address`. Returns how many names `app` no longer has.
+    pub(super) fn remove(&mut self, address: Option<&str>, app: &AppName) -> u64 {
+        let mut removed = 0;
         for name in names(address) {
             let Some(entry) = self.0.get_mut(name) else { continue };
             let entry = Arc::make_mut(entry);
-            entry.remove(app);
+            removed += u64::from(entry.remove(app));
             if entry.apps.is_empty() {
                 self.0.remove(name);
                 self.1.remove(name);
             }
         }
+        removed
+    }
+
+    /// What [`Self::insert`] would return.
+    pub(super) fn count_missing(&self, address: Option<&str>, app: &AppName) -> u64 {
+        names(address)
+            .filter(|name| self.0.get(*name).is_none_or(|entry| !entry.apps.contains_key(app)))
+            .count() as u64
     }
 
     /// Invalidates the cached pages of each name in `address`.
@@ -105,36 +113,32 @@ impl VipIndex {
         self.0.get(name).into_iter().flat_map(|entry| entry.apps.keys())
     }
 
-    /// The instances with this VIP, grouped by application. `address_of` extracts the plain or secure
-    /// address.
-    pub(super) fn members<'v>(
-        &self,
-        name: &str,
-        apps: &'v OrdMap<AppName, Arc<AppView>>,
-        address_of: impl Fn(&Registration) -> Option<&str>,
-    ) -> Vec<(&'v AppName, Vec<Registration>)> {
-        let Some(entry) = self.0.get(name) else { return Vec::new() };
-        let has_name = |registration: &Registration| {
-            address_of(registration).is_some_and(|address| vip_names(address).any(|it| it == name))
-        };
-        let apps = entry.apps.keys().filter_map(|app| apps.get(app));
-        apps.map(|app| (app.name(), app.current_matching(has_name))).collect()
-    }
-
-    /// The page of the [members](Self::members), cached until one of them changes.
+    /// The page of the instances with this VIP, cached until one of them changes. `address_of` extracts the plain or
+    /// secure address.
     pub(super) fn page(
         &self,
         name: &str,
         format: WireFormat,
+        encoding: PageEncoding,
         apps: &OrdMap<AppName, Arc<AppView>>,
-        address_of: impl Fn(&Registration) -> Option<&str>,
+        address_of: AddressField,
     ) -> Page {
-        let build = || encode(format, &self.members(name, apps, address_of));
-        match self.0.get(name) {
-            Some(entry) => entry.pages.get_or_init(format, build).clone(),
-            None => build(),
-        }
+        let Some(entry) = self.0.get(name) else { return encode(format, PageEncoding::Plain, &[]) };
+        let cached = entry.pages.get_or_init(format, || {
+            let members = entry.members(name, apps, address_of);
+            let is_cacheable = !members.iter().any(|member| has_many_copies(member, address_of));
+            is_cacheable.then(|| encode(format, encoding, &members))
+        });
+        cached.clone().unwrap_or_else(|| encode(format, encoding, &entry.members(name, apps, address_of)))
     }
+}
+
+type AddressField = fn(&Registration) -> Option<&str>;
+
+/// Whether caching the pages of all VIPs could copy one of these instances more than twice.
+fn has_many_copies(member: &ResolvedApp<'_, AppView>, address_of: AddressField) -> bool {
+    let ResolvedApp::Merged(subset) = member else { return false };
+    subset.registrations.iter().any(|registration| names(address_of(registration)).nth(2).is_some())
 }
 
 /// The distinct names in a VIP address.
@@ -147,34 +151,58 @@ fn names(address: Option<&str>) -> impl Iterator<Item = &str> {
 }
 
 impl VipEntry {
-    fn insert(&mut self, app: &AppName, instances: usize) {
+    /// Returns whether these are the application's first instances.
+    fn insert(&mut self, app: &AppName, instances: usize) -> bool {
+        if let Some(count) = self.apps.get_mut(app) {
+            *count += instances;
+            return false;
+        }
+        self.apps.insert(app.clone(), instances);
+        true
+    }
+
+    /// Returns whether this was the application's last instance.
+    fn remove(&mut self, app: &AppName) -> bool {
         match self.apps.get_mut(app) {
-            Some(count) => *count += instances,
-            None => drop(self.apps.insert(app.clone(), instances)),
+            Some(count) if *count > 1 => {
+                *count -= 1;
+                false
+            }
+            _ => self.apps.remove(app).is_some(),
         }
     }
 
-    fn remove(&mut self, app: &AppName) {
-        match self.apps.get_mut(app) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(self.apps.remove(app)),
+    /// The instances with this VIP. An application that has no others shares its fragment with the bulk pages.
+    fn members<'v>(
+        &self,
+        name: &str,
+        apps: &'v OrdMap<AppName, Arc<AppView>>,
+        address_of: AddressField,
+    ) -> Vec<ResolvedApp<'v, AppView>> {
+        let mut members = Vec::new();
+        for (app, count) in &self.apps {
+            let Some(app) = apps.get(app) else { continue };
+            if *count == app.instance_count() {
+                members.push(ResolvedApp::Shared(&**app));
+            } else {
+                let matching = app.current_matching(|registration| {
+                    address_of(registration).is_some_and(|address| vip_names(address).any(|vip| vip == name))
+                });
+                members.push(ResolvedApp::merged(app.name(), matching.into_iter()));
+            }
         }
+        members
     }
 }
 
-/// Encodes a single-chunk page. VIP pages overlap too little to benefit from shared chunks.
-pub(super) fn encode(format: WireFormat, members: &[(&AppName, Vec<Registration>)]) -> Page {
-    let statuses = members.iter().flat_map(|(_, registrations)| registrations).map(|member| member.status);
-    let hash = statuses.collect::<StatusCounts>().hashcode();
-    let mut body = applications_header(format, VIP_PAGE_VERSION, &hash);
-    for (position, (app, registrations)) in members.iter().enumerate() {
-        if position > 0 {
-            body.extend_from_slice(applications_separator(format));
-        }
-        application_fragment(format, app, registrations.iter(), &mut body);
-    }
-    body.extend_from_slice(&applications_trailer(format, VIP_PAGE_VERSION, &hash));
-    Page::from_body(format, body)
+pub(super) fn encode(
+    format: WireFormat,
+    encoding: PageEncoding,
+    members: &[ResolvedApp<'_, AppView>],
+) -> Page {
+    let mut statuses = StatusCounts::default();
+    members.iter().for_each(|member| statuses.add_all(&member.statuses()));
+    Envelope { format, version: VIP_PAGE_VERSION, hash: &statuses.hashcode() }.page(members.iter(), encoding)
 }
 
 /// Clones the counts but not the cached pages, since a clone is only made to be modified.

@@ -68,6 +68,9 @@ proptest! {
         let rebuilt = View::from_registry(&registry, updated.index());
         prop_assert_eq!(pages(&updated), pages(&rebuilt));
         prop_assert_eq!(instances(&updated), instances(&rebuilt));
+        prop_assert_eq!(updated.usage(), rebuilt.usage());
+        let by_application = APPS.iter().map(|app| updated.application_usage(&key(app, "a").app));
+        prop_assert_eq!(by_application.sum::<u64>(), rebuilt.usage());
         prop_assert_eq!(updated.statuses(), rebuilt.statuses());
         prop_assert_eq!(updated.delta_count(), registry.delta().entries().len());
         prop_assert_eq!(updated.instance_count(), registry.instance_count());

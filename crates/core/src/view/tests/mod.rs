@@ -6,6 +6,7 @@ mod incremental;
 mod instance;
 mod java_client;
 mod lanes;
+mod large;
 mod overlay;
 mod selection;
 mod sharing;
