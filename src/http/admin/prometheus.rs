@@ -2,27 +2,32 @@
 //! `eureka_sd_configs`, so existing relabeling rules keep working.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
+use futures_util::{StreamExt, stream};
 use rs_registry_api::instances::TargetGroup;
 use rs_registry_core::eureka::element_name;
 use rs_registry_core::registry::{
-    AppName, DataCenter, Instance, InstanceId, Metadata, Registration, scoped_ipv6,
+    AppName, DataCenter, Instance, InstanceId, InstanceKey, Metadata, Registration, scoped_ipv6,
 };
 use rs_registry_core::view::View;
+use rs_registry_support::runtime::blocking;
 
 use crate::changes::InstanceFilter;
-use crate::http::admin::listings::listing;
+use crate::http::admin::listings::scan;
 use crate::http::error::{ApiError, HttpError};
 use crate::http::extract::Query;
-use crate::http::response::{HttpResponse, json as json_response};
+use crate::http::response::{HttpResponse, streaming, text};
 use crate::http::state::AppState;
 use crate::http::watch::watchers::candidates;
 use crate::serving::ClientKind;
 
 const LABEL_PREFIX: &str = "__meta_eureka_app_instance_";
+const CHUNK_BYTES: usize = 128 * 1024;
 
 pub(crate) async fn prometheus(
     State(state): State<Arc<AppState>>,
@@ -36,14 +41,59 @@ pub(crate) async fn prometheus(
         // Prometheus keeps its targets on an error, but would accept an empty or stale list.
         return Err(HttpError::NotCaughtUp.into());
     }
-    listing(&state, move |state| json_response(StatusCode::OK, &groups(&state.state_machine.view(), &filter)))
-        .await
+    let encoder = TargetEncoder { view: state.state_machine.view(), filter, last: None };
+    let (first, rest) = scan(&state, move || encoder.next_chunk()).await?;
+    if rest.is_none() {
+        return Ok(text(StatusCode::OK, "application/json", first));
+    }
+    let rest = stream::try_unfold(rest, move |encoder| continue_listing(state.clone(), encoder));
+    Ok(streaming("application/json", Body::from_stream(stream::iter([Ok(first)]).chain(rest))))
 }
 
-fn groups(view: &View, filter: &InstanceFilter) -> Vec<TargetGroup> {
-    let candidates = candidates(view, filter, None);
-    let matching = candidates.filter(|(app, _, instance)| filter.matches(app, instance.registration()));
-    matching.map(|(app, id, instance)| group(app, id, instance.registration())).collect()
+/// Holds a permit only while it encodes, so that a slow client does not block other listings.
+async fn continue_listing(
+    state: Arc<AppState>,
+    encoder: Option<TargetEncoder>,
+) -> io::Result<Option<(Vec<u8>, Option<TargetEncoder>)>> {
+    let Some(encoder) = encoder else { return Ok(None) };
+    let _permit = state.operators.listings.acquire().await.map_err(io::Error::other)?;
+    blocking(move || encoder.next_chunk()).await.map(Some)
+}
+
+/// Encodes the JSON array in chunks, because all of it would take more memory than the registry.
+struct TargetEncoder {
+    view: Arc<View>,
+    filter: InstanceFilter,
+    /// The last instance of the previous chunk.
+    last: Option<InstanceKey>,
+}
+
+impl TargetEncoder {
+    /// Also returns the encoder of the remaining chunks, if there are any.
+    fn next_chunk(mut self) -> (Vec<u8>, Option<Self>) {
+        let after = self.last.take();
+        let mut is_first = after.is_none();
+        let mut chunk = if is_first { b"[".to_vec() } else { Vec::new() };
+        for (app, id, instance) in candidates(&self.view, &self.filter, after.as_ref()) {
+            if !self.filter.matches(app, instance.registration()) {
+                continue;
+            }
+            if !std::mem::take(&mut is_first) {
+                chunk.push(b',');
+            }
+            serde_json::to_writer(&mut chunk, &group(app, id, instance.registration()))
+                .expect("serializing strings to a Vec cannot fail");
+            if chunk.len() >= CHUNK_BYTES {
+                self.last = Some(InstanceKey::new(app.clone(), id.clone()));
+                break;
+            }
+        }
+        if self.last.is_some() {
+            return (chunk, Some(self));
+        }
+        chunk.push(b']');
+        (chunk, None)
+    }
 }
 
 fn group(app: &AppName, id: &InstanceId, registration: &Registration) -> TargetGroup {
