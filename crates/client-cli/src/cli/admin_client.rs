@@ -29,7 +29,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub const UNEXPECTED_RESPONSE: &str = "unexpected response; check that the URL points to an rs-registry node";
 
 /// Identifies the CLI, so that nodes know this client does not call the instances it reads.
-const USER_AGENT: &str = concat!("rs-registry/", env!("CARGO_PKG_VERSION"));
+pub(super) const USER_AGENT: &str = concat!("rs-registry/", env!("CARGO_PKG_VERSION"));
 
 /// A node's response. A non-JSON body is stored as a string.
 #[derive(Debug)]

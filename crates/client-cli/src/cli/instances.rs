@@ -1,6 +1,7 @@
 //! `get`, `describe`, `put-status` and `delete`: list and modify instances.
 
 mod changes;
+mod delete;
 mod describe;
 pub(super) mod listing;
 mod provisional;
@@ -8,6 +9,7 @@ mod tables;
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
+pub use delete::{DeleteArgs, delete};
 pub use describe::{DescribeArgs, describe};
 use hyper::{Method, StatusCode};
 use listing::ListedInstance;
@@ -74,26 +76,6 @@ pub struct PutStatusArgs {
     duration: Option<String>,
 
     /// Reason for the override, shown to other operators
-    #[arg(long)]
-    reason: Option<String>,
-
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-/// Deregister an instance; a client that is still running will register it again
-#[derive(Debug, Args)]
-pub struct DeleteArgs {
-    #[command(flatten)]
-    nodes: NodesArgs,
-
-    /// Application name
-    app: String,
-
-    /// Instance ID
-    instance: String,
-
-    /// Reason for the removal, shown to other operators
     #[arg(long)]
     reason: Option<String>,
 
@@ -262,15 +244,6 @@ pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
                 .print(&format!("removed the status override for {}/{}\n", args.app, args.instance), &json)
         }
     }
-}
-
-/// Deregisters an instance.
-pub fn delete(args: DeleteArgs) -> anyhow::Result<()> {
-    let path = format!("{}?{}", instance_path(&args.app, &args.instance), reason(args.reason.as_deref()));
-    let instance = RequestSubject::Instance(&args.app, &args.instance);
-    send_request(&args.nodes.client()?, Method::DELETE, &path, instance)?;
-    let json = json!({"app": args.app.to_uppercase(), "id": args.instance, "deregistered": true});
-    args.output.print(&format!("deregistered {}/{}\n", args.app, args.instance), &json)
 }
 
 /// The `&reason=` query parameter, or an empty string.

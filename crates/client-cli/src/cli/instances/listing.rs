@@ -54,6 +54,13 @@ struct ListedApplication {
     instance: Vec<ListedInstance>,
 }
 
+/// The instance IDs in the response for one application.
+pub(super) fn application_ids(body: &[u8]) -> serde_json::Result<Vec<String>> {
+    let listing: Listing = serde_json::from_slice(body)?;
+    let instances = listing.application.iter().flat_map(|application| &application.instance);
+    Ok(instances.map(|instance| instance.id().to_owned()).collect())
+}
+
 impl ListedInstance {
     /// The ID under which the instance is registered. As in Eureka, an empty value counts as missing.
     pub(crate) fn id(&self) -> &str {
