@@ -40,6 +40,7 @@ pub mod auth;
 pub mod cli;
 pub mod config;
 pub mod node;
+mod quota;
 mod serving;
 mod setup;
 

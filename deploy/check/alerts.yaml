@@ -506,3 +506,14 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="RsRegistryLeaderUnstable"}', value: 1}
+
+  - name: a write that the quota rejects fires one rule
+    interval: 1m
+    input_series:
+      - series: rs_registry_quota_rejections_total{job="r", instance="a"}
+        values: 0x5 1x5
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="RsRegistryQuotaExceeded"}', value: 1}

@@ -383,6 +383,15 @@ groups:
           description: >-
             A node without free file descriptors cannot accept connections. Raise the limit (LimitNOFILE, ulimit -n).
 
+      - alert: RsRegistryQuotaExceeded
+        expr: increase(rs_registry_quota_rejections_total[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} rejects registrations because of max_registry_bytes"
+          description: >-
+            rs-registry cluster status names the largest application. Stop a faulty client, or add memory.
+
       - alert: RsRegistryCertificateEndsSoon
         expr: rs_registry_certificate_end_time_seconds - time() < 30 * 24 * 3600 >= 3 * 24 * 3600
         labels:

@@ -286,6 +286,12 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             "is overloaded",
             "Give the nodes more CPU, or make clients fetch less often or fewer applications.",
         ),
+        WarningKind::Quota => (
+            AlertKind::NodeWarning,
+            Severity::Warning,
+            "has a nearly full registry",
+            "Stop the faulty client and run `rs-registry delete APP --all`, or give the nodes more memory.",
+        ),
         WarningKind::MemberList => (
             AlertKind::NodeWarning,
             Severity::Warning,

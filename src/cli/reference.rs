@@ -57,8 +57,8 @@ fn setting_row(setting: &Arg) -> String {
         write!(description, " Range: {min} to {max}.").unwrap();
     }
     let default = match setting.get_default_values() {
-        // This default depends on the machine.
-        _ if key == "threads" => String::new(),
+        // These defaults depend on the machine.
+        _ if key == "threads" || key == "max_registry_bytes" => String::new(),
         [value] => format_value(key, &value.to_string_lossy()),
         _ => if required_flags().iter().any(|(required, _)| *required == key) {
             "required in a cluster"

@@ -8,6 +8,7 @@ mod cluster;
 mod dns;
 mod eureka_peers;
 mod http;
+mod memory;
 mod placeholders;
 mod probes;
 mod ranges;

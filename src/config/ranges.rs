@@ -42,6 +42,7 @@ impl Config {
             ("max_requests_in_flight", self.max_requests_in_flight as u64, 1..=1_000_000),
             ("max_held_requests", self.max_held_requests as u64, 0..=1_000_000),
             ("max_xds_streams", self.max_xds_streams as u64, 0..=1_000_000),
+            ("max_registry_bytes", self.max_registry_bytes, MIB..=1024 * GIB),
             ("max_body_bytes", self.max_body_bytes as u64, 1024..=MAX_DOCUMENT_BYTES as u64),
             ("request_header_timeout_ms", self.request_header_timeout_ms, 10..=600_000),
             ("otlp_sample_one_in", self.otlp_sample_one_in, 1..=1_000_000_000),

@@ -9,6 +9,7 @@ use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::logging::LogFormat;
 use serde::Deserialize;
 
+use super::memory::default_max_registry_bytes;
 use super::{
     AuditLevel, BasePath, CommaList, CorsOrigin, DnsDomain, EurekaPeers, HostPort, InitialCluster, IpNetwork,
     LinkTemplate, MIB, ProbeNetwork, Webhooks, ZoneNetwork,
@@ -381,6 +382,11 @@ pub struct Config {
     /// Maximum concurrent HTTP connections
     #[arg(long, help_heading = LIMITS, value_name = "N", default_value_t = 10_000)]
     pub max_connections: usize,
+
+    /// Reject writes that would grow the registry beyond this size; defaults to half of the node's memory or container
+    /// limit, up to 4GiB
+    #[arg(long, help_heading = LIMITS, value_name = "BYTES", default_value_t = default_max_registry_bytes())]
+    pub max_registry_bytes: u64,
 
     /// Maximum request body size in bytes
     #[arg(long, help_heading = LIMITS, value_name = "BYTES", default_value_t = 1024 * 1024)]

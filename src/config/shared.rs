@@ -80,6 +80,7 @@ impl Config {
             short_deltas: _,
             max_xds_streams: _,
             max_connections: _,
+            max_registry_bytes: _,
             max_body_bytes: _,
             request_header_timeout_ms: _,
             write_timeout_ms: _,

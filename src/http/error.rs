@@ -16,6 +16,7 @@ use crate::http::eureka::register::DeniedAddressError;
 use crate::http::path::PathError;
 use crate::http::rejection::with_reason;
 use crate::http::response::{HttpResponse, empty, json_error, text, with_header};
+use crate::quota::QuotaExceeded;
 use crate::raft::NoQuorum;
 use crate::raft::propose::ProposeError;
 
@@ -53,6 +54,9 @@ pub enum HttpError {
          put-status APP INSTANCE remove"
     )]
     TooManyOverrides,
+    /// Not a 5xx, which would let one client make a proxy eject every node.
+    #[error(transparent)]
+    QuotaExceeded(#[from] QuotaExceeded),
     #[error(
         "the cluster's storage format does not support this yet: upgrade every node, and check max_format"
     )]
@@ -115,7 +119,9 @@ impl HttpError {
                 text(StatusCode::BAD_REQUEST, format.media_type(), rejection.to_string())
             }
             HttpError::TooLarge => with_message(StatusCode::PAYLOAD_TOO_LARGE),
-            HttpError::TooManyOverrides | HttpError::NeedsUpgrade => with_message(StatusCode::CONFLICT),
+            HttpError::TooManyOverrides | HttpError::QuotaExceeded(_) | HttpError::NeedsUpgrade => {
+                with_message(StatusCode::CONFLICT)
+            }
             HttpError::Forbidden(_) => with_message(StatusCode::FORBIDDEN),
             HttpError::IncompleteBody => empty(StatusCode::REQUEST_TIMEOUT),
             HttpError::ProposalFailed(_)

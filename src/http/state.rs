@@ -22,6 +22,7 @@ use crate::http::watch::watchers::snapshot::WatchSnapshots;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::probes::Prober;
 use crate::provisional::ProvisionalChanges;
+use crate::quota::RegistryQuota;
 use crate::raft::propose::Proposer;
 use crate::raft::{Consensus, Linearizer, Peers, StateComparison};
 use crate::readers::ReaderTracker;
@@ -44,6 +45,7 @@ pub struct AppState {
     /// For the node's own writes. Those of clients go through [`AppState::commit`].
     pub proposer: Proposer,
     pub(super) client_writes: AuditedProposer,
+    pub quota: RegistryQuota,
     pub audit: AuditLog,
     pub linearizer: Linearizer,
     pub write_permissions: WriteAuthorizer,
@@ -163,6 +165,7 @@ impl AppState {
             state_machine,
             proposer,
             client_writes,
+            quota: RegistryQuota::new(config.max_registry_bytes),
             audit,
             serving,
             readers,

@@ -19,7 +19,7 @@ use crate::raft::CommittedBatch;
 use crate::raft::propose::{ProposeError, WriteMode};
 
 impl AppState {
-    /// Authorizes and commits one command.
+    /// Authorizes one command, checks the quota, and commits it.
     pub async fn write(
         &self,
         requester: &Requester,
@@ -27,6 +27,7 @@ impl AppState {
         mode: WriteMode,
     ) -> Result<CommandOutcome, HttpError> {
         let command = self.authorize(requester, command)?;
+        let _reservation = self.quota.reserve(&self.state_machine, &command)?;
         let received_at = self.config.provisional_changes.then(Instant::now);
         if let Some(received_at) = received_at {
             // The client may give up before the proposal times out.

@@ -32,6 +32,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct InitialImporter {
     source: String,
     highest_format: StorageFormat,
+    max_registry_bytes: u64,
     consensus: Consensus,
     machine: StateMachine,
     proposer: Proposer,
@@ -57,6 +58,7 @@ impl InitialImporter {
         Some(Self {
             source,
             highest_format,
+            max_registry_bytes: config.max_registry_bytes,
             consensus: consensus.clone(),
             machine: machine.clone(),
             proposer: proposer.clone(),
@@ -67,7 +69,7 @@ impl InitialImporter {
 
     /// Reads the source. Call before bootstrapping, so that a failure leaves no cluster behind.
     pub(super) async fn prepare(&mut self) -> anyhow::Result<()> {
-        self.checked.prepare(&self.source, self.highest_format).await.map(drop)
+        self.checked.prepare(&self.source, self.highest_format, self.max_registry_bytes).await.map(drop)
     }
 
     /// Begins the import on a single node that has run before. Only its whole log shows that it is unused.

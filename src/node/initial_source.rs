@@ -10,6 +10,7 @@ use anyhow::{Context, anyhow, ensure};
 use rs_registry_client_cli::import::InitialRegistry;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{InitialImport, Registry};
+use rs_registry_core::view::instance_cost;
 use rs_registry_support::runtime::WallClock;
 use serde::{Deserialize, Serialize};
 
@@ -132,6 +133,7 @@ impl InitialSource {
         &mut self,
         setting: &str,
         highest_format: StorageFormat,
+        max_registry_bytes: u64,
     ) -> anyhow::Result<Option<String>> {
         ensure!(
             highest_format >= StorageFormat::INITIAL_REGISTRY,
@@ -143,6 +145,13 @@ impl InitialSource {
             None => InitialRegistry::read(setting).await,
         };
         let registry = loaded.context("cannot read initial_registry")?;
+        let needed_bytes: u64 =
+            registry.instances.iter().map(|(_, instance, _)| instance_cost(instance)).sum();
+        ensure!(
+            needed_bytes <= max_registry_bytes,
+            "initial_registry needs {needed_bytes} bytes, but max_registry_bytes is {max_registry_bytes}; give the nodes \
+             more memory, or raise that setting"
+        );
         let staleness = registry.staleness.clone();
         self.loaded = Some(Ok(registry));
         Ok(staleness)
@@ -151,7 +160,7 @@ impl InitialSource {
     /// Fails as an import of the configured source would.
     pub(super) async fn import_warnings(&mut self, config: &Config) -> anyhow::Result<Vec<String>> {
         let Some(setting) = &config.initial_registry else { return Ok(Vec::new()) };
-        let staleness = self.prepare(setting, config.highest_format()).await?;
+        let staleness = self.prepare(setting, config.highest_format(), config.max_registry_bytes).await?;
         Ok(staleness.iter().map(|reason| format!("initial_registry may be stale: {reason}")).collect())
     }
 

@@ -18,6 +18,7 @@ mod path_monitor;
 mod peer_connections;
 mod peer_tls_reload;
 mod preflight;
+mod quota_monitor;
 mod recover;
 mod rejoin_check;
 mod security;
@@ -153,7 +154,7 @@ impl Node {
         let lessor = Arc::new(Lessor::new(tick, config.expiry_policy(), config.self_preservation_settings()));
         let dashboard_url = guard.access_control.authenticator().map(security::dashboard_url_source);
         let outgoing = Outgoing {
-            eureka_peers: Arc::new(EurekaPeers::new(&config.eureka_peer)?),
+            eureka_peers: Arc::new(EurekaPeers::new(&config.eureka_peer, config.max_registry_bytes)?),
             webhooks: Webhooks::new(
                 &config.webhook,
                 &config.cluster_name,

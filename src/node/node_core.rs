@@ -17,6 +17,7 @@ use super::background::{BackgroundTasks, publish_warnings};
 use super::initial_import::InitialImporter;
 use super::initial_source::InitialSource;
 use super::path_monitor::PathMonitor;
+use super::quota_monitor::monitor_quota;
 use super::rejoin_check::bootstrap_nodes;
 use super::supervisor::{TaskSupervisor, first_panic, unexpected_exit};
 use crate::auth::IssuerActivity;
@@ -222,6 +223,8 @@ impl NodeCore {
         supervisor.spawn("troubles", move || state.health.clone().run());
         let state = self.app_state.clone();
         supervisor.spawn("warnings", move || publish_warnings(state.clone()));
+        let state = self.app_state.clone();
+        supervisor.spawn("quota", move || monitor_quota(state.clone()));
         let serving_monitor = self.app_state.serving.clone();
         supervisor.spawn("standing", move || {
             let serving_monitor = serving_monitor.clone();

@@ -39,6 +39,7 @@ mod no_quorum;
 mod overload;
 mod probes;
 mod provisional;
+mod quota;
 mod read_your_writes;
 mod readers;
 mod recover;

@@ -47,6 +47,10 @@ pub struct ClusterStatus {
     pub nodes: BTreeMap<u64, MemberStatus>,
     /// The number of registered instances.
     pub instances: usize,
+    /// The size of the registry as its quota counts it.
+    pub registry_bytes: u64,
+    /// This node's quota. Older versions have none.
+    pub max_registry_bytes: u64,
     /// Equal on all nodes with the same `applied_index`.
     pub state_hash: Option<String>,
     /// The last log index at which the state was compared with another node's; 0 if none since startup.

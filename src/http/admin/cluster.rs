@@ -99,6 +99,8 @@ pub(crate) fn cluster_state(state: &AppState) -> ClusterStatus {
             .map(|raft::VoterChange { from, to }| VoterChange { from, to }),
         nodes: status.nodes.iter().map(|(id, node)| (*id, member(id, &node.peer_addr))).collect(),
         instances: applied.instances,
+        registry_bytes: state.state_machine.view().usage(),
+        max_registry_bytes: state.config.max_registry_bytes,
         state_hash: Some(applied.hash_hex()),
         state_compared_index: compared_index,
         state_differs_at: comparison.differing,

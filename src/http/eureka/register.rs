@@ -56,8 +56,11 @@ pub(crate) async fn register(
         last_dirty_ms: registration.last_dirty_ms.or_else(|| default_last_dirty_ms(&state, origin)),
         origin,
     };
-    state.write(&requester, command, mode).await?;
-    Ok(StatusCode::NO_CONTENT)
+    let result = state.write(&requester, command, mode).await;
+    if let Err(HttpError::QuotaExceeded(error)) = &result {
+        rejection_log::log(&requester, app, "", error);
+    }
+    result.map(|_| StatusCode::NO_CONTENT)
 }
 
 /// Negotiates the response format for a request with a body. Like Eureka, validates Content-Type before Accept.

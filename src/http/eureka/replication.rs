@@ -23,6 +23,7 @@ use crate::http::extract::Arrival;
 use crate::http::request_body;
 use crate::http::response::{HttpResponse, text};
 use crate::http::state::AppState;
+use crate::quota::Reservation;
 use crate::raft::propose::WriteMode;
 
 /// rs-registry extension: marks a batch as an import instead of peer replication.
@@ -58,8 +59,9 @@ pub(crate) async fn replicate(
         items.iter_mut().for_each(|item| move_to_lane(item, lane));
     }
     let origin = origin(&headers);
+    let mut reservations = Vec::new();
     let items: Vec<ValidatedItem> =
-        items.into_iter().map(|item| validate(&state, &requester, item, origin)).collect();
+        items.into_iter().map(|item| validate(&state, &requester, item, origin, &mut reservations)).collect();
     let commands: Vec<Command> = items.iter().filter_map(ValidatedItem::command).cloned().collect();
     let replicated = &state.metrics.replicated;
     let result = state.commit(&requester, &commands, WriteMode::Batch).await.map(|batch| batch.outcomes);
@@ -123,7 +125,13 @@ fn origin(headers: &HeaderMap) -> Origin {
     if is_import { Origin::Import } else { Origin::Replication }
 }
 
-fn validate(state: &AppState, requester: &Requester, mut item: BatchItem, origin: Origin) -> ValidatedItem {
+fn validate<'s>(
+    state: &'s AppState,
+    requester: &Requester,
+    mut item: BatchItem,
+    origin: Origin,
+    reservations: &mut Vec<Reservation<'s>>,
+) -> ValidatedItem {
     let instance = item.instance.take();
     let (action, command) = match command(&item, instance, origin) {
         Ok(parsed) => parsed,
@@ -132,13 +140,28 @@ fn validate(state: &AppState, requester: &Requester, mut item: BatchItem, origin
             return ValidatedItem::Rejected(status, None);
         }
     };
-    match state.authorize(requester, command) {
-        Ok(command) if state.reregistrations.admit(&command) => ValidatedItem::Proposed(action, command),
-        Ok(_) => ValidatedItem::Superseded,
+    let command = match state.authorize(requester, command) {
+        Ok(command) if state.reregistrations.admit(&command) => command,
+        Ok(_) => return ValidatedItem::Superseded,
         // Eureka peers do not know the `reason` field.
         Err(forbidden) => {
             let reason = (origin == Origin::Import).then(|| forbidden.to_string());
-            ValidatedItem::Rejected(StatusCode::FORBIDDEN, reason)
+            return ValidatedItem::Rejected(StatusCode::FORBIDDEN, reason);
+        }
+    };
+    match state.quota.reserve(&state.state_machine, &command) {
+        Ok(reservation) => {
+            reservations.extend(reservation);
+            ValidatedItem::Proposed(action, command)
+        }
+        Err(error) => {
+            rejection_log::log(requester, &item.app, &item.id, &error);
+            if origin == Origin::Import {
+                // In a batch, 409 means that a client owns the instance.
+                ValidatedItem::Rejected(StatusCode::INSUFFICIENT_STORAGE, Some(error.to_string()))
+            } else {
+                ValidatedItem::Rejected(StatusCode::OK, None)
+            }
         }
     }
 }

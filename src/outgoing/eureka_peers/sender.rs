@@ -560,8 +560,14 @@ impl<'s> PeerSender<'s> {
 
     /// Applies newer versions of instances as if the peer had replicated them to this cluster.
     async fn adopt(&self, adopted: Vec<(InstanceKey, &ItemResponse)>) {
-        let commands: Vec<Command> =
-            adopted.iter().flat_map(|(key, response)| self.adoption_commands(key, response)).collect();
+        let mut commands = Vec::new();
+        let mut reservations = Vec::new();
+        for command in adopted.iter().flat_map(|(key, response)| self.adoption_commands(key, response)) {
+            if let Ok(reservation) = self.peer.quota.reserve(self.machine, &command) {
+                reservations.push(reservation);
+                commands.push(command);
+            }
+        }
         if commands.is_empty() {
             return;
         }

@@ -20,6 +20,8 @@ pub enum WarningKind {
     History,
     IdentityProvider,
     Overload,
+    /// The registry is near `max_registry_bytes`.
+    Quota,
     Reload,
     UnusableCertificate,
     /// The configuration would not lead this node back to its cluster after a disk loss.
@@ -50,6 +52,7 @@ impl WarningKind {
             Self::History => "history",
             Self::IdentityProvider => "identity_provider",
             Self::Overload => "overload",
+            Self::Quota => "quota",
             Self::Reload => "reload",
             Self::UnusableCertificate => "unusable_certificate",
             Self::MemberList => "member_list",
@@ -71,6 +74,7 @@ impl WarningKind {
             Self::History,
             Self::IdentityProvider,
             Self::Overload,
+            Self::Quota,
             Self::Reload,
             Self::UnusableCertificate,
             Self::MemberList,

@@ -48,6 +48,9 @@ pub(crate) fn text(status: &ClusterStatus) -> String {
         ]
     }));
     let mut text = format!("{}\n\n{}", summary(status), table(&lines, "  "));
+    if let Some(percent) = (status.registry_bytes * 100).checked_div(status.max_registry_bytes) {
+        text += &format!("\nquota: {percent}% of {} MiB used\n", status.max_registry_bytes >> 20);
+    }
     if !status.eureka_peers.is_empty() {
         text += &format!("\n{}", eureka_peer_table(&status.eureka_peers));
     }

@@ -1,0 +1,116 @@
+//! Derives the default of `max_registry_bytes` from the memory that this process may use.
+
+use rustix::process::{Resource, getrlimit};
+
+use super::{GIB, MIB};
+
+/// Room for the largest supported registry. More would only let a faulty client fill the disk.
+const MAX_DEFAULT_BYTES: u64 = 4 * GIB;
+
+pub(super) fn default_max_registry_bytes() -> u64 {
+    let mut limits = system_limits();
+    limits.extend(getrlimit(Resource::Data).current);
+    limits.extend(getrlimit(Resource::As).current);
+    quota_for(limits.into_iter().min().unwrap_or(u64::MAX))
+}
+
+/// The other half is for connections, and for the second copy of the registry while a snapshot is installed.
+fn quota_for(memory_bytes: u64) -> u64 {
+    (memory_bytes / 2 / MIB * MIB).clamp(MIB, MAX_DEFAULT_BYTES)
+}
+
+#[cfg(target_os = "linux")]
+use linux::system_limits;
+
+#[cfg(not(target_os = "linux"))]
+fn system_limits() -> Vec<u64> {
+    Vec::new()
+}
+
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::fs;
+    use std::path::Path;
+
+    use procfs::process::{MountInfo, Process};
+    use procfs::{Current, Meminfo, ProcResult, ProcessCGroup};
+
+    /// The physical memory and the cgroup limits, as far as they can be read.
+    pub(super) fn system_limits() -> Vec<u64> {
+        let mut limits = own_cgroup_limits().unwrap_or_default();
+        limits.extend(Meminfo::current().map(|memory| memory.mem_total));
+        limits
+    }
+
+    fn own_cgroup_limits() -> ProcResult<Vec<u64>> {
+        let process = Process::myself()?;
+        let mounts = process.mountinfo()?;
+        let mut limits = Vec::new();
+        for group in &process.cgroups()? {
+            limits.extend(mounts.iter().flat_map(|mount| cgroup_limits(group, mount)));
+        }
+        Ok(limits)
+    }
+
+    /// The limits of a group and of its ancestors, such as a pod or a systemd slice, that `mount` shows.
+    fn cgroup_limits(group: &ProcessCGroup, mount: &MountInfo) -> Vec<u64> {
+        let file = match mount.fs_type.as_str() {
+            "cgroup2" if group.hierarchy == 0 => "memory.max",
+            "cgroup" if group.controllers.iter().any(|name| name == "memory") => "memory.limit_in_bytes",
+            _ => return Vec::new(),
+        };
+        // A container mounts only its own part of the hierarchy.
+        let Ok(relative) = Path::new(&group.pathname).strip_prefix(&mount.root) else { return Vec::new() };
+        let files = relative.ancestors().map(|directory| mount.mount_point.join(directory).join(file));
+        files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).collect()
+    }
+
+    #[cfg(test)]
+    mod tests {
+        use super::*;
+
+        fn limits(fs_type: &str, root: &str, pathname: &str, files: &[(&str, &str)]) -> Vec<u64> {
+            let dir = tempfile::tempdir().unwrap();
+            for (name, text) in files {
+                let file = dir.path().join(name);
+                fs::create_dir_all(file.parent().unwrap()).unwrap();
+                fs::write(file, text).unwrap();
+            }
+            let line = format!("30 25 0:26 {root} {} rw - {fs_type} cgroup rw", dir.path().display());
+            let is_v1 = fs_type == "cgroup";
+            let controllers = if is_v1 { vec!["memory".to_owned()] } else { Vec::new() };
+            let group = ProcessCGroup { hierarchy: is_v1.into(), controllers, pathname: pathname.to_owned() };
+            cgroup_limits(&group, &MountInfo::from_line(&line).unwrap())
+        }
+
+        #[test]
+        fn reads_the_limit_of_a_container() {
+            assert_eq!(limits("cgroup2", "/", "/", &[("memory.max", "640\n")]), [640]);
+            assert_eq!(
+                limits("cgroup", "/docker/1", "/docker/1", &[("memory.limit_in_bytes", "640\n")]),
+                [640]
+            );
+        }
+
+        #[test]
+        fn reads_the_limit_of_a_parent_but_not_of_a_sibling() {
+            let files = [
+                ("slice/memory.max", "640\n"),
+                ("slice/own/memory.max", "max\n"),
+                ("slice/other/memory.max", "1\n"),
+            ];
+            assert_eq!(limits("cgroup2", "/", "/slice/own", &files), [640]);
+            assert!(limits("cgroup2", "/other", "/own", &[("memory.max", "1\n")]).is_empty());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quota_is_half_of_the_memory_up_to_a_limit() {
+        assert_eq!([640 * MIB, 640 * MIB + 4096, 64 * GIB].map(quota_for), [320 * MIB, 320 * MIB, 4 * GIB]);
+    }
+}

@@ -1,0 +1,158 @@
+use rs_registry_core::registry::{Change, DELTA_RETENTION_MS, Metadata, Origin, Registry};
+use rs_registry_testkit::arbitrary::{key_of, plain_instance};
+
+use super::*;
+
+const MAX_BYTES: u64 = 4 << 20;
+
+struct Fixture {
+    quota: RegistryQuota,
+    registry: Registry,
+    view: View,
+}
+
+fn document(key: &InstanceKey, metadata_bytes: usize) -> EncodedInstance {
+    let mut instance = plain_instance(key);
+    instance.metadata = Metadata::from_pairs([("padding", "x".repeat(metadata_bytes).as_str())]);
+    instance.into()
+}
+
+impl Fixture {
+    fn new() -> Self {
+        Self { quota: RegistryQuota::new(MAX_BYTES), registry: Registry::default(), view: View::default() }
+    }
+
+    fn apply<T>(&mut self, change: impl FnOnce(&mut Registry, &mut Vec<Change>) -> T) {
+        let mut changes = Vec::new();
+        change(&mut self.registry, &mut changes);
+        self.view = self.view.update(&changes, self.view.index() + 1);
+    }
+
+    fn put(&mut self, key: InstanceKey, instance: EncodedInstance) -> Result<(), QuotaExceeded> {
+        let removed = self.registry.delta().deleted(&key).map(|removed| removed.instance.clone());
+        let reservation = self.quota.reserve_registration(&self.view, &key, &instance, || removed)?;
+        let max_usage = self.view.usage() + reservation.map_or(0, |reservation| reservation.bytes);
+        self.apply(|registry, changes| registry.register(key, instance, None, Origin::Client, changes));
+        assert!(self.view.usage() <= max_usage, "the write took more than it had reserved");
+        assert!(self.view.usage() <= MAX_BYTES / 100 * 105, "the quota has no effect");
+        Ok(())
+    }
+
+    fn register(&mut self, app: &str, id: usize, metadata_bytes: usize) -> Result<(), QuotaExceeded> {
+        let key = key_of(app, &id.to_string());
+        self.put(key.clone(), document(&key, metadata_bytes))
+    }
+
+    fn deregister(&mut self, app: &str, id: usize) {
+        let command = Command::Cancel { key: key_of(app, &id.to_string()), origin: Origin::Client };
+        self.apply(|registry, changes| command.apply(registry, changes));
+    }
+
+    /// Returns the number of accepted instances.
+    fn fill(&mut self, app: &str) -> usize {
+        (0..).take_while(|id| self.register(app, *id, 1000).is_ok()).count()
+    }
+
+    fn used_percent(&self) -> u64 {
+        (self.view.usage() * 100).div_ceil(MAX_BYTES)
+    }
+}
+
+#[test]
+fn each_faulty_application_leaves_room_for_smaller_ones() {
+    let mut fixture = Fixture::new();
+    let accepted = fixture.fill("FIRST");
+    assert_eq!(fixture.used_percent(), 80);
+    let error = fixture.register("FIRST", accepted, 1000).unwrap_err().to_string();
+    assert!(
+        error.contains("3.2 of 4.0 MiB (max_registry_bytes); the largest application is FIRST"),
+        "{error}"
+    );
+    fixture.register("ORDERS", 0, 0).unwrap();
+    fixture.fill("SECOND");
+    fixture.register("ORDERS", 1, 0).unwrap();
+}
+
+#[test]
+fn many_applications_can_use_nearly_all_of_it() {
+    let mut fixture = Fixture::new();
+    let accepted =
+        (0..).take_while(|id| fixture.register(&format!("APP-{}", id % 20), *id, 0).is_ok()).count();
+    assert_eq!(fixture.used_percent(), 99, "{accepted} instances");
+}
+
+#[test]
+fn invented_application_names_leave_room_for_known_ones() {
+    let mut fixture = Fixture::new();
+    fixture.register("ORDERS", 0, 0).unwrap();
+    let accepted =
+        (0..).take_while(|number| fixture.register(&format!("JOB-{number}"), 0, 0).is_ok()).count();
+    assert_eq!(fixture.used_percent(), 95, "{accepted} applications");
+    fixture.register("ORDERS", 1, 0).unwrap();
+}
+
+#[test]
+fn invented_vips_count() {
+    let mut fixture = Fixture::new();
+    let accepted = (0..).take_while(|id| {
+        let key = key_of("FAULTY", &format!("{id}"));
+        let mut instance = plain_instance(&key);
+        let names: Vec<String> = (0..100).map(|number| format!("{id}-{number}")).collect();
+        instance.vip_address = Some(names.join(",").into());
+        fixture.put(key, instance.into()).is_ok()
+    });
+    assert_eq!(accepted.count(), 16);
+}
+
+#[test]
+fn known_instances_register_again_but_cannot_take_the_reserve() {
+    let mut fixture = Fixture::new();
+    let accepted = fixture.fill("FAULTY");
+    let grown = (0..accepted).take_while(|id| fixture.register("FAULTY", *id, 3000).is_ok()).count();
+    assert_eq!(fixture.used_percent(), 84, "{grown} instances grew");
+    fixture.register("ORDERS", 0, 0).unwrap();
+
+    fixture.quota = RegistryQuota::new(MAX_BYTES / 4);
+    fixture.register("FAULTY", 0, 2999).unwrap();
+    fixture.register("ORDERS", 0, 100).unwrap();
+    fixture.deregister("FAULTY", 1);
+    fixture.register("FAULTY", 1, 3000).unwrap();
+    fixture.register("ORDERS", 1, 0).unwrap_err();
+}
+
+#[test]
+fn removed_instances_count_while_the_delta_retains_them() {
+    let mut fixture = Fixture::new();
+    let accepted = fixture.fill("FAULTY");
+    (0..accepted).for_each(|id| fixture.deregister("FAULTY", id));
+    fixture.register("FAULTY", accepted, 5000).unwrap_err();
+    fixture.apply(|registry, changes| registry.advance_time(DELTA_RETENTION_MS + 1, changes));
+    assert_eq!(fixture.view.usage(), 0);
+    assert_eq!(fixture.fill("FAULTY"), accepted);
+}
+
+#[test]
+fn writes_in_flight_count_until_they_end() {
+    let Fixture { quota, view, .. } = &Fixture::new();
+    let reserve =
+        |app| quota.reserve_bytes(view, &key_of(app, "1").app, MAX_BYTES / 10, GrowthKind::NewApplication);
+    let reservations: Vec<_> = (0..20).map_while(|_| reserve("FAULTY").ok()).collect();
+    assert_eq!(reservations.len(), 8);
+    reserve("ORDERS").unwrap();
+    drop(reservations);
+    assert!(lock(&quota.in_flight).by_app.is_empty());
+    reserve("FAULTY").unwrap();
+}
+
+#[test]
+fn warning_precedes_the_first_rejection() {
+    for (applications, expected_percent) in [(1, 65), (50, 80)] {
+        let mut fixture = Fixture::new();
+        let mut id = 0;
+        while fixture.quota.warning(&fixture.view).is_none() {
+            fixture.register(&format!("APP-{}", id % applications), id, 1000).unwrap();
+            id += 1;
+        }
+        assert_eq!(fixture.used_percent(), expected_percent);
+    }
+}
