@@ -24,19 +24,21 @@ pub const LONG_LEASE_SECS: u32 = 24 * 3600;
 
 /// Creates minimal instance documents, 100 per application.
 pub fn minimal_documents(name: &str, count: usize, lease_secs: u32) -> Vec<Document> {
-    let document = |number: usize| {
-        let app = format!("{name}-{}", number / INSTANCES_PER_APP);
-        Document::new(&app, &format!("i-{number}")).lease_secs(lease_secs)
-    };
-    (0..count).map(document).collect()
+    (0..count).map(|number| minimal_document(name, number, lease_secs)).collect()
+}
+
+fn minimal_document(name: &str, number: usize, lease_secs: u32) -> Document {
+    let app = format!("{name}-{}", number / INSTANCES_PER_APP);
+    Document::new(&app, &format!("i-{number}")).lease_secs(lease_secs)
 }
 
 /// Like [`minimal_documents`], with the fields that Spring Cloud clients send (about 1 KB each).
 pub fn spring_documents(name: &str, count: usize, lease_secs: u32) -> Vec<Document> {
-    minimal_documents(name, count, lease_secs).into_iter().enumerate().map(with_spring_fields).collect()
+    (0..count).map(|number| spring_document(name, number, lease_secs)).collect()
 }
 
-fn with_spring_fields((number, document): (usize, Document)) -> Document {
+pub fn spring_document(name: &str, number: usize, lease_secs: u32) -> Document {
+    let document = minimal_document(name, number, lease_secs);
     let address = [10, 2 + number / 62_500, number / 250 % 250, number % 250].map(|part| part.to_string());
     let host = format!("{}.pods.example.internal", address.join("-"));
     let (home, vip) = (format!("http://{host}:8080/"), document.app.to_lowercase());

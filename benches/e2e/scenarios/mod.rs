@@ -7,6 +7,7 @@ mod availability;
 mod clients;
 mod expiry;
 mod history;
+mod memory;
 mod readers;
 mod resources;
 mod restarts;
@@ -21,7 +22,7 @@ use tokio::runtime::Runtime;
 
 type Scenario = fn(&mut Cluster, &Runtime);
 
-pub const ALL: [(&str, Scenario); 15] = [
+pub const ALL: [(&str, Scenario); 16] = [
     ("catch_up", restarts::catch_up),
     ("churn", resources::churn),
     ("disk", resources::disk),
@@ -33,6 +34,7 @@ pub const ALL: [(&str, Scenario); 15] = [
     ("history", history::history),
     ("long_polls", readers::long_polls),
     ("mass_expiry", expiry::mass_expiry),
+    ("peak_memory", memory::peak_memory),
     ("quorum_recovery", availability::quorum_recovery),
     ("startup", restarts::startup),
     ("watchers", readers::watchers),
@@ -47,6 +49,9 @@ pub fn run(name: &str) -> Option<()> {
     // These let whole applications expire together, which self-preservation would delay by ten minutes.
     if matches!(name, "expiry_lag" | "mass_expiry") {
         flags.extend(["--self-preservation", "false"]);
+    }
+    if name == "peak_memory" {
+        flags.extend(memory::FLAGS);
     }
     // Reported because other processes skew the results.
     let load_average = || fs::read_to_string("/proc/loadavg").unwrap_or_default().trim().to_owned();

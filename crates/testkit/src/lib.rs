@@ -32,7 +32,7 @@ pub use node::{
     ClusterView, Node, NodeBinary, NodeSpec, RELEASED, SERVER, ServerProcess, Timers, worker_threads,
 };
 pub use process::{
-    ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, is_free, repository_root,
-    resident_kib, run, run_err, run_ok, until, until_within, wait_for_loopback,
+    ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, is_free, peak_resident_kib,
+    repository_root, resident_kib, run, run_err, run_ok, until, until_within, wait_for_loopback,
 };
 pub use registry::{Applications, Document, MetricSamples, applications};

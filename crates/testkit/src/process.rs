@@ -31,11 +31,20 @@ pub fn cpu_time(pid: u32) -> Duration {
 /// Returns the resident set size of a process. Linux only.
 /// Panics if there is no such process.
 pub fn resident_kib(pid: u32) -> u64 {
+    status_kib(pid, "VmRSS:")
+}
+
+/// The highest [`resident_kib`] since the process started.
+pub fn peak_resident_kib(pid: u32) -> u64 {
+    status_kib(pid, "VmHWM:")
+}
+
+fn status_kib(pid: u32, label: &str) -> u64 {
     let path = format!("/proc/{pid}/status");
     let status = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = resident.and_then(|line| line.split_whitespace().next()?.parse().ok());
-    kib.unwrap_or_else(|| panic!("no resident size in {path}"))
+    let value = status.lines().find_map(|line| line.strip_prefix(label));
+    let kib = value.and_then(|line| line.split_whitespace().next()?.parse().ok());
+    kib.unwrap_or_else(|| panic!("no {label} in {path}"))
 }
 
 /// Raises the soft open file limit, which is 256 on macOS. Concurrent tests share it, and some open hundreds of
