@@ -52,7 +52,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> Result<(), io::Error> {
         let loaded = match snapshot {
             SnapshotData::Received(loaded) => loaded,
-            SnapshotData::Local(file) => blocking(move || LoadedSnapshot::load(file)).await??,
+            SnapshotData::Local(file) => {
+                let current = self.view();
+                blocking(move || LoadedSnapshot::load(file, &current)).await??
+            }
         };
         if loaded.position() != meta.last_log_id.as_ref().map(position) {
             return Err(io::Error::other("the snapshot does not end at the announced log entry"));

@@ -7,6 +7,7 @@ use prost::Message;
 use rs_registry_core::encoding::message::{Membership, StateHeader, StoredMembership};
 use rs_registry_core::encoding::{DecodeError, EncodedBatch, encode_header, message};
 use rs_registry_core::registry::Registry;
+use rs_registry_core::view::View;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoints::{Checkpoint, Checkpoints};
@@ -125,8 +126,18 @@ pub struct LoadedSnapshot {
 
 impl LoadedSnapshot {
     /// Reads and verifies the whole file. Blocks.
-    pub fn load(file: SnapshotFile) -> Result<Self, SnapshotError> {
-        let state = Box::new(MachineState::from_stored(file.read()?)?);
+    ///
+    /// The `current` state stays in memory until this one is installed, so they share their identical documents.
+    pub fn load(file: SnapshotFile, current: &View) -> Result<Self, SnapshotError> {
+        let stored = file.read_with(|key, registration| {
+            let listed = current.application(&key.app).and_then(|app| app.instance(key.id.as_str()));
+            if let Some(listed) = listed
+                && listed.registration().instance == registration.instance
+            {
+                registration.instance = listed.registration().instance.clone();
+            }
+        })?;
+        let state = Box::new(MachineState::from_stored(stored)?);
         Ok(Self { file, state })
     }
 

@@ -85,7 +85,7 @@ pub fn read_backup(mut file: impl Read + Seek) -> Result<Backup, BackupError> {
     file.seek(SeekFrom::Start((MAGIC.len() + size_of::<u32>()) as u64))?;
     let mut reader = BufReader::new(file);
     let metadata = read_metadata(&mut reader)?;
-    let (header, snapshot) = read_state(&mut reader, StorageFormatRange::SUPPORTED)?;
+    let (header, snapshot) = read_state(&mut reader, StorageFormatRange::SUPPORTED, |_, _| {})?;
     // Validate the records. The clone is cheap because they are shared.
     Registry::from_snapshot(snapshot.clone())?;
     Ok(Backup { metadata, header, snapshot, bytes, sha256 })

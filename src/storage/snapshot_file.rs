@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::encoding::message::StateHeader;
-use rs_registry_core::registry::RegistrySnapshot;
+use rs_registry_core::registry::{InstanceKey, Registration, RegistrySnapshot};
 use rs_registry_support::runtime::lock;
 
 use super::snapshot_format::{SnapshotError, read_header, read_state, read_u32, write_state};
@@ -226,8 +226,16 @@ impl SnapshotFile {
 
     /// Verifies the checksum and reads the state.
     pub fn read(&self) -> Result<(StateHeader, RegistrySnapshot), SnapshotError> {
+        self.read_with(|_, _| {})
+    }
+
+    /// Like [`Self::read`], but passes each registration to `intern` as soon as it is decoded.
+    pub fn read_with(
+        &self,
+        intern: impl Fn(&InstanceKey, &mut Registration),
+    ) -> Result<(StateHeader, RegistrySnapshot), SnapshotError> {
         self.verify()?;
-        read_state(&mut reader(&self.file)?, self.formats)
+        read_state(&mut reader(&self.file)?, self.formats, intern)
     }
 
     /// Reads the whole file and verifies its checksum.

@@ -15,7 +15,7 @@ use rs_registry_core::encoding::{
     DecodeError, decode_churn, decode_delta_entry, decode_header, decode_operator_override,
     decode_registration, encode_churn, encode_delta_entry, encode_operator_override, encode_registration,
 };
-use rs_registry_core::registry::{RegistryLoadError, RegistrySnapshot};
+use rs_registry_core::registry::{InstanceKey, Registration, RegistryLoadError, RegistrySnapshot};
 
 const MAGIC: &[u8; 8] = b"RSRGSNP2";
 /// Upper bound on a record's size. Instances and headers have much lower limits.
@@ -95,12 +95,14 @@ pub(crate) fn write_state(
 pub(crate) fn read_state(
     reader: &mut impl Read,
     formats: StorageFormatRange,
+    intern: impl Fn(&InstanceKey, &mut Registration),
 ) -> Result<(StateHeader, RegistrySnapshot), SnapshotError> {
     let header = read_header(reader, formats)?;
     let mut snapshot = decode_header(&header)?;
     for _ in 0..header.registrations {
         let record: message::Registration = read_record(reader)?;
-        let (key, registration) = decode_registration(record)?;
+        let (key, mut registration) = decode_registration(record)?;
+        intern(&key, &mut registration);
         snapshot.registrations.push((key, Arc::new(registration)));
     }
     for _ in 0..header.delta_entries {

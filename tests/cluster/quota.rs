@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use rs_registry_testkit::{
-    Cluster, Document, MetricSamples, Request, Response, StopOnDrop, Timers, applications, run_err, run_ok,
-    until,
+    Cluster, Document, MetricSamples, Request, Response, StopOnDrop, Timers, applications, run, run_err,
+    run_ok, until,
 };
 use serde_json::{Value, json};
 
@@ -103,7 +103,7 @@ fn full_application_is_rejected_on_every_path_and_can_be_removed() {
     assert_eq!(status(large("RUNAWAY", 1).register()), 204);
     assert_eq!(applications(addr)["RUNAWAY"].len(), accepted);
 
-    assert!(run_err(&["delete", "runaway", "--urls", &url]).contains("INSTANCE"));
+    assert_eq!(run(&["delete", "runaway", "--urls", &url]).status.code(), Some(2));
     assert_eq!(
         run_ok(&["delete", "runaway", "--all", "--urls", &url]),
         "deregistered 27 instances of runaway\n"

@@ -13,6 +13,7 @@ use openraft::storage::{RaftLogReader, RaftStateMachine};
 use openraft::{EntryPayload, LogIdOptionExt};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::encoding::DecodeError;
+use rs_registry_core::view::View;
 use rs_registry_support::runtime::blocking;
 use tokio::time::Instant;
 
@@ -172,7 +173,7 @@ async fn fetch_from(
 ) -> Result<LoadedSnapshot, IncomingError> {
     let chunks = download_snapshot(connection, min_index).await;
     let chunks = chunks.map_err(|status| IncomingError::Interrupted(status.message().to_owned()))?;
-    Ok(receive_snapshot(chunks, snapshot_dir).await?.1)
+    Ok(receive_snapshot(chunks, snapshot_dir, Arc::default()).await?.1)
 }
 
 /// A transfer may take any time, as long as chunks keep arriving. A chunk takes 8.4 s at 1 Mbit/s.
@@ -217,7 +218,8 @@ impl Consensus {
         S: Stream<Item = Result<peer::SnapshotChunk, E>> + Unpin,
         E: std::fmt::Display,
     {
-        let (head, loaded) = receive_snapshot(chunks, self.machine().snapshots()).await?;
+        let (head, loaded) =
+            receive_snapshot(chunks, self.machine().snapshots(), self.machine().view()).await?;
         let vote = vote_from_message(head.vote)?;
         let meta = SnapshotMetaOf::<TypeConfig> {
             last_log_id: head.last_log_id.as_ref().map(log_id_from_message),
@@ -257,6 +259,7 @@ impl Consensus {
 async fn receive_snapshot<S, E>(
     mut chunks: S,
     into: &SnapshotDir,
+    current: Arc<View>,
 ) -> Result<(peer::SnapshotHead, LoadedSnapshot), IncomingError>
 where
     S: Stream<Item = Result<peer::SnapshotChunk, E>> + Unpin,
@@ -285,7 +288,7 @@ where
     }
     let loading = blocking(move || {
         incoming.file().sync_all()?;
-        LoadedSnapshot::load(incoming)
+        LoadedSnapshot::load(incoming, &current)
     });
     let loaded = loading.await?.map_err(|error| match error {
         error if error.is_corruption() => IncomingError::CorruptSnapshot(error.to_string()),
