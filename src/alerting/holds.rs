@@ -32,7 +32,13 @@ pub(crate) struct HoldEstimator {
     scopes: BTreeMap<PreservationScope, PreservationState<LogTime>>,
     outages: Vec<ClusterOutage>,
     /// Filled on demand.
-    applications: BTreeMap<AppName, ApplicationHealth>,
+    applications: BTreeMap<AppName, ApplicationSize>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct ApplicationSize {
+    health: ApplicationHealth,
+    routable: u32,
 }
 
 impl HoldEstimator {
@@ -59,10 +65,14 @@ impl HoldEstimator {
         }
     }
 
-    /// All held leases, ordered by application and ID. Scans the registry only if something can hold a lease.
+    /// All held leases, ordered by application and ID. Scans an application only if something can hold a lease.
     pub(crate) fn all(mut self, registry: &Registry) -> impl Iterator<Item = (InstanceKey, LeaseHold)> {
         let may_hold = !self.faults.is_empty() || !self.scopes.is_empty();
-        let applications = may_hold.then(|| registry.applications()).into_iter().flatten();
+        let keeps_last_instance = self.clock.policy.keeps_last_instance;
+        let histories = &registry.stored_health().applications;
+        let applications = registry.applications().filter(move |(app, _)| {
+            may_hold || (keeps_last_instance && histories.get(*app).is_some_and(|history| history.up == 0))
+        });
         let instances =
             applications.flat_map(|(app, instances)| instances.map(move |instance| (app, instance)));
         instances.filter_map(move |(app, (id, registration))| {
@@ -76,7 +86,13 @@ impl HoldEstimator {
     }
 
     /// When and why an instance is removed if it sends nothing more, and the conditions stay as they are.
-    pub(crate) fn removal(&mut self, registry: &Registry, key: &InstanceKey) -> Option<LeaseRemoval> {
+    /// `may_be_alive` is the result of this node's probes.
+    pub(crate) fn removal(
+        &mut self,
+        registry: &Registry,
+        key: &InstanceKey,
+        may_be_alive: bool,
+    ) -> Option<LeaseRemoval> {
         let registration = registry.get(key)?;
         if self.clock.leases_restarted_ms.is_none() {
             let reason =
@@ -84,7 +100,7 @@ impl HoldEstimator {
             return Some(LeaseRemoval { at_ms: None, reason: reason.to_owned() });
         }
         let lease = self.facts(&key.app, registration);
-        if let Some(hold) = self.longest_hold(registry, &key.app, registration, &lease) {
+        if let Some(hold) = self.longest_hold(registry, &key.app, registration, &lease, may_be_alive) {
             let reason = format!("its lease is held until then because of {}", hold.reason);
             return Some(LeaseRemoval { at_ms: Some(hold.until_ms), reason });
         }
@@ -207,7 +223,7 @@ impl HoldEstimator {
 
     fn hold(&mut self, registry: &Registry, app: &AppName, registration: &Registration) -> Option<LeaseHold> {
         let lease = self.past_expiry(app, registration)?;
-        self.longest_hold(registry, app, registration, &lease)
+        self.longest_hold(registry, app, registration, &lease, false)
     }
 
     fn longest_hold(
@@ -216,19 +232,25 @@ impl HoldEstimator {
         app: &AppName,
         registration: &Registration,
         lease: &LeaseFacts<LogTime>,
+        may_be_alive: bool,
     ) -> Option<LeaseHold> {
         let (preservation, scope) = self.preservation(app, registration).unzip();
-        let application = self.application_health(registry, app);
+        let ApplicationSize { health, routable } = self.application_size(registry, app);
         let conditions = HoldConditions {
             faults: &self.faults,
             preservation: preservation.unwrap_or_default(),
-            application: Some(application),
+            application: Some(health),
+            is_last_instance: routable == 1 && may_be_alive,
         };
         let mut deadline = self.clock.policy.deadline(lease, conditions);
-        // Only the leader knows which new instances have already replaced a removed one. If the lease is still
-        // listed, it has found the application to be below the floor.
+        // Only the leader knows which new instances have already replaced a removed one, and what its probes have
+        // found. If the lease is still listed, the leader has decided that the application needs it.
         if deadline.at.plus_ms(MAX_REMOVAL_LAG_MS) < self.now() {
-            let conditions = HoldConditions { application: Some(ApplicationHealth::DOWN), ..conditions };
+            let conditions = HoldConditions {
+                application: Some(ApplicationHealth::DOWN),
+                is_last_instance: routable == 1,
+                ..conditions
+            };
             deadline = self.clock.policy.deadline(lease, conditions);
         }
         let (cause, reason) = match deadline.reason {
@@ -237,6 +259,9 @@ impl HoldEstimator {
             DeadlineReason::Floor(fault) => {
                 (hold_cause(&fault.cause), format!("{}, with too few healthy instances", fault.cause))
             }
+            DeadlineReason::LastInstance => {
+                (HoldCause::LastInstance, "lack of another UP instance".to_owned())
+            }
             DeadlineReason::SelfPreservation => {
                 (HoldCause::SelfPreservation, format!("self-preservation in {}", scope?))
             }
@@ -244,18 +269,19 @@ impl HoldEstimator {
         (deadline.at > self.now()).then_some(LeaseHold { cause, reason, until_ms: deadline.at.0 })
     }
 
-    fn application_health(&mut self, registry: &Registry, app: &AppName) -> ApplicationHealth {
-        if let Some(health) = self.applications.get(app) {
-            return *health;
+    fn application_size(&mut self, registry: &Registry, app: &AppName) -> ApplicationSize {
+        if let Some(size) = self.applications.get(app) {
+            return *size;
         }
         let contributions = registry.instances_of(app).map(|(_, registration)| {
             let lease = &registration.lease;
             let liveness = if lease.has_timed_out() { Liveness::Expiring } else { Liveness::Renewing };
             HealthContribution::of(&self.facts(app, registration), liveness, lease.is_overdue())
         });
-        let health = contributions.collect::<HealthCounter>().health();
-        self.applications.insert(app.clone(), health);
-        health
+        let counter: HealthCounter = contributions.collect();
+        let size = ApplicationSize { health: counter.health(), routable: counter.routable() };
+        self.applications.insert(app.clone(), size);
+        size
     }
 
     /// The state and the scope that hold a lease for longest. Of equal ones, the wider scope is named.

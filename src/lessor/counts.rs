@@ -84,6 +84,10 @@ impl CountsByScope {
         health
     }
 
+    pub(crate) fn routable(&self, app: &AppName) -> u32 {
+        self.applications.get(app).map_or(0, |application| application.health.routable())
+    }
+
     /// Returns the number of applications with expiring leases in the cluster or a site.
     pub(crate) fn expiring_applications(&self, scope: &PreservationScope) -> u32 {
         self.totals(scope).expiring_applications

@@ -4,6 +4,8 @@
 //! postpones that state along with the deadline, because the fault already explains the missing heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::sync::Arc;
 use std::time::Duration;
 
 use foldhash::HashMap;
@@ -30,8 +32,15 @@ const MAX_EXPIRED_PER_BATCH: usize = 200;
 /// Maximum leases checked per batch. Log entries cannot be applied while a batch runs.
 const MAX_CHECKS_PER_BATCH: usize = 2000;
 
+/// What this node's probes have found. It is queried with the lessor locked.
+pub trait ProbeResults: Debug + Send + Sync {
+    /// Whether the instance has accepted a probe, and did not refuse the last one.
+    fn may_be_alive(&self, key: &InstanceKey) -> bool;
+}
+
 #[derive(Debug)]
 pub(crate) struct Deadlines {
+    pub(super) probes: Option<Arc<dyn ProbeResults>>,
     policy: ExpiryPolicy,
     bucket_ms: u64,
     window_ms: u64,
@@ -67,6 +76,7 @@ impl Deadlines {
     /// two thirds of its duration have elapsed and it has missed a heartbeat.
     pub(crate) fn new(policy: ExpiryPolicy, bucket: Duration, window: Duration) -> Self {
         Self {
+            probes: None,
             policy,
             bucket_ms: millis(bucket).max(1),
             window_ms: millis(window),
@@ -83,11 +93,12 @@ impl Deadlines {
     }
 
     pub(crate) fn clear(&mut self) {
-        *self = Self::new(
+        let empty = Self::new(
             self.policy,
             Duration::from_millis(self.bucket_ms),
             Duration::from_millis(self.window_ms),
         );
+        *self = Self { probes: self.probes.take(), ..empty };
     }
 
     /// Replaces the path faults, and rechecks the leases whose hold has changed.
@@ -281,18 +292,38 @@ impl Deadlines {
         self.buckets.first_key_value().is_some_and(|(bucket, _)| *bucket <= now.0 / self.bucket_ms)
     }
 
-    /// Whether an expired lease must stay because a node is unreachable and its application is below the floor.
-    pub(crate) fn is_held_by_floor(&self, key: &InstanceKey, now: LeaseTime) -> bool {
+    /// Whether an expired lease must stay because its application needs it: a node is unreachable and the application
+    /// is below the floor, or this is its last instance. `leaving` are the leases that are about to be removed.
+    pub(crate) fn is_held_by_floor(
+        &self,
+        key: &InstanceKey,
+        leaving: &[(InstanceKey, u64)],
+        now: LeaseTime,
+    ) -> bool {
         #[cfg(feature = "injected-bugs")]
         if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresFloor) {
             return false;
         }
         let Some(lease) = self.leases.get(key) else { return false };
         let application = Some(self.counts.health(&key.app));
+        let is_last_instance = lease.is_client_owned && self.is_last_instance(key, leaving);
         now < self.deadline(
             lease,
-            HoldConditions { faults: &self.faults, application, ..HoldConditions::default() },
+            HoldConditions {
+                faults: &self.faults,
+                application,
+                is_last_instance,
+                ..HoldConditions::default()
+            },
         )
+    }
+
+    fn is_last_instance(&self, key: &InstanceKey, leaving: &[(InstanceKey, u64)]) -> bool {
+        let Some(probes) = &self.probes else { return false };
+        let siblings = leaving.iter().filter(|(other, _)| other.app == key.app);
+        let leaving_up =
+            siblings.filter_map(|(other, _)| self.leases.get(other)).filter(|lease| lease.facts.is_up);
+        self.counts.routable(&key.app) as usize == leaving_up.count() + 1 && probes.may_be_alive(key)
     }
 
     /// Holds an expired lease for self-preservation, and reports it again at `until`.

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use clock::{ExpiryPause, LeaseClock};
 use deadlines::Deadlines;
+pub use deadlines::ProbeResults;
 use foldhash::HashSet;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
@@ -101,6 +102,11 @@ impl Lessor {
     /// Must be called before this node can become leader.
     pub fn set_startup_log_time(&self, last_entry_ms: i64) {
         self.state().startup_log_ms = Some(last_entry_ms);
+    }
+
+    /// Without these, no lease is held as its application's last.
+    pub fn set_probe_results(&self, probes: Arc<dyn ProbeResults>) {
+        self.state().deadlines.probes = Some(probes);
     }
 
     /// Starts tracking deadlines. Every lease gets a full duration again when [`Self::take_over`] reaches it.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rs_registry_core::registry::{AppName, HealthState, WitnessCount};
+use rs_registry_core::registry::{AppName, HealthState, RECENT_LOSS};
 use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
 
@@ -48,7 +48,7 @@ struct ClockReading {
 #[derive(Debug, Default)]
 pub(super) struct ProbeClock {
     last: Option<ClockReading>,
-    /// Each application's [`WitnessCount::total`] before a jump, and until when it applies.
+    /// An upper bound of each application's size before a jump, and until when it applies.
     totals_before_jump: BTreeMap<AppName, (usize, Instant)>,
 }
 
@@ -76,15 +76,15 @@ impl ProbeClock {
     }
 
     fn retain_totals(&mut self, before_jump: &ClockReading) {
-        let until = Instant::now() + WitnessCount::RECENT_REMOVAL;
+        let until = Instant::now() + RECENT_LOSS;
         let totals = before_jump.health.applications.iter().map(|(app, history)| {
-            let total = WitnessCount::total(history.up as usize, Some(history), before_jump.time.now_ms);
+            let total = history.up as usize + history.recent_losses(before_jump.time.now_ms);
             (app.clone(), (total.max(self.min_total(app)), until))
         });
         self.totals_before_jump = totals.collect();
     }
 
-    /// A lower bound of [`WitnessCount::total`], for the removals that a jump has aged.
+    /// A lower bound of an application's size, for the removals that a jump has aged.
     pub(super) fn min_total(&self, app: &AppName) -> usize {
         match self.totals_before_jump.get(app) {
             Some((total, until)) if Instant::now() < *until => *total,
@@ -125,7 +125,7 @@ mod tests {
             assert_eq!(clock.advance(now_ms, &health(0)).silent_ms(0), 0);
             assert_eq!(clock.min_total(&app), 6);
         }
-        advance(WitnessCount::RECENT_REMOVAL).await;
+        advance(RECENT_LOSS).await;
         assert_eq!(clock.min_total(&app), 0);
     }
 

@@ -143,6 +143,7 @@ fn registration(instance: Instance, last_dirty_ms: Option<i64>) -> Registration 
             service_up_ms: 5,
             renew_seq: 1,
             heartbeat: None,
+            has_returned: false,
             owner: LeaseOwner::Client,
         },
         instance: instance.into(),

@@ -105,6 +105,7 @@ fn registration(app: &AppName, round: u64) -> Registration {
         service_up_ms: 0,
         renew_seq: round,
         heartbeat: None,
+        has_returned: false,
         owner: LeaseOwner::Client,
     };
     Registration { instance: instance.into(), lease, ..plain_registration(&key_of("MEMORY", "template")) }

@@ -18,6 +18,8 @@ const THRESHOLD_PERCENT: usize = 15;
 const MIN_LEASES: usize = 6;
 /// Instances that started within this time of each other are no deployment. The lessor rounds to seconds.
 const CONCURRENT_START_MS: i64 = 29_000;
+/// The cluster recognizes an ID that returns within this much log time. Only a clock jump makes it longer.
+const ID_RETENTION_MS: i64 = 180_000;
 /// Maximum difference between the leader's and the model's time for the same event.
 const TOLERANCE_MS: u64 = 300;
 /// Time for the leader to commit a decision while there is no fault.
@@ -81,6 +83,10 @@ struct ModelLease {
     renewed_ms: u64,
     /// The earliest and the latest time at which an instance with this ID became `UP`, in log time.
     up_ms: (i64, i64),
+    /// When this ID first became `UP`, or did so again after the cluster may have forgotten it.
+    new_since_ms: i64,
+    /// The log time of the last renewal after it had become `UP`.
+    served_ms: Option<i64>,
     long_stop: LongStop,
     /// Whether self-preservation has certainly applied without interruption since the lease ran out.
     is_protected: bool,
@@ -208,7 +214,13 @@ impl LeaseModel {
             let up_ms = lease.service_up_ms;
             // A renewal that commits right after a stop may have been sent before it.
             let may_predate_stop = self.was_majority_restarting;
+            let remembered = previous.filter(|previous| {
+                let is_same_lease = previous.up_ms.1 == up_ms;
+                is_same_lease || previous.served_ms.is_some_and(|ms| lease.renewed_ms - ms < ID_RETENTION_MS)
+            });
             let renewed = ModelLease {
+                new_since_ms: remembered.map_or(up_ms, |previous| previous.new_since_ms),
+                served_ms: (up_ms > 0).then_some(lease.renewed_ms),
                 app: key.app.to_string(),
                 scopes: scopes_of(key.app.as_str()),
                 is_registered: true,
@@ -298,13 +310,13 @@ impl LeaseModel {
         Some(format!("too many leases of {scope:?} are overdue"))
     }
 
-    /// A hold ends immediately once every expiring instance of the application has a replacement. An instance that
-    /// expired and registers again counts as one.
+    /// A hold ends immediately once every expiring instance of the application has a replacement.
     fn may_be_replaced(&self, lease: &ModelLease) -> bool {
         let of_app = self.leases.values().filter(|other| other.is_registered && other.app == lease.app);
         let (expiring, newer): (Vec<_>, Vec<_>) =
             of_app.partition(|other| other.renewed_ms <= lease.renewed_ms);
-        let replacements = newer.iter().filter(|other| other.up_ms.1 > lease.up_ms.0 + CONCURRENT_START_MS);
+        let replacements =
+            newer.iter().filter(|other| other.new_since_ms > lease.up_ms.0 + CONCURRENT_START_MS);
         replacements.count() >= expiring.len()
     }
 
@@ -324,7 +336,7 @@ impl LeaseModel {
                 let of_app = || in_scope().filter(|other| other.app == *app);
                 let first_up_ms = of_app().map(|other| other.up_ms.0).min().unwrap_or(0);
                 let replacements =
-                    of_app().filter(|it| it.up_ms.1 > first_up_ms + CONCURRENT_START_MS).count();
+                    of_app().filter(|other| other.new_since_ms > first_up_ms + CONCURRENT_START_MS).count();
                 // Leases that were registered after the decision must not make the scope large enough.
                 let existed = |other: &&ModelLease| is_overdue(other) || other.up_ms.0 == other.up_ms.1;
                 leases += of_app().filter(is_counted).filter(existed).count().saturating_sub(replacements);

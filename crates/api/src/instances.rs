@@ -234,6 +234,7 @@ pub enum HoldCause {
     NodeUnreachable,
     NodeOverloaded,
     IssuerUnreachable,
+    LastInstance,
     #[default]
     SelfPreservation,
     /// A value from a newer server.

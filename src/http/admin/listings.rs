@@ -124,15 +124,17 @@ pub(crate) async fn instance(
         let clock = state.health.clock();
         match detail(&view, &key, owner, clock, history.clone()) {
             Some(mut detail) => {
-                state
-                    .state_machine
-                    .with_registry(|registry| explain_lease(&mut detail.lease, registry, &key, clock));
+                let may_be_alive =
+                    state.cluster.prober.as_ref().is_some_and(|prober| prober.results().may_be_alive(&key));
+                state.state_machine.with_registry(|registry| {
+                    explain_lease(&mut detail.lease, registry, &key, clock, may_be_alive)
+                });
                 detail.probe =
                     state.cluster.prober.as_ref().and_then(|prober| prober.detail(&key, clock.now_ms));
                 if let Some(removal) = detail.lease.removal.as_mut().filter(|removal| removal.at_ms.is_some())
                     && detail.probe.as_ref().is_some_and(|probe| probe.has_baseline)
                 {
-                    removal.reason += "; sooner if it fails probes that half of its application accepts";
+                    removal.reason += "; sooner if it fails probes";
                 }
                 as_json(&detail)
             }
@@ -146,10 +148,16 @@ pub(crate) async fn instance(
 }
 
 /// Adds what a view does not know.
-fn explain_lease(lease: &mut LeaseDetail, registry: &Registry, key: &InstanceKey, clock: HealthClock) {
+fn explain_lease(
+    lease: &mut LeaseDetail,
+    registry: &Registry,
+    key: &InstanceKey,
+    clock: HealthClock,
+    may_be_alive: bool,
+) {
     let mut holds = HoldEstimator::new(registry, clock);
     lease.hold = holds.get(registry, key);
-    lease.removal = holds.removal(registry, key);
+    lease.removal = holds.removal(registry, key, may_be_alive);
     let heartbeat = registry.get(key).and_then(|registration| registration.lease.heartbeat);
     lease.heartbeat = heartbeat.map(|heartbeat| LastHeartbeat {
         at_ms: heartbeat.at_ms,

@@ -149,6 +149,7 @@ fn held_leases(to: &mut Scrape, state: &AppState) {
         ("node_unreachable", count(HoldCause::NodeUnreachable)),
         ("node_overloaded", count(HoldCause::NodeOverloaded)),
         ("issuer_unreachable", count(HoldCause::IssuerUnreachable)),
+        ("last_instance", count(HoldCause::LastInstance)),
         ("self_preservation", count(HoldCause::SelfPreservation)),
     ];
     to.gauges("leases_held", "Leases held past their expiry", "cause", series);

@@ -13,8 +13,12 @@ fn lease(duration_ms: u64, renew_seq: u64) -> Lease {
 }
 
 fn deadlines() -> Deadlines {
-    let policy =
-        ExpiryPolicy { double_leases: false, self_preservation_limit_ms: 600_000, floor_limit_ms: 1_800_000 };
+    let policy = ExpiryPolicy {
+        double_leases: false,
+        self_preservation_limit_ms: 600_000,
+        floor_limit_ms: 1_800_000,
+        keeps_last_instance: true,
+    };
     Deadlines::new(policy, Duration::from_millis(100), Duration::from_secs(30))
 }
 

@@ -349,6 +349,43 @@ fn floor_holds_only_applications_below_it_and_only_up_to_its_limit() {
     sim.assert_expired(1..2, limit_ms..limit_ms + 1000 + SLACK_MS);
 }
 
+/// Only the instance with this ID refuses probes.
+#[derive(Debug)]
+struct RefusingPort(&'static str);
+
+impl crate::lessor::ProbeResults for RefusingPort {
+    fn may_be_alive(&self, key: &InstanceKey) -> bool {
+        key.id.as_str() != self.0
+    }
+}
+
+#[test]
+fn last_instance_stays_for_three_minutes_unless_it_refuses_or_another_is_up() {
+    let mut sim = Simulation::new(settings(), &[1, 1, 1, 1, 2, 60]);
+    sim.deadlines.probes = Some(std::sync::Arc::new(RefusingPort("id-2")));
+    sim.take_out_of_service(3..4);
+    sim.disconnect(0..5);
+    sim.advance(DURATION_MS + INTERVAL_MS);
+    sim.assert_expired(2..5, ON_TIME);
+    assert_eq!(sim.expired.len(), 3);
+
+    sim.start(&[1]);
+    sim.advance(1000 + SLACK_MS);
+    assert!(sim.expired.contains_key(&0) && !sim.expired.contains_key(&1));
+    sim.advance(DURATION_MS);
+    sim.assert_expired(1..2, 180_000..181_000 + SLACK_MS);
+}
+
+#[test]
+fn one_of_the_instances_that_expire_together_stays() {
+    let mut sim = Simulation::new(settings(), &[3]);
+    sim.deadlines.probes = Some(std::sync::Arc::new(RefusingPort("")));
+    sim.disconnect(0..3);
+    sim.change_leader();
+    sim.advance(DURATION_MS + INTERVAL_MS);
+    assert_eq!(sim.expired.len(), 2);
+}
+
 #[test]
 fn floor_does_not_count_replaced_instances() {
     for is_in_lane in [false, true] {

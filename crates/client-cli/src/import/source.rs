@@ -413,6 +413,7 @@ impl SourceInstance {
                 service_up_ms: 0,
                 renew_seq: 0,
                 heartbeat: None,
+                has_returned: false,
                 owner: LeaseOwner::Import,
             },
             instance: accepted.instance.into(),

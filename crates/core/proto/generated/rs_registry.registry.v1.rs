@@ -150,6 +150,9 @@ pub struct Lease {
     /// from format 9 on
     #[prost(message, optional, tag = "18")]
     pub heartbeat: ::core::option::Option<Heartbeat>,
+    /// Not part of the state hash, so a version that ignores it has the same state.
+    #[prost(bool, tag = "19")]
+    pub has_returned: bool,
 }
 /// The last request from the instance itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -50,6 +50,7 @@ pub fn decode_lease(lease: message::Lease, instance: EncodedInstance) -> Result<
             evicted_ms: lease.evicted_ms,
             service_up_ms: lease.service_up_ms,
             renew_seq: lease.renew_seq,
+            has_returned: lease.has_returned,
             owner: lease_owner(lease.lease_owner)?,
             heartbeat: lease
                 .heartbeat
@@ -156,6 +157,7 @@ fn lease_to_message(registration: &Registration) -> message::Lease {
         evicted_ms: lease.evicted_ms,
         service_up_ms: lease.service_up_ms,
         renew_seq: lease.renew_seq,
+        has_returned: lease.has_returned,
         lease_owner: lease_owner_to_message(lease.owner),
         heartbeat: lease.heartbeat.map(|heartbeat| message::Heartbeat {
             before_renewal_ms: lease.renewed_ms.wrapping_sub(heartbeat.at_ms),

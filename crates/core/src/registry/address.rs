@@ -8,6 +8,7 @@ use prost::Message;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::encoded_instance::EncodedInstance;
+use super::endpoint::scoped_ipv6;
 use crate::encoding::message;
 
 /// Parses an IP address leniently: ignores whitespace and brackets, and unwraps IPv4-mapped addresses.
@@ -41,6 +42,14 @@ impl EncodedInstance {
         let addresses = message::InstanceAddresses::decode(self.bytes()).unwrap_or_default();
         let port = usable_ports(&addresses).next();
         (addresses.ip_addr, port)
+    }
+
+    /// `ipAddr` without an IPv6 zone, and the secure port or else the plain one, which is the choice of Spring's callers.
+    pub fn probe_address(&self) -> Option<SocketAddr> {
+        let addresses = message::InstanceAddresses::decode(self.bytes()).ok()?;
+        let scoped = scoped_ipv6(&addresses.ip_addr).map(|address| address.to_canonical());
+        let ip_addr = scoped.or_else(|| parse_address(&addresses.ip_addr))?;
+        Some(SocketAddr::new(ip_addr, usable_ports(&addresses).last()?))
     }
 }
 

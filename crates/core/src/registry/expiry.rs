@@ -10,6 +10,9 @@
 
 use super::{ApplicationHealth, LeaseFacts, LeaseTerms, PathFault, Timestamp};
 
+/// How long after its last renewal an application's last instance may stay: as long as any default lease in Eureka.
+const LAST_INSTANCE_LIFETIME_MS: u64 = 180_000;
+
 /// The settings that determine deadlines. Each path fault carries its own limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ExpiryPolicy {
@@ -17,6 +20,8 @@ pub struct ExpiryPolicy {
     pub self_preservation_limit_ms: u64,
     /// 0 disables the floor.
     pub floor_limit_ms: u64,
+    /// Requires probes, which end that hold for a dead process.
+    pub keeps_last_instance: bool,
 }
 
 /// A path fault on the caller's clock.
@@ -44,6 +49,8 @@ pub struct HoldConditions<'f, T> {
     pub preservation: PreservationState<T>,
     /// `None` to disregard the floor.
     pub application: Option<ApplicationHealth>,
+    /// Its application lists no other `UP` instance, and its port has accepted a probe and does not refuse them.
+    pub is_last_instance: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +67,8 @@ pub enum DeadlineReason<'f> {
     BrokenPath(&'f PathFault),
     /// Any client may hang on this unreachable node, and the application has too few healthy instances.
     Floor(&'f PathFault),
+    /// Removing the instance could only turn a blip into an outage.
+    LastInstance,
     SelfPreservation,
 }
 
@@ -102,6 +111,14 @@ impl ExpiryPolicy {
             if is_floor {
                 deadline.extend(DeadlineReason::Floor(fault), expiry.plus_ms(self.floor_limit_ms), grace_end);
             }
+        }
+
+        if self.keeps_last_instance && conditions.is_last_instance && lease.is_up {
+            deadline.extend(
+                DeadlineReason::LastInstance,
+                lease.started.plus_ms(LAST_INSTANCE_LIFETIME_MS),
+                None,
+            );
         }
 
         if !lease.is_preservable() {

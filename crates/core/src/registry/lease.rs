@@ -65,6 +65,10 @@ pub struct Lease {
     pub owner: LeaseOwner,
     /// `None` until the first heartbeat in [`StorageFormat::HEARTBEATS`](crate::cluster::StorageFormat::HEARTBEATS).
     pub heartbeat: Option<Heartbeat>,
+    /// The instance had served under this ID shortly before, so it takes its own place and replaces no other.
+    ///
+    /// This is stored but not hashed, because older versions lack it. Applying the log must never depend on it.
+    pub has_returned: bool,
 }
 
 impl Lease {

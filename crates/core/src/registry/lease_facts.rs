@@ -48,6 +48,8 @@ pub struct LeaseFacts<T> {
     pub is_up: bool,
     /// Whether the instance got further than its registration. Assumed for imported and restored leases.
     pub has_renewed: bool,
+    /// See [`Lease::has_returned`].
+    pub has_returned: bool,
 }
 
 impl<T> LeaseFacts<T> {
@@ -62,6 +64,7 @@ impl<T> LeaseFacts<T> {
             up_since: LogTime(lease.service_up_ms),
             is_up: profile.is_up,
             has_renewed: lease.has_renewed() || is_restored,
+            has_returned: lease.has_returned,
         }
     }
 

@@ -54,7 +54,7 @@ pub use alert_record::{
     AlertTransition, AlertUpdate, Notification, Severity,
 };
 pub use app_history::{AppHistory, ExpiredInstance, MIN_INSTANCES_KEY, RECENT_WINDOW_MS, STARTUP_GRACE_MS};
-pub use application_health::{ApplicationHealth, HealthContribution, HealthCounter, Liveness};
+pub use application_health::{ApplicationHealth, HealthContribution, HealthCounter, Liveness, RECENT_LOSS};
 pub use apply::{CommandOutcome, MAX_CONFLICT_BYTES, limit_conflict_documents};
 pub use churn::{InstanceChurn, LostInstance};
 pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};

@@ -7,9 +7,8 @@
 //! Like [`super::ExpiryPolicy::deadline`], this is pure, and applying the log never calls it.
 
 use std::fmt;
-use std::time::Duration;
 
-use super::{AppHistory, LeaseTerms};
+use super::LeaseTerms;
 
 /// How late a heartbeat must be before its instance is probed.
 const SUSPICION_DELAY_MS: u64 = 3000;
@@ -21,9 +20,9 @@ const TIMED_OUT_AFTER_FAILURES: u32 = 3;
 pub enum ProbeResult {
     Accepted,
     Refused,
-    /// The host did not respond, or a router reported that.
+    /// The host did not respond, or there is no route to it.
     TimedOut,
-    /// The connection could not be attempted, as without a route or a free file descriptor.
+    /// The connection could not be attempted, as without a free file descriptor.
     LocalError,
 }
 
@@ -58,24 +57,11 @@ impl fmt::Display for ProbeEvidence {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WitnessCount {
     pub accepted: usize,
-    /// See [`Self::total`].
+    /// See [`super::Registry::expected_instances`].
     pub total: usize,
 }
 
 impl WitnessCount {
-    /// For this long, an expired instance counts as one that does not accept probes.
-    pub const RECENT_REMOVAL: Duration = Duration::from_secs(10 * 60);
-
-    /// The `UP` instances and the recently expired ones. Otherwise, a fault that spreads would remove one half of an
-    /// application after another.
-    pub fn total(up: usize, history: Option<&AppHistory>, now_ms: i64) -> usize {
-        let Some(history) = history else { return up };
-        let is_recent = |at_ms: i64| now_ms.saturating_sub(at_ms) < Self::RECENT_REMOVAL.as_millis() as i64;
-        let recent = history.expired.iter().filter(|expired| is_recent(expired.at_ms)).count();
-        let may_be_more = recent > 0 && recent == history.expired.len();
-        up + recent + if may_be_more { history.more_expired as usize } else { 0 }
-    }
-
     pub fn is_sufficient(self) -> bool {
         self.accepted > 0 && self.accepted * 2 >= self.total
     }
@@ -129,7 +115,6 @@ mod tests {
     use ProbeResult::{Accepted, LocalError, Refused, TimedOut};
 
     use super::*;
-    use crate::registry::{ExpiredInstance, InstanceId};
 
     fn evidence(results: &[ProbeResult], witnesses: Option<(usize, usize)>) -> Option<ProbeEvidence> {
         let mut streak = ProbeStreak::default();
@@ -167,20 +152,6 @@ mod tests {
             (Some((3, 7)), false),
         ] {
             assert_eq!(evidence(&[Refused, Refused], witnesses).is_some(), expected, "{witnesses:?}");
-        }
-    }
-
-    #[test]
-    fn recent_removals_count_toward_the_total() {
-        let expired = |at_ms| ExpiredInstance { id: InstanceId::parse("a").unwrap(), zone: None, at_ms };
-        let history = AppHistory {
-            expired: [0, 100_000].map(expired).into(),
-            more_expired: 5,
-            ..AppHistory::default()
-        };
-        assert_eq!(WitnessCount::total(4, None, 0), 4);
-        for (now_ms, expected) in [(599_999, 11), (600_000, 5), (700_000, 4)] {
-            assert_eq!(WitnessCount::total(4, Some(&history), now_ms), expected, "at {now_ms}");
         }
     }
 }

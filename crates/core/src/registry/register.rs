@@ -188,6 +188,9 @@ impl Registry {
                 renew_seq,
                 owner,
                 heartbeat: new.heartbeat,
+                has_returned: existing
+                    .as_ref()
+                    .map_or_else(|| self.is_returning(&key), |existing| existing.lease.has_returned),
             },
         };
         registration.status = match overridden.filter(|_| registration.is_pinned()) {

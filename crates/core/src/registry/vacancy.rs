@@ -85,6 +85,23 @@ impl Vacancies {
         open
     }
 
+    /// The failed starts after which no instance with a new ID has become `UP`.
+    pub(super) fn unreplaced_starts<'i>(
+        &self,
+        up: impl Iterator<Item = &'i Registration>,
+        now_ms: i64,
+    ) -> impl Iterator<Item = &Vacancy> {
+        let new = up.filter(|registration| !registration.lease.has_returned);
+        let latest_ms = new.map(|registration| registration.lease.service_up_ms).max();
+        self.recent(now_ms)
+            .filter(move |vacancy| vacancy.is_failed_start && latest_ms < Some(vacancy.fillable_from_ms))
+    }
+
+    /// Whether older vacancies may have been dropped.
+    pub(super) fn is_full(&self) -> bool {
+        self.0.len() == MAX_VACANCIES
+    }
+
     fn is_used(&self, successor: Successor) -> bool {
         self.0.iter().any(|vacancy| vacancy.successor == Some(successor.hash))
     }

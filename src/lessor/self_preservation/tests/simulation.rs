@@ -66,6 +66,7 @@ impl Simulation {
                     double_leases: false,
                     self_preservation_limit_ms: HOLD_MS,
                     floor_limit_ms: 3 * HOLD_MS,
+                    keeps_last_instance: true,
                 },
                 Duration::from_millis(TICK_MS),
                 settings.window,

@@ -180,6 +180,7 @@ pub fn registration() -> impl Strategy<Value = Registration> {
                 service_up_ms: times.4,
                 renew_seq: 1,
                 heartbeat: None,
+                has_returned: false,
                 owner,
             },
             instance: instance.into(),

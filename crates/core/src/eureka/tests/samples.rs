@@ -94,6 +94,7 @@ pub fn from_request(request: &str) -> Registration {
             service_up_ms: 1_700_000_000_000,
             renew_seq: 1,
             heartbeat: None,
+            has_returned: false,
             owner: LeaseOwner::Client,
         },
         instance: accepted.instance.into(),

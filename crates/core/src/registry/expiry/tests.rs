@@ -3,8 +3,12 @@
 use super::*;
 use crate::registry::{Heartbeat, HeartbeatKind, IssuerId, LogTime, PathFaultCause};
 
-const POLICY: ExpiryPolicy =
-    ExpiryPolicy { double_leases: false, self_preservation_limit_ms: 600_000, floor_limit_ms: 1_800_000 };
+const POLICY: ExpiryPolicy = ExpiryPolicy {
+    double_leases: false,
+    self_preservation_limit_ms: 600_000,
+    floor_limit_ms: 1_800_000,
+    keeps_last_instance: true,
+};
 const FROZEN: PathFaultCause = PathFaultCause::NodeUnreachable(2);
 
 fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {

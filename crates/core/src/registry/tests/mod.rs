@@ -7,6 +7,7 @@ mod churn;
 mod drains;
 mod health;
 mod heartbeats;
+mod instance_count;
 mod model;
 mod newer_documents;
 mod replay;

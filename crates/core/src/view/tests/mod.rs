@@ -122,6 +122,7 @@ impl TestInstance {
                 service_up_ms: 1_700_000_000_000,
                 renew_seq: 1,
                 heartbeat: None,
+                has_returned: false,
                 owner: LeaseOwner::Client,
             },
             ..plain_registration(&key_of("APP", "template"))
