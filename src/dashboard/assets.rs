@@ -102,6 +102,7 @@ pub(crate) static ASSETS: [Asset; 63] = [
     script!("pages/nothing_found.js"),
     script!("pages/overview_page.js"),
     script!("pages/plots.js"),
+    script!("pages/probe_coverage.js"),
     script!("pages/readers.js"),
     script!("pages/replacement.js"),
     script!("pages/sheet.js"),

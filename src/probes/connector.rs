@@ -37,8 +37,10 @@ impl InstanceConnector for TcpInstanceConnector {
 fn classify(error: ErrorKind) -> ProbeResult {
     match error {
         ErrorKind::ConnectionRefused => ProbeResult::Refused,
-        // On its own subnet, a host without power fails address resolution.
-        ErrorKind::HostUnreachable | ErrorKind::TimedOut => ProbeResult::TimedOut,
+        // On its own subnet, a host without power fails address resolution. Elsewhere, its route may be withdrawn.
+        ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::TimedOut => {
+            ProbeResult::TimedOut
+        }
         // The handshake had succeeded.
         ErrorKind::ConnectionReset => ProbeResult::Accepted,
         _ => ProbeResult::LocalError,
@@ -118,9 +120,15 @@ mod tests {
     }
 
     #[test]
+    fn missing_route_counts_like_a_timeout() {
+        for error in [ErrorKind::HostUnreachable, ErrorKind::NetworkUnreachable] {
+            assert_eq!(classify(error), ProbeResult::TimedOut);
+        }
+    }
+
+    #[test]
     fn local_errors_are_no_failure_of_the_instance() {
-        for error in [ErrorKind::NetworkUnreachable, ErrorKind::AddrNotAvailable, ErrorKind::PermissionDenied]
-        {
+        for error in [ErrorKind::AddrNotAvailable, ErrorKind::PermissionDenied] {
             assert_eq!(classify(error), ProbeResult::LocalError);
         }
     }

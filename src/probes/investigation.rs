@@ -38,7 +38,7 @@ const MAX_IDLE: Duration = Duration::from_secs(1);
 /// What makes an instance a suspect.
 pub(super) enum Suspicion {
     LateHeartbeat,
-    /// These instances are not late yet, so anything but a refusal ends the suspicion.
+    /// These instances are not late yet, so an accepted probe ends the suspicion.
     ClosedConnection(LastRenewals),
 }
 
@@ -99,6 +99,11 @@ impl<'p> Investigation<'p> {
 
     /// Returns the instances that may be probed, the most recently renewed first, and [`WitnessCount::total`].
     fn update_suspects(&mut self) -> (Vec<Candidate>, usize) {
+        // Timeouts take several rounds, which the next crash must not wait for.
+        if let Suspicion::ClosedConnection(renewals) = &mut self.suspicion {
+            let due = lock(&self.prober.closed_connections).take_due(|app| *app != self.app);
+            renewals.extend(due.into_iter().map(|(key, renew_seq)| (key.id, renew_seq)));
+        }
         let (mut candidates, total) = self.prober.machine.with_registry(|registry| self.candidates(registry));
         candidates.sort_by_key(|candidate| candidate.silent_ms);
         let mut previous = std::mem::take(&mut self.suspects);
@@ -120,12 +125,10 @@ impl<'p> Investigation<'p> {
         let min_total = lock(&self.prober.clock).min_total(&self.app);
         let targets = lock(&self.prober.targets);
         let mut candidates = Vec::new();
-        let mut up = 0;
         for (id, registration) in registry.instances_of(&self.app) {
             if registration.status != Status::Up {
                 continue;
             }
-            up += 1;
             let lease = &registration.lease;
             let Some(target) = targets.get(&self.app, id) else { continue };
             let silent_ms = time.silent_ms(lease.renewed_ms);
@@ -134,8 +137,7 @@ impl<'p> Investigation<'p> {
                 Suspicion::ClosedConnection(renewals) => renewals.get(id) == Some(&lease.renew_seq),
             };
             // The targets follow the registry with a delay.
-            let has_moved =
-                is_suspect && targets.address_of(&self.app, registration) != Some(target.address());
+            let has_moved = is_suspect && targets.address_of(&self.app, registration) != Ok(target.address());
             if target.has_baseline && lease.owner.is_client() && !has_moved {
                 let key = InstanceKey::new(self.app.clone(), id.clone());
                 candidates.push(Candidate {
@@ -147,13 +149,15 @@ impl<'p> Investigation<'p> {
                 });
             }
         }
-        let history = registry.stored_health().applications.get(&self.app);
-        (candidates, WitnessCount::total(up, history.map(AsRef::as_ref), time.now_ms).max(min_total))
+        (candidates, registry.expected_instances(&self.app, time.now_ms).max(min_total))
     }
 
     async fn run_round(&mut self, connections: usize) {
         // The wait for the connections may have been long.
         let (candidates, total) = self.update_suspects();
+        if let ([only], Suspicion::LateHeartbeat) = (candidates.as_slice(), &self.suspicion) {
+            return self.observe(only).await;
+        }
         let now = Instant::now();
         let mut due: Vec<(&Candidate, Instant)> = Vec::new();
         let mut needs_witnesses = self.is_cut_off;
@@ -186,7 +190,7 @@ impl<'p> Investigation<'p> {
         let mut dead: BTreeMap<ProbeEvidence, Vec<&Candidate>> = BTreeMap::new();
         for (candidate, result) in due.into_iter().zip(results) {
             if let Suspicion::ClosedConnection(renewals) = &mut self.suspicion
-                && result != ProbeResult::Refused
+                && matches!(result, ProbeResult::Accepted | ProbeResult::LocalError)
             {
                 renewals.remove(&candidate.key.id);
                 continue;
@@ -199,6 +203,17 @@ impl<'p> Investigation<'p> {
         }
         for (evidence, candidates) in dead {
             self.end_leases(evidence, &candidates).await;
+        }
+    }
+
+    /// An only instance has no witness, so nothing is evidence. Its hold still ends once its port refuses.
+    async fn observe(&mut self, only: &Candidate) {
+        let started_at = Instant::now();
+        let result = self.probe(only).await;
+        if let Some(suspect) = self.suspects.get_mut(&only.key.id) {
+            suspect.record(result, started_at, false);
+            suspect.streak = ProbeStreak::default();
+            suspect.next_probe = suspect.next_probe.max(started_at + PROBE_INTERVAL);
         }
     }
 

@@ -25,16 +25,18 @@ pub use connector::{InstanceConnector, TcpInstanceConnector};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use investigation::{Investigation, Suspicion};
+use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_api::instances::ProbeDetail;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{AppName, InstanceKey, Registry};
 use rs_registry_support::runtime::{WallClock, lock};
-use targets::{TargetCounts, Targets};
+use targets::Targets;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::config::{CommaList, ProbeNetwork};
+use crate::lessor::ProbeResults;
 use crate::raft::Consensus;
 use crate::raft::propose::{Proposer, SLOW_WRITE_THRESHOLD};
 use crate::state_machine::StateMachine;
@@ -62,7 +64,7 @@ pub struct Prober {
     /// Limits the connections of all investigations.
     connections: Semaphore,
     /// Never lock the registry while holding this, or the locks below.
-    targets: Mutex<Targets>,
+    targets: Arc<Mutex<Targets>>,
     clock: Mutex<ProbeClock>,
     closed_connections: Mutex<ClosedConnections>,
 }
@@ -85,7 +87,7 @@ impl Prober {
             ),
             suspicion_connector: PacedConnector::new(connector, metrics.clone(), SUSPICION_PROBES_PER_SECOND),
             connections: Semaphore::new(SUSPICION_CONNECTIONS),
-            targets: Mutex::new(Targets::new(networks)),
+            targets: Arc::new(Mutex::new(Targets::new(networks))),
             clock: Mutex::default(),
             closed_connections: Mutex::default(),
             consensus,
@@ -102,6 +104,14 @@ impl Prober {
             self.investigate(CLOSED_CONNECTION_SCAN_INTERVAL, Self::closed_connections),
             self.consensus.while_leading(|| self.investigate(SCAN_INTERVAL, Self::late_heartbeats)),
         );
+    }
+
+    pub(crate) fn results(&self) -> Arc<dyn ProbeResults> {
+        self.targets.clone()
+    }
+
+    pub(crate) fn coverage(&self) -> ProbeCoverage {
+        lock(&self.targets).coverage()
     }
 
     /// Call this after a successful renewal.
@@ -167,11 +177,11 @@ impl Prober {
                 yield_now().await;
             }
         }
-        let TargetCounts { with_baseline, without_baseline, excluded } = lock(&self.targets).counts();
+        let coverage = self.coverage();
         let gauges = &self.machine.metrics().probes;
-        gauges.with_baseline.set(with_baseline as i64);
-        gauges.without_baseline.set(without_baseline as i64);
-        gauges.excluded.set(excluded as i64);
+        gauges.with_baseline.set(coverage.covered as i64);
+        gauges.without_baseline.set((coverage.unreachable + coverage.not_attempted) as i64);
+        gauges.excluded.set((coverage.outside_networks + coverage.without_address + coverage.jobs) as i64);
     }
 
     async fn attempt_baseline(&self, key: InstanceKey, address: SocketAddr) {

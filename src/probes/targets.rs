@@ -5,16 +5,16 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
-use rs_registry_core::registry::{
-    AppName, InstanceId, InstanceKey, ProbeResult, Registration, Status, parse_address,
-};
+use rs_registry_api::cluster::ProbeCoverage;
+use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, ProbeResult, Registration, Status};
 use rs_registry_core::view::{AppView, View};
-use rs_registry_support::runtime::millis;
+use rs_registry_support::runtime::{lock, millis};
 use tokio::time::Instant;
 
 use crate::config::{CommaList, ProbeNetwork};
+use crate::lessor::ProbeResults;
 
 const MIN_RETRY_DELAY_MS: u64 = 2000;
 const MAX_RETRY_DELAY_MS: u64 = 300_000;
@@ -67,7 +67,8 @@ struct ApplicationTargets {
     version: Weak<AppView>,
     /// Sorted by ID.
     targets: Vec<(InstanceId, Target)>,
-    up: usize,
+    /// Only the counts of the instances that are no targets.
+    excluded: ProbeCoverage,
     baselines: usize,
     min_suspect_after_ms: u64,
 }
@@ -82,12 +83,13 @@ impl ApplicationTargets {
     }
 }
 
-/// The `UP` instances outside lanes, by what this node knows about them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct TargetCounts {
-    pub with_baseline: usize,
-    pub without_baseline: usize,
-    pub excluded: usize,
+/// Why an instance is not probed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Exclusion {
+    NotUp,
+    Job,
+    NoAddress,
+    OutsideNetworks,
 }
 
 #[derive(Debug)]
@@ -95,6 +97,13 @@ pub(super) struct Targets {
     networks: CommaList<ProbeNetwork>,
     applications: BTreeMap<AppName, ApplicationTargets>,
     created_at: Instant,
+}
+
+impl ProbeResults for Mutex<Targets> {
+    fn may_be_alive(&self, key: &InstanceKey) -> bool {
+        let target = lock(self).get(&key.app, &key.id);
+        target.is_some_and(|target| target.has_baseline && target.last_result != Some(ProbeResult::Refused))
+    }
 }
 
 impl Targets {
@@ -113,14 +122,20 @@ impl Targets {
 
     /// Where an instance is probed, if it may be. Who owns its lease is checked separately, because a renewal can
     /// change that.
-    pub(super) fn address_of(&self, app: &AppName, registration: &Registration) -> Option<SocketAddr> {
-        // The removals of jobs are not recorded, so the witnesses could not account for them.
-        if registration.status != Status::Up || !registration.is_monitored(app) {
-            return None;
+    pub(super) fn address_of(
+        &self,
+        app: &AppName,
+        registration: &Registration,
+    ) -> Result<SocketAddr, Exclusion> {
+        if registration.status != Status::Up {
+            return Err(Exclusion::NotUp);
         }
-        let (ip_addr, port) = registration.instance.ip_addr_and_port();
-        let ip_addr = parse_address(&ip_addr).filter(|address| self.networks.permits(*address))?;
-        Some(SocketAddr::new(ip_addr, port?))
+        // The removals of jobs are not recorded, so the witnesses could not account for them.
+        if !registration.is_monitored(app) {
+            return Err(Exclusion::Job);
+        }
+        let address = registration.instance.probe_address().ok_or(Exclusion::NoAddress)?;
+        if self.networks.permits(address.ip()) { Ok(address) } else { Err(Exclusion::OutsideNetworks) }
     }
 
     pub(super) fn remove_missing_applications(&mut self, view: &View) {
@@ -134,19 +149,21 @@ impl Targets {
             return false;
         }
         let mut targets = Vec::with_capacity(app.instance_count());
-        let mut up = 0;
+        let mut excluded = ProbeCoverage::default();
         for (id, instance) in app.instances() {
-            let registration = instance.registration();
-            up += usize::from(registration.status == Status::Up);
             let previous = known.and_then(|known| known.get(id));
-            targets.extend(
-                self.target_of(app.name(), registration, previous).map(|target| (id.clone(), target)),
-            );
+            match self.target_of(app.name(), instance.registration(), previous) {
+                Ok(target) => targets.push((id.clone(), target)),
+                Err(Exclusion::NotUp) => {}
+                Err(Exclusion::Job) => excluded.jobs += 1,
+                Err(Exclusion::NoAddress) => excluded.without_address += 1,
+                Err(Exclusion::OutsideNetworks) => excluded.outside_networks += 1,
+            }
         }
         targets.shrink_to_fit();
         let refreshed = ApplicationTargets {
             version: Arc::downgrade(app),
-            up,
+            excluded,
             baselines: targets.iter().filter(|(_, target)| target.has_baseline).count(),
             min_suspect_after_ms: targets
                 .iter()
@@ -164,16 +181,17 @@ impl Targets {
         app: &AppName,
         registration: &Registration,
         previous: Option<&Target>,
-    ) -> Option<Target> {
+    ) -> Result<Target, Exclusion> {
         let version_ms = registration.last_updated_ms;
-        if previous.is_some_and(|previous| previous.version_ms == version_ms)
+        if let Some(previous) = previous
+            && previous.version_ms == version_ms
             && registration.status == Status::Up
         {
-            return previous.copied();
+            return Ok(*previous);
         }
         let address = self.address_of(app, registration)?;
         let suspect_after_ms = registration.lease_terms().suspect_after_ms();
-        Some(match previous {
+        Ok(match previous {
             Some(previous) if previous.address() == address => {
                 Target { version_ms, suspect_after_ms, ..*previous }
             }
@@ -254,14 +272,24 @@ impl Targets {
         })
     }
 
-    pub(super) fn counts(&self) -> TargetCounts {
-        let mut counts = TargetCounts::default();
+    pub(super) fn coverage(&self) -> ProbeCoverage {
+        let mut coverage = ProbeCoverage::default();
         for app in self.applications.values() {
-            counts.with_baseline += app.baselines;
-            counts.without_baseline += app.targets.len() - app.baselines;
-            counts.excluded += app.up - app.targets.len();
+            coverage.covered += app.baselines;
+            coverage.outside_networks += app.excluded.outside_networks;
+            coverage.without_address += app.excluded.without_address;
+            coverage.jobs += app.excluded.jobs;
+            if app.baselines == app.targets.len() {
+                continue;
+            }
+            for (_, target) in app.targets.iter().filter(|(_, target)| !target.has_baseline) {
+                match target.last_result {
+                    Some(_) => coverage.unreachable += 1,
+                    None => coverage.not_attempted += 1,
+                }
+            }
         }
-        counts
+        coverage
     }
 }
 
@@ -300,7 +328,7 @@ mod tests {
     #[test]
     fn only_a_literal_permitted_address_of_a_serving_instance_is_probed() {
         type Edit = fn(&mut Instance);
-        let cases: [(&str, Edit, Option<&str>); 11] = [
+        let cases: [(&str, Edit, Option<&str>); 14] = [
             ("A", |_| {}, Some("10.0.0.1:8080")),
             ("A", |instance| instance.ip_addr = " [::ffff:10.0.0.2] ".into(), Some("10.0.0.2:8080")),
             ("A", |instance| instance.ip_addr = "fd00::1".into(), Some("[fd00::1]:8080")),
@@ -309,6 +337,9 @@ mod tests {
                 |instance| (instance.port.enabled, instance.secure_port.enabled) = (false, true),
                 Some("10.0.0.1:8443"),
             ),
+            ("A", |instance| instance.secure_port.enabled = true, Some("10.0.0.1:8443")),
+            ("A", |instance| instance.ip_addr = "fd00::1%eth0".into(), Some("[fd00::1]:8080")),
+            ("A", |instance| instance.ip_addr = "fe80::1%eth0".into(), None),
             ("A", |instance| instance.port.enabled = false, None),
             ("A", |instance| instance.ip_addr = "192.0.2.1".into(), None),
             ("A", |instance| instance.ip_addr = "012.0.0.1".into(), None),
@@ -373,6 +404,6 @@ mod tests {
         register(&mut registry, "A", |instance| instance.port.number = 8081);
         assert_eq!(due(&mut targets, &registry), ["10.0.0.1:8081"]);
         targets.record(&key, address, ProbeResult::Accepted);
-        assert_eq!(targets.counts(), TargetCounts { with_baseline: 0, without_baseline: 1, excluded: 0 });
+        assert_eq!(targets.coverage(), ProbeCoverage { not_attempted: 1, ..ProbeCoverage::default() });
     }
 }

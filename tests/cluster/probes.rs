@@ -144,6 +144,26 @@ fn closed_heartbeat_connection_removes_only_an_instance_that_refuses() {
 }
 
 #[test]
+fn last_instance_is_held_until_its_port_refuses() {
+    for lease_holds in ["true", "false"] {
+        let cluster =
+            Cluster::start_with(1, &["--probe-networks", PROBED_ADDRESS, "--lease-holds", lease_holds]);
+        let addr = cluster.addrs()[0];
+        let mut service = Service::start("ORDERS", "a", addr);
+        wait_for_baselines(&cluster, 1);
+        service.document.clone().lease_secs(3).register().expect_eventually(addr, 204);
+        if lease_holds == "true" {
+            until("the hold is listed", || {
+                let holds = run_ok(&["get", "holds", "--urls", &format!("http://{addr}")]);
+                if holds.contains("lack of another UP instance") { Ok(()) } else { Err(holds) }
+            });
+            service.close_port();
+        }
+        service.document.read().expect_eventually(addr, 404);
+    }
+}
+
+#[test]
 fn instances_stay_without_full_evidence() {
     let cluster = Cluster::start_with(1, &["--probe-networks", PROBED_ADDRESS]);
     let addr = cluster.addrs()[0];
@@ -187,6 +207,12 @@ fn instances_stay_without_full_evidence() {
     let metrics = MetricSamples::scrape(addr);
     assert_eq!(metrics.value("rs_registry_probe_instances_without_baseline"), 2.0);
     assert_eq!(metrics.value("rs_registry_probe_instances_excluded"), 1.0);
+    until("the status shows the coverage", || {
+        let status = run_ok(&["cluster", "status", "--urls", &format!("http://{addr}")]);
+        let expected =
+            ["probes: 8 of 11 UP instances covered", "  1 unreachable", "  1 new, or", "  1 outside"];
+        if expected.iter().all(|line| status.contains(line)) { Ok(()) } else { Err(status) }
+    });
     let text = describe("ORDERS", "wrong-port", addr);
     assert!(text.contains("Last probe: refused, ") && text.contains("probes cannot remove it"), "{text}");
 }

@@ -2,7 +2,7 @@
 //! do about that. The model knows the state of every port, and checks both directions:
 //!
 //! - An instance leaves before its lease expires only if it was silent and its port did not accept connections, while
-//!   those of half of the application did. It need not be silent yet if it closed its connection and its port refuses.
+//!   those of half of the application did. It need not be silent yet if it closed its connection.
 //! - Such an instance does leave within seconds, if the cluster is stable and its leader has the baselines.
 
 use std::collections::BTreeSet;
@@ -49,6 +49,8 @@ const MIN_DROPPING_MS: u64 = 2500;
 const MAX_DETECTION_MS: u64 = 2000 + 20_000;
 /// The documented bound for a killed process.
 const MAX_KILL_DETECTION_MS: u64 = 3000;
+/// How long the cluster counts a removed instance.
+const REMOVAL_RETENTION_MS: i64 = 600_000;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -70,6 +72,10 @@ struct ProbedInstance {
     baselines: BTreeSet<NodeId>,
     /// The nodes whose current process had a baseline when it was last removed.
     remembered_by: BTreeSet<NodeId>,
+    /// The log time at which it was last seen in the registry.
+    listed_log_ms: Option<i64>,
+    /// It was absent across a clock jump, so the cluster may take it for another instance's replacement.
+    looks_new: bool,
     connection: Option<Connection>,
     /// The node whose connection it closed after its last heartbeat, having reused it, and when.
     closed_connection: Option<(NodeId, u64)>,
@@ -136,6 +142,7 @@ impl ProbeModel {
                 2 => ("a restarted proxy", PortState::Accepting, false, true),
                 3 => ("a restarted proxy and a firewall", PortState::Dropping, false, true),
                 4 => ("a kill", PortState::Refusing, true, true),
+                5 if failing_port == PortState::Dropping => ("a killed container", failing_port, true, true),
                 _ => ("a crash or partition", failing_port, true, false),
             };
             let first = [1, 2, 2, 3, 4, INSTANCES][rng.random_range(0..6)];
@@ -258,7 +265,9 @@ impl ModelState {
         let is_known = |instance: &&ProbedInstance| {
             instance.is_listed || running().all(|host| instance.remembered_by.contains(&host.id))
         };
-        self.instances.iter().filter(is_known).count()
+        let listed = self.instances.iter().filter(|instance| instance.is_listed).count();
+        let replacements = self.instances.iter().filter(|instance| instance.looks_new).count();
+        self.instances.iter().filter(is_known).count().saturating_sub(replacements).max(listed)
     }
 
     fn track_permission(&mut self, now_ms: u64, size: usize) {
@@ -269,8 +278,8 @@ impl ModelState {
             let is_failing_alone = instance.port != PortState::Accepting && is_half_accepting;
             instance.failing_alone_ms = is_failing_alone.then(|| instance.failing_alone_ms.unwrap_or(now_ms));
             let min_failing_ms = if instance.port == PortState::Dropping { MIN_DROPPING_MS } else { 0 };
-            let is_suspect = now_ms > instance.heartbeat_ms + MIN_SILENCE_MS
-                || (instance.closed_connection.is_some() && instance.port == PortState::Refusing);
+            let is_suspect =
+                now_ms > instance.heartbeat_ms + MIN_SILENCE_MS || instance.closed_connection.is_some();
             instance.may_be_removed |= is_suspect
                 && instance.failing_alone_ms.is_some_and(|since_ms| now_ms >= since_ms + min_failing_ms);
         }
@@ -288,6 +297,11 @@ impl ModelState {
                 if !instance.may_be_removed && now_ms < instance.heartbeat_ms + LEASE_MS {
                     checker.record_violation(format!("probed-{index} was removed without evidence"));
                 }
+            }
+            if is_listed {
+                let log_ms = newest.with_registry(|registry| registry.now_ms());
+                let absence_ms = instance.listed_log_ms.replace(log_ms).map(|before_ms| log_ms - before_ms);
+                instance.looks_new |= !instance.is_listed && absence_ms > Some(REMOVAL_RETENTION_MS);
             }
             instance.is_listed = is_listed;
         }

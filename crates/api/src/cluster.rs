@@ -68,11 +68,31 @@ pub struct ClusterStatus {
     #[serde(rename = "obstacles")]
     pub blockers: Vec<Blocker>,
     pub self_preservation: PreservationStatus,
+    /// Omitted unless this node has `probe_networks`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub probes: Option<ProbeCoverage>,
     /// The Eureka servers that the cluster replicates to. Only the leader has the details.
     pub eureka_peers: Vec<EurekaPeerStatus>,
     /// Whether the node queried the other members first (`ask=members`). Omitted in dashboard events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub members_asked: Option<bool>,
+}
+
+/// The `UP` instances outside lanes, by whether the responding node's probes can detect their crash.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct ProbeCoverage {
+    /// They have accepted a probe.
+    pub covered: usize,
+    /// Every probe has failed so far.
+    pub unreachable: usize,
+    /// They are new, or a Eureka peer or an import renews them.
+    pub not_attempted: usize,
+    pub outside_networks: usize,
+    /// They have registered no IP address, or no enabled port.
+    pub without_address: usize,
+    pub jobs: usize,
 }
 
 /// The voters before and after a membership change.

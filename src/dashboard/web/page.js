@@ -23,6 +23,7 @@ import { OverviewPage } from "./pages/overview_page.js";
 import * as permissions from "./shared/permissions.js";
 import * as pinned from "./shared/pinned.js";
 import * as plots from "./pages/plots.js";
+import { showProbeCoverage } from "./pages/probe_coverage.js";
 import { Progress } from "./shared/progress.js";
 import * as readers from "./pages/readers.js";
 import * as remaining from "./shared/remaining.js";
@@ -85,6 +86,7 @@ function receive(name, event) {
   plots.showInstances(state);
   plots.draw();
   eurekaServers.show(state);
+  showProbeCoverage(state.cluster.probes);
   readers.tick(state);
   replacement.show(state.cluster);
 }

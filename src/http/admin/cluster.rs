@@ -109,6 +109,7 @@ pub(crate) fn cluster_state(state: &AppState) -> ClusterStatus {
         not_ready: consensus.not_recovered_reason(),
         blockers: blockers.map(|it| Blocker { code: it.kind.as_str().to_owned(), text: it.text }).collect(),
         self_preservation: preservation_status(state),
+        probes: state.cluster.prober.as_ref().map(|prober| prober.coverage()),
         eureka_peers: peer_statuses(state),
         members_asked: None,
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use rs_registry_api::NodeId;
-use rs_registry_api::cluster::{ClusterStatus, EurekaPeerStatus, NodeReport};
+use rs_registry_api::cluster::{ClusterStatus, EurekaPeerStatus, NodeReport, ProbeCoverage};
 
 use super::health::state_divergence;
 use super::survey::ClusterSurvey;
@@ -48,8 +48,10 @@ pub(crate) fn text(status: &ClusterStatus) -> String {
         ]
     }));
     let mut text = format!("{}\n\n{}", summary(status), table(&lines, "  "));
+    // Older versions report neither their quota nor their probes.
     if let Some(percent) = (status.registry_bytes * 100).checked_div(status.max_registry_bytes) {
         text += &format!("\nquota: {percent}% of {} MiB used\n", status.max_registry_bytes >> 20);
+        text += &probe_coverage(status.probes);
     }
     if !status.eureka_peers.is_empty() {
         text += &format!("\n{}", eureka_peer_table(&status.eureka_peers));
@@ -65,6 +67,25 @@ pub(crate) fn text(status: &ClusterStatus) -> String {
     }
     for failing in &status.failing {
         text += &format!("\nnode {}: {failing}", status.node_id);
+    }
+    text
+}
+
+fn probe_coverage(coverage: Option<ProbeCoverage>) -> String {
+    let Some(coverage) = coverage else {
+        return "probes: off; set probe_networks to detect crashes within seconds\n".to_owned();
+    };
+    let uncovered = [
+        (coverage.unreachable, "unreachable; check the firewall and the registered port"),
+        (coverage.not_attempted, "new, or renewed by a Eureka peer or an import"),
+        (coverage.outside_networks, "outside probe_networks"),
+        (coverage.without_address, "without an IP address or an enabled port"),
+        (coverage.jobs, "marked as jobs"),
+    ];
+    let total = coverage.covered + uncovered.iter().map(|(count, _)| count).sum::<usize>();
+    let mut text = format!("probes: {} of {total} UP instances covered\n", coverage.covered);
+    for (count, reason) in uncovered.into_iter().filter(|(count, _)| *count > 0) {
+        text += &format!("  {count} {reason}\n");
     }
     text
 }
