@@ -80,7 +80,7 @@ macro_rules! script {
     };
 }
 
-pub(crate) static ASSETS: [Asset; 63] = [
+pub(crate) static ASSETS: [Asset; 64] = [
     asset!("/", "text/html; charset=utf-8", "page.html"),
     asset!("/dashboard/style.css", "text/css; charset=utf-8", "style.css"),
     asset!("/favicon.svg", "image/svg+xml", "favicon.svg"),
