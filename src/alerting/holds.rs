@@ -351,6 +351,7 @@ mod tests {
             up_since: LogTime(0),
             is_up: true,
             has_renewed: true,
+            has_returned: false,
         };
         for (now_ms, expected) in [(119_000, true), (120_000, false)] {
             let estimator = HoldEstimator::new(&Registry::default(), HealthClock::new(now_ms, Some(0)));

@@ -29,6 +29,7 @@ fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {
         up_since: LogTime(0),
         is_up: true,
         has_renewed: true,
+        has_returned: false,
     }
 }
 
