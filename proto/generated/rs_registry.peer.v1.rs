@@ -455,6 +455,9 @@ pub struct DescribeResponse {
     /// the webhooks that it has notified of a lost quorum, and not yet of its return
     #[prost(string, repeated, tag = "17")]
     pub quorum_alerts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// if it was restarted only briefly during a quorum loss, how long it was down
+    #[prost(uint64, optional, tag = "18")]
+    pub restart_downtime_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeLogRequest {

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use rs_registry_core::registry::ClusterOutage;
 use rs_registry_support::input::reload_failures;
 use rs_registry_support::metrics::{Warning, WarningKind};
-use rs_registry_support::runtime::blocking;
+use rs_registry_support::runtime::{WallClock, blocking};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -174,6 +174,10 @@ let health = health.clone();
         tasks.spawn(async move { consensus.reconcile_peer_address(&peers, &address).await }.boxed());
     }
 
+    pub(super) async fn persist_quorum_losses(self, wall_clock: WallClock) {
+        self.consensus.persist_quorum_losses(&self.config.data_dir, &wall_clock).await;
+    }
+
     async fn upgrade_format(self) {
         let highest = self.config.highest_format();
         upgrade_format(&self.consensus, &self.state_machine, &self.peers, &self.proposer, highest).await;
@@ -181,6 +185,7 @@ let health = health.clone();
 
     async fn expire_leases(self) {
         let Self { config, consensus, state_machine, proposer, peers, lessor, downtime } = self;
+        let started_at = Instant::now();
         let tick = Duration::from_millis(config.lease_tick_ms);
         let work = || async {
             let clock_task = lessor::run(&lessor, &proposer);
@@ -191,7 +196,7 @@ let health = health.clone();
                     state_machine.import_gate().wait_until_open().await;
                     state_machine.with_registry(|registry| lessor.promote(registry));
                 }
-                if is_cluster_outage(&consensus, &peers, downtime).await {
+                if is_cluster_outage(&consensus, &peers, downtime, started_at).await {
                     lessor::record_outage(&lessor, &proposer, downtime).await;
                 }
                 lessor::expire(&lessor, &proposer, tick, take_over, || state_machine.format()).await;

@@ -106,6 +106,7 @@ impl NodeCore {
             Consensus::start(config, identity.clone(), log, state_machine.clone(), connector, addresses)
                 .await?;
         consensus.close_admission(required_log).await;
+        consensus.inherit_quorum_loss(&config.data_dir, &wall_clock).await;
         // Before any task starts, because the configuration may list other peers than the membership.
         consensus.update_peers(&peers);
         let timeouts = ProposalTimeouts {
@@ -130,6 +131,9 @@ impl NodeCore {
                 wall_clock.clone(),
             ))
         });
+        if let Some(prober) = &prober {
+            lessor.set_probe_results(prober.results());
+        }
         let cluster_info = ClusterInfo {
             prober: prober.clone(),
             peers: peers.clone(),
@@ -162,9 +166,11 @@ impl NodeCore {
             supervisor.spawn("probes", move || prober.clone().run());
         }
         let (report_join_failure, join_failure) = mpsc::channel(1);
+        let persist_losses = background.clone().persist_quorum_losses(wall_clock.clone());
         let path_monitor = PathMonitor::new(background.clone(), issuers, wall_clock);
         let mut background = background.start(comparer, initial_source, report_join_failure);
         background.spawn(path_monitor.run().boxed());
+        background.spawn(persist_losses.boxed());
         if config.provisional_changes {
             let limit = Duration::from_millis(config.provisional_limit_ms);
             background.spawn(app_state.provisional.clone().run(limit).boxed());

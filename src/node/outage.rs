@@ -2,11 +2,13 @@
 //!
 //! A gap in log time alone does not show that: the node may have been down on its own, the quorum may have been
 //! lost while other nodes kept running, or the wall clock may have jumped. The gap is an outage only if neither
-//! the leader nor any node that it reaches has been part of the cluster since its process started.
+//! the leader nor any node that it reaches is a survivor: one that has been part of the cluster since its process
+//! started, or was restarted only briefly during the gap.
 
 use std::time::Duration;
 
 use rs_registry_core::registry::ClusterOutage;
+use tokio::time::Instant;
 
 use crate::raft::{Consensus, Peers};
 
@@ -18,30 +20,36 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Waits until this leader has applied the entries of earlier terms, and returns whether `downtime`, the gap
 /// between its last log entry and its start, was an outage of the whole cluster.
-pub(super) async fn is_cluster_outage(consensus: &Consensus, peers: &Peers, downtime: ClusterOutage) -> bool {
+pub(super) async fn is_cluster_outage(
+    consensus: &Consensus,
+    peers: &Peers,
+    downtime: ClusterOutage,
+    started_at: Instant,
+) -> bool {
     let term = consensus.status().term;
     while !consensus.caught_up() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let is_survivor = |first_term: &Option<u64>| first_term.is_some_and(|first_term| first_term < term);
     #[cfg(feature = "injected-bugs")]
     if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::MistakesRestartForOutage) {
         return true;
     }
-    if downtime.since_ms == 0 || downtime.duration_ms < MIN_OUTAGE_MS || is_survivor(&consensus.first_term())
-    {
+    if downtime.since_ms == 0 || downtime.duration_ms < MIN_OUTAGE_MS {
+        return false;
+    }
+    let log_gap = Duration::from_millis(downtime.duration_ms) + started_at.elapsed();
+    if consensus.survival_evidence().is_survivor(term, log_gap) {
         return false;
     }
     loop {
-        let first_terms = peers.first_terms(PEER_TIMEOUT).await;
-        if first_terms.values().any(is_survivor) {
-            tracing::debug!(?first_terms, term, "no cluster outage: another node kept running");
+        let evidence = peers.survival_evidence(PEER_TIMEOUT).await;
+        if evidence.values().any(|peer| peer.is_survivor(term, log_gap)) {
+            tracing::debug!(?evidence, ?log_gap, term, "no cluster outage: another node kept running");
             return false;
         }
         // A survivor that voted for this leader must be heard.
         let voters = consensus.status().voters;
-        let responded =
-            voters.iter().filter(|id| **id == consensus.node_id() || first_terms.contains_key(id));
+        let responded = voters.iter().filter(|id| **id == consensus.node_id() || evidence.contains_key(id));
         if responded.count() > voters.len() / 2 {
             return true;
         }

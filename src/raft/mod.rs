@@ -28,6 +28,7 @@ mod rpc;
 mod runtime;
 mod snapshot;
 mod state_machine;
+mod survival;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -58,6 +59,7 @@ pub use recovery::{
     StateDeviation, compare_with_peers, last_entry_ms, restore, seed,
 };
 pub use rpc::{MAX_MESSAGE_BYTES, peer};
+pub use survival::SurvivalEvidence;
 pub use transport::{
     AddressBook, AddressChange, ForwardedBatch, HandshakeError, LateBatchDetector, MeteredConnection,
     PeerConnector, ReceivedBytes, Resolver, StreamClock,

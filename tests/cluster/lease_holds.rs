@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rs_registry_testkit::test_issuer::TestIssuer;
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
-use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Node, Request, run_ok, until};
 use serde_json::json;
 
 use super::drain::{self, PollingReader};
@@ -138,6 +138,92 @@ fn quorum_loss_holds_leases_for_the_backoff_and_no_longer() {
     backing_off.read().expect_eventually(addr, 404);
     let lease = Duration::from_secs(LEASE_SECS.into());
     assert!(restarted_at.elapsed() >= lease + LOSS, "expired after {:?}", restarted_at.elapsed());
+}
+
+const LOSS_FILE: &str = "quorum-loss";
+/// Long enough for a node to record the loss.
+const RECORDED_LOSS: Duration = Duration::from_secs(7);
+
+/// Restarts the only running node after `delay`, and returns when the quorum loss is to end.
+fn restart_survivor(node: &mut Node, delay: Duration, stop: fn(&mut Node)) {
+    const LOSS: Duration = Duration::from_secs(21);
+    // The length of the fault, not a wait for a condition.
+    thread::sleep(delay);
+    stop(node);
+    node.start();
+    thread::sleep(LOSS.saturating_sub(delay));
+}
+
+fn assert_held_after_quorum_loss(backing_off: &Document, survivor: &Node) {
+    // After a stop, the lease would expire one duration after this first contact.
+    register("first", survivor.spec.http);
+    thread::sleep(2 * Duration::from_secs(LEASE_SECS.into()));
+    assert_eq!(backing_off.renew().expect(survivor.spec.http).status, 200);
+    assert!(!survivor.spec.data_dir.join(LOSS_FILE).exists());
+}
+
+#[test]
+fn survivor_that_is_restarted_and_leads_remembers_the_quorum_loss() {
+    let mut cluster = Cluster::start(3);
+    let survivor = cluster.leader();
+    // This node misses the registration, so it cannot lead.
+    let returning = (survivor + 1) % 3;
+    cluster.nodes[returning].kill();
+    let backing_off = register("backing-off", cluster.addrs()[survivor]);
+    cluster.nodes[(survivor + 2) % 3].kill();
+    restart_survivor(&mut cluster.nodes[survivor], RECORDED_LOSS, |node| assert!(node.terminate().success()));
+    cluster.nodes[returning].start();
+    assert_eq!(cluster.leader(), survivor);
+    assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
+}
+
+#[test]
+fn survivor_that_is_killed_and_follows_remembers_the_quorum_loss() {
+    let mut cluster = Cluster::start(3);
+    let survivor = cluster.follower();
+    let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
+    let backing_off = register("backing-off", cluster.addrs()[survivor]);
+    cluster.kill_together(&lost);
+    let campaign_late = ["--election-timeout-min-ms=60000", "--election-timeout-max-ms=61000"];
+    cluster.nodes[survivor].spec.extra_flags.extend(campaign_late.map(str::to_owned));
+    restart_survivor(&mut cluster.nodes[survivor], Duration::from_secs(18), Node::kill);
+    lost.iter().for_each(|node| cluster.nodes[*node].start());
+    assert_ne!(cluster.leader(), survivor);
+    assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
+}
+
+#[test]
+fn stopping_and_starting_node_by_node_is_no_quorum_loss() {
+    let mut cluster = Cluster::start(3);
+    let addr = cluster.addrs()[0];
+    let dead = register("dead", addr);
+    cluster.nodes[2].terminate();
+    cluster.nodes[1].terminate();
+    let file = cluster.nodes[0].spec.data_dir.join(LOSS_FILE);
+    until("the last node has recorded a loss", || fs::metadata(&file).map_err(|error| error.to_string()));
+    cluster.nodes[0].terminate();
+    // The lengths of the stop and of the start.
+    thread::sleep(RECORDED_LOSS);
+    cluster.nodes[0].start();
+    thread::sleep(RECORDED_LOSS);
+    cluster.nodes[1].start();
+
+    outlive_leases(addr);
+    assert_eq!(dead.read().expect(addr).status, 404);
+    let logs: String = cluster.nodes.iter().map(Node::log).collect();
+    assert!(logs.contains("resuming after a stop of the whole cluster"), "{logs}");
+}
+
+#[test]
+fn unwritable_or_corrupt_quorum_loss_file_is_harmless() {
+    let mut cluster = Cluster::start(3);
+    let file = cluster.nodes[0].spec.data_dir.join(LOSS_FILE);
+    fs::create_dir(file.with_extension("tmp")).unwrap();
+    cluster.kill_together(&[1, 2]);
+    fs::write(cluster.nodes[1].spec.data_dir.join(LOSS_FILE), "{").unwrap();
+    thread::sleep(RECORDED_LOSS);
+    cluster.nodes[1].start();
+    register("new", cluster.addrs()[0]);
 }
 
 #[test]

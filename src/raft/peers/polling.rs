@@ -16,6 +16,7 @@ use super::{Peers, lock};
 use crate::raft::identity::RECIPIENT_HEADER;
 use crate::raft::rpc::peer;
 use crate::raft::rpc::peer::DescribeRequest;
+use crate::raft::survival::SurvivalEvidence;
 use crate::raft::transport::{CONNECT_TIMEOUT, PeerConnection, root_cause, was_accepted};
 use crate::raft::types::NodeId;
 use crate::state_machine::{Checkpoint, STATE_HASH_VERSION, StateHashes};
@@ -243,8 +244,8 @@ pub struct PeerDescription {
     pub report: Option<NodeReport>,
     /// The longest poll interval among the peer's readers; `None` for older versions.
     pub max_poll_interval: Option<Duration>,
-    /// The term in which the peer's process first caught up; `None` before that, and for older versions.
-    pub first_term: Option<u64>,
+    /// Empty for older versions.
+    pub survival: SurvivalEvidence,
     /// The newest format that the peer's binary and its `max_format` allow.
     pub max_format: StorageFormat,
     pub settings: SharedSettings,
@@ -290,11 +291,11 @@ impl Peers {
         describe(id, &connection, self.describe_request()).await.map_err(|status| status.message().to_owned())
     }
 
-    /// Queries [`PeerDescription::first_term`] of each peer. Omits those that do not respond within `timeout`.
-    pub async fn first_terms(&self, timeout: Duration) -> BTreeMap<NodeId, Option<u64>> {
+    /// Queries [`PeerDescription::survival`] of each peer. Omits those that do not respond within `timeout`.
+    pub async fn survival_evidence(&self, timeout: Duration) -> BTreeMap<NodeId, SurvivalEvidence> {
         let queries = self.connections().into_iter().map(|(id, connection)| async move {
             let response = tokio::time::timeout(timeout, describe(id, &connection, self.describe_request()));
-            Some((id, response.await.ok()?.ok()?.first_term))
+            Some((id, response.await.ok()?.ok()?.survival))
         });
         join_all(queries).await.into_iter().flatten().collect()
     }
@@ -347,7 +348,10 @@ pub(crate) async fn describe(
         state_hashes,
         report: response.report.map(NodeReport::from),
         max_poll_interval: response.longest_interval_ms.map(Duration::from_millis),
-        first_term: response.first_term,
+        survival: SurvivalEvidence {
+            first_term: response.first_term,
+            restart_downtime: response.restart_downtime_ms.map(Duration::from_millis),
+        },
         max_format: StorageFormat::from_stored(response.max_format.unwrap_or(response.newest_format)),
         settings: SharedSettings {
             digests: response
