@@ -30,6 +30,8 @@ benches/gameday/clients/build.sh
 # However the run ends, the kernel removes its processes, links and mounts with these namespaces.
 # `ip netns` registers namespaces under /run, so that is private too.
 exec unshare --net --mount --pid --mount-proc --kill-child bash -ec '
+    . tests/harness/network.sh
+    require_empty_network
     mount -t tmpfs tmpfs /run
     ip link set lo up
     exec python3 -B benches/gameday/main.py "$@"' bash "$@"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the manual's Docker and Compose commands as printed, each scenario in a fresh copy of deploy/. That copy's
-# Dockerfile only renames the image under test, so that a command that builds the image takes a second.
+# Dockerfile only derives from the image under test, so that a command that builds the image takes a second.
 #
 # Usage: tests/containers/scenarios.sh [SCENARIO...]
 # shellcheck disable=SC2317,SC2329 # Scenarios are called by name, and the manual's commands call sudo.
@@ -8,7 +8,8 @@ set -euo pipefail
 root=$(realpath "$(dirname "$0")/../..")
 # shellcheck source=tests/harness/manual.sh
 . "$root/tests/harness/manual.sh"
-all_scenarios=(single_node host_directory eureka_service three_tls_nodes volume_of_another_user node_directory_of_another_user)
+all_scenarios=(single_node host_directory eureka_service three_tls_nodes volume_of_another_user node_directory_of_another_user
+    killed_container)
 bin=$CONTAINERS_DIR/bin
 
 fail() {
@@ -195,10 +196,66 @@ node_directory_of_another_user() {
     eventually register orders-1 https://127.0.0.1:8761 --cacert operator/ca.pem --user "apps:$(cat operator/apps.password)"
 }
 
+# has_baselines COUNT URL
+has_baselines() {
+    curl -fsS --max-time 30 "$2/metrics" | grep -x "rs_registry_probe_instances_with_baseline $1"
+}
+
+# lease_timestamp NAME ID URL
+lease_timestamp() {
+    curl -fsS --max-time 30 -H 'Accept: application/json' "$3/eureka/apps/ORDERS/$2" | grep -oP "\"$1Timestamp\":\K\d+"
+}
+
+# has_renewed_since TIMESTAMP ID URL
+has_renewed_since() {
+    [ "$(lease_timestamp lastRenewal "$2" "$3")" -gt "$1" ]
+}
+
+# is_removed ID URL
+is_removed() {
+    [ "$(curl -sS --max-time 30 -o /dev/null -w '%{http_code}' "$2/eureka/apps/ORDERS/$1")" = 404 ]
+}
+
+# A killed container's address vanishes, so nothing refuses a probe.
+killed_container() {
+    local max_removal_secs=15 subnet url id killed_at elapsed
+    local start=(docker run --detach --no-healthcheck --network probed --env RS_REGISTRY_INSECURE=true)
+    local -A registered_at
+    build_image
+    docker network create --internal --label rs-registry-test probed
+    subnet=$(docker network inspect --format '{{(index .IPAM.Config 0).Subnet}}' probed)
+    "${start[@]}" --name rs-registry-node1-1 rs-registry serve --probe-networks "$subnet"
+    url=http://$(address_of node1):8761
+    eventually curl -fsS --max-time 30 "$url/readyz"
+    # The image has no other server to stand in for a service.
+    for id in orders-{1,2,3}; do
+        "${start[@]}" --name "$id" rs-registry run --urls "$url" --app ORDERS --id "$id" --port 8761 -- /rs-registry serve
+    done
+    eventually has_baselines 3 "$url"
+    for id in orders-{2,3}; do
+        registered_at[$id]=$(lease_timestamp registration "$id" "$url")
+    done
+    # A node watches a connection that has carried two heartbeats. The next one is then a whole interval away.
+    for _ in 1 2; do
+        eventually has_renewed_since "$(lease_timestamp lastRenewal orders-1 "$url")" orders-1 "$url"
+    done
+
+    docker kill orders-1
+    killed_at=$SECONDS
+    eventually is_removed orders-1 "$url"
+    elapsed=$((SECONDS - killed_at))
+    echo "orders-1 was removed after $elapsed s"
+    [ $elapsed -le $max_removal_secs ] || fail "the removal took more than $max_removal_secs s"
+    for id in orders-{2,3}; do
+        [ "$(lease_timestamp registration "$id" "$url")" = "${registered_at[$id]}" ] || fail "$id was removed too"
+    done
+}
+
 create_checkout() {
     mkdir -p "$1"
     cp -r "$CONTAINERS_DIR/context/deploy" "$root/.dockerignore" "$1/"
-    echo 'FROM rs-registry-tested' >"$1/deploy/Dockerfile"
+    # Overrides the private networks in a configuration from `init`: a named engine can reach real ones.
+    printf 'FROM rs-registry-tested\nENV RS_REGISTRY_PROBE_NETWORKS=127.77.0.1\n' >"$1/deploy/Dockerfile"
 }
 
 print_container_logs() {
@@ -213,6 +270,7 @@ reset_engine() {
     docker ps --all --quiet | xargs -r docker rm --force
     docker volume ls --quiet | xargs -r docker volume rm
     docker network ls --quiet --filter label=com.docker.compose.project | xargs -r docker network rm
+    docker network ls --quiet --filter label=rs-registry-test | xargs -r docker network rm
     docker images --quiet rs-registry:latest | xargs -r -I{} docker rmi rs-registry:latest
 }
 

@@ -10,6 +10,8 @@ set -euo pipefail
 root=$(realpath "$(dirname "$0")/../..")
 # shellcheck source=tests/harness/manual.sh
 . "$root/tests/harness/manual.sh"
+# shellcheck source=tests/harness/network.sh
+. "$root/tests/harness/network.sh"
 binary=$(realpath "$1")
 PATH=$PATH:/usr/sbin
 hierarchy=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET)
@@ -25,6 +27,7 @@ if [ $$ -ne 1 ]; then
     unshare --net --mount --pid --mount-proc --kill-child "$0" "$binary"
     exit
 fi
+require_empty_network
 mount -t tmpfs tmpfs /run
 work=/run/manual
 mkdir -p $work/{bin,operator}

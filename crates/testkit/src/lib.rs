@@ -16,6 +16,7 @@ mod liveness;
 pub mod night;
 mod node;
 pub mod normalize;
+mod probes;
 mod process;
 mod registry;
 pub mod test_ca;
@@ -31,6 +32,7 @@ pub use http2::{Frame, FrameConnection};
 pub use node::{
     ClusterView, Node, NodeBinary, NodeSpec, RELEASED, SERVER, ServerProcess, Timers, worker_threads,
 };
+pub use probes::unconfined_probe_networks;
 pub use process::{
     ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, is_free, peak_resident_kib,
     repository_root, resident_kib, run, run_err, run_ok, until, until_within, wait_for_loopback,

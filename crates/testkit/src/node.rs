@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use crate::http::{Credentials, Request};
 use crate::liveness::Liveness;
+use crate::probes::assert_probes_are_confined;
 use crate::process::{
     ChildProcess, env_value, print_log_tail, spawn_logged, until, until_within, wait_for_log_writer,
 };
@@ -146,6 +147,7 @@ impl NodeSpec {
             command.env(THREADS_VARIABLE, threads.to_string());
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value))).stdin(Stdio::null());
+        assert_probes_are_confined(&command);
         command
     }
 

@@ -16,6 +16,7 @@ use tokio::net::TcpSocket;
 
 use crate::http::Request;
 use crate::node::SERVER;
+use crate::probes::assert_probes_are_confined;
 
 /// Returns the user and system CPU time of all threads of a process. Linux only.
 /// Panics if there is no such process.
@@ -99,7 +100,9 @@ pub fn run(arguments: &[impl AsRef<OsStr>]) -> Output {
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("RS_REGISTRY_")) {
         command.env_remove(name);
     }
-    command.args(arguments).output().expect("run command")
+    command.args(arguments);
+    assert_probes_are_confined(&command);
+    command.output().expect("run command")
 }
 
 /// Stay below the ephemeral port range, or an outgoing connection could take a node's port while it restarts.
@@ -189,6 +192,7 @@ pub struct ChildProcess {
 impl ChildProcess {
     /// Starts the command, appending its stdout and stderr to `log_file`.
     pub fn spawn(command: &mut Command, log_file: PathBuf) -> io::Result<Self> {
+        assert_probes_are_confined(command);
         Ok(Self { child: spawn_logged(command, &log_file)?, log_file })
     }
 

@@ -50,6 +50,7 @@ enter_namespaces() {
 }
 
 create_network() {
+    require_empty_network
     mkdir "$state"/etc-{changes,work}
     mount -t overlay -o "lowerdir=/etc,upperdir=$state/etc-changes,workdir=$state/etc-work" overlay /etc
     rm /etc/hosts /etc/resolv.conf

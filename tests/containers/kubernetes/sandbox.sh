@@ -3,6 +3,9 @@
 #
 # Machine N has the address 10.78.0.1N and the pods 10.79.N.0/24. Services are in 10.80.0.0/16.
 
+# shellcheck source=tests/harness/network.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../../harness/network.sh"
+
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/tools
 state=$CONTAINERS_DIR/state
 # shellcheck disable=SC2034 # The scripts that source this file use it.
