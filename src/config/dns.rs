@@ -129,6 +129,25 @@ impl FromStr for IpNetwork {
     }
 }
 
+/// Warns about what looks like a network's address, but stands for one host because it has no prefix length.
+pub(crate) fn missing_prefix_warning(network: &str) -> Option<String> {
+    let address: IpAddr = network.trim().parse().ok()?;
+    let example_len = match address {
+        IpAddr::V4(address) => match address.octets() {
+            [0, 0, 0, 0] => 0,
+            [_, 0, 0, 0] => 8,
+            [_, _, 0, 0] => 16,
+            [_, _, _, 0] => 24,
+            _ => return None,
+        },
+        IpAddr::V6(address) if address.segments().ends_with(&[0; 4]) => 64,
+        IpAddr::V6(_) => return None,
+    };
+    Some(format!(
+        "{address} matches only that one address; for a network, add its prefix length, as in {address}/{example_len}"
+    ))
+}
+
 impl fmt::Display for IpNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.address, self.prefix_len)

@@ -23,6 +23,7 @@ mod traces;
 mod webhooks;
 
 pub use cluster::{PathHoldLimits, SelfPreservationSettings, check_cluster_name};
+pub(crate) use dns::missing_prefix_warning;
 pub use dns::{DnsDomain, IpNetwork, ZoneNetwork};
 pub use eureka_peers::{EurekaPeer, EurekaPeers};
 pub use http::{BasePath, CorsOrigin, LinkTemplate};

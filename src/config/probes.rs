@@ -1,7 +1,7 @@
 //! The networks in which a node may probe instances.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use thiserror::Error;
@@ -9,6 +9,27 @@ use thiserror::Error;
 use super::{CommaList, IpNetwork};
 
 const PRIVATE: &str = "private";
+
+/// The clouds' metadata services that are not link-local.
+const METADATA_ADDRESSES: [IpAddr; 10] = [
+    // Akamai
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xa9fe, 0xa9fe, 0, 0, 0, 0, 1)),
+    // Alibaba Cloud
+    IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0x100, 0, 0, 0, 0, 0x100, 0x200)),
+    // AWS: EC2, and EKS Pod Identity
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23)),
+    // Azure
+    IpAddr::V4(Ipv4Addr::new(168, 63, 129, 16)),
+    // Google Cloud
+    IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)),
+    // Oracle Cloud
+    IpAddr::V4(Ipv4Addr::new(192, 0, 0, 192)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xc1, 0, 0, 0, 0, 0xa9fe, 0xa9fe)),
+    // Scaleway
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0x42, 0, 0, 0, 0, 0, 0x42)),
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProbeNetwork {
@@ -36,6 +57,9 @@ impl CommaList<ProbeNetwork> {
     /// reach a cloud's metadata service, many hosts, or this one.
     pub fn permits(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
+        if METADATA_ADDRESSES.contains(&address) {
+            return false;
+        }
         let is_unicast = match address {
             // Linux treats all of 0.0.0.0/8 as "this network".
             IpAddr::V4(address) => {
@@ -90,6 +114,18 @@ mod tests {
     fn special_addresses_are_never_permitted() {
         let special = "169.254.1.1 ::ffff:169.254.1.1 fe80::1 224.0.0.1 ff02::1 0.0.0.0 0.1.2.3 :: ::ffff:0.0.0.0 255.255.255.255";
         assert_eq!(permitted("0.0.0.0/0,::/0,169.254.0.0/16", special), [""; 0]);
+    }
+
+    #[test]
+    fn metadata_addresses_are_never_permitted() {
+        let metadata = "169.254.169.254 fd00:ec2::254 fd00:ec2::23 fd20:ce::254 fd00:c1::a9fe:a9fe fd00:42::42 \
+                        fd00:a9fe:a9fe::1 fd00:100::100:200 100.100.100.200 ::ffff:100.100.100.200 168.63.129.16 \
+                        192.0.0.192";
+        for networks in ["private", "0.0.0.0/0,::/0", &metadata.replace(' ', ",")] {
+            assert_eq!(permitted(networks, metadata), [""; 0], "{networks}");
+        }
+        let neighbors = "fd00:ec3::254 fd00:42::43 100.100.100.201";
+        assert_eq!(permitted("private,100.64.0.0/10", neighbors).join(" "), neighbors);
     }
 
     #[test]

@@ -15,8 +15,8 @@ use rs_registry_support::input::{
 use super::ConfigError;
 use super::single_node::REPLACEABLE_DEFAULTS;
 use super::value_syntax::ValueSyntax;
-use crate::config::Config;
 use crate::config::traces::{ignored_endpoint_warning, otel_settings};
+use crate::config::{Config, missing_prefix_warning};
 
 /// In a config file, a path with this prefix is relative to that file instead of the working directory.
 pub const CONFIG_DIR_PREFIX: &str = "{config_dir}/";
@@ -38,6 +38,15 @@ impl ConfigLayer {
         let mut warnings = Vec::new();
         for (key, value) in values.iter().filter(|(key, _)| key.ends_with("_ms")) {
             if let Some(warning) = value.as_str().map(unquoted).and_then(month_warning) {
+                warnings.push(format!("{}: {warning}", describe_origin(key)));
+            }
+        }
+        for (key, value) in values.iter().filter(|(key, _)| key.ends_with("_networks")) {
+            let lists = value.as_array().unwrap_or(std::slice::from_ref(value));
+            // An entry of dns_zone_networks is ZONE=NETWORK.
+            let networks =
+                lists.iter().filter_map(Value::as_str).flat_map(|list| unquoted(list).split([',', '=']));
+            for warning in networks.filter_map(missing_prefix_warning) {
                 warnings.push(format!("{}: {warning}", describe_origin(key)));
             }
         }
