@@ -1,14 +1,13 @@
 """The columns of the report: a registry, its settings, and the clients' properties."""
 
-import re
 import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
 
-# The settings of the template for `init` that affect callers.
-INIT = {"provisional_changes": tomllib.loads(Path("deploy/systemd/node.toml").read_text())["provisional_changes"]}
-# A trial's namespaces use addresses in this network.
-PROBES: dict[str, object] = {**INIT, "probe_networks": ["10.77.0.0/16"]}
+INIT_TEMPLATE = tomllib.loads(Path("deploy/systemd/node.toml").read_text())
+# The settings from `init` that affect callers. Probes cannot leave the network namespace of run.sh.
+INIT = {key: INIT_TEMPLATE[key] for key in ("provisional_changes", "probe_networks")}
+RECOMMENDED_PROPERTIES = Path("deploy/helm/rs-registry/spring.properties").read_text()
 
 
 @dataclass
@@ -26,17 +25,15 @@ class Target:
     def client_properties(self) -> list[str]:
         if not self.has_recommended_clients:
             return []
-        section = Path("docs/clients.md").read_text().split("### Recommended properties")[1]
-        block = re.split("^```.*$", section, flags=re.MULTILINE)[1]
-        return [line for line in block.splitlines() if line and not line.startswith("#")]
+        return [line for line in RECOMMENDED_PROPERTIES.splitlines() if line and not line.startswith("#")]
 
 
 TARGETS = {
     "eureka": Target(is_eureka=True),
     "default": Target(),
     "translated": Target(is_translated=True),
+    "no-probes": Target(settings={**INIT, "probe_networks": []}),
     "init": Target(settings=INIT),
-    "probes": Target(settings=PROBES),
     "eureka-recommended": Target(is_eureka=True, has_recommended_clients=True),
-    "recommended": Target(settings=PROBES, has_recommended_clients=True),
+    "recommended": Target(settings=INIT, has_recommended_clients=True),
 }

@@ -40,7 +40,7 @@ def render_upgrade(chart: Chart, live: Object, values: Object) -> Any:
 def live_objects(resources: Any) -> Object:
     return {
         wanted: {name: resource for (kind, name), resource in resources.items() if kind == wanted}
-        for wanted in ("StatefulSet", "Secret")
+        for wanted in ("StatefulSet", "Secret", "Service")
     }
 
 
@@ -66,6 +66,43 @@ def check_provisional_changes(chart: Chart) -> None:
         same("provisional changes after upgrading", setting(upgraded), setting(installed))
     enabled = render_upgrade(chart, live_objects(disabled), {"settings": {"provisional_changes": True}})
     same("provisional changes after enabling them", setting(enabled), True)
+
+
+def check_probes(chart: Chart) -> None:
+    def networks(resources: Any) -> Any:
+        return tomllib.loads(node_configs(resources, NAME)[f"{NAME}-1.toml"]).get("probe_networks", [])
+
+    private = ["private"]
+    other = ["100.64.0.0/10"]
+    installs: list[tuple[Object, list[str]]] = [
+        ({}, private),
+        (SECURED, private),
+        (INSECURE, []),
+        ({"probeNetworks": []}, []),
+        ({**INSECURE, "probeNetworks": other}, other),
+        ({"settings": {"probe_networks": other}}, other),
+    ]
+    for values, expected in installs:
+        same(f"probes after installing with {values}", networks(chart.render(values)), expected)
+
+    secured = {**SECURED, "insecure": False}
+    new = live_objects(chart.render(secured))
+    older = live_objects(chart.render({**secured, "probeNetworks": []}))
+    del older["Service"][f"{NAME}-peers"]["metadata"]["annotations"]
+    upgrades: dict[str, tuple[Object, Object, list[str]]] = {
+        "new release": (new, secured, private),
+        "new release without its StatefulSet": ({**new, "StatefulSet": {}}, secured, private),
+        "disabling probes": (new, {**secured, "probeNetworks": []}, []),
+        "disabling authentication": (new, INSECURE, []),
+        "older release": (older, secured, []),
+        "older release without its StatefulSet": ({**older, "StatefulSet": {}}, secured, []),
+        "enabling probes": (older, {**secured, "probeNetworks": other}, other),
+        "enabling authentication": (live_objects(chart.render(INSECURE)), secured, []),
+    }
+    for case, (live, values, expected) in upgrades.items():
+        first = render_upgrade(chart, live, values)
+        second = render_upgrade(chart, live_objects(first), values)
+        same(f"probes after two upgrades ({case})", [networks(first), networks(second)], [expected, expected])
 
 
 def check_previous_configs(chart: Chart) -> None:
@@ -173,6 +210,7 @@ def main(helm: str) -> None:
     chart = Chart(helm, DEPLOY / "helm" / "rs-registry")
     check_guard(chart)
     check_provisional_changes(chart)
+    check_probes(chart)
     check_previous_configs(chart)
     check_hook(chart)
     check_immutable_fields(chart)

@@ -10,7 +10,7 @@ use serde_json::json;
 use self::next_steps::next_steps;
 use super::output::OutputArgs;
 use super::print_to_stderr;
-use crate::config::check_cluster_name;
+use crate::config::{ProbeNetwork, check_cluster_name};
 use crate::setup::init::{InitRequest, Operation, init};
 use crate::setup::kubernetes::{SecretsRequest, update_secrets};
 use crate::setup::{HostName, NodeNames, PasswordStep, RotationStep, parse_certificate_name};
@@ -43,6 +43,10 @@ pub(crate) struct InitArgs {
     /// Cluster name; change it only for a restore [default: rs-registry]
     #[arg(long, value_name = "NAME")]
     cluster_name: Option<String>,
+
+    /// Probe instances in these networks, such as private,100.64.0.0/10, or none [default for a new cluster: private]
+    #[arg(long, value_name = "NETWORKS")]
+    probe_networks: Option<String>,
 
     #[command(flatten)]
     output: OutputArgs,
@@ -141,9 +145,23 @@ impl InitArgs {
             nodes,
             extra_names: self.san.clone(),
             cluster_name: self.cluster_name.clone(),
+            probe_networks: self.probe_networks.as_deref().map(parse_probe_networks).transpose()?,
             is_script: self.script_layout,
         })
     }
+}
+
+/// Validates the networks, and keeps their spelling for the configuration files.
+fn parse_probe_networks(list: &str) -> anyhow::Result<Vec<String>> {
+    if list.trim().eq_ignore_ascii_case("none") {
+        return Ok(Vec::new());
+    }
+    let mut networks = Vec::new();
+    for network in list.split(',').map(str::trim) {
+        network.parse::<ProbeNetwork>().context("--probe-networks takes either networks or \"none\"")?;
+        networks.push(network.to_owned());
+    }
+    Ok(networks)
 }
 
 fn run_in_pod(args: &InitArgs) -> anyhow::Result<()> {

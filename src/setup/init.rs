@@ -16,15 +16,17 @@ use super::copies::{CHECKSUMS_FILE, NodeCopies};
 use super::files::{FileChanges, read_optional};
 use super::members::{Membership, existing_hosts, load_config};
 use super::named_files::named_files;
-use super::operator::{OPERATOR_DIR, cli_variables, password_warnings, prepare_users};
+use super::operator::{OPERATOR_DIR, cli_variables, password_warnings, prepare_users, spring_properties};
 use super::staging::{check_auth_file, parse};
 use super::{
     AUTH_FILE, CA_FILE, CERT_FILE, Deployment, HostName, INSTALLED_CONFIG_DIR, KEY_FILE, LOCAL_NAMES,
     NodeNames, PasswordStep, RotationStep,
 };
+use crate::config::missing_prefix_warning;
 use crate::storage::marker::{self, Marker, MarkerError};
 
 pub(crate) const ENV_FILE: &str = "env";
+pub(crate) const PROPERTIES_FILE: &str = "rs-registry.properties";
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Operation {
@@ -45,6 +47,8 @@ pub(crate) struct InitRequest {
     pub nodes: Vec<NodeNames>,
     pub extra_names: Vec<String>,
     pub cluster_name: Option<String>,
+    /// `None` keeps the networks of an existing cluster, and gives a new one those of the template.
+    pub probe_networks: Option<Vec<String>>,
     /// Behave as `certificates.sh` always has: keep the operator's files in `out` itself, write the paths of an
     /// installed node, and add unknown hosts.
     pub is_script: bool,
@@ -106,9 +110,13 @@ pub(crate) fn init(request: &InitRequest) -> anyhow::Result<InitOutcome> {
     let client_addrs = deployment
         .published_addrs()
         .unwrap_or_else(|| hosts.iter().map(|host| client_addr(&request.out, host)).collect());
-    let mut variables = FileChanges::default();
-    variables.write(operator_dir.join(ENV_FILE), cli_variables(&operator_dir, &client_addrs)?);
-    variables.apply()?;
+    let mut client_files = FileChanges::default();
+    client_files.write(operator_dir.join(ENV_FILE), cli_variables(&operator_dir, &client_addrs)?);
+    // Only the chart knows the URLs of its pods.
+    if !matches!(deployment, Deployment::Kubernetes { .. }) {
+        client_files.write(operator_dir.join(PROPERTIES_FILE), spring_properties(&client_addrs));
+    }
+    client_files.apply()?;
     Ok(InitOutcome {
         operation,
         operator_dir,
@@ -270,7 +278,7 @@ impl InitRun<'_> {
 
     /// `None` if the configurations stay as they are.
     fn change_membership(&mut self) -> anyhow::Result<Option<Membership>> {
-        let InitRequest { out, nodes, cluster_name, is_script, .. } = self.request;
+        let InitRequest { out, nodes, cluster_name, probe_networks, is_script, .. } = self.request;
         let hosts: Vec<HostName> = nodes.iter().map(|node| node.host.clone()).collect();
         let membership = match self.operation {
             Operation::Create => Membership::bootstrap(out, &hosts, !is_script),
@@ -278,7 +286,11 @@ impl InitRun<'_> {
         };
         let mut membership = match membership {
             // Certificates expire whether or not the lists are in order.
-            Err(error) if self.operation == Operation::Renew && cluster_name.is_none() => {
+            Err(error)
+                if self.operation == Operation::Renew
+                    && cluster_name.is_none()
+                    && probe_networks.is_none() =>
+            {
                 self.warnings.push(format!("the member lists were not updated: {error:#}"));
                 return Ok(None);
             }
@@ -301,6 +313,10 @@ impl InitRun<'_> {
         if let Some(name) = cluster_name {
             self.check_cluster_name(name)?;
             membership.set_cluster_name(name);
+        }
+        if let Some(networks) = probe_networks {
+            self.warnings.extend(networks.iter().filter_map(|network| missing_prefix_warning(network)));
+            membership.set_probe_networks(networks);
         }
         Ok(Some(membership))
     }

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use toml_edit::{DocumentMut, Item, Table, value};
+use toml_edit::{Array, DocumentMut, Item, Table, value};
 
 use super::files::{FileChanges, read_toml};
 use super::{CLIENT_PORT, CONFIG_FILE, HostName, INSTALLED_CONFIG_DIR, PEER_PORT};
@@ -210,6 +210,12 @@ impl Membership {
     pub(super) fn set_cluster_name(&mut self, name: &str) {
         for member in self.members.values_mut() {
             member.document["cluster_name"] = value(name);
+        }
+    }
+
+    pub(super) fn set_probe_networks(&mut self, networks: &[String]) {
+        for member in self.members.values_mut() {
+            member.document["probe_networks"] = value(Array::from_iter(networks));
         }
     }
 

@@ -23,7 +23,7 @@ mod system;
 pub(crate) use authority::RotationStep;
 pub(crate) use deployment::Deployment;
 pub(crate) use host::{HostName, NodeNames, parse_certificate_name};
-pub(crate) use operator::PasswordStep;
+pub(crate) use operator::{PasswordStep, service_url_property};
 
 // The files of a node, both in its generated directory and once installed.
 pub(crate) const CONFIG_FILE: &str = "node.toml";

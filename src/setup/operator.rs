@@ -1,4 +1,4 @@
-//! The operator's files, apart from the CA: the users, their passwords, and the variables for the CLI.
+//! The operator's files, apart from the CA: the users, their passwords, and the settings of the CLI and of Spring.
 
 use std::path::{self, Path, PathBuf};
 
@@ -13,6 +13,9 @@ use crate::auth;
 pub(super) const OPERATOR_DIR: &str = "operator";
 /// Names and roles.
 const USERS: [(&str, &str); 2] = [("admin", "admin"), ("apps", "write")];
+
+/// The file is in the chart, because Helm reads none outside it.
+const RECOMMENDED_PROPERTIES: &str = include_str!("../../deploy/helm/rs-registry/spring.properties");
 
 const HASH_KEY: &str = "password_hash";
 const PREVIOUS_HASH_KEY: &str = "previous_password_hash";
@@ -154,4 +157,21 @@ pub(super) fn cli_variables(dir: &Path, client_addrs: &[String]) -> anyhow::Resu
         shell_word(&dir.join(CA_FILE)),
         shell_word(&dir.join("admin.password")),
     ))
+}
+
+/// Has no secret, so that it can be committed with an application.
+pub(super) fn spring_properties(client_addrs: &[String]) -> String {
+    format!(
+        "# Written by each run of rs-registry init. Set REGISTRY_PASSWORD to the contents of apps.password.\n\
+         {}\n{RECOMMENDED_PROPERTIES}",
+        service_url_property(client_addrs)
+    )
+}
+
+pub(crate) fn service_url_property(client_addrs: &[String]) -> String {
+    let urls: Vec<String> = client_addrs
+        .iter()
+        .map(|addr| format!("https://apps:${{REGISTRY_PASSWORD}}@{addr}/eureka/"))
+        .collect();
+    format!("eureka.client.service-url.defaultZone={}", urls.join(","))
 }

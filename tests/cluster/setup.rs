@@ -1,5 +1,6 @@
 //! `init` and `install`. `tests/install/manual.sh` runs them on machines with systemd.
 
+mod defaults;
 mod sequences;
 
 use std::collections::BTreeMap;
@@ -108,7 +109,7 @@ fn cluster_runs_in_place_through_a_replacement_a_restore_and_a_recovery() {
     let subnet = std::process::id() % 250;
     let [a, b, c, d] = [1, 2, 3, 4].map(|number| format!("127.93.{subnet}.{number}"));
     let cli = |arguments: &str| workspace.ok(&format!(". operator/env; $RS_REGISTRY {arguments}"));
-    workspace.ok(&format!("$RS_REGISTRY init {a} {b} {c}"));
+    workspace.ok(&format!("$RS_REGISTRY init {a} {b} {c} --probe-networks 127.93.{subnet}.0/24"));
     let mut nodes = Vec::from([&a, &b, &c].map(|host| workspace.serve(host)));
     cli("cluster wait-healthy");
 

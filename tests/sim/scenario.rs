@@ -79,7 +79,7 @@ pub struct Features {
 }
 
 impl Features {
-    /// The configuration that `rs-registry init` writes, plus probes.
+    /// The configuration that `rs-registry init` writes.
     pub const PRODUCTION: Self = Self {
         self_preservation: true,
         lease_holds: true,
@@ -187,6 +187,7 @@ pub fn end_of(script: &[ScriptedFault]) -> u64 {
 fn production_features_match_the_template_of_init() {
     let template: toml::Table = include_str!("../../deploy/systemd/node.toml").parse().expect("valid TOML");
     let settings = Features::PRODUCTION.settings(false);
+    assert_eq!(template.contains_key("probe_networks"), Features::PRODUCTION.probes);
     for (key, value) in &template {
         // The other values are names, addresses and paths.
         if key != "node_id" && (value.is_bool() || value.is_integer()) {

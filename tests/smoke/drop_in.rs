@@ -166,7 +166,7 @@ const UNREACHABLE_NODES: u32 = 2;
 fn recommended_timeouts_fit_in_one_renewal_interval() {
     for (source, text) in [
         ("the manual", include_str!("../../docs/clients.md")),
-        ("the chart", include_str!("../../deploy/helm/rs-registry/templates/NOTES.txt")),
+        ("the chart", include_str!("../../deploy/helm/rs-registry/spring.properties")),
         ("dev", include_str!("../../crates/client-cli/src/cli/dev/monitor.rs")),
     ] {
         for key in ["connect-timeout=", "socket-timeout="] {

@@ -28,8 +28,9 @@ listenHost: 0.0.0.0
 # A new cluster gets provisional_changes: true, so that a pod without a quorum still shows its callers the instances that
 # start and stop. An upgrade keeps the cluster's value unless you set it here.
 settings: {}
-# Probe silent instances in these networks, and remove those that are dead, such as [private]. See docs/probes.md.
-probeNetworks: []
+# Probe silent instances in these networks, and remove those that are dead; [] for none. See docs/probes.md.
+# The default is [private] for a release that was first installed with authentication and chart 0.9 or later, and [] otherwise.
+probeNetworks: null
 # Eureka servers to replicate to, such as {url: "https://user@eureka-1.internal:8761/eureka/"}, or {urls: [...]} for
 # the nodes of one remote site. An entry can name Secrets: passwordSecret (key "password", read at startup), tokenSecret
 # (key "token"), certSecret (a client certificate; keys "tls.crt" and "tls.key") and caSecret (key "ca.crt").

@@ -4,14 +4,11 @@ use std::path::Path;
 
 use rs_registry_support::ownership::shell_word;
 
-use crate::setup::init::{ENV_FILE, InitOutcome, InitRequest, Operation};
+use crate::setup::init::{ENV_FILE, InitOutcome, InitRequest, Operation, PROPERTIES_FILE};
 use crate::setup::{
     AUTH_FILE, CA_FILE, CERT_FILE, CONFIG_FILE, Deployment, HostName, KEY_FILE, PasswordStep, RotationStep,
+    service_url_property,
 };
-
-const CRASH_DETECTION: &str = "With the defaults, callers use a crashed instance for minutes. To cut that to seconds:\n\n  \
-    - give Spring clients the properties in docs/clients.md#recommended-properties;\n  \
-    - set probe_networks = [\"private\"] in each node.toml (docs/probes.md).";
 
 pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String {
     let mut paragraphs = vec![summary(request, outcome)];
@@ -42,8 +39,8 @@ pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String
     if outcome.operation == Operation::Create || changes_trust {
         paragraphs.push(jvm_trust(&outcome.operator_dir.join(CA_FILE)));
     }
-    if outcome.operation == Operation::Create {
-        paragraphs.push(CRASH_DETECTION.to_owned());
+    if outcome.operation == Operation::Create || request.probe_networks.is_some() {
+        paragraphs.push(probes(request, outcome));
     }
     paragraphs.join("\n\n") + "\n"
 }
@@ -162,16 +159,44 @@ fn cluster_commands(outcome: &InitOutcome) -> String {
 }
 
 fn spring_properties(outcome: &InitOutcome) -> String {
-    let urls: Vec<String> = outcome
-        .client_addrs
-        .iter()
-        .map(|addr| format!("https://apps:${{REGISTRY_PASSWORD}}@{addr}/eureka/"))
-        .collect();
     format!(
-        "For Spring clients, set REGISTRY_PASSWORD to the contents of {}, and:\n\n  eureka.client.service-url.defaultZone={}",
+        "For Spring clients, set REGISTRY_PASSWORD to the contents of {}, and copy\n\
+         {} into application.properties. It has the recommended properties, and:\n\n  {}",
         shell_word(&outcome.operator_dir.join("apps.password")),
-        urls.join(",")
+        shell_word(&outcome.operator_dir.join(PROPERTIES_FILE)),
+        service_url_property(&outcome.client_addrs)
     )
+}
+
+fn probes(request: &InitRequest, outcome: &InitOutcome) -> String {
+    let networks = match (&outcome.deployment, request.probe_networks.as_deref()) {
+        // These two do not read the generated configurations.
+        (Deployment::Compose, _) => {
+            return "To remove crashed instances in seconds, set RS_REGISTRY_PROBE_NETWORKS in compose.tls.yaml \
+                    (docs/probes.md)."
+                .to_owned();
+        }
+        (Deployment::Kubernetes { .. }, _) => {
+            return "The chart's value probeNetworks configures probes (docs/kubernetes.md#probes)."
+                .to_owned();
+        }
+        (_, Some(networks)) => networks.join(", "),
+        (_, None) => "private".to_owned(),
+    };
+    let state = if networks.is_empty() {
+        "Probes are off, so a crashed instance stays listed until its lease expires.".to_owned()
+    } else {
+        format!(
+            "The nodes probe instances in these networks, and remove those that have crashed: {networks}."
+        )
+    };
+    let advice = match outcome.operation {
+        Operation::Create => {
+            "To change that, run init again with --probe-networks NETWORKS or none (docs/probes.md)."
+        }
+        _ => "To apply that, deploy the files and restart the nodes one at a time.",
+    };
+    format!("{state}\n{advice}")
 }
 
 /// `keytool` imports one certificate at a time, and `cp` would keep the mode of a read-only `cacerts`.

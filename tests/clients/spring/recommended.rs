@@ -1,4 +1,4 @@
-//! The manual's recommended properties take effect with each release and transport.
+//! The recommended properties take effect with each release and transport.
 
 use std::fs;
 use std::time::Duration;
@@ -14,12 +14,11 @@ use super::REST_CLIENT;
 const MAX_FAILOVER: Duration = Duration::from_secs(25);
 
 fn recommended_properties() -> Vec<String> {
-    let manual = fs::read_to_string(repository_root().join("docs/clients.md")).expect("read the manual");
-    let (_, section) = manual.split_once("### Recommended properties").expect("the section");
-    let block = section.split("```").nth(1).expect("a code block");
-    block
+    let file = repository_root().join("deploy/helm/rs-registry/spring.properties");
+    let properties = fs::read_to_string(file).expect("read the properties");
+    properties
         .lines()
-        .filter(|line| line.starts_with("eureka.") || line.starts_with("spring."))
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
         .map(|line| format!("-D{line}"))
         .collect()
 }

@@ -191,7 +191,7 @@ dns_addr = "{{ .Values.listenHost }}:8600"
 {{- if and (not (hasKey $settings "provisional_changes")) (include "rs-registry.defaultsToProvisional" .) }}
 {{- $_ := set $settings "provisional_changes" true }}
 {{- end }}
-{{- with .Values.probeNetworks }}
+{{- with include "rs-registry.probeNetworks" . | fromJsonArray }}
 {{- $_ := set $settings "probe_networks" . }}
 {{- end }}
 {{- range $key, $value := $settings }}
@@ -199,6 +199,27 @@ dns_addr = "{{ .Values.listenHost }}:8600"
 {{ $key }} = {{ $value | toJson }}
 {{- end }}
 {{- end }}
+{{- end -}}
+
+{{/*
+"true" for a new release with authentication, and for its upgrades. The peers' Service records that, because a repair may
+delete the StatefulSet. A tool that only renders the chart sees no Service.
+*/}}
+{{- define "rs-registry.defaultsToProbes" -}}
+{{- if include "rs-registry.authSecret" . -}}
+{{- $live := include "rs-registry.liveObject" (list . "v1" "Service" (print (include "rs-registry.fullname" .) "-peers")) | fromJson -}}
+{{- if or (not $live) (dig "metadata" "annotations" "rs-registry/default-probes" "" $live) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* probeNetworks or its default, as JSON. */}}
+{{- define "rs-registry.probeNetworks" -}}
+{{- $isSet := or (kindIs "slice" .Values.probeNetworks) (hasKey (.Values.settings | default dict) "probe_networks") -}}
+{{- if and (not $isSet) (include "rs-registry.defaultsToProbes" .) -}}
+["private"]
+{{- else -}}
+{{- .Values.probeNetworks | default list | toJson -}}
+{{- end -}}
 {{- end -}}
 
 {{/* "true" for a new cluster, and for one that has provisional changes. A tool that only renders the chart sees no cluster. */}}

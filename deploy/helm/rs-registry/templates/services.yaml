@@ -19,7 +19,11 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "rs-registry.metadata" (dict "root" . "suffix" "-peers" "labels" (dict "app.kubernetes.io/component" "peers")) | nindent 2 }}
+  {{- $annotations := dict }}
+  {{- with include "rs-registry.defaultsToProbes" . }}
+  {{- $annotations = dict "rs-registry/default-probes" . }}
+  {{- end }}
+  {{- include "rs-registry.metadata" (dict "root" . "suffix" "-peers" "labels" (dict "app.kubernetes.io/component" "peers") "annotations" $annotations) | nindent 2 }}
 spec:
   clusterIP: None
   # Nodes have to find each other before any of them is ready.
