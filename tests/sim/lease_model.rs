@@ -24,6 +24,7 @@ const ID_RETENTION_MS: i64 = 180_000;
 const TOLERANCE_MS: u64 = 300;
 /// Time for the leader to commit a decision while there is no fault.
 const COMMIT_DELAY_MS: u64 = 1000;
+const MAX_ELECTION_MS: u64 = 5000;
 
 /// The maximum length of each kind of hold, or 0 if it is disabled.
 #[derive(Clone, Copy)]
@@ -356,12 +357,18 @@ impl LeaseModel {
         let ClusterCondition { now_ms, stable_since_ms, had_clock_jump, .. } = cluster;
         self.was_majority_restarting = cluster.is_majority_restarting;
         self.stopped_ms = cluster.is_every_node_down.then(|| self.stopped_ms.unwrap_or(now_ms));
+        // A survivor remembers a quorum loss across a restart of up to a quarter of its length, including the election.
+        let may_be_restart = self.stopped_ms.is_some_and(|stopped_ms| {
+            4 * (now_ms - stopped_ms) <= stopped_ms.saturating_sub(self.committed_ms) + MAX_ELECTION_MS
+        });
         for lease in self.leases.values_mut() {
             let is_long = |since_ms: u64| now_ms > since_ms + lease.duration_ms + TOLERANCE_MS;
             let may_be_long = now_ms + TOLERANCE_MS > self.committed_ms + lease.duration_ms || had_clock_jump;
             lease.long_stop = match (lease.long_stop, stable_since_ms) {
                 (LongStop::Certain, _) => LongStop::Certain,
-                _ if self.stopped_ms.is_some_and(is_long) && !had_clock_jump => LongStop::Unrecorded,
+                _ if self.stopped_ms.is_some_and(is_long) && !had_clock_jump && !may_be_restart => {
+                    LongStop::Unrecorded
+                }
                 (LongStop::Unrecorded, None) => LongStop::Possible,
                 (LongStop::Unrecorded, Some(since_ms))
                     if !cluster.is_majority_restarting && now_ms > since_ms + COMMIT_DELAY_MS =>
