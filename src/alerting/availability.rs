@@ -14,6 +14,7 @@ use super::alert::{
     Alert, AlertKind, Inhibition, abbreviated_list, argument, describe_hosts, instance_arguments, key, plural,
 };
 use super::configuration::{DRAIN_NEXT_STEP, is_drain};
+use super::early_removals::Lateness;
 use super::failure_domains::FailureDomains;
 use super::scan::{HealthClock, ScannedApplication, ScannedInstance, has_failed_together};
 
@@ -69,7 +70,7 @@ pub(crate) fn alerts(
 pub(super) fn is_failing(app: &ScannedApplication<'_>, alerts: &[Alert], clock: HealthClock) -> bool {
     let was_failing = app.history.is_some_and(|history| history.is_failing);
     let has_lost_instances =
-        !app.missing.is_empty() || app.in_service.iter().any(|scanned| is_past_expiry(scanned, clock));
+        !app.lost.is_empty() || app.in_service.iter().any(|scanned| is_past_expiry(scanned, clock));
     let is_failure = |alert: &Alert| match alert.kind {
         // A loss that looks like scaling in may be the start of a crash loop.
         AlertKind::Degraded | AlertKind::BelowMinimum => {
@@ -279,7 +280,7 @@ impl<'s> Failures<'s> {
             unhealthy: Vec::new(),
             since_ms: app.missing.iter().map(|vacancy| vacancy.expired_ms).collect(),
             inhibitions: app.missing.iter().map(|vacancy| domains.explains_vacancy(vacancy)).collect(),
-            lasting: app.missing.len(),
+            lasting: app.lost.len(),
             reported: 0,
         };
         for scanned in &app.in_service {
@@ -323,10 +324,13 @@ fn below_minimum(
     let departures = app.history.map(|history| history.departures).filter(|(_, at_ms)| is_recent(*at_ms));
     let deregistered = departures.map_or(0, |(count, _)| count as usize);
     let planned = app.counts.out_of_service + app.counts.down + app.counts.starting.max(deregistered);
+    let overdue_removals =
+        app.early_removals.iter().filter(|removal| removal.lateness == Lateness::Overdue).count();
     let has_failure = failures.lasting > 0
+        || overdue_removals > 0
         || app.is_crash_looping
         || failures.unhealthy.iter().any(|scanned| scanned.has_stopped_renewing());
-    let pending = app.pending();
+    let pending = app.pending() + app.early_removals.len() - overdue_removals;
     let shortfall = minimum.saturating_sub(serving + pending);
     let is_unplanned = shortfall > if has_failure { 0 } else { planned };
     let is_continued = pending > 0 && recorded > Some(Severity::Info);

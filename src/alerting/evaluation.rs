@@ -16,6 +16,7 @@ use rs_registry_core::view::{AppView, View};
 use super::alert::{
     ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, application_silence_key, plural, scope,
 };
+use super::early_removals::RecentExpiries;
 use super::failure_domains::{FailureDomains, Preservation};
 use super::holds::HoldEstimator;
 use super::overview::{overview, row, with_history};
@@ -35,6 +36,7 @@ pub(super) struct RegistryFacts {
     pub health: HealthState,
     pub unregistered_overrides: Vec<(InstanceKey, OperatorOverride)>,
     pub preservation: Preservation,
+    pub expiries: RecentExpiries,
     pub duplicate_ids: Vec<DuplicateId>,
     /// The event history is complete from this time on.
     pub events_since_ms: i64,
@@ -57,6 +59,7 @@ impl RegistryFacts {
                 trapped: holds.trapped(registry),
                 holds,
             },
+            expiries: RecentExpiries::of(registry),
             duplicate_ids: Vec::new(),
             events_since_ms: 0,
         }
@@ -98,9 +101,11 @@ impl InstanceReport {
         clock: HealthClock,
         digest: impl Fn(&Arc<AppView>) -> Option<Arc<Digest>>,
     ) -> Self {
-        let Selection { instances, steady } = select(view, &facts.health, clock, digest);
-        let applications = applications(view, &instances, &facts.health, clock.now_ms);
-        let domains = FailureDomains::find(&applications, &steady, &facts.preservation, &facts.health);
+        let early_removals = facts.expiries.early_removals(&facts.health, clock);
+        let Selection { instances, steady } = select(view, &early_removals, &facts.health, clock, digest);
+        let applications = applications(view, &instances, &early_removals, &facts.health, clock);
+        let domains =
+            FailureDomains::find(&applications, &steady, &facts.preservation, &facts.health, clock.now_ms);
         let mut alerts = Vec::new();
         let mut failing = BTreeSet::new();
         for app in &applications {

@@ -13,19 +13,23 @@ use std::sync::Arc;
 use rs_registry_api::applications::Counts;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, HealthState, InstanceKey, PreservationScope, SelfPreservation, Severity, Vacancy,
+    APPLICATION_LABEL, DELTA_RETENTION_MS, HealthState, InstanceKey, PreservationScope, SelfPreservation,
+    Severity, Vacancy,
 };
 
 use super::alert::{
     ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, argument, describe_hosts, instance_arguments, key,
     list_up_to, plural, scope,
 };
+use super::early_removals::{EarlyRemoval, Lateness};
 use super::holds::{HoldEstimator, TrappedClient};
-use super::scan::{ScannedApplication, ScannedInstance, has_failed_together};
+use super::scan::{MAX_FAILURE_SPREAD_MS, ScannedApplication, ScannedInstance, has_failed_together};
 use super::steady::Digest;
 
 /// Minimum number of failed instances for a correlated failure. Fewer could be a coincidence.
 const MIN_FAILED_INSTANCES: usize = 3;
+/// For this long, a lost instance can start the outage of a zone that still has others. It outlasts any early removal.
+const OUTAGE_ONSET_MS: i64 = DELTA_RETENTION_MS + MAX_FAILURE_SPREAD_MS;
 const MAX_LISTED_APPLICATIONS: usize = 20;
 const HOST_KEY_PREFIX: &str = "host_lost";
 /// The label `host` has the address.
@@ -55,7 +59,11 @@ pub(crate) struct FailureDomains<'s> {
 struct Domain<'s> {
     /// Excludes those of steady applications, which are only counted.
     instances: Vec<&'s ScannedInstance<'s>>,
+    early_removals: Vec<&'s EarlyRemoval>,
+    /// Includes the early removals, as if they were listed.
     counts: Counts,
+    /// The expired instances that predate [`OUTAGE_ONSET_MS`], unless an outage has been announced.
+    old_losses: usize,
     failed_applications: BTreeSet<&'s str>,
     expiries_ms: Vec<i64>,
     last_failure_ms: Option<i64>,
@@ -81,6 +89,25 @@ impl<'s> Domain<'s> {
             }
             _ => instance.add_to(&mut self.counts),
         }
+    }
+
+    fn add_early_removal(&mut self, app: &'s str, removal: &'s EarlyRemoval) {
+        self.early_removals.push(removal);
+        if removal.lateness == Lateness::OnTime {
+            self.counts.up += 1;
+            return;
+        }
+        self.counts.overdue += 1;
+        self.is_confirmed |= removal.lateness == Lateness::Overdue;
+        self.add_failure(app, removal.heartbeat_ms);
+    }
+
+    fn late_removals(&self) -> impl Iterator<Item = &'s EarlyRemoval> {
+        self.early_removals.iter().copied().filter(|removal| removal.lateness != Lateness::OnTime)
+    }
+
+    fn listed(&self) -> usize {
+        self.counts.registered() - self.early_removals.len()
     }
 
     fn add_expired(&mut self, app: &'s str, at_ms: i64) {
@@ -110,11 +137,10 @@ impl<'s> Domain<'s> {
         }
     }
 
-    /// Expired instances count only if no instance is UP or drained; otherwise they may be left over from deployments.
+    /// Old losses count only if no instance is UP or drained; otherwise they may be left over from scaling in.
     fn failed(&self) -> usize {
-        self.counts.down
-            + self.counts.overdue
-            + if self.counts.up + self.counts.out_of_service == 0 { self.counts.expired } else { 0 }
+        let scaled_in = if self.counts.up + self.counts.out_of_service == 0 { 0 } else { self.old_losses };
+        self.counts.down + self.counts.overdue + self.counts.expired - scaled_in
     }
 
     /// Whether at least 90% of its instances have failed or are late.
@@ -138,6 +164,7 @@ impl<'s> FailureDomains<'s> {
         steady: &'s [Arc<Digest>],
         preservation: &'s Preservation,
         state: &'s HealthState,
+        now_ms: i64,
     ) -> Self {
         let recorded = state.alerts.values().filter_map(|record| record.notification.as_ref());
         let outages = recorded
@@ -163,8 +190,19 @@ impl<'s> FailureDomains<'s> {
                     zones.entry(zone).or_default().add(instance, is_lost);
                 }
             }
-            for (zone, at_ms) in app.expired.iter().filter_map(|it| Some((it.zone.as_deref()?, it.at_ms))) {
-                zones.entry(zone).or_default().add_expired(app.name, at_ms);
+            for removal in app.early_removals {
+                all.add_early_removal(app.name, removal);
+                if let Some(zone) = &removal.zone {
+                    zones.entry(zone).or_default().add_early_removal(app.name, removal);
+                }
+            }
+            for vacancy in &app.lost {
+                let Some(zone) = vacancy.zone.as_deref() else { continue };
+                let is_announced = found.inhibition(("zone", zone)) == Inhibition::Deferred;
+                let is_old = now_ms.saturating_sub(vacancy.expired_ms) > OUTAGE_ONSET_MS;
+                let domain = zones.entry(zone).or_default();
+                domain.add_expired(app.name, vacancy.expired_ms);
+                domain.old_losses += usize::from(is_old && !is_announced);
             }
         }
         for digest in steady {
@@ -339,8 +377,8 @@ impl<'s> FailureDomains<'s> {
         let description = format!("{}{node}{details}{held}", domain.describe());
         Alert {
             until_ms,
-            expired: domain.counts.expired,
-            affected: domain.counts.registered() - domain.counts.out_of_service,
+            expired: domain.counts.expired + domain.early_removals.len(),
+            affected: domain.listed() - domain.counts.out_of_service,
             ..alert.explain(description, next_step).since(domain.last_failure_ms)
         }
     }
@@ -365,7 +403,7 @@ impl<'s> FailureDomains<'s> {
         let alert = |kind, severity, predicate| {
             Alert::new(kind, severity, format!("Zone {zone}"), predicate).label("zone", zone)
         };
-        let size = domain.counts.registered();
+        let size = domain.listed();
         if size >= MIN_FAILED_INSTANCES
             && all.counts.up > 0
             && domain.counts.up == 0
@@ -391,7 +429,7 @@ impl<'s> FailureDomains<'s> {
             let next_step = if domain.counts.down > domain.counts.overdue {
                 "Check the dependencies that the zone's instances share: they reach the registry, but report DOWN.".to_owned()
             } else {
-                zone_next_step(zone, domain.counts.overdue)
+                zone_next_step(zone, domain.counts.overdue - domain.late_removals().count())
             };
             let hosts = describe_hosts(&self.failed_hosts(zone, domain));
             let inhibition = self.inhibition(ALL_INSTANCES);
@@ -407,8 +445,9 @@ impl<'s> FailureDomains<'s> {
                 hosts.insert(scanned.summary.host_name.as_str());
             }
         }
+        hosts.extend(domain.late_removals().map(|removal| removal.host_name.as_str()));
         // Only the address of an expired instance is known.
-        for vacancy in self.applications.iter().flat_map(|app| &app.missing) {
+        for vacancy in self.applications.iter().flat_map(|app| &app.lost) {
             if vacancy.zone.as_deref() == Some(zone)
                 && has_failed_together(vacancy.expired_ms, domain.last_failure_ms)
             {
@@ -425,8 +464,14 @@ impl<'s> FailureDomains<'s> {
             hosts.entry(&failed.summary.ip_addr).or_default();
             zones.insert(failed.summary.ip_addr.as_str(), failed.summary.zone.as_deref());
         }
+        for app in applications.iter().filter(|app| !app.is_lane) {
+            for removal in app.early_removals {
+                hosts.entry(&removal.ip_addr).or_default().add_early_removal(app.name, removal);
+                zones.insert(&removal.ip_addr, removal.zone.as_deref());
+            }
+        }
         for app in applications {
-            for vacancy in &app.missing {
+            for vacancy in &app.lost {
                 hosts.entry(&vacancy.ip_addr).or_default().add_expired(app.name, vacancy.expired_ms);
                 zones.insert(&vacancy.ip_addr, vacancy.zone.as_deref());
             }
@@ -436,13 +481,17 @@ impl<'s> FailureDomains<'s> {
         for renewing in applications.iter().flat_map(|app| app.instances).filter(|scanned| !scanned.is_late) {
             hosts.remove(renewing.summary.ip_addr.as_str());
         }
+        for removal in all.early_removals.iter().filter(|removal| removal.lateness == Lateness::OnTime) {
+            hosts.remove(removal.ip_addr.as_str());
+        }
         for instance in all.instances.iter().filter(|scanned| !self.has_broken_path(scanned)) {
             if let Some(domain) = hosts.get_mut(instance.summary.ip_addr.as_str()) {
                 domain.add(instance, self.is_lost(instance));
             }
         }
         for (address, domain) in hosts.iter().filter(|(_, domain)| domain.is_down(all)) {
-            let name = domain.instances.first().map_or(*address, |scanned| &scanned.summary.host_name);
+            let removed_name = domain.early_removals.first().map_or(*address, |removal| &removal.host_name);
+            let name = domain.instances.first().map_or(removed_name, |scanned| &scanned.summary.host_name);
             let subject = format!("Host {name}");
             let by_zone = zones[address].map_or(Inhibition::None, |zone| self.inhibition(("zone", zone)));
             let alert = Alert {

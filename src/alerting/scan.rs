@@ -7,11 +7,12 @@ use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
     APPLICATION_LABEL, AppHistory, AppName, Author, ExpiredInstance, ExpiryPolicy, HealthState,
     HeartbeatKind, InstanceId, InstanceKey, InstanceSummary, LaneApp, LeaseTerms, LogTime, MIN_INSTANCES_KEY,
-    Registration, STARTUP_GRACE_MS, Status, Successor, Vacancy,
+    Registration, STARTUP_GRACE_MS, Status, Vacancy,
 };
 use rs_registry_core::view::{AppView, InstanceView, NamedInstance, View};
 
 use super::alert::{ALL_INSTANCES, Scope};
+use super::early_removals::{EarlyRemoval, EarlyRemovals, Lateness, past_expiry};
 
 /// Only the earlier periods that no later one outlasted are retained, and at most this many.
 const MAX_EARLIER_PERIODS: usize = 6;
@@ -20,7 +21,7 @@ const MAX_EARLIER_PERIODS: usize = 6;
 const JITTER_DIVISOR: u64 = 20;
 
 /// Leases that stop together expire within a renewal interval of each other. This allows for two default intervals.
-const MAX_FAILURE_SPREAD_MS: i64 = 60_000;
+pub(super) const MAX_FAILURE_SPREAD_MS: i64 = 60_000;
 
 /// Whether an expired instance belongs to the failure that was last observed at `last_failure_ms`, or died earlier.
 pub(super) fn has_failed_together(expired_ms: i64, last_failure_ms: Option<i64>) -> bool {
@@ -57,6 +58,7 @@ impl HealthClock {
             double_leases: false,
             self_preservation_limit_ms: 600_000,
             floor_limit_ms: 1_800_000,
+            ..ExpiryPolicy::default()
         };
         Self { now_ms, leases_restarted_ms, ..Self::with_policy(policy) }
     }
@@ -288,6 +290,9 @@ pub(crate) struct ScannedApplication<'s> {
     pub(super) in_service: Vec<&'s ScannedInstance<'s>>,
     /// The expired instances that nothing has replaced.
     pub(super) missing: Vec<&'s Vacancy>,
+    /// The missing instances that count as failed, because they would have expired without probes too.
+    pub(super) lost: Vec<&'s Vacancy>,
+    pub(super) early_removals: &'s [EarlyRemoval],
     /// The healthy instances of a failing application that have yet to send a heartbeat. They replace nothing.
     pub(super) unproven: usize,
     /// Whether an instance has recently died before its first heartbeat, and no later one has sent any.
@@ -305,6 +310,23 @@ impl<'s> ScannedApplication<'s> {
         state: &'s HealthState,
         now_ms: i64,
     ) -> Option<Self> {
+        Self::with_early_removals(
+            app,
+            instances,
+            &[],
+            state,
+            HealthClock { now_ms, ..HealthClock::default() },
+        )
+    }
+
+    fn with_early_removals(
+        app: &'s AppName,
+        instances: &'s [ScannedInstance<'s>],
+        early_removals: &'s [EarlyRemoval],
+        state: &'s HealthState,
+        clock: HealthClock,
+    ) -> Option<Self> {
+        let now_ms = clock.now_ms;
         let history = history(app, state, now_ms);
         if instances.is_empty() && history.is_none() {
             return None;
@@ -336,15 +358,17 @@ impl<'s> ScannedApplication<'s> {
         let successors = in_service
             .iter()
             .filter(|scanned| scanned.health != InstanceHealth::OutOfService && !is_unproven(scanned))
-            .map(|scanned| Successor::new(scanned.id, scanned.registration()));
-        let missing = history.map(|history| history.vacancies.open(successors, now_ms)).unwrap_or_default();
+            .map(|scanned| (scanned.id, scanned.registration()));
+        let missing = history.map(|history| history.missing(successors, now_ms)).unwrap_or_default();
         let is_in_lane =
             |it: &ScannedInstance<'_>| LaneApp::from_instance(app, &it.registration().instance).is_some();
         let is_lane = !instances.is_empty() && instances.iter().all(is_in_lane);
         let min_instances = min_instances.map(|minimum| minimum as usize);
         Some(Self {
             name: app.as_str(),
-            is_crash_looping: !is_lane && is_crash_looping(&in_service, history, now_ms),
+            is_crash_looping: !is_lane && is_crash_looping(&in_service, early_removals, history, clock),
+            lost: past_expiry(missing.clone(), early_removals, instances, clock),
+            early_removals,
             instances,
             history,
             expired,
@@ -378,10 +402,20 @@ impl<'s> ScannedApplication<'s> {
     }
 }
 
-fn is_crash_looping(in_service: &[&ScannedInstance<'_>], history: Option<&AppHistory>, now_ms: i64) -> bool {
+fn is_crash_looping(
+    in_service: &[&ScannedInstance<'_>],
+    early_removals: &[EarlyRemoval],
+    history: Option<&AppHistory>,
+    clock: HealthClock,
+) -> bool {
+    let now_ms = clock.now_ms;
     let vacancies = history.iter().flat_map(|history| history.vacancies.recent(now_ms));
+    let failed_starts = vacancies.filter(|vacancy| vacancy.is_failed_start).collect();
+    let expired = past_expiry(failed_starts, early_removals, &[], clock);
+    let overdue = early_removals.iter().filter(|removal| removal.lateness == Lateness::Overdue);
+    let removed_starts_ms = overdue.filter_map(|removal| removal.failed_start_ms);
     let mut failed_start_ms =
-        vacancies.filter(|vacancy| vacancy.is_failed_start).map(|vacancy| vacancy.fillable_from_ms).max();
+        expired.iter().map(|vacancy| vacancy.fillable_from_ms).chain(removed_starts_ms).max();
     let mut successful_start_ms = None;
     for scanned in in_service {
         let lease = &scanned.registration().lease;
@@ -400,8 +434,9 @@ fn is_crash_looping(in_service: &[&ScannedInstance<'_>], history: Option<&AppHis
 pub(super) fn applications<'s>(
     view: &View,
     instances: &'s [ScannedInstance<'s>],
+    early_removals: &'s EarlyRemovals,
     state: &'s HealthState,
-    now_ms: i64,
+    clock: HealthClock,
 ) -> Vec<ScannedApplication<'s>> {
     let mut by_name: BTreeMap<&AppName, &[ScannedInstance<'_>]> = state
         .applications
@@ -412,6 +447,9 @@ pub(super) fn applications<'s>(
     by_name.extend(instances.chunk_by(|one, other| one.app == other.app).map(|group| (group[0].app, group)));
     by_name
         .into_iter()
-        .filter_map(|(app, instances)| ScannedApplication::new(app, instances, state, now_ms))
+        .filter_map(|(app, instances)| {
+            let removals = early_removals.get(app).map(Vec::as_slice).unwrap_or_default();
+            ScannedApplication::with_early_removals(app, instances, removals, state, clock)
+        })
         .collect()
 }

@@ -223,12 +223,15 @@ impl Fleet {
     }
 
     fn expire_leases(&mut self) {
-        let World { registry, clock, leader_since_ms, .. } = &mut self.world;
+        let World { registry, clock, leader_since_ms, probes, .. } = &mut self.world;
         let mut holds = HoldEstimator::new(registry, *clock);
-        let mut due = Vec::new();
+        let mut due = probes.removals(registry, |key| !self.clients.contains_key(key));
         for (key, registration) in registry.registrations() {
             let age_ms = clock.now_ms - registration.lease.renewed_ms.max(*leader_since_ms);
-            if age_ms > LEASE_MS && holds.get(registry, &key).is_none() {
+            if age_ms > LEASE_MS
+                && holds.get(registry, &key).is_none()
+                && !probes.keeps(registry, &key, !self.clients.contains_key(&key))
+            {
                 due.push((key, registration.lease.renew_seq));
             }
         }

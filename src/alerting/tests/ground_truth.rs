@@ -18,6 +18,7 @@ use rs_registry_core::registry::{
 use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 use rs_registry_testkit::{env_value, search_size};
 
+use super::probes::Probes;
 use crate::alerting::DigestCache;
 use crate::alerting::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use crate::alerting::notifier::Notifier;
@@ -114,6 +115,7 @@ struct World {
     started: usize,
     is_cut_off: bool,
     holds_leases: bool,
+    probes: Probes,
     has_script: bool,
     messages: Vec<(String, Message)>,
     /// The processes of [`APP`] that were up and connected at each step.
@@ -122,7 +124,7 @@ struct World {
 }
 
 impl World {
-    fn new(seed: u64, format: StorageFormat) -> Self {
+    fn new(seed: u64, format: StorageFormat, probes: Probes) -> Self {
         let node = TestNode::new();
         node.apply(0, "", [Command::RaiseFormat { to: format }]);
         let leader = Leader {
@@ -140,6 +142,7 @@ impl World {
             started: 0,
             is_cut_off: false,
             holds_leases: false,
+            probes,
             has_script: false,
             messages: Vec::new(),
             truth: BTreeMap::new(),
@@ -226,11 +229,16 @@ impl World {
         }
         self.truth.insert(self.now_s, up);
         self.leader.node.machine.with_registry(|registry| {
+            let leases = self.probes.removals(registry, |key| !self.alive.contains_key(key));
+            if !leases.is_empty() {
+                commands.push(Command::Expire { leases });
+            }
             for (key, dead) in registry.registrations().filter(|(key, _)| !self.alive.contains_key(key)) {
                 if self.has_script && self.now_s % 40 == 0 {
                     let pairs = Metadata::from_pairs([("checked", "yes")]);
                     commands.push(Command::PutMetadata { key, pairs });
                 } else if !self.holds_leases
+                    && !self.probes.keeps(registry, &key, true)
                     && dead.lease.renewed_ms <= EPOCH_MS + (self.now_s - LEASE_S) * 1000
                 {
                     commands.push(Command::Expire { leases: vec![(key, dead.lease.renew_seq)] });
@@ -276,6 +284,10 @@ impl World {
         let severity = if count == slots.len() { Severity::Critical } else { Severity::Warning };
         let looks_like_scale_in = loop_period_s.is_none() && 2 * count <= slots.len();
         let keeps_ids = self.rng.random_bool(0.5);
+        // See `HIDDEN_BY_PROBES` in `situations`.
+        if keeps_ids && loop_period_s.is_some_and(|period_s| period_s <= 2 * INTERVAL_S) {
+            self.probes = Probes::Off;
+        }
         self.holds_leases = self.rng.random_bool(0.3);
         self.has_script = self.rng.random_bool(0.3);
         self.log(format!(
@@ -464,18 +476,25 @@ fn status_call(key: &InstanceKey, status: Status) -> Command {
     }
 }
 
-fn violation(seed: u64, format: StorageFormat) -> Option<String> {
-    let mut world = World::new(seed, format);
+fn violation(seed: u64, format: StorageFormat, probes: Probes) -> Option<String> {
+    let mut world = World::new(seed, format, probes);
     let violation = world.run().err()?;
-    Some(format!("{violation} (seed {seed}, at {} s)\n{}", world.now_s, world.trace.join("\n")))
+    Some(format!(
+        "{violation} (seed {seed}, probes {probes:?}, at {} s)\n{}",
+        world.now_s,
+        world.trace.join("\n")
+    ))
 }
 
 #[test]
 fn notifications_and_timeline_match_the_truth() {
     let first = env_value("ALERT_FIRST_SEED").unwrap_or(1);
     let seeds = first..first + env_value("ALERT_SEEDS").unwrap_or(search_size(6, 40));
-    let violations: Vec<String> =
-        seeds.chain(REGRESSION_SEEDS).filter_map(|seed| violation(seed, StorageFormat::HEARTBEATS)).collect();
+    let violations: Vec<String> = seeds
+        .chain(REGRESSION_SEEDS)
+        .flat_map(|seed| Probes::ALL.map(|probes| violation(seed, StorageFormat::HEARTBEATS, probes)))
+        .flatten()
+        .collect();
     assert!(violations.is_empty(), "{}", violations.join("\n\n"));
 }
 
@@ -483,7 +502,9 @@ fn notifications_and_timeline_match_the_truth() {
 #[test]
 fn each_check_fails_without_heartbeat_evidence() {
     let mut undetected = vec!["missed failure", "false recovery", "not one page", "wrong timeline"];
-    for violation in (1..=200).filter_map(|seed| violation(seed, StorageFormat::ALERT_DELIVERIES)) {
+    for violation in
+        (1..=200).filter_map(|seed| violation(seed, StorageFormat::ALERT_DELIVERIES, Probes::Off))
+    {
         undetected.retain(|expected| !violation.starts_with(expected));
         if undetected.is_empty() {
             return;

@@ -5,6 +5,7 @@ mod fleet;
 mod ground_truth;
 mod messages;
 mod model;
+mod probes;
 mod scenarios;
 mod situations;
 
@@ -18,6 +19,7 @@ use rs_registry_core::registry::{
 use rs_registry_core::view::View;
 use rs_registry_testkit::arbitrary::{START_MS, key_of, plain_instance};
 
+use self::probes::Probes;
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::scan::HealthClock;
@@ -33,6 +35,7 @@ struct World {
     dead: BTreeSet<InstanceKey>,
     /// Whether self-preservation keeps their leases.
     holds_leases: bool,
+    probes: Probes,
     leader_since_ms: i64,
     /// Without a quorum, time passes but nothing is committed.
     has_quorum: bool,
@@ -53,6 +56,7 @@ impl World {
             notifier,
             dead,
             holds_leases: false,
+            probes: Probes::Off,
             leader_since_ms: 0,
             has_quorum: true,
             clock: HealthClock::new(START_MS, Some(0)),
@@ -166,10 +170,15 @@ impl World {
         {
             if !self.dead.contains(&key) {
                 self.registry.renew(&key, None, None, None, Origin::Client, &mut changes);
-            } else if !self.holds_leases && now_ms - lease.renewed_ms.max(self.leader_since_ms) >= 90_000 {
+            } else if !self.holds_leases
+                && now_ms - lease.renewed_ms.max(self.leader_since_ms) >= 90_000
+                && !self.probes.keeps(&self.registry, &key, true)
+            {
                 self.registry.expire(&[(key, lease.renew_seq)], &mut changes);
             }
         }
+        let removals = self.probes.removals(&self.registry, |key| self.dead.contains(key));
+        self.registry.expire(&removals, &mut changes);
         self.mark_overdue();
     }
 

@@ -132,15 +132,18 @@ fn ensure(holds: bool, violation: impl FnOnce() -> String) -> Checked {
     if holds { Ok(()) } else { Err(violation()) }
 }
 
-fn run(seed: u64, bug: Option<InjectedBug>) -> Checked {
+fn run(seed: u64, probes: Probes, bug: Option<InjectedBug>) -> Checked {
     let mut model = Model::new(seed, bug);
+    model.world.probes = probes;
     let result = (0..ACTIONS).try_for_each(|_| model.act()).and_then(|()| {
         model.world.set_quorum(true);
         model.receiver = (ReceiverState::Accepts, model.now_ms());
         model.wait(RECORDING_MS + CONVERGENCE_MS)
     });
     let at_s = (model.now_ms() - START_MS) / 1000;
-    result.map_err(|violation| format!("{violation} (seed {seed}, at {at_s} s)\n{}", model.trace.join("\n")))
+    result.map_err(|violation| {
+        format!("{violation} (seed {seed}, probes {probes:?}, at {at_s} s)\n{}", model.trace.join("\n"))
+    })
 }
 
 impl Model {
@@ -622,8 +625,11 @@ fn invariants_hold() {
     let first = env_value("ALERT_FIRST_SEED").unwrap_or(1);
     let seeds = first..first + env_value("ALERT_SEEDS").unwrap_or(search_size(3, 30));
     let regression_seeds = REGRESSION_SEEDS.into_iter().take(search_size(3, usize::MAX));
-    let violations: Vec<String> =
-        seeds.chain(regression_seeds).filter_map(|seed| run(seed, None).err()).collect();
+    let violations: Vec<String> = seeds
+        .chain(regression_seeds)
+        .flat_map(|seed| Probes::ALL.map(|probes| run(seed, probes, None)))
+        .filter_map(Result::err)
+        .collect();
     let summary: Vec<_> = violations.iter().filter_map(|it| it.lines().next()).collect();
     assert!(violations.is_empty(), "{}\n\n{}", summary.join("\n"), violations[0]);
 }
@@ -640,8 +646,9 @@ fn each_invariant_detects_its_injected_bug() {
         (InjectedBug::DrainLooksLikeAFailure, 17, "routine work"),
         (InjectedBug::IgnoresHeartbeatsWhileDown, 8, "unsupported claim"),
     ] {
-        let is_detected =
-            |seed: &u64| run(*seed, Some(bug)).is_err_and(|violation| violation.starts_with(expected));
+        let is_detected = |seed: &u64| {
+            run(*seed, Probes::Off, Some(bug)).is_err_and(|violation| violation.starts_with(expected))
+        };
         let mut seeds = (first_seed..=MAX_SEEDS).chain(1..first_seed);
         let seed = seeds.find(is_detected).unwrap_or_else(|| panic!("{bug:?} was not detected"));
         println!("{bug:?} is detected with seed {seed}");

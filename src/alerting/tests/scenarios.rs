@@ -436,6 +436,15 @@ const ROUTINE_WORK: &[Scenario] = &[
         notifications: &[],
     },
     Scenario {
+        name: "a zone slowly scales in to one instance without deregistration",
+        steps: &[
+            (|w| for app in ["A", "B"] { w.start_tagged(app, "abcdef", Up, "zone", "east"); w.start_tagged(app, "vwxyz", Up, "zone", "west"); }, MINUTE, &[]),
+            (|w| w.kill("A", "vwxyz"), 5 * MINUTE, &["info degraded A"]),
+            (|w| w.kill("B", "wxyz"), 3 * MINUTE, &["info degraded B", "info degraded A"]),
+        ],
+        notifications: &[],
+    },
+    Scenario {
         name: "standby with its own VIP",
         steps: &[(|w| {
             w.start("ORDERS", "abc", Up);
@@ -631,15 +640,30 @@ fn quorum_loss_is_never_recorded() {
 }
 
 fn run(scenarios: &[Scenario]) {
+    let mut failures = Vec::new();
     for Scenario { name, steps, notifications } in scenarios {
-        let mut world = World::new();
-        for (number, (action, seconds, expected)) in steps.iter().enumerate() {
-            action(&mut world);
-            world.wait(*seconds);
-            assert_eq!(world.alerts(), *expected, "{name}, step {number}");
+        for probes in Probes::ALL {
+            let mut world = World { probes, ..World::new() };
+            for (number, (action, seconds, expected)) in steps.iter().enumerate() {
+                action(&mut world);
+                world.wait(*seconds);
+                let mut alerts = world.alerts();
+                let mut expected = expected.to_vec();
+                // Alerts that are only listed show a removal as soon as it happens.
+                if probes != Probes::Off {
+                    alerts.retain(|alert| !alert.starts_with("info"));
+                    expected.retain(|alert| !alert.starts_with("info"));
+                }
+                if alerts != expected {
+                    failures.push(format!("{name}, {probes:?}, step {number}: {alerts:?}, not {expected:?}"));
+                }
+            }
+            if world.notifications != *notifications {
+                failures.push(format!("{name}, {probes:?}: sent {:#?}", world.notifications));
+            }
         }
-        assert_eq!(world.notifications, *notifications, "{name}");
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]

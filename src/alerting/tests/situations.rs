@@ -2,11 +2,13 @@
 //!
 //! Critical means that callers of some application may have nothing to call, or that a zone or the registry has failed.
 //! A change to the rules must keep both halves: [`INCIDENTS`] are announced, and [`ROUTINE_WORK`] adds no page.
+//! Each situation sends the same messages with and without probes, except [`HIDDEN_BY_PROBES`].
 
 use rs_registry_core::registry::Status::{Down, Starting};
 
 use super::MINUTE;
 use super::fleet::Fleet;
+use super::probes::Probes;
 
 struct Situation {
     name: &'static str,
@@ -21,6 +23,13 @@ struct Situation {
 /// Hosts `c` and `f` make up zone 3.
 const SPREAD: &[(&str, &str)] = &[("A", "abc"), ("B", "abc"), ("C", "def")];
 const WITH_LOCAL_APP: &[(&str, &str)] = &[("A", "abc"), ("B", "abc"), ("C", "def"), ("PAY", "f")];
+/// Zone 3 has 15 instances, of which one is on host `o`.
+const LARGE: &[(&str, &str)] =
+    &[("A", "abcdefghijkl"), ("B", "abcdefghijkl"), ("C", "abcdefghijkl"), ("D", "abcdefo")];
+const ONE_HOST_PER_ZONE: &[(&str, &str)] = &[("A", "abc"), ("B", "abc"), ("C", "abc")];
+
+/// A known limit. The removal forgets that the ID has sent renewals, so its registrations then count as heartbeats.
+const HIDDEN_BY_PROBES: &str = "one of five is in a fast crash loop under its own ID";
 
 const OUTAGE: &str = "critical: A has no healthy instances";
 const NODE_WARNING: &str = "warning: Node 3 is unreachable";
@@ -45,6 +54,12 @@ fn require(fleet: &mut Fleet, minimum: u32, app: &str, ids: &str) {
     fleet.min_instances = Some(minimum);
     fleet.start(app, ids);
     fleet.wait(MINUTE);
+}
+
+fn start_host(fleet: &mut Fleet, host: &str) {
+    for (app, _) in ONE_HOST_PER_ZONE {
+        fleet.start(app, host);
+    }
 }
 
 /// Runs a declared job, which is killed.
@@ -129,7 +144,7 @@ const INCIDENTS: &[Situation] = &[
         messages: &["warning: A has", OUTAGE], open: &[APP],
     },
     Situation {
-        name: "one of five is in a crash loop",
+        name: HIDDEN_BY_PROBES,
         applications: &[("A", "abcde")],
         events: |f| crash_loop(f, "aaaaaaaaaa", 5, 15),
         messages: &["warning: A has 4 of 5"], open: &[APP],
@@ -175,6 +190,36 @@ const INCIDENTS: &[Situation] = &[
         applications: SPREAD,
         events: |f| { f.kill_hosts("cf"); f.wait(3 * MINUTE); },
         messages: &["critical: Zone 3 is down"], open: &[ZONE],
+    },
+    Situation {
+        name: "14 of a zone's 15 instances die",
+        applications: LARGE,
+        events: |f| { f.kill_hosts("cfil"); f.wait(70); },
+        messages: &["critical: Zone 3 is down. 14 missing heartbeats; 1 still UP. Hosts: host-c"], open: &[ZONE],
+    },
+    Situation {
+        name: "14 of a zone's 15 instances stay missing, also across a restart",
+        applications: LARGE,
+        events: |f| { f.kill_hosts("cfil"); f.wait(3 * MINUTE); f.world.restart(); f.wait(4 * MINUTE); },
+        messages: &["critical: Zone 3 is down"], open: &[ZONE],
+    },
+    Situation {
+        name: "a zone fails, and its instances are soon replaced elsewhere",
+        applications: ONE_HOST_PER_ZONE,
+        events: |f| { f.kill_hosts("c"); f.wait(20); start_host(f, "d"); f.wait(3 * MINUTE); },
+        messages: &["critical: Zone 3 is down"], open: &[],
+    },
+    Situation {
+        name: "a one-host zone takes 80 s to restart its services",
+        applications: ONE_HOST_PER_ZONE,
+        events: |f| { f.kill_hosts("c"); f.wait(80); start_host(f, "c"); f.wait(90); },
+        messages: &["critical: Zone 3 is down"], open: &[],
+    },
+    Situation {
+        name: "one of five is in a crash loop under new IDs",
+        applications: &[("A", "abcde")],
+        events: |f| crash_loop(f, "fghijklmno", 5, 15),
+        messages: &["warning: A has"], open: &[APP],
     },
     Situation {
         name: "a zone fails with its node, for longer than its leases are held",
@@ -285,6 +330,37 @@ const ROUTINE_WORK: &[Situation] = &[
         messages: &[], open: &[],
     },
     Situation {
+        name: "a one-host zone restarts its services in 25 s",
+        applications: ONE_HOST_PER_ZONE,
+        events: |f| { f.kill_hosts("c"); f.wait(25); start_host(f, "c"); f.wait(2 * MINUTE); },
+        messages: &[], open: &[],
+    },
+    Situation {
+        name: "a host restarts its services in 25 s",
+        applications: LARGE,
+        events: |f| { f.kill_hosts("i"); f.wait(25); start_host(f, "i"); f.wait(2 * MINUTE); },
+        messages: &[], open: &[],
+    },
+    Situation {
+        name: "a required instance is killed, and restarts as STARTING",
+        applications: &[],
+        events: |f| {
+            require(f, 3, "A", "abc"); f.wait(2 * MINUTE);
+            f.kill("A", "a"); f.wait(25); f.report("A", "a", Starting); f.wait(30); f.start("A", "a"); f.wait(90);
+        },
+        messages: &[], open: &[],
+    },
+    Situation {
+        name: "a deployment at the minimum kills each instance before it starts the next",
+        applications: &[],
+        events: |f| {
+            require(f, 3, "A", "abc");
+            for (old, new) in [("a", "x"), ("b", "y"), ("c", "z")] { f.kill("A", old); f.wait(25); f.start("A", new); }
+            f.wait(2 * MINUTE);
+        },
+        messages: &[], open: &[],
+    },
+    Situation {
         name: "scale-in without deregistration",
         applications: &[("A", "abcde")],
         events: |f| { f.kill("A", "de"); f.wait(4 * MINUTE); },
@@ -338,15 +414,22 @@ fn starts_with_pattern(text: &str, pattern: &str) -> bool {
 fn incidents_are_announced_and_routine_work_is_quiet() {
     let mut failures = Vec::new();
     for Situation { name, applications, events, messages, open } in INCIDENTS.iter().chain(ROUTINE_WORK) {
-        let mut fleet = Fleet::new(applications);
-        events(&mut fleet);
-        let sent = &fleet.announcements;
-        let is_expected = sent.len() == messages.len()
-            && sent.iter().zip(*messages).all(|(text, pattern)| starts_with_pattern(text, pattern));
-        let evaluation = fleet.world.evaluate();
-        let recorded: Vec<&str> = evaluation.records().map(|(key, _)| key).collect();
-        if !is_expected || recorded != *open {
-            failures.push(format!("{name}: sent {sent:#?}, and left {recorded:?} open"));
+        for probes in Probes::ALL {
+            let mut fleet = Fleet::new(applications);
+            fleet.world.probes = probes;
+            events(&mut fleet);
+            let sent = &fleet.announcements;
+            if *name == HIDDEN_BY_PROBES && probes != Probes::Off {
+                assert!(sent.is_empty(), "{name}: remove this limit here and from the manual");
+                continue;
+            }
+            let is_expected = sent.len() == messages.len()
+                && sent.iter().zip(*messages).all(|(text, pattern)| starts_with_pattern(text, pattern));
+            let evaluation = fleet.world.evaluate();
+            let recorded: Vec<&str> = evaluation.records().map(|(key, _)| key).collect();
+            if !is_expected || recorded != *open {
+                failures.push(format!("{name}, {probes:?}: sent {sent:#?}, and left {recorded:?} open"));
+            }
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
