@@ -17,7 +17,7 @@ use rs_registry_support::runtime::millis;
 
 use super::counts::{CountsByScope, LeaseState};
 use super::token_need::TokenNeed;
-use super::tracked_lease::{Exemption, LeaseDiscovery, Provenance, RenewalSource, TrackedLease};
+use super::tracked_lease::{Exemption, LeaseDiscovery, TrackedLease};
 
 /// An expired lease is reported again after this delay, in case its expiration was not committed or the floor has
 /// released it.
@@ -50,8 +50,6 @@ pub(crate) struct Deadlines {
     leases: HashMap<InstanceKey, TrackedLease>,
     counts: CountsByScope,
     held: BTreeMap<AppName, BTreeSet<InstanceKey>>,
-    /// When this leader first saw a renewal from each source.
-    first_contacts: BTreeMap<RenewalSource, LeaseTime>,
     shortest_ms: u64,
     faults: Vec<TimedFault<LeaseTime>>,
     has_newly_overdue: bool,
@@ -84,7 +82,6 @@ impl Deadlines {
             leases: HashMap::default(),
             counts: CountsByScope::default(),
             held: BTreeMap::new(),
-            first_contacts: BTreeMap::new(),
             shortest_ms: u64::MAX,
             faults: Vec::new(),
             has_newly_overdue: false,
@@ -216,43 +213,6 @@ impl Deadlines {
             None => drop(self.leases.insert(key.clone(), renewed)),
         }
         self.update_counts(key, previous.as_ref(), Some(&renewed));
-        // Skip routine renewals: their source has already been recorded as reachable.
-        let may_be_first =
-            new_profile.is_some() || previous.is_some_and(|previous| previous.state != LeaseState::Renewed);
-        if discovery == LeaseDiscovery::Renewed && may_be_first {
-            self.record_contact(renewed.source(&key.app), now);
-        }
-    }
-
-    fn record_contact(&mut self, source: RenewalSource, now: LeaseTime) {
-        if self.first_contacts.contains_key(&source) {
-            return;
-        }
-        self.first_contacts.insert(source, now);
-        // Restored leases are reevaluated at their next check. Held leases have no check scheduled until the
-        // hold expires, so reschedule them now.
-        let is_restored = |key: &&InstanceKey| {
-            self.leases.get(*key).is_some_and(|lease| lease.provenance == Provenance::Restored)
-        };
-        let held: Vec<InstanceKey> = self.held.values().flatten().filter(is_restored).cloned().collect();
-        for key in held {
-            self.reschedule(&key, now, LeaseState::Held);
-        }
-    }
-
-    /// Once its source is reachable, a restored lease gets one more duration to be renewed and is never held.
-    fn abandon_if_reachable(&mut self, key: &InstanceKey, restored: TrackedLease) -> TrackedLease {
-        let Some(contact) = self.first_contacts.get(&restored.source(&key.app)) else {
-            return restored;
-        };
-        let abandoned = TrackedLease {
-            facts: LeaseFacts { started: restored.facts.started.max(*contact), ..restored.facts },
-            state: LeaseState::Inherited,
-            provenance: Provenance::Abandoned,
-            ..restored
-        };
-        self.modify(key, |lease| *lease = abandoned);
-        abandoned
     }
 
     pub(crate) fn remove(&mut self, key: &InstanceKey) {
@@ -366,9 +326,6 @@ impl Deadlines {
 
     fn check(&mut self, key: InstanceKey, bucket: u64, now: LeaseTime) -> Option<ExpiredLease> {
         let mut lease = *self.leases.get(&key).filter(|lease| lease.bucket == bucket)?;
-        if lease.provenance == Provenance::Restored {
-            lease = self.abandon_if_reachable(&key, lease);
-        }
         let latest_check = now.plus_ms(MAX_CHECK_INTERVAL_MS);
         let unhealthy_at = self.unhealthy_at(&lease);
         if now < unhealthy_at {

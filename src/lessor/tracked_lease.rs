@@ -1,19 +1,8 @@
 //! What the leader retains about each lease.
 
-use rs_registry_core::registry::{
-    AppName, HealthContribution, LaneApp, Lease, LeaseFacts, LeaseProfile, LeaseTime, Liveness,
-    PreservationScope,
-};
+use rs_registry_core::registry::{HealthContribution, Lease, LeaseFacts, LeaseProfile, LeaseTime, Liveness};
 
 use super::counts::{CountedLease, LeaseState};
-
-/// The path over which renewals arrive. Each path can fail independently.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum RenewalSource {
-    Clients,
-    /// Eureka peers and imports for [`PreservationScope::Cluster`], or another site.
-    Replication(PreservationScope),
-}
 
 /// How this leader learned of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,21 +15,11 @@ pub(crate) enum LeaseDiscovery {
     Restored,
 }
 
-/// Whether a lease has been renewed since the last stop of the whole cluster that outlasted it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Provenance {
-    Live,
-    /// Not renewed since. Treated as live, because the network may still be down.
-    Restored,
-    /// Restored and not renewed although its source is reachable, so it is not evidence of a network fault.
-    Abandoned,
-}
-
 /// Why a lease is neither counted nor held by self-preservation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exemption {
     Lane,
-    Abandoned,
+    Restored,
     /// See [`LeaseFacts::is_preservable`].
     NotServing,
 }
@@ -54,7 +33,6 @@ pub(super) struct TrackedLease {
     pub state: LeaseState,
     pub is_in_lane: bool,
     pub is_client_owned: bool,
-    pub provenance: Provenance,
     /// Anticipates the replicated overdue mark, which comes too late for a short lease.
     pub is_unhealthy: bool,
 }
@@ -67,10 +45,9 @@ impl TrackedLease {
         discovery: LeaseDiscovery,
         now: LeaseTime,
     ) -> Self {
-        let (state, provenance) = match discovery {
-            LeaseDiscovery::Renewed => (LeaseState::Renewed, Provenance::Live),
-            LeaseDiscovery::Inherited => (LeaseState::Inherited, Provenance::Live),
-            LeaseDiscovery::Restored => (LeaseState::Inherited, Provenance::Restored),
+        let state = match discovery {
+            LeaseDiscovery::Renewed => LeaseState::Renewed,
+            LeaseDiscovery::Inherited | LeaseDiscovery::Restored => LeaseState::Inherited,
         };
         Self {
             facts: LeaseFacts::new(lease, profile, discovery == LeaseDiscovery::Restored, now),
@@ -79,7 +56,6 @@ impl TrackedLease {
             state,
             is_in_lane: profile.is_in_lane,
             is_client_owned: lease.owner.is_client(),
-            provenance,
             is_unhealthy: lease.is_overdue(),
         }
     }
@@ -98,23 +74,12 @@ impl TrackedLease {
         self.is_in_lane = profile.is_in_lane;
     }
 
-    /// Must match [`PreservationScope::enclosing`], but does not need the decoded instance.
-    pub(super) fn source(&self, app: &AppName) -> RenewalSource {
-        if self.is_client_owned {
-            return RenewalSource::Clients;
-        }
-        let site = self.is_in_lane.then(|| LaneApp::from_qualified_name(app)).flatten();
-        RenewalSource::Replication(
-            site.map_or(PreservationScope::Cluster, |named| PreservationScope::Site(named.lane)),
-        )
-    }
-
     pub(super) fn exemption(&self) -> Option<Exemption> {
         if self.is_in_lane && self.is_client_owned {
             return Some(Exemption::Lane);
         }
-        if self.provenance == Provenance::Abandoned {
-            return Some(Exemption::Abandoned);
+        if self.facts.is_restored {
+            return Some(Exemption::Restored);
         }
         (!self.facts.is_preservable()).then_some(Exemption::NotServing)
     }

@@ -110,13 +110,8 @@ impl ModelLease {
         self.is_up && self.life_signs == LifeSigns::Renewal && self.long_stop == LongStop::No
     }
 
-    /// A restored lease counts as renewed.
     fn may_be_counted(&self) -> bool {
-        self.is_up && (self.life_signs != LifeSigns::OneRegistration || self.long_stop != LongStop::No)
-    }
-
-    fn is_from_site(&self) -> bool {
-        self.scopes.contains(&Scope::Site)
+        self.is_up && self.life_signs != LifeSigns::OneRegistration
     }
 }
 
@@ -133,8 +128,6 @@ pub struct LeaseModel {
     /// The leases that were renewed after the last observed state, so that no pending expiry can apply to them.
     just_renewed: BTreeSet<InstanceKey>,
     may_be_active_until_ms: BTreeMap<Scope, u64>,
-    /// The first renewal since the cluster became stable, by whether it came from the site.
-    first_contact_ms: BTreeMap<bool, u64>,
     committed_ms: u64,
     stopped_ms: Option<u64>,
     was_majority_restarting: bool,
@@ -237,7 +230,6 @@ impl LeaseModel {
                 must_be_held_until_ms: 0,
                 may_be_held_until_ms: 0,
             };
-            self.first_contact_ms.entry(renewed.is_from_site()).or_insert(now_ms);
             self.leases.insert(key, renewed);
             self.committed_ms = if may_predate_stop { self.committed_ms } else { now_ms };
         }
@@ -247,9 +239,6 @@ impl LeaseModel {
     /// Advances the model. Returns a violation for each lease that had to expire.
     pub fn check(&mut self, cluster: ClusterCondition) -> Vec<String> {
         let ClusterCondition { now_ms, stable_since_ms, .. } = cluster;
-        if stable_since_ms.is_none_or(|since_ms| now_ms < since_ms + TOLERANCE_MS) {
-            self.first_contact_ms.clear();
-        }
         self.track_stops(cluster);
         if self.max_path_hold_ms > 0 {
             self.faults.record_fault(stable_since_ms.unwrap_or(now_ms));
@@ -276,20 +265,8 @@ impl LeaseModel {
     fn latest_expiry_ms(&self, lease: &ModelLease, stable_since_ms: u64) -> u64 {
         let expiry_ms = lease.renewed_ms.max(stable_since_ms) + lease.duration_ms;
         let held_ms = expiry_ms.max(lease.may_be_held_until_ms.min(expiry_ms + self.max_hold_ms));
-        let after_contact_ms =
-            self.first_contact_ms.get(&lease.is_from_site()).map(|ms| ms + lease.duration_ms);
-        let due_ms = match (lease.long_stop, after_contact_ms) {
-            (LongStop::No, _) | (_, None) => held_ms,
-            (LongStop::Possible | LongStop::Unrecorded, Some(after_contact_ms)) => {
-                held_ms.max(after_contact_ms)
-            }
-            (LongStop::Certain, Some(after_contact_ms)) => after_contact_ms,
-        };
-        if !lease.may_have_broken_path {
-            return due_ms;
-        }
-        let deadline_ms = if lease.long_stop == LongStop::No { expiry_ms } else { due_ms };
-        due_ms.max(deadline_ms + self.max_path_hold_ms)
+        let due_ms = if lease.long_stop == LongStop::Certain { expiry_ms } else { held_ms };
+        if lease.may_have_broken_path { due_ms.max(expiry_ms + self.max_path_hold_ms) } else { due_ms }
     }
 
     fn reason_to_hold(&self, expired: &ModelLease, now_ms: u64) -> Option<String> {

@@ -298,29 +298,15 @@ fn restored_leases_expire_on_time_when_other_clients_connect() {
 }
 
 #[test]
-fn restarted_cluster_holds_leases_until_clients_reach_it() {
-    let mut sim = Simulation::new(settings(), &[10, 10]);
-    sim.disconnect(0..20);
-    sim.restart_cluster();
-    sim.advance(3 * DURATION_MS);
-    assert_eq!((sim.active_scopes(), sim.expired.len()), (vec!["the cluster".to_owned()], 0));
-    // Half of the clients survived, and each needs up to one interval to renew.
-    sim.disconnected = (0..10).collect();
-    sim.advance(DURATION_MS);
-    assert!(sim.expired.is_empty(), "{:?}", sim.expired);
-    sim.advance(INTERVAL_MS + SLACK_MS);
-    assert_eq!(sim.expired.keys().copied().collect::<Vec<_>>(), (0..10).collect::<Vec<_>>());
-    assert!(sim.active_scopes().is_empty(), "{:?}", sim.active_scopes());
-}
-
-#[test]
-fn site_replication_does_not_count_as_client_contact() {
-    let mut sim = Simulation::new(settings(), &[10, 10, 10]);
-    sim.move_to_lane(20..30, "us", LeaseOwner::Peer);
-    sim.disconnect(0..20);
-    sim.restart_cluster();
-    sim.advance(3 * DURATION_MS);
-    assert_eq!((sim.active_scopes(), sim.expired.len()), (vec!["the cluster".to_owned()], 0));
+fn lease_that_a_stop_outlasted_gets_one_duration() {
+    for dead in [10, 20] {
+        let mut sim = Simulation::new(settings(), &[10, 10]);
+        sim.disconnect(0..dead);
+        sim.restart_cluster();
+        sim.advance(DURATION_MS + SLACK_MS);
+        sim.assert_expired(0..dead, ON_TIME);
+        assert_eq!((sim.expired.len(), sim.activations), (dead, 0));
+    }
 }
 
 #[test]
@@ -427,11 +413,11 @@ fn held_lease_expires_when_it_is_taken_out_of_service() {
 }
 
 #[test]
-fn restored_leases_count_as_renewed() {
-    let mut sim = Simulation::new(settings(), &[20]);
-    sim.register_only(0..20);
-    sim.disconnect(0..20);
+fn lease_that_is_renewed_after_a_stop_is_preserved_again() {
+    let mut sim = Simulation::new(settings(), &[10, 10]);
     sim.restart_cluster();
+    sim.advance(INTERVAL_MS);
+    sim.disconnect(0..20);
     sim.advance(2 * DURATION_MS);
     assert!(sim.expired.is_empty(), "{:?}", sim.expired);
 }

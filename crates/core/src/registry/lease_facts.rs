@@ -46,14 +46,15 @@ pub struct LeaseFacts<T> {
     /// When the instance first became `UP`, or 0 if never.
     pub up_since: LogTime,
     pub is_up: bool,
-    /// Whether the instance got further than its registration. Assumed for imported and restored leases.
+    /// Whether the instance got further than its registration. Assumed for imported leases.
     pub has_renewed: bool,
+    /// See [`LeaseProfile::is_restored`].
+    pub is_restored: bool,
     /// See [`Lease::has_returned`].
     pub has_returned: bool,
 }
 
 impl<T> LeaseFacts<T> {
-    /// See [`LeaseProfile::is_restored`].
     #[inline]
     pub fn new(lease: &Lease, profile: LeaseProfile, is_restored: bool, started: T) -> Self {
         Self {
@@ -63,15 +64,16 @@ impl<T> LeaseFacts<T> {
             renewed: LogTime(lease.renewed_ms),
             up_since: LogTime(lease.service_up_ms),
             is_up: profile.is_up,
-            has_renewed: lease.has_renewed() || is_restored,
+            has_renewed: lease.has_renewed(),
+            is_restored,
             has_returned: lease.has_returned,
         }
     }
 
     /// Whether self-preservation may count and hold the lease. Callers do not use an instance that is not `UP`, and
-    /// one that never renewed is no evidence of a network fault.
+    /// one that never renewed, or not since a long stop of the whole cluster, is no evidence of a network fault.
     pub fn is_preservable(&self) -> bool {
-        self.is_up && self.has_renewed
+        self.is_up && self.has_renewed && !self.is_restored
     }
 
     /// When the instance last showed that it is alive. The last renewal stands in for a heartbeat that an older
