@@ -23,7 +23,7 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 5] = [
             ("drain", "Take instances out of service, and wait for their callers"),
             ("put-status", "Set or remove a status override"),
             ("delete", "Deregister an instance"),
-            ("run", "Run a command, and keep it registered"),
+            ("run", "Keep a command or service registered"),
             ("import", "Copy the registry of Eureka servers"),
         ],
     ),

@@ -448,3 +448,64 @@ fn service_keeps_running_while_eureka_peer_clients_may_call_it() {
     assert!(start.elapsed() >= Duration::from_secs(3), "{}", run.log());
     assert!(run.log().contains("are not covered"), "{}", run.log());
 }
+
+#[test]
+fn running_service_is_registered_without_a_command_and_outlives_run() {
+    let cluster = Cluster::start(1);
+    let owner = RunProcess::start(&cluster, "owner", &[]);
+    wait_for_status(&cluster, &owner, "UP");
+    for (id, host_flag, host_name) in
+        [("local", None, "127.0.0.1"), ("named", Some("--host=localhost"), "localhost")]
+    {
+        let mut flags =
+            vec!["--check=/health", "--check-interval=100ms", "--settle=100ms", "--drain-timeout=1s"];
+        flags.extend(host_flag);
+        owner.control("503 Busy");
+        let mut sidecar = RunProcess::start_command(&cluster, id, owner.port, &flags, &[]);
+        sidecar.wait_for_line("will be registered once it passes");
+        assert_eq!(instance(&cluster, id), None);
+        for (response, status) in [("200 OK", "UP"), ("503 Busy", "DOWN"), ("200 OK", "UP")] {
+            owner.control(response);
+            wait_for_status(&cluster, &sidecar, status);
+        }
+        let registered = instance(&cluster, id).expect("instance is registered");
+        assert_eq!(registered["hostName"], host_name);
+        assert_eq!(registered["ipAddr"], "127.0.0.1");
+
+        sidecar.signal(Signal::TERM);
+        assert_eq!(sidecar.exit_code(), Some(0));
+        sidecar.wait_for_line("out of service");
+        assert_eq!(instance(&cluster, id), None);
+        std::net::TcpStream::connect(("127.0.0.1", owner.port)).expect("the service still listens");
+    }
+}
+
+// Other systems have only one IPv4 loopback address.
+#[cfg(target_os = "linux")]
+#[test]
+fn remote_service_is_checked_at_and_named_after_its_host() {
+    let cluster = Cluster::start(1);
+    let port = free_addr().port();
+    let listener = TcpListener::bind(("127.0.0.2", port)).expect("bind service port");
+    let log = cluster.scratch("remote.log");
+    let mut command = Command::new(&*SERVER);
+    command
+        .args(["run", "--app=orders", "--host=127.0.0.2", "--check-interval=500ms"])
+        .args([format!("--port={port}"), format!("--urls=http://{}", cluster.nodes[0].spec.http)])
+        .stderr(File::create(&log).expect("create log file"));
+    let id = format!("127.0.0.2:orders:{port}");
+    let run =
+        RunProcess { id, port, child: command.spawn().expect("spawn run"), control: PathBuf::new(), log };
+    wait_for_status(&cluster, &run, "UP");
+    assert_eq!(instance(&cluster, &run.id).expect("instance is registered")["ipAddr"], "127.0.0.2");
+    drop(listener);
+    wait_for_status(&cluster, &run, "DOWN");
+}
+
+#[test]
+fn port_zero_needs_a_command() {
+    let cluster = Cluster::start(1);
+    let mut run = RunProcess::start_command(&cluster, "i-1", 0, &[], &[]);
+    assert_eq!(run.exit_code(), Some(1));
+    run.wait_for_line("port 0 needs a command");
+}

@@ -1,6 +1,7 @@
-//! `run`: wraps a command that has no Eureka client, and keeps it registered while it is healthy.
+//! `run`: keeps a service that has no Eureka client registered while it is healthy, and optionally starts it.
 
 mod check;
+mod host;
 mod instance;
 mod lifecycle;
 mod listener;
@@ -13,7 +14,7 @@ use std::ffi::OsString;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::{ArgAction, Args};
 use rs_registry_support::input::{SecretParser, integer_in_range, parse_duration};
 use rustix::process::Signal;
@@ -21,18 +22,22 @@ use rustix::system::uname;
 use tokio::net::TcpSocket;
 
 use self::check::{CheckUrl, HealthCheck};
+use self::host::ServiceHost;
 use self::instance::{AdvertiseAddress, CommandInstance};
 use self::lifecycle::{DrainConfig, LifecycleConfig};
 use self::registry::RegistryClient;
 use self::supervise::{RunPlan, supervise};
 use super::nodes::NodesArgs;
 
-/// Run a command and keep it registered while it is healthy
+/// Keep a command or a running service registered while it is healthy
 ///
 /// The command is registered once it listens on its port or passes its health check, and is deregistered when
 /// it exits. Nothing is registered while another process owns the port, and another process's lease is never
 /// modified. On SIGTERM, the instance is drained before the command is signaled. Exits with the command's
 /// exit code, or 128 plus the number of the signal that killed it.
+///
+/// Without a command, registers the service that listens on the port, on this machine or on --host. SIGTERM
+/// then drains and deregisters the instance, leaves the service running, and exits with 0.
 #[derive(Debug, Args)]
 pub struct RunArgs {
     #[command(flatten)]
@@ -42,7 +47,11 @@ pub struct RunArgs {
     #[arg(long, value_name = "NAME")]
     app: String,
 
-    /// Port for the command, passed in the PORT environment variable; 0 picks a free port
+    /// Host name or IP address of a service on another machine; a name is resolved for every check
+    #[arg(long, value_name = "HOST", conflicts_with = "command", value_parser = SecretParser::<ServiceHost>::new())]
+    host: Option<ServiceHost>,
+
+    /// Port of the service; a command gets it in the PORT environment variable, and 0 picks a free one
     #[arg(
         long,
         value_name = "PORT",
@@ -51,7 +60,7 @@ pub struct RunArgs {
     )]
     port: Option<u16>,
 
-    /// Like --port, for a command that serves TLS
+    /// Like --port, for a service that uses TLS
     #[arg(
         long,
         value_name = "PORT",
@@ -75,7 +84,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "ID")]
     id: Option<String>,
 
-    /// IP address to advertise; auto uses the local address that routes to the registry
+    /// IP address to advertise; auto uses --host, or else the local address that routes to the registry
     #[arg(long, value_name = "ADDRESS", default_value = "auto")]
     ip: AdvertiseAddress,
 
@@ -104,36 +113,48 @@ pub struct RunArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
     peer_wait: Option<Duration>,
 
-    /// Stop the command immediately, without draining
+    /// Stop immediately, without draining
     #[arg(long, conflicts_with_all = ["settle", "drain_timeout", "peer_wait"])]
     no_drain: bool,
 
     /// Signal used to stop the command
-    #[arg(long, value_name = "SIGNAL", default_value = "SIGTERM", value_parser = stop_signal)]
+    #[arg(long, value_name = "SIGNAL", default_value = "SIGTERM", value_parser = stop_signal, requires = "command")]
     stop_signal: Signal,
 
     /// Kill the command if it is still running this long after the stop signal
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_timeout)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_timeout, requires = "command")]
     stop_timeout: Duration,
 
-    /// The command and its arguments
-    #[arg(last = true, required = true, value_name = "COMMAND")]
+    /// The command and its arguments; omit it for a service that is already running
+    #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
 
-/// Returns the command's exit code. If the options are invalid, the command is not started.
+/// Returns the command's exit code, or 0 without one. If the options are invalid, the command is not started.
 pub fn run(args: RunArgs) -> anyhow::Result<u8> {
+    let has_command = !args.command.is_empty();
     let is_secure = args.secure_port.is_some();
     let port = match args.secure_port.or(args.port).unwrap_or_default() {
+        0 if !has_command => {
+            bail!("port 0 needs a command to start; pass the port that the service listens on")
+        }
         0 => free_port().context("cannot find a free port")?,
         port => port,
     };
-    let host = uname().nodename().to_string_lossy().into_owned();
+    let host = match &args.host {
+        Some(host) => host.name().to_owned(),
+        None => uname().nodename().to_string_lossy().into_owned(),
+    };
+    let check = match &args.host {
+        Some(host) => HealthCheck::remote(host.clone(), args.check, port, is_secure)?,
+        None => HealthCheck::new(args.check, port, is_secure)?,
+    };
     let instance = CommandInstance {
         id: args.id.unwrap_or_else(|| format!("{host}:{}:{port}", args.app)),
         vip: args.vip.unwrap_or_else(|| args.app.clone()),
         app: args.app,
         address: args.ip,
+        host: if args.ip == AdvertiseAddress::Auto { args.host } else { None },
         port,
         is_secure,
         metadata: metadata(args.meta, args.zone),
@@ -142,9 +163,10 @@ pub fn run(args: RunArgs) -> anyhow::Result<u8> {
     let plan = RunPlan {
         command: args.command,
         port,
-        check: HealthCheck::new(args.check, port, is_secure)?,
+        check,
         registry: RegistryClient::new(args.nodes.client_preferring_token()?, instance, args.nodes.lane()?),
         config: LifecycleConfig {
+            has_command,
             drain: (!args.no_drain).then_some(drain),
             stop_timeout: args.stop_timeout,
             check_interval: args.check_interval,
@@ -239,7 +261,10 @@ mod tests {
             (&["--no-drain", "--settle", "1s", "--", "true"], "cannot be used with"),
             (&["--ip", "eth0", "--", "true"], "neither an IP address nor auto"),
             (&["--secure-port", "8443", "--", "true"], "cannot be used with"),
-            (&[], "COMMAND"),
+            (&["--host", "db1", "--", "true"], "cannot be used with"),
+            (&["--host", "postgres://u:secret@db1"], "neither a host name nor an IP address"),
+            (&["--stop-signal", "INT"], "COMMAND"),
+            (&["--stop-timeout", "1s"], "COMMAND"),
         ] {
             let error = parse(argv).expect_err(reason);
             assert!(error.contains(reason) && !error.contains("secret"), "{error}");

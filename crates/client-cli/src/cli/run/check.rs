@@ -1,4 +1,4 @@
-//! TCP and HTTP health checks for the wrapped command. Checks only connect to loopback addresses.
+//! TCP and HTTP health checks for the service. Checks only connect to loopback addresses and to `--host`.
 
 use std::net::SocketAddr;
 use std::str::FromStr;
@@ -11,6 +11,7 @@ use rs_registry_support::http_client::{
 };
 use tokio::time::timeout;
 
+use super::host::ServiceHost;
 use super::listener::{CommandPorts, LOOPBACK, connect};
 use crate::cli::one_line;
 
@@ -28,7 +29,9 @@ pub(crate) struct CheckUrl {
 pub(crate) enum CheckUrlError {
     #[error("is neither a path such as /health nor a URL such as http://127.0.0.1:8000/health")]
     Malformed,
-    #[error("is on another machine; use 127.0.0.1, [::1] or localhost, or just a path")]
+    #[error(
+        "is on another machine; use 127.0.0.1, [::1] or localhost, or just a path, which also works with --host"
+    )]
     NotLoopback,
     #[error(transparent)]
     Server(#[from] ServerUrlError),
@@ -66,8 +69,21 @@ fn require_loopback(server: ServerUrl) -> Result<ServerUrl, CheckUrlError> {
 pub(crate) enum HealthCheck {
     /// Passes if the port accepts connections.
     Port(u16),
-    /// Passes if the first reachable server returns 2xx for `path`.
-    Http { client: Box<HttpClient>, servers: Vec<ServerUrl>, path: String },
+    Http(HttpCheck),
+    /// Passes if the port accepts connections on `host`, and any HTTP check passes too.
+    Remote {
+        host: ServiceHost,
+        port: u16,
+        http: Option<HttpCheck>,
+    },
+}
+
+/// Passes if the first reachable server returns 2xx for `path`.
+#[derive(Debug, Clone)]
+pub(crate) struct HttpCheck {
+    client: Box<HttpClient>,
+    servers: Vec<ServerUrl>,
+    path: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,14 +94,17 @@ pub(crate) enum CheckOutcome {
     ForeignListener(String),
 }
 
-impl HealthCheck {
-    /// Creates an HTTP check for `url`, or a TCP check if there is none.
-    pub(crate) fn new(url: Option<CheckUrl>, port: u16, is_secure: bool) -> anyhow::Result<Self> {
-        let Some(CheckUrl { server, path }) = url else { return Ok(HealthCheck::Port(port)) };
+fn loopback_addrs(port: u16) -> [String; 2] {
+    LOOPBACK.map(|ip| SocketAddr::new(ip, port).to_string())
+}
+
+impl HttpCheck {
+    /// A bare path is requested from `service_addrs`.
+    fn new(url: CheckUrl, service_addrs: &[String], is_secure: bool) -> anyhow::Result<Self> {
+        let CheckUrl { server, path } = url;
         let scheme = if is_secure { "https" } else { "http" };
-        let loopback_addrs = |port| LOOPBACK.map(|ip| SocketAddr::new(ip, port).to_string());
         let servers = match server {
-            None => loopback_addrs(port)
+            None => service_addrs
                 .iter()
                 .map(|addr| format!("{scheme}://{addr}").parse())
                 .collect::<Result<_, _>>()?,
@@ -99,14 +118,44 @@ impl HealthCheck {
             Some(url) => vec![url],
         };
         let client = Box::new(HttpClient::without_verification(CHECK_TIMEOUT)?);
-        Ok(HealthCheck::Http { client, servers, path })
+        Ok(Self { client, servers, path })
+    }
+
+    async fn probe(&self) -> Result<(), String> {
+        let mut last = Ok(());
+        for server in &self.servers {
+            last = probe(&self.client, server, &self.path).await;
+            if !matches!(last, Err(CheckError::Request(HttpClientError::Connect { .. }))) {
+                break;
+            }
+        }
+        last.map_err(|error| one_line(&error.into()))
+    }
+}
+
+impl HealthCheck {
+    /// Creates an HTTP check for `url`, or a TCP check if there is none.
+    pub(crate) fn new(url: Option<CheckUrl>, port: u16, is_secure: bool) -> anyhow::Result<Self> {
+        let Some(url) = url else { return Ok(HealthCheck::Port(port)) };
+        HttpCheck::new(url, &loopback_addrs(port), is_secure).map(HealthCheck::Http)
+    }
+
+    /// Like [`HealthCheck::new`], for a service on another machine.
+    pub(crate) fn remote(
+        host: ServiceHost,
+        url: Option<CheckUrl>,
+        port: u16,
+        is_secure: bool,
+    ) -> anyhow::Result<Self> {
+        let http = url.map(|url| HttpCheck::new(url, &[host.authority(port)], is_secure)).transpose()?;
+        Ok(HealthCheck::Remote { host, port, http })
     }
 
     /// The port that the check connects to.
     pub(crate) fn port(&self) -> u16 {
         match self {
-            HealthCheck::Port(port) => *port,
-            HealthCheck::Http { servers, .. } => servers.first().map_or(0, |url| url.host_and_port().1),
+            HealthCheck::Port(port) | HealthCheck::Remote { port, .. } => *port,
+            HealthCheck::Http(http) => http.servers.first().map_or(0, |url| url.host_and_port().1),
         }
     }
 
@@ -126,15 +175,13 @@ impl HealthCheck {
     async fn probe(&self) -> Result<(), String> {
         match self {
             HealthCheck::Port(port) => connect(*port).await,
-            HealthCheck::Http { client, servers, path } => {
-                let mut last = Ok(());
-                for server in servers {
-                    last = probe(client, server, path).await;
-                    if !matches!(last, Err(CheckError::Request(HttpClientError::Connect { .. }))) {
-                        break;
-                    }
+            HealthCheck::Http(http) => http.probe().await,
+            HealthCheck::Remote { host, port, http } => {
+                host.connect(*port, CHECK_TIMEOUT).await.map_err(|error| one_line(&error))?;
+                match http {
+                    Some(http) => http.probe().await,
+                    None => Ok(()),
                 }
-                last.map_err(|error| one_line(&error.into()))
             }
         }
     }

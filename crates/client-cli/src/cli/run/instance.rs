@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tokio::net::{UdpSocket, lookup_host};
 
 use super::check::CommandStatus;
+use super::host::ServiceHost;
 use super::registration::{LEASE_DURATION, RENEWAL_INTERVAL};
 use crate::cli::instances::listing::ListedInstance;
 
@@ -20,6 +21,8 @@ pub(crate) struct CommandInstance {
     pub id: String,
     pub vip: String,
     pub address: AdvertiseAddress,
+    /// Advertised instead of `address`.
+    pub host: Option<ServiceHost>,
     pub port: u16,
     /// Whether the command serves TLS on its port.
     pub is_secure: bool,
@@ -78,13 +81,22 @@ async fn source_address(registry: &ServerUrl) -> anyhow::Result<IpAddr> {
 }
 
 impl CommandInstance {
+    /// The IP address to advertise at `registry`.
+    pub(crate) async fn ip(&self, registry: &ServerUrl) -> anyhow::Result<IpAddr> {
+        match &self.host {
+            Some(host) => host.reached_ip().context("no health check has reached the service yet"),
+            None => self.address.resolve(registry).await,
+        }
+    }
+
     /// Builds the registration document. The registry stores `dirty_ms` with it.
     pub(crate) fn document(&self, ip: IpAddr, status: CommandStatus, dirty_ms: i64) -> Value {
+        // Callers connect to this name, and often cannot resolve this machine's host name.
+        let host_name = self.host.as_ref().map_or_else(|| ip.to_string(), |host| host.name().to_owned());
         let mut document = json!({"instance": {
             "instanceId": self.id,
             "app": self.app,
-            // Callers connect to this name, and often cannot resolve the machine's host name.
-            "hostName": ip.to_string(),
+            "hostName": host_name,
             "ipAddr": ip.to_string(),
             "vipAddress": self.vip,
             "status": status.name(),
@@ -131,11 +143,12 @@ pub(crate) struct StoredRegistration {
     /// Its `lastDirtyTimestamp`; 0 if there is none.
     pub dirty_ms: i64,
     pub is_overridden: bool,
+    pub ip: Option<IpAddr>,
 }
 
 impl StoredRegistration {
     pub(crate) const NONE: StoredRegistration =
-        StoredRegistration { holder: LeaseHolder::Vacant, dirty_ms: 0, is_overridden: false };
+        StoredRegistration { holder: LeaseHolder::Vacant, dirty_ms: 0, is_overridden: false, ip: None };
 
     /// Classifies a Eureka instance document. `address` is this process's address, and `registered_ms` is the
     /// `lastDirtyTimestamp` of its latest registration, or 0 before the first.
@@ -155,7 +168,7 @@ impl StoredRegistration {
         } else {
             LeaseHolder::Vacant
         };
-        Self { holder, dirty_ms, is_overridden: instance.is_overridden() }
+        Self { holder, dirty_ms, is_overridden: instance.is_overridden(), ip: ip.parse().ok() }
     }
 }
 
@@ -173,6 +186,7 @@ mod tests {
             id: "host:orders:8000".to_owned(),
             vip: "orders".to_owned(),
             address: AdvertiseAddress::Auto,
+            host: None,
             port: 8000,
             is_secure: false,
             metadata: BTreeMap::from([("zone".to_owned(), "eu-1a".to_owned())]),

@@ -8,9 +8,10 @@ use super::check::{CheckOutcome, CommandStatus, HealthTracker};
 use super::registration::{DesiredLease, LeaseReconciler, LeaseWrite, WriteOutcome};
 use crate::cli::drain::progress::PeerWait;
 
-/// User-configurable timings.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LifecycleConfig {
+    /// Without a command, the service runs independently, and a shutdown only deregisters it.
+    pub has_command: bool,
     /// `None` stops the command without draining.
     pub drain: Option<DrainConfig>,
     /// The command is killed if it is still running this long after the stop signal.
@@ -68,7 +69,7 @@ pub(crate) enum LifecycleAction {
     Exit(u8),
 }
 
-/// Interval between checks until the first one passes.
+/// Interval between checks of a command until the first one passes.
 const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The default fetch interval of Eureka clients.
 const DEFAULT_FETCH_INTERVAL: Duration = Duration::from_secs(30);
@@ -128,6 +129,7 @@ pub(crate) struct Lifecycle {
     health: HealthTracker,
     registration: LeaseReconciler,
     is_checking: bool,
+    has_checked: bool,
     check_at: Duration,
     /// Whether another process owns the command's port. Tracked so that it is logged only once.
     is_port_taken: bool,
@@ -144,6 +146,7 @@ impl Lifecycle {
             health: HealthTracker::default(),
             registration: LeaseReconciler::new(),
             is_checking: false,
+            has_checked: false,
             check_at: Duration::ZERO,
             is_port_taken: port_conflict.is_some(),
             last_signal_at: None,
@@ -159,10 +162,7 @@ impl Lifecycle {
             LifecycleEvent::StopSignal(name) => self.on_stop_signal(name, now),
             LifecycleEvent::Exited(code) => {
                 self.log(format!("the command exited with code {code}"));
-                self.registration.reset_backoff();
-                let single_attempt = self.registration.is_unreachable();
-                self.phase =
-                    LifecyclePhase::Exited { code, exit_deadline: now + DEREGISTER_TIMEOUT, single_attempt };
+                self.begin_exit(code, now);
             }
         }
     }
@@ -212,7 +212,7 @@ impl Lifecycle {
     /// Performs the current phase's due work, or transitions to the next phase.
     fn advance_phase(&mut self, now: Duration) {
         match &mut self.phase {
-            LifecyclePhase::Running => {}
+            LifecyclePhase::Running | LifecyclePhase::Exited { .. } => {}
             &mut LifecyclePhase::AwaitingRegistration { signal, deadline, .. } => {
                 if now >= deadline {
                     self.stop_without_drain(signal, now);
@@ -242,20 +242,22 @@ impl Lifecycle {
                     self.actions.push(LifecycleAction::Kill);
                 }
             }
-            LifecyclePhase::Exited { code, exit_deadline, .. } => {
-                if self.registration.is_deregistered() || now >= *exit_deadline {
-                    self.actions.push(LifecycleAction::Exit(*code));
-                }
-            }
+        }
+        // Without a command, a transition above can lead directly to this phase.
+        if let LifecyclePhase::Exited { code, exit_deadline, .. } = self.phase
+            && (self.registration.is_deregistered() || now >= exit_deadline)
+        {
+            self.actions.push(LifecycleAction::Exit(code));
         }
     }
 
     fn on_check_result(&mut self, outcome: CheckOutcome, now: Duration) {
         self.is_checking = false;
+        let is_first = !std::mem::replace(&mut self.has_checked, true);
         let changed = self.health.record(outcome == CheckOutcome::Passed);
         let was_port_taken = self.is_port_taken;
         self.is_port_taken = matches!(outcome, CheckOutcome::ForeignListener(_));
-        let is_starting = self.health.status().is_none() && !self.is_port_taken;
+        let is_starting = self.config.has_command && self.health.status().is_none() && !self.is_port_taken;
         self.check_at = now + if is_starting { STARTUP_CHECK_INTERVAL } else { self.config.check_interval };
         if !matches!(self.phase, LifecyclePhase::Running) {
             return;
@@ -263,6 +265,11 @@ impl Lifecycle {
         match outcome {
             CheckOutcome::Passed if changed => self.log("health check passed".to_owned()),
             CheckOutcome::Failed(reason) if changed => self.log(format!("health check failed: {reason}")),
+            CheckOutcome::Failed(reason) if is_first && !self.config.has_command => {
+                self.log(format!(
+                    "health check failed: {reason}; the service will be registered once it passes"
+                ));
+            }
             CheckOutcome::ForeignListener(reason) if !was_port_taken => self.log(reason),
             _ => {}
         }
@@ -326,7 +333,7 @@ impl Lifecycle {
     }
 
     fn stop_without_drain(&mut self, signal: &'static str, now: Duration) {
-        self.log(format!("{signal}: stopping the command"));
+        self.log(format!("{signal}: {}", self.stop_description()));
         self.stop(false, now);
     }
 
@@ -334,7 +341,7 @@ impl Lifecycle {
         let LifecyclePhase::Draining(drain) = &mut self.phase else { return };
         match outcome {
             DrainOutcome::Complete => {
-                self.log("all callers have the change; stopping the command".to_owned());
+                self.log(format!("all callers have the change; {}", self.stop_description()));
                 self.stop(true, now);
             }
             DrainOutcome::PeersPending { worst_case } => {
@@ -347,7 +354,8 @@ impl Lifecycle {
             }
             DrainOutcome::TimedOut(callers) => {
                 self.log(format!(
-                    "drain timed out; stopping the command, which may still be called by {callers}"
+                    "drain timed out; {}, which may still be called by {callers}",
+                    self.stop_description()
                 ));
                 self.stop(true, now);
             }
@@ -361,20 +369,31 @@ impl Lifecycle {
                 if retry_at < drain.started_at + drain.config.timeout {
                     drain.step = DrainStep::RequestAt(retry_at);
                 } else {
-                    self.log(format!("drain timed out, stopping the command; last error: {reason}"));
+                    self.log(format!("drain timed out, {}; last error: {reason}", self.stop_description()));
                     self.stop(false, now);
                 }
             }
         }
     }
 
-    fn stop(&mut self, on_drain_result: bool, now: Duration) {
+    fn stop_description(&self) -> &'static str {
+        if self.config.has_command { "stopping the command" } else { "deregistering the service" }
+    }
+
+    fn begin_exit(&mut self, code: u8, now: Duration) {
+        self.registration.reset_backoff();
+        let single_attempt = self.registration.is_unreachable();
+        self.phase = LifecyclePhase::Exited { code, exit_deadline: now + DEREGISTER_TIMEOUT, single_attempt };
+    }
+
+    fn stop(&mut self, drained: bool, now: Duration) {
+        if !self.config.has_command {
+            self.begin_exit(0, now);
+            return;
+        }
         self.registration.reset_backoff();
         self.actions.push(LifecycleAction::Stop);
-        self.phase = LifecyclePhase::Stopping {
-            kill_at: Some(now + self.config.stop_timeout),
-            drained: on_drain_result,
-        };
+        self.phase = LifecyclePhase::Stopping { kill_at: Some(now + self.config.stop_timeout), drained };
     }
 
     fn log(&mut self, line: String) {

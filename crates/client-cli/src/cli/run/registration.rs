@@ -1,6 +1,7 @@
 //! Decides which request reconciles the registry with the desired lease state. It has no I/O and no clock:
 //! all times are offsets from the start.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use super::check::CommandStatus;
@@ -35,6 +36,8 @@ pub(crate) enum LeaseWrite {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum WriteOutcome {
     Done,
+    /// The lease was renewed, but the service's host name now resolves to this address.
+    Moved(IpAddr),
     /// The registry has no lease for this process.
     NoLease,
     /// Another process at this address has since registered the same instance ID.
@@ -45,7 +48,7 @@ pub(crate) enum WriteOutcome {
 /// The last known state of this instance in the registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ObservedLease {
-    /// A write got no response, so a lease may exist.
+    /// A lease may exist, but cannot be relied on: a write got no response, or its address is stale.
     Unknown,
     NoLease,
     Lease(CommandStatus),
@@ -168,6 +171,10 @@ impl LeaseReconciler {
                 self.observed = ObservedLease::NoLease;
                 Some("the lease no longer exists in the registry".to_owned())
             }
+            (LeaseWrite::Renew, WriteOutcome::Moved(ip)) => {
+                self.observed = ObservedLease::Unknown;
+                Some(format!("the service has moved to {ip}"))
+            }
             (LeaseWrite::Renew, _) => was_unreachable.then(|| "the registry is reachable again".to_owned()),
             (LeaseWrite::Cancel, outcome) => {
                 self.observed = ObservedLease::NoLease;
@@ -224,6 +231,20 @@ mod tests {
         assert!(registration.record_outcome(LeaseWrite::Renew, WriteOutcome::NoLease, secs(20)).is_some());
         assert_eq!(registration.start_write(DesiredLease::NoChange, secs(20)), None);
         assert_eq!(registration.start_write(UP, secs(20)), Some(LeaseWrite::Register(CommandStatus::Up)));
+    }
+
+    #[test]
+    fn new_address_is_registered_unless_that_would_undo_a_drain() {
+        for (desired, expected) in [
+            (UP, Some(LeaseWrite::Register(CommandStatus::Up))),
+            (DesiredLease::NoChange, None),
+            (DesiredLease::Absent, Some(LeaseWrite::Cancel)),
+        ] {
+            let mut registration = registered();
+            let moved = WriteOutcome::Moved(IpAddr::from([127, 0, 0, 2]));
+            assert!(registration.record_outcome(LeaseWrite::Renew, moved, secs(10)).is_some());
+            assert_eq!(registration.start_write(desired, secs(10)), expected);
+        }
     }
 
     #[test]

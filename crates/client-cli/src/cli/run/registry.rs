@@ -67,8 +67,9 @@ impl RegistryClient {
 
     async fn write_to_node(&self, index: usize, write: LeaseWrite) -> anyhow::Result<WriteOutcome> {
         let node = &self.node(index)?;
-        let ip = self.instance.address.resolve(node).await?;
+        let ip = self.instance.ip(node).await?;
         let stored = self.read_registration(node, ip).await?;
+        let has_moved = write == LeaseWrite::Renew && self.instance.host.is_some() && stored.ip != Some(ip);
         let request = match (write, stored.holder) {
             (_, LeaseHolder::Newer(address)) => return Ok(WriteOutcome::Replaced(address)),
             (LeaseWrite::Register(status), _) => {
@@ -88,6 +89,7 @@ impl RegistryClient {
         };
         let response = self.send(request, REQUEST_TIMEOUT).await?;
         match response.status {
+            status if status.is_success() && has_moved => Ok(WriteOutcome::Moved(ip)),
             status if status.is_success() => Ok(WriteOutcome::Done),
             StatusCode::NOT_FOUND if !matches!(write, LeaseWrite::Register(_)) => Ok(WriteOutcome::NoLease),
             _ => Err(status_error(node, &response)),
@@ -153,7 +155,7 @@ impl RegistryClient {
 
     async fn drain_at(&self, index: usize, config: DrainConfig) -> anyhow::Result<DrainOutcome> {
         let node = self.node(index)?;
-        let ip = self.instance.address.resolve(&node).await?;
+        let ip = self.instance.ip(&node).await?;
         if matches!(
             self.read_registration(&node, ip).await?.holder,
             LeaseHolder::Vacant | LeaseHolder::Newer(_)

@@ -23,7 +23,7 @@ use crate::cli::{StopSignals, plain, print_to_stderr};
 
 /// The command to run and its configuration.
 pub(crate) struct RunPlan {
-    /// The executable and its arguments.
+    /// The executable and its arguments. Empty for a service that is already running.
     pub command: Vec<OsString>,
     pub port: u16,
     pub check: HealthCheck,
@@ -35,23 +35,30 @@ pub(crate) struct RunPlan {
 
 const MAX_SLEEP: Duration = Duration::from_secs(3600);
 
-/// Returns the command's exit code.
+/// Returns the command's exit code, or 0 without one.
 pub(crate) async fn supervise(plan: RunPlan) -> anyhow::Result<u8> {
     let RunPlan { command, port, check, registry, config, stop_signal } = plan;
-    let mut signals = SupervisorSignals::listen().context("cannot listen for signals")?;
-    let (executable, arguments) = command.split_first().context("no command specified")?;
-    let ports = CommandPorts::before_start(port, check.port()).await;
-    let port_conflict = ports.initial_conflict().await;
-    // Do not log the arguments: they may contain passwords.
-    let name = executable.to_string_lossy();
-    let mut process = match CommandProcess::start(executable, arguments, port) {
-        Ok(process) => process,
-        Err(error) => {
-            print_to_stderr(&format!("cannot start {name}: {error}"));
-            return Ok(start_error_code(&error));
+    let mut signals = SupervisorSignals::listen(config.has_command).context("cannot listen for signals")?;
+    let mut process = None;
+    let mut ports = None;
+    let mut port_conflict = None;
+    if let Some((executable, arguments)) = command.split_first() {
+        let command_ports = CommandPorts::before_start(port, check.port()).await;
+        port_conflict = command_ports.initial_conflict().await;
+        ports = Some(command_ports);
+        // Do not log the arguments: they may contain passwords.
+        let name = executable.to_string_lossy();
+        match CommandProcess::start(executable, arguments, port) {
+            Ok(child) => {
+                print_to_stderr(&format!("started {name} as process {}; its port is {port}", child.id()));
+                process = Some(child);
+            }
+            Err(error) => {
+                print_to_stderr(&format!("cannot start {name}: {error}"));
+                return Ok(start_error_code(&error));
+            }
         }
-    };
-    print_to_stderr(&format!("started {name} as process {}; its port is {port}", process.id()));
+    }
 
     let started = Instant::now();
     let mut lifecycle = Lifecycle::new(config, port_conflict);
@@ -61,7 +68,8 @@ pub(crate) async fn supervise(plan: RunPlan) -> anyhow::Result<u8> {
         for action in lifecycle.actions(started.elapsed()) {
             match action {
                 LifecycleAction::Check { confirm } => {
-                    let (check, ports) = (check.clone(), confirm.then(|| ports.clone()));
+                    let check = check.clone();
+                    let ports = if confirm { ports.clone() } else { None };
                     tasks.spawn(async move { LifecycleEvent::Checked(check.run(ports.as_ref()).await) });
                 }
                 LifecycleAction::Write(write) => {
@@ -72,8 +80,16 @@ pub(crate) async fn supervise(plan: RunPlan) -> anyhow::Result<u8> {
                     let registry = registry.clone();
                     tasks.spawn(async move { LifecycleEvent::Drained(registry.drain(config).await) });
                 }
-                LifecycleAction::Stop => process.signal(stop_signal),
-                LifecycleAction::Kill => process.kill(),
+                LifecycleAction::Stop => {
+                    if let Some(process) = &process {
+                        process.signal(stop_signal);
+                    }
+                }
+                LifecycleAction::Kill => {
+                    if let Some(process) = &process {
+                        process.kill();
+                    }
+                }
                 LifecycleAction::Log(line) => print_to_stderr(&plain(&line)),
                 LifecycleAction::Exit(code) => return Ok(code),
             }
@@ -83,10 +99,12 @@ pub(crate) async fn supervise(plan: RunPlan) -> anyhow::Result<u8> {
             received = signals.next() => match received {
                 SignalEvent::Stop(name) => LifecycleEvent::StopSignal(name),
                 SignalEvent::Forward(signal) => {
-                    process.signal(signal);
+                    if let Some(process) = &process {
+                        process.signal(signal);
+                    }
                     continue;
                 }
-                SignalEvent::ChildExited => match process.reap() {
+                SignalEvent::ChildExited => match process.as_mut().and_then(CommandProcess::reap) {
                     Some(code) => LifecycleEvent::Exited(code),
                     None => continue,
                 },
@@ -200,9 +218,9 @@ pub(crate) struct SupervisorSignals {
 
 impl SupervisorSignals {
     /// Installs the handlers. Call before starting the command, or its exit could be missed.
-    pub(crate) fn listen() -> io::Result<Self> {
-        let forwarded =
-            FORWARDED_SIGNALS.iter().map(|(kind, child_signal)| Ok((signal(kind())?, *child_signal)));
+    pub(crate) fn listen(has_command: bool) -> io::Result<Self> {
+        let kinds: &[_] = if has_command { &FORWARDED_SIGNALS } else { &[] };
+        let forwarded = kinds.iter().map(|(kind, child_signal)| Ok((signal(kind())?, *child_signal)));
         Ok(Self {
             child_exited: signal(SignalKind::child())?,
             stop: StopSignals::listen()?,

@@ -28,6 +28,7 @@ impl Default for Simulation {
         };
         Self {
             config: LifecycleConfig {
+                has_command: true,
                 drain: Some(drain),
                 stop_timeout: Duration::from_secs(10),
                 check_interval: Duration::from_secs(5),
@@ -334,4 +335,23 @@ fn port_conflict_is_logged_once() {
         actions.into_iter().filter(|action| *action == LifecycleAction::Log(line())).count()
     };
     assert_eq!((log_count(Some(line())), log_count(None)), (1, 1));
+}
+
+fn run_without_command(mut simulation: Simulation) -> Vec<LifecycleAction> {
+    simulation.config.has_command = false;
+    simulation.script.push((15_000, TERM));
+    simulation.run().into_iter().map(|(_, action)| action).collect()
+}
+
+#[test]
+fn shutdown_without_a_command_drains_and_stops_nothing() {
+    for simulation in [
+        Simulation::default(),
+        Simulation { drain: |_| (1, DrainOutcome::Untracked), ..Simulation::default() },
+        Simulation { script: vec![(17_000, TERM)], ..Simulation::default() },
+    ] {
+        assert_eq!(run_without_command(simulation), [UP, drain(120_000), CANCEL, LifecycleAction::Exit(0)]);
+    }
+    let never_healthy = Simulation { check: |_| passed_if(false), ..Simulation::default() };
+    assert_eq!(run_without_command(never_healthy), [LifecycleAction::Exit(0)]);
 }
