@@ -23,7 +23,7 @@ ENV RS_REGISTRY_DEFAULT_HTTP_ADDR=[::]:8761
 ENV RS_REGISTRY_DEFAULT_DATA_DIR=/data/node
 # Not the peer port, which `docker run -P` would publish. Containers on one network reach it regardless.
 EXPOSE 8761
-# With TLS, set RS_REGISTRY_URLS to the node's https URL, and RS_REGISTRY_CA_FILE to its CA certificate.
+# Finds the port and scheme in the node's flags, variables and config file, unless RS_REGISTRY_URLS is set.
 HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=3 CMD ["/rs-registry", "health"]
 ENTRYPOINT ["/rs-registry"]
 CMD ["serve"]

@@ -8,7 +8,7 @@ x-settings: &settings
   RS_REGISTRY_PEER_TLS_KEY_FILE: /secrets/node.key
   RS_REGISTRY_PEER_TLS_CA_FILE: /secrets/ca.pem
   RS_REGISTRY_AUTH_FILE: /secrets/auth.toml
-  # The URL and CA for the health check.
+  # The URL and CA for commands in the container, including the health check.
   RS_REGISTRY_URLS: https://localhost:8761
   RS_REGISTRY_CA_FILE: /secrets/ca.pem
 

@@ -231,10 +231,16 @@ const EXAMPLES: [(&str, &[Example]); 44] = [
     ),
     (
         "run",
-        &[(
-            "register a service that has no Eureka client",
-            "rs-registry run --app BILLING --port 8000 --check /health -- ./billing",
-        )],
+        &[
+            (
+                "register a service that has no Eureka client",
+                "rs-registry run --app BILLING --port 8000 --check /health -- ./billing",
+            ),
+            (
+                "register a service that is already running",
+                "rs-registry run --app orders-db --host db1 --port 5432",
+            ),
+        ],
     ),
     (
         "whoami",
@@ -246,7 +252,14 @@ const EXAMPLES: [(&str, &[Example]); 44] = [
             ),
         ],
     ),
-    ("health", &[("use as a container health check", "rs-registry health --urls http://127.0.0.1:8761")]),
+    (
+        "health",
+        &[
+            ("use as a container health check", "rs-registry health"),
+            ("check the node on this machine", "rs-registry health --config /etc/rs-registry/node.toml"),
+            ("check another node", "rs-registry health --urls http://node1:8761"),
+        ],
+    ),
     (
         "get",
         &[

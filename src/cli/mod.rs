@@ -5,6 +5,7 @@ mod config;
 #[cfg(test)]
 mod conventions;
 mod hash;
+mod health;
 mod help;
 mod init;
 mod install;
@@ -23,8 +24,7 @@ use std::sync::LazyLock;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use rs_registry_client_cli::cli::{
-    alerts, bench, cluster, dev, drain, health, import, instances, nodes, one_line, output, print, run,
-    table, whoami,
+    alerts, bench, cluster, dev, drain, import, instances, nodes, one_line, output, print, run, table, whoami,
 };
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::input::PathParser;
@@ -128,7 +128,7 @@ pub fn run_with(argv: impl IntoIterator<Item = OsString>, formats: StorageFormat
             Ok(code) => return ExitCode::from(code),
             Err(error) => Err(error),
         },
-        CliCommand::Health(args) => health::run(args),
+        CliCommand::Health(args) => health::run(&args, &matches),
         CliCommand::Get(args) => match instances::get(args) {
             Ok(code) => return ExitCode::from(code),
             Err(error) => Err(error),

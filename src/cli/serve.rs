@@ -33,10 +33,10 @@ use crate::node::{self, NodeExit};
 pub(crate) struct ServeArgs {
     /// TOML configuration file
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_CONFIG")]
-    config: Option<PathBuf>,
+    pub(super) config: Option<PathBuf>,
 
     #[command(flatten)]
-    settings: ConfigFlags,
+    pub(super) settings: ConfigFlags,
 
     /// Stop when standard input is closed, so that the node does not outlive its parent process
     #[arg(long, hide = true)]

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
+use rs_registry_testkit::test_ca::{CertFiles, TestCa};
 use rs_registry_testkit::{
     Document, Request, SERVER, ServerProcess, StopOnDrop, applications, free_addr, is_free, run, run_err,
     run_ok, until,
@@ -235,4 +236,50 @@ fn the_ipv6_wildcard_serves_every_family_of_the_host() {
     node.wait_for_log("\"from\":\"127.0.0.1:");
     let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
     assert_eq!(std::net::TcpStream::connect(("::1", ipv4.port())).is_ok(), has_ipv6);
+}
+
+/// Runs `health` in `dir` with only these variables, and returns its stderr if it fails.
+fn health(dir: &Path, flags: &[&str], variables: &[(&str, &str)]) -> Result<(), String> {
+    let mut command = Command::new(&*SERVER);
+    command.arg("health").args(flags).current_dir(dir).env_clear().envs(variables.iter().copied());
+    let output = command.output().expect("run health");
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+}
+
+#[test]
+fn health_uses_the_variables_of_the_node_unless_it_has_urls() {
+    let dir = tempfile::tempdir().unwrap();
+    let (http, _) = free_addr_pair();
+    let mut node = serve_with_defaults(dir.path(), http);
+    wait_ready(&mut node, http);
+    let addr = http.to_string();
+    let setting = ("RS_REGISTRY_HTTP_ADDR", addr.as_str());
+    assert_eq!(health(dir.path(), &[], &[setting]), Ok(()));
+
+    let unused_url = format!("http://{}", free_addr());
+    assert!(health(dir.path(), &["--urls", &unused_url], &[setting]).is_err());
+    assert!(health(dir.path(), &[], &[setting, ("RS_REGISTRY_URLS", unused_url.as_str())]).is_err());
+    drop(node);
+    assert!(health(dir.path(), &[], &[setting]).unwrap_err().contains(&addr));
+}
+
+#[test]
+fn health_reads_a_config_file_with_tls_and_a_base_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let (http, _) = free_addr_pair();
+    let files = CertFiles::issue(&TestCa::new(), dir.path(), "node");
+    let config = format!(
+        "http_addr = '{http}'\nhttp_base_path = '/registry'\ntls_cert_file = '{}'\ntls_key_file = '{}'\n",
+        files.cert.display(),
+        files.key.display()
+    );
+    fs::write(dir.path().join("node.toml"), config).unwrap();
+    let _node = serve(dir.path(), &[("CONFIG", "node.toml".to_owned()), ("HTTP_ADDR", http.to_string())]);
+    until("the node is ready", || health(dir.path(), &[], &[("RS_REGISTRY_CONFIG", "node.toml")]));
+
+    let url = format!("https://{http}");
+    let urls = [("RS_REGISTRY_URLS", url.as_str())];
+    assert!(health(dir.path(), &[], &urls).is_err(), "a URL's certificate must be verified");
+    assert_eq!(health(dir.path(), &["--config", "node.toml"], &urls), Ok(()));
+    assert!(health(dir.path(), &["--config", "missing.toml"], &[]).unwrap_err().contains("missing.toml"));
 }
