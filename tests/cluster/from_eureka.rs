@@ -171,6 +171,22 @@ fn new_nodes_replicate_to_every_eureka_server() {
 }
 
 #[test]
+fn secrets_that_regards_shares_do_not_enable_authentication() {
+    let secrets = "jwt.secret: hunter2\njwt.signing-key.HS256: hunter2\naccess_token.validity_period: 3600\n\
+                   regards.jpa.multitenant.tenants:\n- password: hunter2\n";
+    let auth_file = "auth_file = '/etc/rs-registry/auth.toml'";
+    Translation::of_yaml(secrets).assert_has(auth_file);
+
+    let regards = format!("{secrets}regards.eureka.client.enabled: true\n");
+    let node = Translation::of_yaml(&regards);
+    node.assert_lacks("auth_file");
+    node.assert_reports("listens without TLS or authentication");
+    for key in ["spring.security.user.password", "keycloak.realm", "registry.auth.token"] {
+        Translation::of_yaml(&format!("{regards}{key}: hunter2\n")).assert_has(auth_file);
+    }
+}
+
+#[test]
 fn files_from_a_config_server_are_layered() {
     let alone = Translation::of_fixture("regards/application.properties");
     assert!(alone.stderr.contains("the config server is not queried"), "{}", alone.stderr);

@@ -274,6 +274,10 @@ reset_engine() {
     docker images --quiet rs-registry:latest | xargs -r -I{} docker rmi rs-registry:latest
 }
 
+# shellcheck source=tests/containers/regards.sh
+. "$root/tests/containers/regards.sh"
+all_scenarios+=(regards health_check_settings)
+
 [ $# -gt 0 ] || set -- "${all_scenarios[@]}"
 for scenario in "$@"; do
     [[ " ${all_scenarios[*]} " == *" $scenario "* ]] || fail "unknown scenario \"$scenario\"; choose from: ${all_scenarios[*]}"

@@ -50,7 +50,11 @@ impl Security {
     pub(crate) fn read(keys: &mut KeyReader<'_>, servers: &EurekaServers) -> Self {
         let auth = read_auth(keys, servers);
         let issuer = JwtIssuer::read(keys);
+        let is_regards = keys.is_set("regards.eureka.client.enabled");
         let mut untranslated_auth_keys = keys.enabled_keys(|key| {
+            if is_regards && is_shared_regards_key(key) {
+                return false;
+            }
             // With basic auth, custom keys most likely just supply its user and password.
             let is_auth_key = is_single_sign_on_key(key) || (auth.is_none() && is_custom_auth_key(key));
             is_auth_key && (issuer.is_none() || !key.starts_with(JWT_PREFIX))
@@ -189,6 +193,12 @@ fn certificate_steps(topology: &Topology) -> String {
         "run `rs-registry init {hosts}` and follow docs/install.md, with this file in place of \
          the generated node.toml"
     )
+}
+
+/// REGARDS gives all its services one file with these secrets. They do not protect its registry, which the
+/// services poll without credentials. `key` must be canonical.
+fn is_shared_regards_key(key: &str) -> bool {
+    ["jwt.", "accesstoken.", "regards."].iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// `key` must be canonical.
