@@ -205,7 +205,7 @@ fn suggest_command(parent_name: &str, unknown: &str) -> Option<String> {
 
 fn suggest_config_file(unknown: &str, command: &Command) -> Option<String> {
     let has_option = command.get_arguments().any(|option| option.get_id() == "config");
-    if !has_option || unknown.starts_with('-') {
+    if !has_option || unknown.starts_with('-') || unknown.contains("://") {
         return None;
     }
     let is_spring_file = [".yml", ".yaml", ".properties"].iter().any(|suffix| unknown.ends_with(suffix));

@@ -274,7 +274,7 @@ fn health_reads_a_config_file_with_tls_and_a_base_path() {
         files.key.display()
     );
     fs::write(dir.path().join("node.toml"), config).unwrap();
-    let _node = serve(dir.path(), &[("CONFIG", "node.toml".to_owned()), ("HTTP_ADDR", http.to_string())]);
+    let node = serve(dir.path(), &[("CONFIG", "node.toml".to_owned()), ("HTTP_ADDR", http.to_string())]);
     until("the node is ready", || health(dir.path(), &[], &[("RS_REGISTRY_CONFIG", "node.toml")]));
 
     let url = format!("https://{http}");
@@ -282,4 +282,7 @@ fn health_reads_a_config_file_with_tls_and_a_base_path() {
     assert!(health(dir.path(), &[], &urls).is_err(), "a URL's certificate must be verified");
     assert_eq!(health(dir.path(), &["--config", "node.toml"], &urls), Ok(()));
     assert!(health(dir.path(), &["--config", "missing.toml"], &[]).unwrap_err().contains("missing.toml"));
+    // Dropping a running node would check its liveness without TLS.
+    kill_process(Pid::from_child(&node.process.child), Signal::TERM).expect("send signal");
+    wait_exit(node, 0);
 }
