@@ -1,6 +1,6 @@
 //! Generates the names and registration documents of benchmark instances.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
@@ -13,10 +13,12 @@ pub struct InstanceGenerator {
     app_prefix: String,
     per_app: usize,
     lease_secs: u32,
+    renew_secs: u64,
     /// Constant for the whole run, because servers keep the document with the newer timestamp.
     dirty_ms: String,
 }
 
+const DEFAULT_RENEW_SECS: u64 = 30;
 const DATA_CENTER_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
 
 impl InstanceGenerator {
@@ -24,7 +26,22 @@ impl InstanceGenerator {
     pub fn new(kind: DocumentKind, app_prefix: &str, per_app: usize, lease_secs: u32) -> Self {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let dirty_ms = since_epoch.as_millis().to_string();
-        Self { kind, app_prefix: app_prefix.to_owned(), per_app, lease_secs, dirty_ms }
+        Self {
+            kind,
+            app_prefix: app_prefix.to_owned(),
+            per_app,
+            lease_secs,
+            renew_secs: DEFAULT_RENEW_SECS,
+            dirty_ms,
+        }
+    }
+
+    /// Declares the interval, if there is one. It is rounded up, so that no heartbeat seems late.
+    pub(super) fn with_renewal_interval(mut self, interval: Option<Duration>) -> Self {
+        if let Some(interval) = interval {
+            self.renew_secs = interval.as_secs() + u64::from(interval.subsec_nanos() > 0);
+        }
+        self
     }
 
     pub fn app(&self, number: usize) -> String {
@@ -71,7 +88,7 @@ impl InstanceGenerator {
             "status": "UP",
             "port": {"$": 8080, "@enabled": "true"},
             "dataCenterInfo": {"@class": DATA_CENTER_CLASS, "name": "MyOwn"},
-            "leaseInfo": {"renewalIntervalInSecs": 30, "durationInSecs": self.lease_secs},
+            "leaseInfo": {"renewalIntervalInSecs": self.renew_secs, "durationInSecs": self.lease_secs},
         })
     }
 
@@ -98,7 +115,7 @@ impl InstanceGenerator {
             "port": {"$": 8080, "@enabled": "true"},
             "securePort": {"$": 443, "@enabled": "false"},
             "leaseInfo": {
-                "renewalIntervalInSecs": 30,
+                "renewalIntervalInSecs": self.renew_secs,
                 "durationInSecs": self.lease_secs,
                 "registrationTimestamp": 0,
                 "lastRenewalTimestamp": 0,
@@ -133,6 +150,7 @@ mod tests {
             app_prefix: "BENCH".into(),
             per_app: 100,
             lease_secs: 90,
+            renew_secs: DEFAULT_RENEW_SECS,
             dirty_ms: "1".into(),
         }
     }
@@ -144,6 +162,17 @@ mod tests {
         assert_eq!(documents.app_size(0, 250), 100);
         assert_eq!(documents.app_size(249, 250), 50);
         assert_eq!(documents.app_size(0, 7), 7);
+    }
+
+    #[test]
+    fn lease_declares_the_renewal_interval() {
+        for kind in [DocumentKind::Small, DocumentKind::Spring] {
+            for (interval_ms, declared) in [(None, 30), (Some(5000), 5), (Some(1500), 2)] {
+                let documents = documents(kind).with_renewal_interval(interval_ms.map(Duration::from_millis));
+                let document: Value = serde_json::from_str(&documents.json(0)).expect("JSON");
+                assert_eq!(document["instance"]["leaseInfo"]["renewalIntervalInSecs"], declared);
+            }
+        }
     }
 
     #[test]

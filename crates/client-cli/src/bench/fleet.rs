@@ -50,7 +50,8 @@ impl Fleet {
                 &plan.app_prefix,
                 plan.instances_per_app,
                 plan.lease_secs,
-            ),
+            )
+            .with_renewal_interval(plan.workload.renewal_interval()),
             instances: plan.instances,
             connections: plan.connections,
             stop_flag,

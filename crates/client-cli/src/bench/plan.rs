@@ -90,6 +90,14 @@ impl Workload {
         rate.filter(|rate| *rate > 0).map(f64::from)
     }
 
+    /// `None` unless each instance renews on a schedule.
+    pub(super) fn renewal_interval(self) -> Option<Duration> {
+        match self {
+            Self::Paced { renew, .. } | Self::Clients(ClientTiming { renew, .. }) => Some(renew),
+            _ => None,
+        }
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Self::Register => "register",
