@@ -86,6 +86,18 @@ async function oldContentsSaySo(page) {
   assert.equal(await page.$eval("#notices", (notices) => notices.textContent), "");
 }
 
+/** A leader that has lost its quorum writes nothing, so the logs of its dead peers still match its own. */
+async function deadNodeIsNotUpToDate(page) {
+  for (const [leader, answers, log] of [[1, true, "up to date"], [null, false, "unknown"], [1, true, "up to date"], [1, false, "unknown"]]) {
+    await hear(page, `({ cluster }) => {
+      cluster.leader_id = ${leader};
+      cluster.nodes[2] = { peer_addr: "n:1", matched_index: cluster.last_log_index, answers: ${answers}, answered_ms_ago: 0 };
+    }`);
+    await page.waitForFunction((log) => document.querySelector("#nodes tr:nth-child(2) [data-label=Log]")?.textContent === log, {}, log);
+  }
+  await hear(page, "null");
+}
+
 async function aWrongClockIsNamed(page) {
   await hear(page, `(state) => { state.now_ms -= ${3 * HOUR_MS}; }`);
   await seen(page, "#other-clock:not([hidden])", "The cluster’s clock is 3 h behind this computer’s.");
@@ -152,6 +164,7 @@ await browse(async (page) => {
   await aWrongClockIsNamed(page);
   await anAlertOffersWhatHelps(page, sent);
   await oldContentsSaySo(page);
+  await deadNodeIsNotUpToDate(page);
   hasZones = true;
   await page.reload();
   await seen(page, "#applications-head", "Other");

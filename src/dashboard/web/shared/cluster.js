@@ -121,10 +121,12 @@ function role(id, cluster) {
 
 function log(id, node, cluster) {
   // Without a leader a node does not know what the others have written.
-  if (id === cluster.node_id) return cluster.leader_id === null ? "unknown" : behind(cluster.committed_index - cluster.applied_index);
-  if (node.matched_index === undefined) return cluster.leader_id === null ? "unknown" : `see node ${cluster.leader_id}`;
+  if (cluster.leader_id === null) return "unknown";
+  if (id === cluster.node_id) return behind(cluster.committed_index - cluster.applied_index);
+  if (node.matched_index === undefined) return `see node ${cluster.leader_id}`;
   if (node.matched_index === null) return "unknown";
-  return behind(cluster.last_log_index - node.matched_index);
+  const entries = cluster.last_log_index - node.matched_index;
+  return entries <= 0 && isSilent(node) ? "unknown" : behind(entries);
 }
 
 const behind = (entries) => (entries > 0 ? `${plural(entries, "entry", "entries")} behind` : "up to date");
