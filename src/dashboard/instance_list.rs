@@ -139,6 +139,13 @@ pub(crate) fn list_instances<'v>(
         order.then_with(|| left_tie_break.cmp(right_tie_break))
     });
     let matched = matches.len();
+    let ids = query.lists_ids.then(|| {
+        let mut ids: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for (_, _, (app, id, _)) in &matches {
+            ids.entry(app.to_string()).or_default().insert(id.to_string());
+        }
+        ids
+    });
     let page = matches.into_iter().skip(query.offset).take(query.limit);
     let mut labels: BTreeMap<&str, IdShortener> = BTreeMap::new();
     let mut applications = BTreeMap::new();
@@ -164,6 +171,7 @@ pub(crate) fn list_instances<'v>(
         zones: zones.into_iter().take(MAX_ZONES).collect(),
         applications,
         instances,
+        ids,
     }
 }
 

@@ -42,8 +42,14 @@ fn get_lists_applications_and_instances() {
     }
     run_ok(&["put-status", "orders", "o-2", "down", "--urls", &urls]);
     let get = |args: &[&str]| run_ok(&[&["get", "--urls", &urls], args].concat());
-    assert_eq!(get(&["apps"]), "application  up  instances\nAPPS         1   1\nORDERS       1   2\n");
-    assert_eq!(get(&["applications", "orders"]), "application  up  instances\nORDERS       1   2\n");
+    assert_eq!(
+        get(&["apps"]),
+        "application  up  instances  healthy\nAPPS         1   1          1\nORDERS       1   2          1\n"
+    );
+    assert_eq!(
+        get(&["applications", "orders"]),
+        "application  up  instances  healthy\nORDERS       1   2          1\n"
+    );
     assert_eq!(get(&["instances"]), get(&[]));
     assert_eq!(get(&["instances", "orders"]), get(&["ORDERS"]));
     assert!(get(&["APPS"]).contains("a-1"), "an application can still be named like a keyword");

@@ -13,6 +13,7 @@ mod backup;
 mod bench;
 mod cli_conventions;
 mod cli_output;
+mod cli_reads;
 mod commands;
 mod dashboard;
 mod data_loss;

@@ -213,6 +213,11 @@ fn instances_stay_without_full_evidence() {
             ["probes: 8 of 11 UP instances covered", "  1 unreachable", "  1 new, or", "  1 outside"];
         if expected.iter().all(|line| status.contains(line)) { Ok(()) } else { Err(status) }
     });
+    until("the refused probe is explained", || {
+        let text = describe("STOCK", "a", addr);
+        let expected = ["sooner if its failed probe is confirmed", "; unconfirmed: "];
+        if expected.iter().all(|part| text.contains(part)) { Ok(()) } else { Err(text) }
+    });
     let text = describe("ORDERS", "wrong-port", addr);
     assert!(text.contains("Last probe: refused, ") && text.contains("probes cannot remove it"), "{text}");
 }

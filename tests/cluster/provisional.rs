@@ -89,6 +89,10 @@ fn survivor_that_is_restarted_with_the_setting_shows_a_replacement_and_commits_n
     let committed = run(&["get", "ORDERS", &urls]);
     assert!(String::from_utf8_lossy(&committed.stdout).contains("old"), "{committed:?}");
     assert!(String::from_utf8_lossy(&committed.stderr).contains("get provisional"), "{committed:?}");
+    for (name, expected) in [("ORDERS/new", "see it as UP"), ("ORDERS/old", "see it as deregistered")] {
+        let text = run_ok(&["describe", name, &urls]);
+        assert!(text.contains(expected), "{text}");
+    }
     let status = run(&["cluster", "status", &urls]);
     assert!(String::from_utf8_lossy(&status.stdout).contains("ORDERS/old is deregistered"), "{status:?}");
 

@@ -1,7 +1,7 @@
 //! `/api/instances`, `/api/holds`, `/api/provisional`, `/api/overrides` and `/api/prometheus`.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -61,6 +61,9 @@ pub struct InstancePage<'a> {
     /// The applications that have an instance on the page.
     pub applications: BTreeMap<Cow<'a, str>, ApplicationCounts>,
     pub instances: Vec<InstanceRow<'a>>,
+    /// The IDs of the matching instances on all pages, by application. Omitted without `ids=yes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ids: Option<BTreeMap<String, BTreeSet<String>>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,6 +155,17 @@ pub struct InstanceDetail {
     /// The instance document as served to Eureka clients.
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Object>))]
     pub document: Option<Box<RawValue>>,
+}
+
+impl InstanceDetail {
+    /// Whether it once accepted probes, and the last one failed after its last renewal.
+    pub fn is_failing_probes(&self) -> bool {
+        self.probe.as_ref().is_some_and(|probe| {
+            probe.has_baseline
+                && matches!(probe.result.as_deref(), Some("refused" | "timed_out"))
+                && probe.at_ms >= Some(self.lease.renewed_ms)
+        })
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

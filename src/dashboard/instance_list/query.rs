@@ -10,7 +10,7 @@ pub(crate) const MAX_LIMIT: usize = 200;
 const DEFAULT_LIMIT: usize = 50;
 pub(super) const MAX_TEXT_BYTES: usize = 256;
 const PARAMETERS: &str =
-    "q, app, status, zone, host, version, overridden, lanes, meta.NAME, sort, order, offset or limit";
+    "q, app, status, zone, host, version, overridden, lanes, meta.NAME, ids, sort, order, offset or limit";
 
 /// Filters, sort order and pagination for the instance list.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +27,7 @@ pub(crate) struct InstanceQuery {
     includes_lanes: bool,
     /// Required metadata pairs. An empty value also matches a missing key.
     metadata: Vec<(String, String)>,
+    pub(super) lists_ids: bool,
     pub(super) sort: SortColumn,
     pub(super) is_descending: bool,
     pub(super) offset: usize,
@@ -61,6 +62,7 @@ impl Default for InstanceQuery {
             overridden: None,
             includes_lanes: true,
             metadata: Vec::new(),
+            lists_ids: false,
             sort: SortColumn::Application,
             is_descending: false,
             offset: 0,
@@ -106,6 +108,13 @@ impl InstanceQuery {
                     "yes" => true,
                     "no" => false,
                     _ => return Err(invalid("lanes", "yes or no")),
+                }
+            }
+            "ids" => {
+                self.lists_ids = match value.as_str() {
+                    "yes" => true,
+                    "no" => false,
+                    _ => return Err(invalid("ids", "yes or no")),
                 }
             }
             "sort" => {

@@ -131,10 +131,15 @@ pub(crate) async fn instance(
                 });
                 detail.probe =
                     state.cluster.prober.as_ref().and_then(|prober| prober.detail(&key, clock.now_ms));
+                let condition = if detail.is_failing_probes() {
+                    "; sooner if its failed probe is confirmed"
+                } else {
+                    "; sooner if it fails probes"
+                };
                 if let Some(removal) = detail.lease.removal.as_mut().filter(|removal| removal.at_ms.is_some())
                     && detail.probe.as_ref().is_some_and(|probe| probe.has_baseline)
                 {
-                    removal.reason += "; sooner if it fails probes";
+                    removal.reason += condition;
                 }
                 as_json(&detail)
             }

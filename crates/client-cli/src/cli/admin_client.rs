@@ -136,6 +136,18 @@ impl AdminClient {
         Self { client: self.client.clone(), urls: Reloading::fixed(url.into_iter().collect()) }
     }
 
+    /// Returns a client with the current credentials that tries the URL at `index` first.
+    pub(super) fn starting_at(&self, index: usize) -> Self {
+        let mut urls = self.nodes();
+        urls.rotate_left(index);
+        Self { client: self.client.clone(), urls: Reloading::fixed(urls) }
+    }
+
+    /// Requests one node's status, without waiting for its peers.
+    pub(super) async fn cluster_status(&self, url: &ServerUrl) -> anyhow::Result<AdminResponse> {
+        self.request_node(url, &Method::GET, "/api/cluster", None, STATUS_TIMEOUT).await
+    }
+
     /// Sends a GET to all nodes concurrently. Responses are labeled HOST:PORT, plus the URL's path if any.
     pub async fn get_from_all(&self, path: &str) -> Vec<(String, anyhow::Result<AdminResponse>)> {
         let urls = self.nodes();

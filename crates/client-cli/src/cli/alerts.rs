@@ -10,7 +10,9 @@ use rs_registry_support::input::parse_duration;
 use serde_json::{Value, json};
 
 use super::admin_client::{AdminClient, parse};
-use super::instances::{self, RequestSubject, encode_segment, format_duration, not_found_message, try_get};
+use super::instances::{
+    self, ReadSource, RequestSubject, encode_segment, format_duration, not_found_message, try_get,
+};
 use super::nodes::NodesArgs;
 use super::output::OutputArgs;
 use super::plain;
@@ -193,6 +195,8 @@ pub(super) async fn list(
     app: Option<&str>,
     exit_code: bool,
 ) -> anyhow::Result<u8> {
+    let source = ReadSource::ready_node(client).await;
+    let client = &source.client;
     let body = instances::request(client, Method::GET, &list_path(app), RequestSubject::Nodes).await?;
     let list: AlertList = parse(&body)?;
     if let Some(app) = app {

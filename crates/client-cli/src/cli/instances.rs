@@ -4,7 +4,9 @@ mod changes;
 mod delete;
 mod describe;
 pub(super) mod listing;
+mod overdue;
 mod provisional;
+mod source;
 mod tables;
 
 use anyhow::bail;
@@ -17,9 +19,11 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rs_registry_api::applications::Overview;
 use rs_registry_support::input::closest_match;
 use serde_json::{Value, json};
+pub(super) use source::ReadSource;
 pub(super) use tables::format_duration;
 
 use self::listing::{application_table, instance_table, instances};
+use self::overdue::OverdueInstances;
 use super::admin_client::{AdminClient, parse};
 use super::alerts::checked_duration;
 use super::nodes::NodesArgs;
@@ -110,7 +114,7 @@ impl NewStatus {
 /// Returns the exit code.
 pub fn get(args: GetArgs) -> anyhow::Result<u8> {
     match args.app.as_deref() {
-        Some("changes") if !args.exit_code => changes::get(&args).map(|()| 0),
+        Some("changes") if !args.exit_code => read(&args, changes::get),
         name if name != Some("changes") && args.changes != changes::ChangesArgs::default() => {
             bail!("--since, --until, --id, --kind, --who and --limit apply only to `get changes`")
         }
@@ -127,8 +131,8 @@ pub fn get(args: GetArgs) -> anyhow::Result<u8> {
         Some("nodes") if args.instance.is_none() => get_nodes(&args),
         _ if args.exit_code => bail!("--exit-code applies only to `get alerts` and `get nodes`"),
         Some("provisional") => provisional::get(&args).map(|()| 0),
-        Some("readers") => get_readers(&args).map(|()| 0),
-        _ => get_other(&args).map(|()| 0),
+        Some("readers") => read(&args, get_readers),
+        _ => read(&args, get_other),
     }
 }
 
@@ -138,38 +142,45 @@ fn get_nodes(args: &GetArgs) -> anyhow::Result<u8> {
     Ok(if args.exit_code && !has_leader { cluster::EXIT_NO_LEADER } else { 0 })
 }
 
-fn get_readers(args: &GetArgs) -> anyhow::Result<()> {
-    let request = |parameter: &str| {
+/// Runs `command` against a node that is ready, if there is one. Returns the exit code.
+fn read(
+    args: &GetArgs,
+    command: impl AsyncFnOnce(&AdminClient, &GetArgs) -> anyhow::Result<()>,
+) -> anyhow::Result<u8> {
+    let client = args.nodes.client()?;
+    let runtime = crate::cli::runtime()?;
+    let source = runtime.block_on(ReadSource::ready_node(&client));
+    runtime.block_on(command(&source.client, args))?;
+    Ok(0)
+}
+
+async fn get_readers(client: &AdminClient, args: &GetArgs) -> anyhow::Result<()> {
+    let path = |parameter: &str| {
         let filter = args.instance.as_ref().map(|app| format!("?{parameter}={}", encode_segment(app)));
-        let path = format!("/api/readers{}", filter.unwrap_or_default());
-        send_request(&args.nodes.client()?, Method::GET, &path, RequestSubject::Nodes)
+        format!("/api/readers{}", filter.unwrap_or_default())
     };
-    let body = match request("callers_of") {
+    let body = match request(client, Method::GET, &path("callers_of"), RequestSubject::Nodes).await {
         Err(error) if format!("{error:#}").contains("unknown parameter \"callers_of\"") => {
             print_to_stderr(
                 "warning: the node runs an older version, which omits readers of the whole registry; run \
                  `rs-registry get readers` to list them",
             );
-            request("name")?
+            request(client, Method::GET, &path("name"), RequestSubject::Nodes).await?
         }
         result => result?,
     };
     print(&if args.output.is_json() { format!("{body:#}\n") } else { tables::reader_table(&parse(&body)?) })
 }
 
-fn get_other(args: &GetArgs) -> anyhow::Result<()> {
+async fn get_other(client: &AdminClient, args: &GetArgs) -> anyhow::Result<()> {
     let filter_param = |parameter: &str| {
         args.instance.as_ref().map(|name| format!("{parameter}={}", encode_segment(name))).unwrap_or_default()
     };
     type Formatter = fn(&Value) -> anyhow::Result<String>;
-    let as_table: Formatter = |body| Ok(instance_table(&instances(body)?));
     // Application names are uppercase, so they cannot collide with these keywords.
-    let (app, instance, as_table): (_, _, Formatter) = match args.app.as_deref() {
-        Some("apps" | "applications") => {
-            (args.instance.as_deref(), None, |body| Ok(application_table(&instances(body)?)))
-        }
-        Some("instances") => (args.instance.as_deref(), None, as_table),
-        app => (app, args.instance.as_deref(), as_table),
+    let (app, instance) = match args.app.as_deref() {
+        Some("apps" | "applications" | "instances") => (args.instance.as_deref(), None),
+        app => (app, args.instance.as_deref()),
     };
     let (path, text): (String, Formatter) = match (app, instance) {
         (Some("troubles"), _) => {
@@ -182,23 +193,38 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
             (format!("/api/holds?{}", filter_param("app")), |body| Ok(tables::hold_table(&parse(body)?)))
         }
         (Some("lanes"), None) => ("/api/lanes".to_owned(), |body| Ok(tables::lane_table(&parse(body)?))),
-        (None, _) => ("/eureka/apps".to_owned(), as_table),
-        (Some(app), None) => (format!("/eureka/apps/{}", encode_segment(app)), as_table),
-        (Some(app), Some(instance)) => (instance_path(app, instance), as_table),
+        _ => return get_instances(client, args, app, instance).await,
     };
-    let subject = match (app, instance) {
-        (Some("troubles" | "overrides" | "holds") | None, _) | (Some("lanes"), None) => RequestSubject::Nodes,
-        (Some(app), None) => RequestSubject::Application(app),
-        (Some(app), Some(instance)) => RequestSubject::Instance(app, instance),
+    let body = request(client, Method::GET, &path, RequestSubject::Nodes).await?;
+    print(&if args.output.is_json() { format!("{body:#}\n") } else { text(&body)? })
+}
+
+async fn get_instances(
+    client: &AdminClient,
+    args: &GetArgs,
+    app: Option<&str>,
+    instance: Option<&str>,
+) -> anyhow::Result<()> {
+    let (path, subject) = match (app, instance) {
+        (None, _) => ("/eureka/apps".to_owned(), RequestSubject::Nodes),
+        (Some(app), None) => {
+            (format!("/eureka/apps/{}", encode_segment(app)), RequestSubject::Application(app))
+        }
+        (Some(app), Some(instance)) => {
+            (instance_path(app, instance), RequestSubject::Instance(app, instance))
+        }
     };
-    let body = send_request(&args.nodes.client()?, Method::GET, &path, subject)?;
+    let body = request(client, Method::GET, &path, subject).await?;
     if args.output.is_json() {
-        return print(&format!("{body:#}\n"));
+        return args.output.print_if_json(&body);
     }
-    print(&text(&body)?)?;
-    if path.starts_with("/eureka/") {
-        provisional::print_note(&args.nodes.client()?, app)?;
-    }
+    let listed = instances(&body)?;
+    let overdue = OverdueInstances::fetch(client, app).await;
+    print(&match args.app.as_deref() {
+        Some("apps" | "applications") => application_table(&listed, &overdue),
+        _ => instance_table(&listed, &overdue),
+    })?;
+    provisional::print_note(client, app).await;
     Ok(())
 }
 
@@ -318,6 +344,9 @@ pub(crate) fn no_instance<'k>(app: &str, instance: &str, ids: impl IntoIterator<
 }
 
 fn no_application<'k>(app: &str, names: impl IntoIterator<Item = &'k str>) -> String {
+    if app == "events" {
+        return "application events not found; to list events, run `rs-registry get changes`".to_owned();
+    }
     // The overview also lists applications that have an alert but no instances.
     let others = names.into_iter().filter(|name| !name.eq_ignore_ascii_case(app));
     format!("application {app} not found{}", suggestion(app, others))
@@ -364,5 +393,7 @@ mod tests {
         assert_eq!(no_instance("DEMO", "cart", ids), "instance cart not found in DEMO");
         assert_eq!(no_application("ODERS", ["ORDERS"]), "application ODERS not found; did you mean ORDERS?");
         assert_eq!(no_application("orders", ["ORDERS"]), "application orders not found");
+        assert!(no_application("events", ["ORDERS"]).ends_with("run `rs-registry get changes`"));
+        assert_eq!(no_application("EVENTS", []), "application EVENTS not found");
     }
 }

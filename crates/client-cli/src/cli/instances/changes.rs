@@ -7,8 +7,8 @@ use rs_registry_support::input::{PointInTime, TimeError, format_time, integer_in
 use serde_json::Value;
 
 use super::tables::{describe_author, format_duration};
-use super::{GetArgs, RequestSubject, encode_segment, send_request};
-use crate::cli::admin_client::parse;
+use super::{GetArgs, RequestSubject, encode_segment, request};
+use crate::cli::admin_client::{AdminClient, parse};
 use crate::cli::{plain, print, print_to_stderr, table};
 
 const HEADER: [&str; 6] = ["time", "ago", "application", "what", "by", "instances"];
@@ -49,22 +49,20 @@ fn checked_time(text: &str) -> Result<String, TimeError> {
     text.parse::<PointInTime>().map(|_| text.trim().to_owned())
 }
 
-pub(super) fn get(args: &GetArgs) -> anyhow::Result<()> {
+pub(super) async fn get(client: &AdminClient, args: &GetArgs) -> anyhow::Result<()> {
     let ChangesArgs { since, until, id, kind, who, limit } = &args.changes;
     let filters = [("app", &args.instance), ("since", since), ("until", until), ("id", id), ("who", who)];
     let filters = filters.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
     let filters = filters.chain(kind.iter().map(|kind| ("kind", kind)));
     let query: String = filters.map(|(name, value)| format!("&{name}={}", encode_segment(value))).collect();
     let default_limit = if since.is_some() { DEFAULT_LIMIT_WITH_SINCE } else { PAGE_ROWS };
-    let (limit, client) = (limit.map_or(default_limit, |limit| limit as usize), args.nodes.client()?);
-    let request = |rows: usize, before: &str| {
-        let path = format!("/api/changes?limit={}{query}{before}", rows.min(PAGE_ROWS));
-        send_request(&client, Method::GET, &path, RequestSubject::Nodes)
-    };
-    let mut body = request(limit, "")?;
+    let limit = limit.map_or(default_limit, |limit| limit as usize);
+    let path = |rows: usize| format!("/api/changes?limit={}{query}", rows.min(PAGE_ROWS));
+    let mut body = request(client, Method::GET, &path(limit), RequestSubject::Nodes).await?;
     let listed = |body: &Value| body["changes"].as_array().map_or(0, Vec::len);
     while let Some(next) = body["next"].as_u64().filter(|_| listed(&body) < limit) {
-        let page = request(limit - listed(&body), &format!("&before={next}"))?;
+        let next_path = format!("{}&before={next}", path(limit - listed(&body)));
+        let page = request(client, Method::GET, &next_path, RequestSubject::Nodes).await?;
         append_page(&mut body, &page);
     }
     if args.output.is_json() {

@@ -1,15 +1,20 @@
 //! `describe`: explains why one instance is listed or missing.
 
+use std::collections::BTreeMap;
+
 use anyhow::bail;
 use clap::Args;
+use clap::error::ErrorKind;
 use hyper::{Method, StatusCode};
 use rs_registry_api::changes::{InstanceEvent, InstanceHistory};
-use rs_registry_api::instances::{InstanceDetail, InstanceHealth, InstanceNotFound, ProbeDetail};
+use rs_registry_api::instances::{
+    InstanceDetail, InstanceHealth, InstanceNotFound, ProbeDetail, ProvisionalChange,
+};
 use rs_registry_support::input::format_time;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::tables::{describe_author, format_duration};
-use super::{encode_segment, not_found_message};
+use super::{ReadSource, encode_segment, not_found_message, provisional};
 use crate::cli::admin_client::{AdminClient, parse};
 use crate::cli::nodes::NodesArgs;
 use crate::cli::output::OutputArgs;
@@ -23,55 +28,80 @@ pub struct DescribeArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// Application name
+    /// Application name, or APP/INSTANCE
     app: String,
 
     /// Instance ID
-    instance: String,
+    instance: Option<String>,
 
     #[command(flatten)]
     output: OutputArgs,
 }
 
+impl DescribeArgs {
+    /// The application name and the instance ID.
+    fn names(&self) -> Option<(&str, &str)> {
+        match &self.instance {
+            Some(id) => Some((self.app.as_str(), id.as_str())),
+            None => self.app.split_once('/').filter(|(app, id)| !app.is_empty() && !id.is_empty()),
+        }
+    }
+}
+
 pub fn describe(args: DescribeArgs) -> anyhow::Result<()> {
+    let Some((app, id)) = args.names() else {
+        let message =
+            "specify APP INSTANCE or APP/INSTANCE; to list the instances, run `rs-registry get APP`\n";
+        let error: clap::Error = clap::Error::raw(ErrorKind::MissingRequiredArgument, message);
+        error.exit()
+    };
     let client = args.nodes.client()?;
-    let (text, json) = runtime()?.block_on(fetch(&client, &args))?;
+    let (text, json) = runtime()?.block_on(fetch(&client, app, id))?;
     args.output.print(&text, &json)
 }
 
-async fn fetch(client: &AdminClient, args: &DescribeArgs) -> anyhow::Result<(String, Value)> {
-    let path = format!("/api/instances/{}/{}", encode_segment(&args.app), encode_segment(&args.instance));
-    let response = client.request(Method::GET, &path, None).await?;
-    if response.status == StatusCode::NOT_FOUND {
+async fn fetch(client: &AdminClient, app: &str, id: &str) -> anyhow::Result<(String, Value)> {
+    // The leader's lease clock and probes decide when an instance is removed.
+    let (source, changes) =
+        tokio::join!(ReadSource::leader(client), provisional::of_instance(client, app, id));
+    let path = format!("/api/instances/{}/{}", encode_segment(app), encode_segment(id));
+    let response = source.client.request(Method::GET, &path, None).await?;
+    let (text, mut body) = if response.status == StatusCode::NOT_FOUND {
         let history = parse::<InstanceNotFound>(&response.body).unwrap_or_default().history;
-        if history.events.is_empty() {
-            bail!(not_found_message(client, &args.app, Some(&args.instance)).await);
+        if history.events.is_empty() && changes.is_empty() {
+            bail!(not_found_message(&source.client, app, Some(id)).await);
         }
-        let name = format!("{}/{}", args.app.to_uppercase(), args.instance);
-        return Ok((describe_removed(&name, &history), response.body));
+        let name = format!("{}/{id}", app.to_uppercase());
+        (describe_unregistered(&name, &history, &changes), response.body)
+    } else {
+        let body = response.into_body()?;
+        let text = describe_registered(&parse(&body)?, &changes, source.is_quorum_lost());
+        (text, body)
+    };
+    if let Some(fields) = body.as_object_mut()
+        && !changes.is_empty()
+    {
+        fields.insert("provisional".to_owned(), json!(changes));
     }
-    let mut body = response.into_body()?;
-    let detail: InstanceDetail = parse(&body)?;
-    // Only the leader probes a late instance, and it may not be the node that responded.
-    if detail.probe.is_some() && is_late(&detail) {
-        for (_, response) in client.get_from_all(&path).await {
-            let probe = response.map(|mut response| response.body.get_mut("probe").map(Value::take));
-            if let Ok(Some(probe)) = probe
-                && probe["at_ms"].as_i64() > body["probe"]["at_ms"].as_i64()
-            {
-                body["probe"] = probe;
-            }
-        }
-    }
-    Ok((describe_registered(&parse(&body)?), body))
+    Ok((text, body))
 }
 
-fn is_late(detail: &InstanceDetail) -> bool {
-    detail.now_ms > Some(detail.lease.renewed_ms.saturating_add_unsigned(detail.lease.renewal_interval_ms))
+fn provisional_row((node_id, change): (&u64, &ProvisionalChange)) -> [String; 2] {
+    let status = change.status.as_deref().unwrap_or("deregistered");
+    let age = format_duration(change.received_ms_ago.cast_signed());
+    row(
+        "Provisional",
+        &format!("callers of node {node_id} see it as {status}; sent {age} ago, and not committed"),
+    )
 }
 
-fn describe_removed(name: &str, history: &InstanceHistory) -> String {
+fn describe_unregistered(
+    name: &str,
+    history: &InstanceHistory,
+    changes: &BTreeMap<u64, ProvisionalChange>,
+) -> String {
     let mut rows = vec![row("Instance", name), row("Status", "not registered")];
+    rows.extend(changes.iter().map(provisional_row));
     let removal = history.events.iter().find(|event| matches!(event.what.as_str(), "expired" | "cancelled"));
     rows.extend(
         removal
@@ -80,7 +110,11 @@ fn describe_removed(name: &str, history: &InstanceHistory) -> String {
     table(&rows, "") + &event_table(history)
 }
 
-fn describe_registered(detail: &InstanceDetail) -> String {
+fn describe_registered(
+    detail: &InstanceDetail,
+    changes: &BTreeMap<u64, ProvisionalChange>,
+    is_quorum_lost: bool,
+) -> String {
     let lease = &detail.lease;
     let now_ms = detail.now_ms.unwrap_or(lease.renewed_ms);
     let mut rows = vec![row("Instance", &format!("{}/{}", detail.app, detail.id))];
@@ -88,10 +122,12 @@ fn describe_registered(detail: &InstanceDetail) -> String {
         detail.facts.iter().filter(|(name, _)| ["Address", "Port", "Secure port", "Zone"].contains(&&**name));
     rows.extend(addresses.map(|(name, value)| row(name, value)));
     rows.push(row("Status", &describe_status(detail, now_ms)));
+    rows.extend(changes.iter().map(provisional_row));
     rows.push(row("Registered", &ago(lease.registered_ms, now_ms)));
     rows.push(row("Last heartbeat", &describe_heartbeat(detail, now_ms)));
-    // An older node does not report the removal.
-    if let Some(removal) = &lease.removal {
+    if is_quorum_lost {
+        rows.push(row("Removal", "unknown: quorum lost, and no lease expires without one"));
+    } else if let Some(removal) = &lease.removal {
         let when = match removal.at_ms {
             Some(at_ms) if at_ms > now_ms => format!("in {}", format_duration(at_ms - now_ms)),
             Some(_) => "now".to_owned(),
@@ -99,7 +135,7 @@ fn describe_registered(detail: &InstanceDetail) -> String {
         };
         rows.push(row("Removal", &format!("{when}: {}", removal.reason)));
     }
-    rows.push(row("Last probe", &describe_probe(detail.probe.as_ref(), now_ms)));
+    rows.push(row("Last probe", &describe_probe(detail, now_ms)));
     table(&rows, "") + &detail.history.as_ref().map(event_table).unwrap_or_default()
 }
 
@@ -160,8 +196,8 @@ fn describe_heartbeat(detail: &InstanceDetail, now_ms: i64) -> String {
     format!("{text}; one is due every {}", format_duration(interval_ms))
 }
 
-fn describe_probe(probe: Option<&ProbeDetail>, now_ms: i64) -> String {
-    let Some(ProbeDetail { node_id, address, has_baseline, result, at_ms }) = probe else {
+fn describe_probe(detail: &InstanceDetail, now_ms: i64) -> String {
+    let Some(ProbeDetail { node_id, address, has_baseline, result, at_ms }) = &detail.probe else {
         return "none; only UP instances in probe_networks are probed".to_owned();
     };
     let mut text = match result.as_deref().zip(*at_ms) {
@@ -172,6 +208,9 @@ fn describe_probe(probe: Option<&ProbeDetail>, now_ms: i64) -> String {
     };
     if !has_baseline {
         text += "; until one is accepted, probes cannot remove it";
+    } else if detail.is_failing_probes() {
+        text +=
+            "; unconfirmed: this counts only if at least half of the application's instances accept probes";
     }
     text
 }
@@ -203,4 +242,26 @@ fn describe_event(event: &InstanceEvent) -> String {
     let by = if event.who.is_some() { " by" } else { "" };
     let author = describe_author(event.who.as_deref(), event.reason.as_deref());
     format!("{what}{by} {author}").trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_failed_probe_since_the_last_heartbeat_is_unconfirmed() {
+        for (result, at_ms, has_baseline, expected) in [
+            ("refused", 6000, true, true),
+            ("timed_out", 6000, true, true),
+            ("refused", 4000, true, false),
+            ("refused", 6000, false, false),
+            ("accepted", 6000, true, false),
+        ] {
+            let probe = json!({"result": result, "at_ms": at_ms, "has_baseline": has_baseline});
+            let detail: InstanceDetail =
+                parse(&json!({"lease": {"renewed_ms": 5000}, "probe": probe})).unwrap();
+            let text = describe_probe(&detail, 9000);
+            assert_eq!(text.contains("unconfirmed"), expected, "{text}");
+        }
+    }
 }

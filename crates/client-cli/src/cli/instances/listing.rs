@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::overdue::OverdueInstances;
 use crate::cli::admin_client::parse;
 use crate::cli::{plain, table};
 
-const HEADER: [&str; 5] = ["application", "instance", "status", "address", "zone"];
+const HEADER: [&str; 6] = ["application", "instance", "status", "address", "zone", "healthy"];
 
 /// The part of a Eureka instance document that the commands use. Servers send numbers as either numbers or strings.
 #[derive(Debug, Default, Deserialize)]
@@ -107,25 +108,34 @@ pub(crate) fn instances(document: &Value) -> anyhow::Result<Vec<ListedInstance>>
     Ok(applications.flat_map(|application| application.instance).chain(instance).collect())
 }
 
-pub(crate) fn instance_table(instances: &[ListedInstance]) -> String {
+pub(super) fn instance_table(instances: &[ListedInstance], overdue: &OverdueInstances) -> String {
     let mut lines = vec![HEADER.map(str::to_owned)];
-    lines.extend(instances.iter().map(line));
+    lines.extend(instances.iter().map(|instance| line(instance, overdue)));
     table(&lines, "")
 }
 
-pub(crate) fn application_table(instances: &[ListedInstance]) -> String {
-    let mut lines = vec![["application", "up", "instances"].map(str::to_owned)];
+pub(super) fn application_table(instances: &[ListedInstance], overdue: &OverdueInstances) -> String {
+    let mut lines = vec![["application", "up", "instances", "healthy"].map(str::to_owned)];
     lines.extend(instances.chunk_by(|one, other| one.app == other.app).map(|group| {
         let up = group.iter().filter(|instance| instance.status == "UP").count();
-        [plain(&group[0].app), up.to_string(), group.len().to_string()]
+        let healthy: Option<usize> =
+            group.iter().map(|instance| overdue.is_healthy(instance).map(usize::from)).sum();
+        let healthy = healthy.map_or_else(|| "unknown".to_owned(), |count| count.to_string());
+        [plain(&group[0].app), up.to_string(), group.len().to_string(), healthy]
     }));
     table(&lines, "")
 }
 
-fn line(instance: &ListedInstance) -> [String; 5] {
+fn line(instance: &ListedInstance, overdue: &OverdueInstances) -> [String; 6] {
     let status = format!("{}{}", instance.status, if instance.is_overridden() { " (set)" } else { "" });
     let address = format!("{}:{}", instance.host_name.as_deref().unwrap_or_default(), instance.port());
-    [&instance.app, instance.id(), &status, &address, instance.zone().unwrap_or_default()].map(plain)
+    let healthy = match overdue.is_healthy(instance) {
+        Some(true) => "yes",
+        Some(false) if instance.status == "UP" => "no (missing heartbeats)",
+        Some(false) => "no",
+        None => "unknown",
+    };
+    [&instance.app, instance.id(), &status, &address, instance.zone().unwrap_or("-"), healthy].map(plain)
 }
 
 #[cfg(test)]
@@ -168,11 +178,24 @@ mod tests {
     #[test]
     fn table_lists_each_instance() {
         let (one, other) = (instance("i-1", "UNKNOWN"), instance("i\u{1b}[2J", "UP"));
+        let overdue = OverdueInstances::from_page(parse(&json!({"ids": {"ORDERS": ["i-1"]}})).unwrap());
         assert_eq!(
-            instance_table(&[parse(&one).unwrap(), parse(&other).unwrap()]),
-            "application  instance  status    address  zone\n\
-             ORDERS       i-1       UP        h:80     a\n\
-             ORDERS       i\u{fffd}[2J     UP (set)  h:80     a\n"
+            instance_table(&[parse(&one).unwrap(), parse(&other).unwrap()], &overdue),
+            "application  instance  status    address  zone  healthy\n\
+             ORDERS       i-1       UP        h:80     a     no (missing heartbeats)\n\
+             ORDERS       i\u{fffd}[2J     UP (set)  h:80     a     yes\n"
         );
+    }
+
+    #[test]
+    fn health_is_unknown_if_an_older_node_lists_only_some_overdue_instances() {
+        let listed: [ListedInstance; 2] = ["i-1", "i-2"].map(|id| parse(&instance(id, "UNKNOWN")).unwrap());
+        for (matched, healthy) in [(1, "1"), (201, "unknown")] {
+            let page = json!({"matched": matched, "instances": [{"app": "ORDERS", "id": "i-1"}]});
+            assert_eq!(
+                application_table(&listed, &OverdueInstances::from_page(parse(&page).unwrap())),
+                format!("application  up  instances  healthy\nORDERS       2   2          {healthy}\n")
+            );
+        }
     }
 }

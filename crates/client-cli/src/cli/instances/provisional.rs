@@ -1,5 +1,7 @@
 //! `get provisional`: the uncommitted changes that nodes show their callers.
 
+use std::collections::BTreeMap;
+
 use anyhow::ensure;
 use rs_registry_api::instances::{ProvisionalChange, ProvisionalList};
 use serde_json::json;
@@ -26,15 +28,32 @@ pub(super) fn get(args: &GetArgs) -> anyhow::Result<()> {
 }
 
 /// Points out that a listing of committed instances differs from what the node's callers see.
-pub(super) fn print_note(client: &AdminClient, app: Option<&str>) -> anyhow::Result<()> {
-    if let Some(body) = runtime()?.block_on(try_get(client, &path(app)))
+pub(super) async fn print_note(client: &AdminClient, app: Option<&str>) {
+    if let Some(body) = try_get(client, &path(app)).await
         && let Ok(ProvisionalList { node_id, total: 1.., .. }) = parse(&body)
     {
         print_to_stderr(&format!(
             "note: callers of node {node_id} also see uncommitted changes; list them with `rs-registry get provisional`"
         ));
     }
-    Ok(())
+}
+
+/// An instance's provisional change at each node that has one, by node ID.
+pub(super) async fn of_instance(
+    client: &AdminClient,
+    app: &str,
+    id: &str,
+) -> BTreeMap<u64, ProvisionalChange> {
+    let mut changes = BTreeMap::new();
+    for (_, response) in client.get_from_all(&path(Some(app))).await {
+        if let Ok(list) =
+            response.and_then(AdminResponse::into_body).and_then(|body| parse::<ProvisionalList>(&body))
+            && let Some(change) = list.changes.into_iter().find(|change| change.id == id)
+        {
+            changes.insert(list.node_id, change);
+        }
+    }
+    changes
 }
 
 fn path(app: Option<&str>) -> String {
