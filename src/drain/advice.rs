@@ -13,6 +13,8 @@ use crate::readers::ReaderInfo;
 
 /// A caller counts as overdue once it is late by this much plus an eighth of its poll interval.
 const OVERDUE_GRACE: Duration = Duration::from_secs(1);
+/// The time for a change to reach every node, and for a response to be delivered.
+const DELIVERY_GRACE: Duration = Duration::from_secs(1);
 
 /// Adds the pending callers to a progress line.
 pub(crate) fn add(line: &mut DrainStatus, pending: &PendingCallers, timed_out: bool, now: Instant) {
@@ -22,7 +24,7 @@ pub(crate) fn add(line: &mut DrainStatus, pending: &PendingCallers, timed_out: b
     let nodes =
         pending.nodes.iter().map(|(id, left)| UnreportedNode { node_id: *id, left_ms: millis(*left) });
     line.unreported_nodes = Some(nodes.collect());
-    line.advice = Some(advice(pending, timed_out, now));
+    line.advice = Some(advice(pending, timed_out, Duration::from_millis(line.elapsed_ms), now));
 }
 
 fn caller(node: NodeId, reader: &ReaderInfo, now: Instant) -> Caller {
@@ -42,8 +44,18 @@ fn idle_time(reader: &ReaderInfo, now: Instant) -> Duration {
     now.saturating_duration_since(reader.last_read)
 }
 
+/// Whether a pending caller has completed a fetch since the drain started, `elapsed` ago. Without a cookie, that fetch
+/// may have come from another process.
+fn has_fetched_during_drain(reader: &ReaderInfo, elapsed: Duration, now: Instant) -> bool {
+    let idle = idle_time(reader, now);
+    // The last fetch may still be in flight, so judge by the one before it.
+    let fetch_age =
+        if idle < DELIVERY_GRACE { idle + reader.interval.unwrap_or(DEFAULT_POLL_INTERVAL) } else { idle };
+    reader.has_cookie && fetch_age + DELIVERY_GRACE < elapsed
+}
+
 /// Returns a hint about the caller most likely to be faulty, or otherwise how long to wait.
-fn advice(pending: &PendingCallers, timed_out: bool, now: Instant) -> String {
+fn advice(pending: &PendingCallers, timed_out: bool, elapsed: Duration, now: Instant) -> String {
     let interval = |reader: &ReaderInfo| reader.interval.unwrap_or(DEFAULT_POLL_INTERVAL);
     let readers = || pending.readers.iter().map(|(_, reader)| reader);
     let is_overdue = |reader: &&ReaderInfo| {
@@ -60,6 +72,13 @@ fn advice(pending: &PendingCallers, timed_out: bool, now: Instant) -> String {
              waiting for it in {}.",
             reader.name(),
             seconds(remaining)
+        );
+    }
+    if let Some(reader) = readers().find(|reader| has_fetched_during_drain(reader, elapsed, now)) {
+        return format!(
+            "{} has fetched, but is still behind. Unless its node lags, it owes a full fetch: restart it, and \
+             check that it compares the delta's hash code.",
+            reader.name()
         );
     }
     let max_interval = readers().map(interval).max();
@@ -106,7 +125,8 @@ mod tests {
             };
             PendingCallers { readers: vec![(1, reader)], ..PendingCallers::default() }
         };
-        let advice_for = |pending: &PendingCallers, timed_out| advice(pending, timed_out, now);
+        let advice_for =
+            |pending: &PendingCallers, timed_out| advice(pending, timed_out, Duration::ZERO, now);
         assert_eq!(advice_for(&pending(12, false), false), "All callers should fetch again within 18 s.");
         assert_eq!(advice_for(&pending(31, false), false), "The callers are about to fetch again.");
         assert_eq!(
@@ -121,6 +141,15 @@ mod tests {
         assert!(
             advice_for(&pending(0, true), false).contains("is connected but has not accepted the change")
         );
+        for (idle_secs, elapsed_secs, is_owed) in
+            [(12, 20, true), (12, 10, false), (0, 20, false), (0, 40, true)]
+        {
+            let mut callers = pending(idle_secs, false);
+            let elapsed = Duration::from_secs(elapsed_secs);
+            assert_eq!(advice(&callers, true, elapsed, now).contains("owes a full fetch"), is_owed);
+            callers.readers[0].1.has_cookie = false;
+            assert!(!advice(&callers, true, elapsed, now).contains("owes a full fetch"));
+        }
         let restarted = PendingCallers { nodes: vec![(2, 7 * SECOND)], ..PendingCallers::default() };
         assert_eq!(advice_for(&restarted, false), "All callers should fetch again within 7 s.");
         assert_eq!(advice_for(&restarted, true), "Drain again in 7 s.");

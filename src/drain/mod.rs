@@ -10,6 +10,7 @@ use std::time::Duration;
 pub(crate) use callers::DrainCallers;
 use callers::{PeerWait, PendingCallers};
 use futures_util::FutureExt;
+use rs_registry_api::readers::{DRAIN_INTERRUPTED_REASON, DRAIN_TIMED_OUT_REASON};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{CommandOutcome, InstanceKey, LaneApp, Origin, Registry, Status};
@@ -227,9 +228,16 @@ impl Drain {
                 }
             }
         };
-        if let DrainProgress::Ended(_) = progress {
+        if let DrainProgress::Ended(outcome) = &progress {
+            let requester = match outcome {
+                DrainOutcome::Drained => self.requester.clone(),
+                DrainOutcome::TimedOut(_) => self.requester.with_reason(Some(DRAIN_TIMED_OUT_REASON.into())),
+                DrainOutcome::BackInService(_) | DrainOutcome::ShuttingDown => {
+                    self.requester.with_reason(Some(DRAIN_INTERRUPTED_REASON.into()))
+                }
+            };
             // Commit this before responding: a replacement with the same ID may register right afterward.
-            self.ends_with_registration = Some(finish(&self.context, &self.requester, &self.keys).await);
+            self.ends_with_registration = Some(finish(&self.context, &requester, &self.keys).await);
             self.phase = DrainPhase::Finished;
         }
         Some(progress)
@@ -282,8 +290,9 @@ impl Drop for Drain {
             Ok(runtime),
         ) = (self.phase, Handle::try_current())
         {
-            let (context, requester, keys) =
-                (self.context.clone(), std::mem::take(&mut self.requester), std::mem::take(&mut self.keys));
+            let context = self.context.clone();
+            let requester = self.requester.with_reason(Some(DRAIN_INTERRUPTED_REASON.into()));
+            let keys = std::mem::take(&mut self.keys);
             // The request's task is ending, so spawn a new one. The write timeouts bound its lifetime.
             runtime.spawn(async move { finish(&context, &requester, &keys).await }.boxed());
         }

@@ -1,6 +1,7 @@
 //! Turns a captured entry into events. This is a pure function, and the only place where text enters the history, so
 //! it redacts secrets.
 
+use rs_registry_api::readers::{DRAIN_INTERRUPTED_REASON, DRAIN_TIMED_OUT_REASON};
 use rs_registry_core::command::ClusterEvent;
 use rs_registry_core::registry::{
     AlertUpdate, Change, ChangeCause, EncodedInstance, InstanceKey, Notification, Registration, Status,
@@ -37,6 +38,9 @@ pub(super) fn events(position: AppliedPosition, capture: Capture) -> Vec<Event> 
                 event.who = author.user.to_string();
             }
         }
+        if is_incomplete_drain(&event) {
+            event.kind = EventKind::TakenOut.into();
+        }
         events.push(Event { at_ms: position.at_ms, before, after, ..event });
     }
     events.reverse();
@@ -44,6 +48,12 @@ pub(super) fn events(position: AppliedPosition, capture: Capture) -> Vec<Event> 
         event.seq = (position.index << ORDINAL_BITS) + ordinal.min((1 << ORDINAL_BITS) - 1);
     }
     events
+}
+
+/// Every drain ends with the same command, so only the reason shows that the instance may still receive calls.
+fn is_incomplete_drain(event: &Event) -> bool {
+    event.kind() == EventKind::Drained
+        && matches!(event.reason.as_str(), DRAIN_TIMED_OUT_REASON | DRAIN_INTERRUPTED_REASON)
 }
 
 type InstanceChange<'c> = (&'c InstanceKey, Option<&'c Registration>, Option<&'c Registration>);

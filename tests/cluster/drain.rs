@@ -157,6 +157,47 @@ fn drain_waits_for_readers_and_is_cleared_by_registration() {
 }
 
 #[test]
+fn only_a_completed_drain_is_recorded_as_drained() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.nodes[0].spec.http;
+    let completed = register(addr);
+    assert_eq!(drain(&completed, "&settle=0s").expect(addr).status, 200);
+
+    // This caller never fetches again.
+    let fetch = Request::get("/eureka/apps/delta").header("User-Agent", "a caller");
+    assert_eq!(fetch.expect(addr).status, 200);
+    assert_eq!(drain(&Document::new("ORDERS", "o-2"), "&settle=0s&timeout=0s").expect(addr).status, 504);
+    until("the timeout is recorded", || {
+        let text = Request::get("/api/changes?kind=taken_out").expect(addr).text();
+        if text.contains("drain timed out") { Ok(()) } else { Err(text) }
+    });
+    let drained = Request::get("/api/changes?kind=drained").expect(addr).text();
+    assert!(drained.contains("o-1") && !drained.contains("o-2"), "{drained}");
+}
+
+#[test]
+fn only_instances_that_send_heartbeats_need_force() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.nodes[0].spec.http;
+    let urls = format!("--urls=http://{addr}");
+    let live = Document::new("LIVE", "l-1").lease_secs(600).set("metadata", json!({"zone": "a"}));
+    let dead = Document::new("DEAD", "d-1")
+        .set("leaseInfo", json!({"renewalIntervalInSecs": 1, "durationInSecs": 24}))
+        .set("metadata", json!({"zone": "a"}));
+    for document in [&live, &dead] {
+        assert_eq!(document.register().expect(addr).status, 204);
+    }
+    let drain_zone = ["drain", "--match", "zone=a", urls.as_str()];
+    assert!(run_err(&drain_zone).contains("would leave DEAD, LIVE with"));
+    until("the instance is missing heartbeats", || {
+        let page = Request::get("/api/instances?status=SILENT").expect(addr);
+        if page.value()["matched"] == 1 { Ok(()) } else { Err(page.text()) }
+    });
+    assert!(run_err(&drain_zone).contains("would leave LIVE with"));
+    run_ok(&["drain", "DEAD", "d-1", "--settle", "0s", &urls]);
+}
+
+#[test]
 fn drain_ends_when_client_disconnects() {
     let cluster = Cluster::start(1);
     let addr = cluster.nodes[0].spec.http;

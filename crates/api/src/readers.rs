@@ -83,6 +83,11 @@ pub struct RestartedNode {
     pub complete_in_ms: u64,
 }
 
+/// The reason of the `taken_out` event that replaces `drained` after a timeout. Raft logs contain this text.
+pub const DRAIN_TIMED_OUT_REASON: &str = "drain timed out";
+/// Like [`DRAIN_TIMED_OUT_REASON`], for a drain that ended early for any other cause.
+pub const DRAIN_INTERRUPTED_REASON: &str = "drain was interrupted";
+
 /// The most instances in one [`DrainRequest`].
 pub const MAX_DRAIN_INSTANCES: usize = 10_000;
 

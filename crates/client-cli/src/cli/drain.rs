@@ -12,6 +12,7 @@ use hyper::{Method, StatusCode};
 use progress::PeerWait;
 use rs_registry_api::InstanceRef;
 use rs_registry_api::auth::AUTH_ERROR_HEADER;
+use rs_registry_api::instances::InstancePage;
 use rs_registry_api::readers::{DrainRequest, DrainState, DrainStatus, MAX_DRAIN_INSTANCES};
 use rs_registry_support::http_client::{ClientRequest, ServerUrl, read_response};
 use rs_registry_support::input::parse_duration;
@@ -21,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::progress::{ProgressLine, describe_pending_callers, describe_progress};
 use super::admin_client::{
     AdminClient, AdminResponse, MAX_RESPONSE_BYTES, REQUEST_TIMEOUT, UrlFailures, diagnose_unavailability,
+    parse,
 };
 use super::instances::listing::ListedInstance;
 use super::instances::{encode_segment, listing};
@@ -66,6 +68,8 @@ pub struct DrainArgs {
     peer_wait: Option<Duration>,
 
     /// Drain even if an application would be left with no UP instance
+    ///
+    /// Instances that are missing heartbeats can be drained without it.
     #[arg(long)]
     force: bool,
 
@@ -84,6 +88,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay before retrying all nodes after losing the one that ran the drain.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_LINE_BYTES: usize = 1 << 20;
+/// The largest page that `/api/instances` serves.
+const INSTANCE_PAGE_SIZE: usize = 200;
 
 /// State for resuming a drain after a node fails or a proxy closes the response.
 struct DrainResumeState {
@@ -181,7 +187,7 @@ fn preview(selection: &DrainSelection, args: &DrainArgs) -> anyhow::Result<()> {
     args.output.print(&table(&lines, ""), &json)?;
     selection.check(args.force)?;
     if !selection.emptied.is_empty() {
-        print_to_stderr(&format!("warning: {}", selection.describe_emptied()));
+        print_to_stderr(&format!("warning: {}", describe_emptied(&selection.emptied)));
     }
     print_to_stderr(&format!("dry run: would drain {}; nothing was changed", selection.describe()));
     Ok(())
@@ -196,7 +202,7 @@ async fn resolve_instances(client: &AdminClient, args: &DrainArgs) -> anyhow::Re
         bail!(instances::not_found_message(client, app, None).await);
     }
     let listed = listing::instances(&response.into_body()?)?;
-    let selection = select(&listed, args.instance.as_deref(), &args.matches);
+    let mut selection = select(&listed, args.instance.as_deref(), &args.matches);
     if selection.instances.is_empty() {
         match (&args.app, &args.instance) {
             (Some(app), Some(id)) => {
@@ -205,7 +211,35 @@ async fn resolve_instances(client: &AdminClient, args: &DrainArgs) -> anyhow::Re
             _ => bail!("no instance matches this metadata"),
         }
     }
+    if !args.force
+        && let Err(error) = exempt_overdue_instances(client, &mut selection).await
+    {
+        print_to_stderr(&format!(
+            "warning: cannot list the instances that are missing heartbeats: {error:#}"
+        ));
+    }
     Ok(selection)
+}
+
+/// An instance that is missing heartbeats is still listed as UP, but is presumably dead.
+async fn exempt_overdue_instances(
+    client: &AdminClient,
+    selection: &mut DrainSelection,
+) -> anyhow::Result<()> {
+    let mut offset = 0;
+    while !selection.protected.is_empty() {
+        let path = format!("/api/instances?status=SILENT&limit={INSTANCE_PAGE_SIZE}&offset={offset}");
+        let body = client.request(Method::GET, &path, None).await?.into_body()?;
+        let page: InstancePage<'static> = parse(&body)?;
+        for row in page.instances {
+            selection.protected.remove(&(row.app.into_owned(), row.id.into_owned()));
+        }
+        offset += INSTANCE_PAGE_SIZE;
+        if offset >= page.matched {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Runs the drain on the first node that accepts it, and resumes on another if that node fails.
@@ -358,15 +392,18 @@ pub(crate) struct DrainSelection {
     pub instances: Vec<InstanceRef>,
     /// Applications that would be left with no UP instance.
     pub emptied: BTreeSet<String>,
+    /// The UP instances of those applications that need `--force`, by application and ID.
+    protected: BTreeSet<(String, String)>,
 }
 
 impl DrainSelection {
     /// Fails if these instances may not be drained.
     fn check(&self, force: bool) -> anyhow::Result<()> {
+        let protected_apps: BTreeSet<String> = self.protected.iter().map(|(app, _)| app.clone()).collect();
         ensure!(
-            force || self.emptied.is_empty(),
+            force || protected_apps.is_empty(),
             "{}; start another one first, or pass --force",
-            self.describe_emptied()
+            describe_emptied(&protected_apps)
         );
         ensure!(
             self.instances.len() <= MAX_DRAIN_INSTANCES,
@@ -382,11 +419,11 @@ impl DrainSelection {
             many => format!("{} instances", many.len()),
         }
     }
+}
 
-    fn describe_emptied(&self) -> String {
-        let apps: Vec<&str> = self.emptied.iter().map(String::as_str).collect();
-        format!("draining would leave {} with no UP instance", apps.join(", "))
-    }
+fn describe_emptied(apps: &BTreeSet<String>) -> String {
+    let apps: Vec<&str> = apps.iter().map(String::as_str).collect();
+    format!("draining would leave {} with no UP instance", apps.join(", "))
 }
 
 /// Selects the instance with `id` if there is one, otherwise all instances that satisfy every match.
@@ -406,14 +443,15 @@ pub(crate) fn select(
         let is_up = instance.status == "UP";
         if is_selected {
             if is_up {
-                selection.emptied.insert(app.clone());
+                selection.protected.insert((app.clone(), instance.id().to_owned()));
             }
             selection.instances.push(InstanceRef { app, id: instance.id().to_owned() });
         } else if is_up {
             still_up.insert(app);
         }
     }
-    selection.emptied.retain(|app| !still_up.contains(app));
+    selection.protected.retain(|(app, _)| !still_up.contains(app));
+    selection.emptied = selection.protected.iter().map(|(app, _)| app.clone()).collect();
     selection.instances.sort_unstable_by(|one, other| (&one.app, &one.id).cmp(&(&other.app, &other.id)));
     selection
 }
