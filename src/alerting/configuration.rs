@@ -118,15 +118,17 @@ fn override_alert(app: &str, overrides: &[Override<'_>], now_ms: i64) -> Option<
 }
 
 /// `has_remote_instances` says whether any other application has an instance that is not [local](is_local).
+/// Local instances are no mistake if `is_registry_local`, because all of their callers are on the same host.
 pub(crate) fn client_misconfigurations(
     applications: &[ScannedApplication<'_>],
     has_remote_instances: bool,
+    is_registry_local: bool,
 ) -> Vec<Alert> {
     let applications = || applications.iter().filter(|app| !app.is_lane);
     let is_distributed =
         has_remote_instances || applications().flat_map(|app| app.instances).any(|it| !is_local(&it.summary));
     applications()
-        .flat_map(|app| [undiscoverable(app, is_distributed), misconfigured(app)])
+        .flat_map(|app| [undiscoverable(app, is_distributed && !is_registry_local), misconfigured(app)])
         .flatten()
         .collect()
 }

@@ -40,6 +40,8 @@ pub(super) struct RegistryFacts {
     pub duplicate_ids: Vec<DuplicateId>,
     /// The event history is complete from this time on.
     pub events_since_ms: i64,
+    /// Whether this node serves clients only on loopback.
+    pub is_registry_local: bool,
 }
 
 impl RegistryFacts {
@@ -62,6 +64,7 @@ impl RegistryFacts {
             expiries: RecentExpiries::of(registry),
             duplicate_ids: Vec::new(),
             events_since_ms: 0,
+            is_registry_local: false,
         }
     }
 }
@@ -118,7 +121,11 @@ impl InstanceReport {
         let unregistered = &facts.unregistered_overrides;
         alerts.extend(configuration::overrides(&instances, unregistered, &domains, clock.now_ms));
         let has_remote_instances = steady.iter().any(|it| it.has_remote_instances);
-        alerts.extend(configuration::client_misconfigurations(&applications, has_remote_instances));
+        alerts.extend(configuration::client_misconfigurations(
+            &applications,
+            has_remote_instances,
+            facts.is_registry_local,
+        ));
         alerts.extend(configuration::duplicates(&instances, &facts.duplicate_ids));
         alerts.extend(domains.alerts);
 

@@ -2,6 +2,7 @@
 //! transitions and cluster events.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -69,6 +70,8 @@ pub struct HealthMonitor {
     /// Locked during a scan, so that concurrent callers share one.
     cached: Mutex<Option<CachedReport>>,
     pub(crate) digests: DigestCache,
+    /// Whether this node serves clients only on loopback.
+    pub(crate) is_registry_local: bool,
 }
 
 impl HealthMonitor {
@@ -93,7 +96,12 @@ impl HealthMonitor {
             cluster_watch,
             cached,
             digests,
+            is_registry_local: false,
         }
+    }
+
+    pub(crate) fn with_http_addr(self, http_addr: SocketAddr) -> Self {
+        Self { is_registry_local: http_addr.ip().is_loopback(), ..self }
     }
 
     /// The current log time. Compute ages from this, because it can differ from the wall clock.
@@ -158,7 +166,12 @@ impl HealthMonitor {
             self.machine.duplicate_ids().active(clock.now_ms),
             self.machine.history().extent(clock.now_ms).0,
         );
-        let facts = RegistryFacts { duplicate_ids, events_since_ms, ..facts };
+        let facts = RegistryFacts {
+            duplicate_ids,
+            events_since_ms,
+            is_registry_local: self.is_registry_local,
+            ..facts
+        };
         let report = Arc::new(InstanceReport::new(&view, &facts, clock, |app| self.digests.get(app, clock)));
         CachedReport {
             report,

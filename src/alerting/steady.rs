@@ -67,7 +67,7 @@ impl Digest {
         let is_enough = |minimum: u32| (1..=instances.len()).contains(&(minimum as usize));
         let is_steady = !scanned.is_lane
             && instances.iter().filter_map(|it| it.summary.min_instances()).all(is_enough)
-            && client_misconfigurations(std::slice::from_ref(&scanned), true).is_empty();
+            && client_misconfigurations(std::slice::from_ref(&scanned), true, false).is_empty();
         let late_after_ms =
             instances.iter().map(|scanned| late_after_ms(scanned.registration().lease_terms())).min()?;
         is_steady.then(|| Self {

@@ -28,6 +28,7 @@ pub(crate) fn application_detail(
     health: &HealthState,
     view: &View,
     clock: HealthClock,
+    is_registry_local: bool,
 ) -> Option<ApplicationDetail> {
     let app_instances = view.application(app).into_iter().flat_map(AppView::named_instances);
     let scanned: Vec<ScannedInstance<'_>> =
@@ -41,7 +42,7 @@ pub(crate) fn application_detail(
     for named in sharing.into_iter().flat_map(AppView::named_instances) {
         names.count(&ScannedInstance::new(named, clock));
     }
-    let is_distributed = scan(view, clock).any(|other| !is_local(&other.summary));
+    let is_distributed = !is_registry_local && scan(view, clock).any(|other| !is_local(&other.summary));
     let (served, more_served) = names.finish();
     let (cells, more_cells) = truncate_with_count(cells(group.instances), MAX_CELLS);
     let (metadata, more_metadata) = truncate_with_count(compared(group.instances), MAX_METADATA_KEYS);
@@ -124,6 +125,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_registry_beyond_loopback_warns_about_localhost() {
+        let mut registry = Registry::default();
+        for host in ["localhost", "laptop"] {
+            let key = key_of("A", host);
+            let instance = Instance { host_name: host.into(), ..plain_instance(&key) };
+            registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
+        }
+        let view = View::from_registry(&registry, 1);
+        let app = key_of("A", "a").app;
+        let clock = HealthClock::new(0, None);
+        for is_registry_local in [false, true] {
+            let detail =
+                application_detail(&app, &HealthState::default(), &view, clock, is_registry_local).unwrap();
+            let has_warning = detail.findings.iter().any(|warning| warning.text.contains("as localhost"));
+            assert_eq!(has_warning, !is_registry_local);
+        }
+    }
+
+    #[test]
     fn detail_groups_instances_by_version_zone_and_metadata() {
         let mut registry = Registry::default();
         for (id, version, zone, vip, status) in [
@@ -150,7 +170,7 @@ mod tests {
         let view = View::from_registry(&registry, 1);
         let clock = HealthClock::new(0, None);
         let detail_for =
-            |app| application_detail(&key_of(app, "a").app, &HealthState::default(), &view, clock);
+            |app| application_detail(&key_of(app, "a").app, &HealthState::default(), &view, clock, false);
         let detail = detail_for("A").expect("application should exist");
         let cells: Vec<_> = detail
             .cells

@@ -151,7 +151,8 @@ impl AppState {
             wall_clock.clone(),
             proposer.clone(),
             config.expiry_policy(),
-        );
+        )
+        .with_http_addr(config.http_addr);
         let (metrics, voter) = (state_machine.metrics().clone(), consensus.clone());
         let is_electing = move || !voter.knows_leader() && voter.last_contact() < MAX_ELECTION_DURATION;
         Self {

@@ -411,8 +411,8 @@ fn a_name_does_not_silence_everything_while_another_alert_fires() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     register(addr, "ORDERS", 1, "UP");
-    Document::new("ORDERS", "local")
-        .set("hostName", json!("localhost"))
+    Document::new("ORDERS", "no-port")
+        .set("port", json!({"$": 8080, "@enabled": "false"}))
         .register()
         .expect_eventually(addr, 204);
     let error = run_err(&[

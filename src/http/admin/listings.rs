@@ -192,7 +192,8 @@ pub(crate) async fn application(
     let response = listing(&state, move |state| {
         let view = state.state_machine.view();
         let clock = state.health.clock();
-        match application_detail(&app, &state.state_machine.with_registry(Registry::health), &view, clock) {
+        let health = state.state_machine.with_registry(Registry::health);
+        match application_detail(&app, &health, &view, clock, state.health.is_registry_local) {
             Some(mut application) => {
                 application.renewed_elsewhere = state.state_machine.with_registry(|registry| {
                     registry
