@@ -22,7 +22,7 @@ pub struct DevCluster {
     pub first_port: u16,
     /// The example commands printed at startup.
     pub commands: Vec<String>,
-    /// The lines printed after those commands.
+    /// The lines printed after the banner.
     pub output: mpsc::Receiver<String>,
 }
 
@@ -43,11 +43,15 @@ impl DevCluster {
         thread::spawn(move || output.lines().map_while(Result::ok).for_each(|line| drop(send.send(line))));
         let deadline = Instant::now() + START_TIMEOUT;
         let next = || lines.recv_timeout(deadline.saturating_duration_since(Instant::now()));
-        let banner =
-            std::iter::from_fn(|| next().ok()).take_while(|line| !line.contains("# kill the leader"));
-        let commands: Vec<String> = banner.filter(|line| line.starts_with("curl ")).collect();
-        assert_eq!(commands.len(), 2, "example commands: {commands:?}");
-        Self { process, first_port, commands, output: lines }
+        let banner: Vec<String> =
+            std::iter::from_fn(|| next().ok()).take_while(|line| !line.starts_with("Dashboard: ")).collect();
+        // Each command follows a comment, as do the Spring properties.
+        let examples =
+            banner.windows(2).filter(|pair| pair[0].starts_with("# ") && !pair[0].starts_with("# Spring"));
+        let commands = examples.map(|pair| pair[1].clone()).collect();
+        let cluster = Self { process, first_port, commands, output: lines };
+        assert!(cluster.commands.len() >= 2, "no example commands: {banner:#?}");
+        cluster
     }
 
     /// Waits until all nodes have applied the same entries. The example commands write and read at different nodes.
@@ -59,7 +63,7 @@ impl DevCluster {
         });
     }
 
-    fn addrs(&self) -> impl Iterator<Item = SocketAddr> {
+    pub fn addrs(&self) -> impl Iterator<Item = SocketAddr> {
         (self.first_port..self.first_port + NODES).map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
     }
 }

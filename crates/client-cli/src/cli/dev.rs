@@ -4,6 +4,7 @@ mod child;
 mod demo;
 mod monitor;
 
+use std::ffi::OsStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -22,6 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::child::{NodeProcess, StopRequest, SupervisorExit};
+use self::demo::DemoFleet;
 use self::monitor::ClusterMonitor;
 use super::StopSignals;
 
@@ -55,9 +57,13 @@ pub struct DevArgs {
     #[arg(long)]
     ephemeral: bool,
 
-    /// Run a sample fleet of DEMO-* applications; implies --ephemeral
+    /// Run a sample fleet of DEMO-* applications on 127.0.0.1, and probe that address; implies --ephemeral
     #[arg(long)]
     demo: bool,
+
+    /// Probe silent instances in these networks, and remove those that are dead: 127.0.0.1,private
+    #[arg(long, value_name = "NETWORK,...", conflicts_with = "demo")]
+    probe_networks: Option<String>,
 }
 
 /// Runs until a signal has stopped all nodes. Ports and directories are checked before any node starts.
@@ -85,10 +91,7 @@ pub fn run(args: DevArgs) -> anyhow::Result<()> {
     if let Some(warning) = exposure_warning(&plans) {
         console.log(&warning);
     }
-    if args.demo {
-        runtime.spawn(demo::DemoFleet::new(&plans)?.run());
-    }
-    let outcome = runtime.block_on(supervise(executable, plans, &directory, console, args.demo));
+    let outcome = runtime.block_on(supervise(executable, plans, &directory, console, &args));
     // A cleanup error takes precedence, so that the user learns of a leftover directory.
     directory.close().and(outcome)
 }
@@ -98,9 +101,12 @@ async fn supervise(
     plans: Vec<NodePlan>,
     directory: &ClusterDir,
     console: Console,
-    is_demo: bool,
+    args: &DevArgs,
 ) -> anyhow::Result<()> {
     let mut signals = StopSignals::listen().context("cannot listen for signals")?;
+    let program = program_word(&std::env::args_os().next().unwrap_or_default(), &executable);
+    let fleet = if args.demo { Some(DemoFleet::start(&plans, &program).await?) } else { None };
+    let probe_networks = if args.demo { Some(LOCALHOST.to_string()) } else { args.probe_networks.clone() };
     let (stop, stopping) = watch::channel(StopRequest::No);
     let mut processes = JoinSet::new();
     let mut pids = Vec::new();
@@ -108,7 +114,10 @@ async fn supervise(
         let (pid, pid_rx) = watch::channel(None);
         pids.push(pid_rx);
         let mut command = child::command(&executable, plan, &plans, &directory.node_dir(plan.id));
-        if is_demo && std::env::var_os(LOG_FILTER_VARIABLE).is_none() {
+        if let Some(networks) = &probe_networks {
+            command.arg(format!("--probe-networks={networks}"));
+        }
+        if args.demo && std::env::var_os(LOG_FILTER_VARIABLE).is_none() {
             // The fleet's audit log would scroll the banner out of view.
             command.env(LOG_FILTER_VARIABLE, "warn");
         }
@@ -117,8 +126,14 @@ async fn supervise(
     // Created after spawning the nodes so that it does not delay their startup.
     let client = StatusClient::new().context("cannot create the node status client")?;
     let mut monitor = JoinSet::new();
-    let epilogue = plans.first().filter(|_| is_demo).map(demo::suggestions);
-    monitor.spawn(ClusterMonitor::new(plans, pids, client, console.clone(), epilogue).run());
+    let demo_commands = fleet.as_ref().map(|fleet| fleet.commands.clone());
+    let cluster_monitor = ClusterMonitor::new(plans, pids, client, console.clone(), demo_commands);
+    monitor.spawn(async move {
+        if let Some(fleet) = fleet {
+            fleet.warm_up().await;
+        }
+        cluster_monitor.run().await;
+    });
 
     let mut exits = Vec::new();
     loop {
@@ -138,6 +153,22 @@ async fn supervise(
     }
     console.log("all nodes have stopped");
     Ok(())
+}
+
+/// The shell word that runs this binary from any directory: its name if it was found in `PATH`, or else its path.
+fn program_word(invoked_as: &OsStr, executable: &Path) -> String {
+    match invoked_as.to_str() {
+        Some(name) if !name.is_empty() && !name.contains('/') => shell_word(name),
+        _ => shell_word(&executable.to_string_lossy()),
+    }
+}
+
+/// Quotes `text` if a shell would split or expand it.
+fn shell_word(text: &str) -> String {
+    if text.chars().all(|letter| letter.is_ascii_alphanumeric() || "/.,:_-".contains(letter)) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 fn escalate_stop(stop: StopRequest, signal: &str, console: &Console) -> StopRequest {
@@ -367,6 +398,17 @@ mod tests {
     use tokio::net::TcpSocket;
 
     use super::*;
+
+    #[test]
+    fn printed_commands_work_without_installing() {
+        for (invoked_as, executable, expected) in [
+            ("rs-registry", "/usr/bin/rs-registry", "rs-registry"),
+            ("target/debug/rs-registry", "/src/target/debug/rs-registry", "/src/target/debug/rs-registry"),
+            ("./rs-registry", "/Ann's code/rs-registry", r"'/Ann'\''s code/rs-registry'"),
+        ] {
+            assert_eq!(program_word(OsStr::new(invoked_as), Path::new(executable)), expected);
+        }
+    }
 
     #[test]
     fn nodes_get_consecutive_ports() {

@@ -1,20 +1,22 @@
-//! The sample fleet of `dev --demo`. Its instances register, renew and fetch like real clients, but serve nothing.
+//! The sample fleet of `dev --demo`. Its instances listen on loopback, and register, renew and fetch like real clients.
+
+mod caller;
+mod client;
+mod instance;
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use hyper::header::{self, HeaderValue};
-use hyper::{Method, StatusCode};
-use rs_registry_support::http_client::{ClientRequest, HttpClient, ServerUrl};
-use serde_json::{Value, json};
-use tokio::time::sleep;
+use rs_registry_support::http_client::ServerUrl;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
+use self::caller::SampleCaller;
+use self::instance::SampleInstance;
 use super::NodePlan;
-use crate::cli::admin_client::{AdminClient, MAX_RESPONSE_BYTES};
-use crate::cli::instances::instance_path;
-use crate::cli::nodes::{Credentials, TlsArgs};
 
 /// Names and instance counts.
 const APPLICATIONS: [(&str, u32); 6] =
@@ -30,21 +32,16 @@ const FAILING_APPLICATION: &str = "payments";
 const FAILURE_ROUNDS: Range<u32> = 33..48;
 /// The deployment and the failure repeat every ten minutes. Much more often, and the history would collapse their events.
 const ROUNDS_PER_CYCLE: u32 = 300;
-const ZONES: [&str; 3] = ["zone-a", "zone-b", "zone-c"];
+/// The banner suggests crashing its first instance. It has enough others that this raises no warning.
+const CRASHING_APPLICATION: &str = "search";
+/// A registration and two heartbeats. From then on, a node probes an instance as soon as its connection closes.
+const WARM_UP_ROUNDS: u32 = 3;
+const WARM_UP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The length of a round of heartbeats and fetches.
 const INTERVAL: Duration = Duration::from_secs(2);
-const LEASE_SECS: u32 = 30;
 
-/// The end of the startup banner.
-pub(super) fn suggestions(node: &NodePlan) -> String {
-    let url = format!("http://{}", node.local_http_addr());
-    format!(
-        "# drain a sample instance\n\
-         rs-registry drain DEMO-ORDERS orders-1 --settle 1s --urls {url}\n\n\
-         In the next two minutes, DEMO-CATALOG is deployed, and an instance of DEMO-PAYMENTS fails and recovers.\n\n\
-         Dashboard: {url}/"
-    )
-}
+pub(super) const SCRIPT_SUMMARY: &str =
+    "In the next two minutes, DEMO-CATALOG is deployed, and an instance of DEMO-PAYMENTS fails and recovers.";
 
 /// The status of each instance that should be registered in this round, by its number.
 fn desired_instances(name: &str, count: u32, round: u32) -> BTreeMap<u32, &'static str> {
@@ -67,95 +64,110 @@ fn desired_instances(name: &str, count: u32, round: u32) -> BTreeMap<u32, &'stat
 }
 
 pub(super) struct DemoFleet {
-    writer: AdminClient,
-    reader: HttpClient,
+    /// The fleet's part of the banner.
+    pub commands: String,
+    /// The number of rounds that each application has completed.
+    rounds: Vec<watch::Receiver<u32>>,
 }
 
 impl DemoFleet {
-    pub(super) fn new(plans: &[NodePlan]) -> anyhow::Result<Self> {
-        let urls = plans.iter().map(|plan| format!("http://{}", plan.local_http_addr()).parse::<ServerUrl>());
-        let writer =
-            AdminClient::new(urls.collect::<Result<_, _>>()?, &TlsArgs::default(), &Credentials::default())?;
-        Ok(Self { writer, reader: HttpClient::new(None, INTERVAL)? })
+    /// The fleet runs until the runtime stops. `program` is the shell word that runs this binary.
+    pub(super) async fn start(plans: &[NodePlan], program: &str) -> anyhow::Result<Self> {
+        let urls: Vec<String> =
+            plans.iter().map(|plan| format!("http://{}", plan.local_http_addr())).collect();
+        let nodes = urls.iter().map(|url| url.parse::<ServerUrl>()).collect::<Result<Vec<_>, _>>()?;
+        let mut commands = String::new();
+        let mut rounds = Vec::new();
+        for (first_version, (name, count)) in (0..).zip(APPLICATIONS) {
+            let first = SampleInstance::start(name, 0, &nodes).await?;
+            if name == CRASHING_APPLICATION {
+                commands = example_commands(&first, program, &super::shell_word(&urls.join(",")));
+            }
+            let instances = BTreeMap::from([(0, first)]);
+            let application =
+                SampleApplication { name, count, first_version, nodes: nodes.clone(), instances };
+            let (sender, receiver) = watch::channel(0);
+            rounds.push(receiver);
+            tokio::spawn(application.run(sender));
+            tokio::spawn(SampleCaller::new(name, &nodes)?.run());
+        }
+        Ok(Self { commands, rounds })
     }
 
-    /// Runs until dropped. Like real clients, it ignores failures and tries again in the next round.
-    pub(super) async fn run(self) {
-        let applications =
-            (0..).zip(APPLICATIONS).map(|(index, (name, count))| self.run_application(index, name, count));
-        let callers = APPLICATIONS.map(|(name, _)| self.run_caller(name));
-        tokio::join!(join_all(applications), join_all(callers));
+    /// Waits until the commands work as described. It times out, so that a cluster that does not start is reported.
+    pub(super) async fn warm_up(mut self) {
+        let warming = async {
+            for rounds in &mut self.rounds {
+                // An error means that the runtime is stopping.
+                let _ = rounds.wait_for(|rounds| *rounds >= WARM_UP_ROUNDS).await;
+            }
+        };
+        let _ = timeout(WARM_UP_TIMEOUT, warming).await;
     }
+}
 
-    async fn run_application(&self, index: u32, name: &str, count: u32) {
-        let app = format!("DEMO-{}", name.to_uppercase());
-        let path = |number: u32| instance_path(&app, &format!("{name}-{}", number + 1));
-        let mut registered = BTreeMap::new();
+fn example_commands(crashing: &SampleInstance, program: &str, urls: &str) -> String {
+    let SampleInstance { app, id, address, .. } = crashing;
+    format!(
+        "# crash a sample instance; a probe removes it within 3 s\n\
+         curl -X POST http://{address}/crash\n\n\
+         # see why it was removed\n\
+         sleep 3 && {program} describe {app} {id} --urls {urls}\n\n\
+         # drain a sample instance\n\
+         {program} drain DEMO-ORDERS orders-1 --settle 1s --urls {urls}\n\n"
+    )
+}
+
+struct SampleApplication {
+    name: &'static str,
+    count: u32,
+    /// The minor version before the first deployment.
+    first_version: u32,
+    nodes: Vec<ServerUrl>,
+    /// By number.
+    instances: BTreeMap<u32, SampleInstance>,
+}
+
+impl SampleApplication {
+    async fn run(mut self, completed_rounds: watch::Sender<u32>) {
         let mut round = 0;
         loop {
-            let desired = desired_instances(name, count, round);
-            for (&number, &status) in &desired {
-                if registered.get(&number) == Some(&status)
-                    && self.send(Method::PUT, &path(number), None).await != Some(StatusCode::NOT_FOUND)
-                {
-                    continue;
-                }
-                // This range is reserved for documentation.
-                let ip = format!("192.0.2.{}", 20 * index + number % 20 + 1);
-                let document = json!({"instance": {
-                    "app": app,
-                    "instanceId": format!("{name}-{}", number + 1),
-                    "hostName": ip,
-                    "ipAddr": ip,
-                    "port": {"$": 8080, "@enabled": "true"},
-                    "vipAddress": app.to_lowercase(),
-                    "status": status,
-                    "dataCenterInfo": {"name": "MyOwn"},
-                    "leaseInfo": {"renewalIntervalInSecs": INTERVAL.as_secs(), "durationInSecs": LEASE_SECS},
-                    "metadata": {"zone": ZONES[number as usize % ZONES.len()], "version": format!("1.{}.0", index + number / count)},
-                }});
-                let response = self.send(Method::POST, &format!("/eureka/apps/{app}"), Some(&document)).await;
-                if response == Some(StatusCode::NO_CONTENT) {
-                    registered.insert(number, status);
-                }
-            }
-            if let Some(number) = registered.keys().copied().find(|number| !desired.contains_key(number)) {
-                let response = self.send(Method::DELETE, &path(number), None).await;
-                if matches!(response, Some(StatusCode::OK | StatusCode::NOT_FOUND)) {
-                    registered.remove(&number);
-                }
-            }
+            let desired = desired_instances(self.name, self.count, round);
             // The script waits while the cluster starts or elects a leader.
-            if registered == desired {
+            if self.reconcile(&desired).await {
                 round += 1;
+                completed_rounds.send_replace(round);
             }
             sleep(INTERVAL).await;
         }
     }
 
-    async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Option<StatusCode> {
-        self.writer.request(method, path, body).await.ok().map(|response| response.status)
-    }
-
-    /// Returns its cookie, so that a drain waits for it.
-    async fn run_caller(&self, name: &str) {
-        let Ok(agent) = HeaderValue::try_from(format!("demo-{name}")) else { return };
-        let mut cookie: Option<HeaderValue> = None;
-        for node in self.writer.nodes().iter().cycle() {
-            loop {
-                sleep(INTERVAL).await;
-                let request = match cookie.clone() {
-                    Some(cookie) => ClientRequest::new(Method::GET, node, "/eureka/apps/delta")
-                        .with_header(header::COOKIE, cookie),
-                    None => ClientRequest::new(Method::GET, node, "/eureka/apps"),
-                };
-                let request = request.with_header(header::USER_AGENT, agent.clone());
-                let Ok(response) = self.reader.send(request, INTERVAL, MAX_RESPONSE_BYTES).await else {
-                    break;
-                };
-                cookie = response.headers.get(header::SET_COOKIE).cloned().or(cookie);
+    /// Returns whether the desired state was reached. Like real clients, it retries failures in the next round.
+    async fn reconcile(&mut self, desired: &BTreeMap<u32, &'static str>) -> bool {
+        for &number in desired.keys() {
+            if let Entry::Vacant(entry) = self.instances.entry(number)
+                && let Ok(instance) = SampleInstance::start(self.name, number, &self.nodes).await
+            {
+                entry.insert(instance);
             }
         }
+        let mut reports = Vec::new();
+        let mut obsolete = Vec::new();
+        for (&number, instance) in &mut self.instances {
+            match desired.get(&number) {
+                Some(&status) => {
+                    reports.push(instance.report(status, self.first_version + number / self.count))
+                }
+                None => obsolete.push(number),
+            }
+        }
+        let are_reported = !join_all(reports).await.contains(&false);
+        for number in obsolete {
+            if self.instances[&number].deregister().await {
+                self.instances.remove(&number);
+            }
+        }
+        are_reported && self.instances.keys().eq(desired.keys())
     }
 }
 

@@ -8,11 +8,13 @@ use futures_util::future::join_all;
 use hyper::Method;
 use rs_registry_api::cluster::ClusterStatus;
 use rs_registry_support::http_client::{ClientRequest, HttpClient, HttpClientError, ServerUrl};
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::NodePlan;
 use super::child::Console;
+use super::demo::SCRIPT_SUMMARY;
 
 /// Tracks the nodes and what was last reported about them.
 pub(crate) struct ClusterMonitor {
@@ -20,8 +22,8 @@ pub(crate) struct ClusterMonitor {
     pids: Vec<watch::Receiver<Option<u32>>>,
     console: Console,
     client: StatusClient,
-    /// Printed at the end of the banner.
-    epilogue: Option<String>,
+    /// The sample fleet's part of the banner.
+    demo_commands: Option<String>,
     /// The last reported leader; `None` until the table is shown.
     announced: Option<ObservedLeader>,
     /// The PID last reported as ready for each node.
@@ -40,11 +42,11 @@ impl ClusterMonitor {
         pids: Vec<watch::Receiver<Option<u32>>>,
         client: StatusClient,
         console: Console,
-        epilogue: Option<String>,
+        demo_commands: Option<String>,
     ) -> Self {
         let ready_pids = vec![None; plans.len()];
         let remind_at = Instant::now() + WAITING_LOG_INTERVAL;
-        Self { plans, pids, console, client, epilogue, announced: None, ready_pids, remind_at }
+        Self { plans, pids, console, client, demo_commands, announced: None, ready_pids, remind_at }
     }
 
     /// Runs until the task is aborted.
@@ -65,10 +67,7 @@ impl ClusterMonitor {
     fn report_startup(&mut self, pids: &[Option<u32>], observations: &[NodeObservation]) {
         let leader = leader(observations);
         if let (Some(leader), true) = (leader, observations.iter().all(|node| node.ready)) {
-            self.console.print_raw(&overview(&self.rows(pids, observations)));
-            if let Some(epilogue) = &self.epilogue {
-                self.console.print_raw(epilogue);
-            }
+            self.console.print_raw(&banner(&self.rows(pids, observations), self.demo_commands.as_deref()));
             self.announced = Some(leader);
             self.ready_pids = pids.to_vec();
         } else if Instant::now() >= self.remind_at {
@@ -190,9 +189,14 @@ pub(crate) struct NodeRow<'a> {
 
 const HEADER: [&str; 4] = ["node", "URL", "pid", "role"];
 
-/// Formats the table and the example commands, without a trailing newline.
-pub(crate) fn overview(rows: &[NodeRow<'_>]) -> String {
-    format!("{}\n\n{}", table(rows), example_commands(rows))
+/// Formats the table, the example commands and the dashboard's URL, without a trailing newline.
+fn banner(rows: &[NodeRow<'_>], demo_commands: Option<&str>) -> String {
+    let mut sections = vec![table(rows), example_commands(rows, demo_commands.unwrap_or_default())];
+    if demo_commands.is_some() {
+        sections.push(SCRIPT_SUMMARY.to_owned());
+    }
+    sections.extend(rows.first().map(|row| format!("Dashboard: http://{}/", row.plan.local_http_addr())));
+    sections.join("\n\n")
 }
 
 fn table(rows: &[NodeRow<'_>]) -> String {
@@ -208,7 +212,7 @@ fn table(rows: &[NodeRow<'_>]) -> String {
     formatted.collect::<Vec<_>>().join("\n")
 }
 
-fn example_commands(rows: &[NodeRow<'_>]) -> String {
+fn example_commands(rows: &[NodeRow<'_>], demo_commands: &str) -> String {
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return String::new() };
     // Write to node 2 and read from node 3. Smaller clusters fall back to the nodes they have.
     let writer = rows.get(1).unwrap_or(last).plan;
@@ -216,16 +220,18 @@ fn example_commands(rows: &[NodeRow<'_>]) -> String {
     let defaults: Vec<String> = rows.iter().map(|row| url(row.plan)).collect();
     let mut text = format!(
         "Try next:\n\n\
-         # register an instance at node {}\n\
+         # register an instance at node {}, with a lease of three weeks\n\
          curl -i -X POST {}apps/DEMO -H 'Content-Type: application/json' -d '{}'\n\n\
          # read it at node {}\n\
          curl -s -H 'Accept: application/json' {}apps/DEMO\n\n",
         writer.id,
         url(writer),
-        EXAMPLE_INSTANCE,
+        example_instance(writer.http.port()),
         reader.id,
         url(reader),
     );
+    // These precede the failover, because a drain right after one waits for the restarted node.
+    text.push_str(demo_commands);
     if let Some(pid) = rows.iter().find(|row| row.role == "leader").and_then(|row| row.pid) {
         text.push_str(&format!(
             "# kill the leader; another node takes over, and this one restarts\nkill -9 {pid}\n\n"
@@ -244,10 +250,23 @@ fn example_commands(rows: &[NodeRow<'_>]) -> String {
 const SPRING_TIMEOUTS: &str =
     "eureka.client.timeout.connect-timeout=2000\neureka.client.timeout.socket-timeout=2000";
 
-/// A minimal registration document with an ID, an address and a port.
-const EXAMPLE_INSTANCE: &str = "{\"instance\":{\"instanceId\":\"demo-1\",\"hostName\":\"localhost\",\"app\":\"DEMO\",\
-    \"ipAddr\":\"127.0.0.1\",\"vipAddress\":\"demo\",\"status\":\"UP\",\"port\":{\"$\":8080,\"@enabled\":\"true\"},\
-    \"dataCenterInfo\":{\"@class\":\"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo\",\"name\":\"MyOwn\"}}}";
+/// Nothing renews the example instance, and its expiry would be an outage. This is close to the maximum.
+const EXAMPLE_LEASE_SECS: u32 = 21 * 24 * 3600;
+
+/// A minimal registration document. `port` is that of a node, so that probes reach no unrelated server.
+fn example_instance(port: u16) -> Value {
+    json!({"instance": {
+        "instanceId": "demo-1",
+        "hostName": "localhost",
+        "app": "DEMO",
+        "ipAddr": "127.0.0.1",
+        "vipAddress": "demo",
+        "status": "UP",
+        "port": {"$": port, "@enabled": "true"},
+        "dataCenterInfo": {"name": "MyOwn"},
+        "leaseInfo": {"renewalIntervalInSecs": EXAMPLE_LEASE_SECS / 3, "durationInSecs": EXAMPLE_LEASE_SECS},
+    }})
+}
 
 fn url(plan: &NodePlan) -> String {
     format!("http://{}/eureka/", plan.local_http_addr())
@@ -366,7 +385,7 @@ mod tests {
     #[test]
     fn examples_use_different_nodes_and_kill_the_leader() {
         let plans = plan(3, LOCALHOST, 8761, 9761).expect("ports in range");
-        let text = example_commands(&rows(&plans));
+        let text = example_commands(&rows(&plans), "");
         assert!(text.contains("curl -i -X POST http://127.0.0.1:8762/eureka/apps/DEMO "), "{text}");
         assert!(text.contains("json' http://127.0.0.1:8763/eureka/apps/DEMO\n"), "{text}");
         assert!(text.contains("\nkill -9 12345\n"), "{text}");
@@ -377,15 +396,23 @@ mod tests {
     #[test]
     fn examples_work_with_a_single_node() {
         let plans = plan(1, LOCALHOST, 8761, 9761).expect("ports in range");
-        let text = example_commands(&rows(&plans));
+        let text = example_commands(&rows(&plans), "");
         assert_eq!(text.matches("http://127.0.0.1:8761/eureka/apps/DEMO").count(), 2, "{text}");
         assert!(!text.contains("kill -9"), "{text}");
     }
 
     #[test]
-    fn example_instance_is_valid_json_and_safe_to_quote() {
-        let parsed: serde_json::Value = serde_json::from_str(EXAMPLE_INSTANCE).expect("JSON");
-        assert_eq!(parsed["instance"]["port"]["$"], 8080);
-        assert!(!EXAMPLE_INSTANCE.contains('\''));
+    fn example_instance_is_safe_to_quote() {
+        assert!(!example_instance(8762).to_string().contains('\''));
+    }
+
+    #[test]
+    fn banner_ends_with_the_dashboard() {
+        let plans = plan(3, LOCALHOST, 8761, 9761).expect("ports in range");
+        for demo_commands in [None, Some("# crash\n\n")] {
+            let text = banner(&rows(&plans), demo_commands);
+            assert!(text.ends_with("\n\nDashboard: http://127.0.0.1:8761/"), "{text}");
+            assert_eq!(text.contains(SCRIPT_SUMMARY), demo_commands.is_some(), "{text}");
+        }
     }
 }
