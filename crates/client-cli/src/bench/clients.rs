@@ -91,6 +91,7 @@ impl Client {
                 is_registered = is_registered || self.call(Call::Register).await.is_ok();
                 renewal_due += self.timing.renew;
             } else {
+                has_fetched &= !self.connection.owes_full_fetch();
                 has_fetched |= self.call(if has_fetched { Call::Delta } else { Call::Fetch }).await.is_ok();
                 fetch_due += self.timing.fetch;
             }

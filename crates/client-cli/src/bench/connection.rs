@@ -104,6 +104,11 @@ impl BenchConnection {
         request(&self.target, "GET", path, &format!("Accept-Encoding: gzip\r\n{cookie}"), "")
     }
 
+    /// A real client finds this out from the hash code, but the benchmark does not parse its responses.
+    pub(crate) fn owes_full_fetch(&self) -> bool {
+        self.cookie_header.as_deref().is_some_and(|header| header.ends_with("~0\r\n"))
+    }
+
     pub(crate) fn target(&self) -> &BenchTarget {
         &self.target
     }
