@@ -154,9 +154,9 @@ fn without_instances(app: &ScannedApplication<'_>, was_critical: bool, now_ms: i
         Severity::Warning
     };
     let description = match (has_served, exit.is_crash) {
-        (false, _) => "Its instances were removed before any of them became UP.",
-        (true, true) => "The lease of its last instance expired, and none has been UP since.",
-        (true, false) => "Its last instance deregistered, and none has been UP since.",
+        (false, _) => "Its instances were removed before any of them became healthy.",
+        (true, true) => "The lease of its last instance expired, and none has been healthy since.",
+        (true, false) => "Its last instance deregistered, and none has been healthy since.",
     };
     let description = format!("{description}{}", LatestFailure::of(app).hosts);
     let clear = clear_command(app);
@@ -190,7 +190,7 @@ fn no_healthy_instances(
         && app.in_service.iter().all(|scanned| scanned.registration().lease.service_up_ms == 0);
     let grace_end_ms = since_ms.unwrap_or(now_ms).saturating_add(STARTUP_GRACE_MS);
     if is_first_start && app.counts.starting > 0 && now_ms < grace_end_ms {
-        let next_step = "Wait. This becomes critical if no instance is UP within 10 minutes.";
+        let next_step = "Wait. This becomes critical if no instance is healthy within 10 minutes.";
         return Alert {
             until_ms: Some(grace_end_ms),
             ..alert(AlertKind::Starting, Severity::Info, "is starting", next_step)
@@ -202,7 +202,7 @@ fn no_healthy_instances(
         return alert(
             AlertKind::Degraded,
             recorded.unwrap_or(Severity::Info),
-            "has no instance UP",
+            "is waiting for a healthy instance",
             next_step,
         );
     }
@@ -343,7 +343,7 @@ fn below_minimum(
         .nth(shortfall.saturating_sub(1))
         .copied()
         .unwrap_or(Inhibition::None);
-    let predicate = format!("has {serving} of {minimum} required instances UP");
+    let predicate = format!("has {serving} of {minimum} required instances healthy");
     let last_departure_ms = app.history.map(|it| it.departures.1).filter(|ms| *ms > 0);
     let since_ms = app.instances.iter().map(ScannedInstance::changed_ms).chain(last_departure_ms).max();
     let next_step =
@@ -366,7 +366,7 @@ fn degraded(
     let is_failure = *reported >= threshold || app.is_crash_looping || failures.survivors(app).is_some();
     let severity =
         if is_failure || recorded > Some(Severity::Info) { Severity::Warning } else { Severity::Info };
-    let predicate = format!("has {} of {expected} instances UP", app.serving());
+    let predicate = format!("has {} of {expected} instances healthy", app.serving());
     let mut description = describe(app);
     let next_step = if let Some(first) = unhealthy.first() {
         description +=
@@ -391,7 +391,7 @@ fn instances_expired(app: &ScannedApplication<'_>, domains: &FailureDomains<'_>)
     }
     let predicate = format!("lost {} without deregistration", plural(app.counts.expired, "instance"));
     let description = format!(
-        "Expired: {}. {} still UP.",
+        "Expired: {}. {} still healthy.",
         abbreviated_list(app.expired.iter().rev().map(|it| &it.id)),
         app.counts.up
     );

@@ -133,7 +133,7 @@ impl<'s> Domain<'s> {
         let states = Counts { expired, ..self.counts }.describe();
         match self.counts.up {
             0 => format!("{states}."),
-            up => format!("{states}; {up} still UP."),
+            up => format!("{states}; {up} still healthy."),
         }
     }
 

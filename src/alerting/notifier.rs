@@ -226,7 +226,7 @@ impl Notifier {
             && (tally.overdue > 0 || histories.any(|(_, it)| has_expired(it)));
         (tally.healthy > min_healthy && !is_cleared && !was_released).then(|| match scope {
             (_, app) if key == availability_key(app) => {
-                format!("{app} has {} of {} instances UP", tally.healthy, tally.registered)
+                format!("{app} has {} of {} instances healthy", tally.healthy, tally.registered)
             }
             _ => recovery_summary(last),
         })

@@ -381,7 +381,7 @@ impl<'s> ScannedApplication<'s> {
         })
     }
 
-    /// The N in "2 of N UP". An application that is down reports its size before the outage.
+    /// The N in "2 of N healthy". An application that is down reports its size before the outage.
     pub(crate) fn total(&self) -> usize {
         let previous = self.history.filter(|_| self.counts.up == 0).map_or(0, |it| it.departures.0 as usize);
         (self.instances.len() + self.missing.len()).max(previous).max(self.min_instances.unwrap_or(0)).max(1)

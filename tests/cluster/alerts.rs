@@ -166,13 +166,13 @@ fn webhooks_hear_an_alert_start_escalate_and_resolve_across_a_leader_change() {
         }
     };
     (1..=4).for_each(|id| register(addr, "LEDGER", id, if id == 1 { "DOWN" } else { "UP" }));
-    until_last("Warning: LEDGER has 3 of 4 instances UP.");
+    until_last("Warning: LEDGER has 3 of 4 instances healthy.");
     cluster.nodes[leader].kill();
     cluster.leader();
     (2..=4).for_each(|id| register(addr, "LEDGER", id, "DOWN"));
     until_last("Now critical: LEDGER has no healthy instances. 4 DOWN. Host");
     (1..=4).for_each(|id| register(addr, "LEDGER", id, "UP"));
-    until_last("Resolved: LEDGER has 4 of 4 instances UP");
+    until_last("Resolved: LEDGER has 4 of 4 instances healthy");
     let (head, body) = alerts.requests.lock().unwrap()[0].clone();
     assert!(head.contains("user-agent: rs-registry/"), "{head}");
     let event = &body["events"][0];

@@ -92,11 +92,11 @@ fn overview_reports_application_faults() {
         scenario(
             "half expired",
             addr(&half_expired),
-            &["PRICING has 1 of 2 instances UP", "1 expired", "rs-registry alert clear PRICING"],
+            &["PRICING has 1 of 2 instances healthy", "1 expired", "rs-registry alert clear PRICING"],
         ),
         scenario("VIP misspelt", addr(&misspelled_vip), &["MAILER", "1 of 3", "mialer"]),
         scenario("port off", addr(&no_port), &["MAILER", "cannot call 1 of 2", "the port is disabled"]),
-        scenario("bad version", addr(&bad_version), &["GEO has 1 of 3 instances UP", "run version 2.0"]),
+        scenario("bad version", addr(&bad_version), &["GEO has 1 of 3 instances healthy", "run version 2.0"]),
         scenario(
             "forgotten override",
             addr(&forgotten),

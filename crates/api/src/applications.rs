@@ -103,7 +103,7 @@ pub struct Overview {
 #[serde(default)]
 pub struct ApplicationRow {
     pub name: String,
-    /// The N in "2 of N UP". An application that is down keeps the size that it had.
+    /// The N in "2 of N healthy". An application that is down keeps the size that it had.
     pub total: usize,
     pub counts: Counts,
     /// `[up, total]` instance counts per zone. The total includes expired instances that nothing has replaced.

@@ -43,7 +43,7 @@ const RULES: &[Scenario] = &[
             (|w| w.start("A", "ab", Starting), 2 * HOUR, &["critical outage A"]),
             (|w| w.start("A", "ab", Up), MINUTE, &[]),
         ],
-        notifications: &["Started critical: A has no healthy instances", "Resolved critical: A has 2 of 2 instances UP"],
+        notifications: &["Started critical: A has no healthy instances", "Resolved critical: A has 2 of 2 instances healthy"],
     },
     Scenario {
         name: "first start",
@@ -80,7 +80,7 @@ const RULES: &[Scenario] = &[
         notifications: &[
             "Started warning: A has no instances",
             "Downgraded info: A has no instances",
-            "Resolved info: A has 1 of 1 instances UP",
+            "Resolved info: A has 1 of 1 instances healthy",
         ],
     },
     Scenario {
@@ -97,9 +97,9 @@ const RULES: &[Scenario] = &[
             (|w| w.start("A", "a", Up), MINUTE, &["warning degraded A"]),
         ],
         notifications: &[
-            "Started warning: A has 8 of 10 instances UP",
+            "Started warning: A has 8 of 10 instances healthy",
             "Escalated critical: A has no healthy instances",
-            "Downgraded warning: A has 1 of 10 instances UP",
+            "Downgraded warning: A has 1 of 10 instances healthy",
         ],
     },
     Scenario {
@@ -108,7 +108,7 @@ const RULES: &[Scenario] = &[
             (|w| { w.start("A", "abcd", Up); w.start("A", "e", Starting); }, 9 * MINUTE, &[]),
             (NOTHING, 2 * MINUTE, &["warning degraded A"]),
         ],
-        notifications: &["Started warning: A has 4 of 5 instances UP"],
+        notifications: &["Started warning: A has 4 of 5 instances healthy"],
     },
     Scenario {
         name: "most are overdue and held, also across a leader change",
@@ -118,7 +118,7 @@ const RULES: &[Scenario] = &[
             (World::restart, 55, &["warning degraded A"]),
             (NOTHING, 2 * MINUTE, &["warning degraded A"]),
         ],
-        notifications: &["Started warning: A has 2 of 5 instances UP"],
+        notifications: &["Started warning: A has 2 of 5 instances healthy"],
     },
     Scenario {
         name: "instances expired while others serve",
@@ -137,7 +137,7 @@ const RULES: &[Scenario] = &[
             (|w| w.clear("A"), MINUTE, &[]),
         ],
         notifications: &[
-            "Started warning: A has 2 of 3 required instances UP",
+            "Started warning: A has 2 of 3 required instances healthy",
             "Escalated critical: A has no instances",
             "Dropped critical: A has no instances",
         ],
@@ -150,8 +150,8 @@ const RULES: &[Scenario] = &[
             (|w| w.start_tagged("A", "b", Up, MIN_INSTANCES_KEY, "3"), 5, &["warning below_minimum A"]),
         ],
         notifications: &[
-            "Started warning: A has 1 of 3 required instances UP",
-            "Dropped warning: A has 1 of 3 required instances UP",
+            "Started warning: A has 1 of 3 required instances healthy",
+            "Dropped warning: A has 1 of 3 required instances healthy",
         ],
     },
     Scenario {
@@ -301,7 +301,7 @@ const REALISTIC_SCENARIOS: &[Scenario] = &[
             (|w| w.start("A", "y", Up), MINUTE, &["info instances_expired A"]),
             (|w| w.deregister("A", "xy"), MINUTE, &["info instances_expired A"]),
         ],
-        notifications: &["Started warning: A has 1 of 5 instances UP", "Resolved warning: A has 5 of 5 instances UP"],
+        notifications: &["Started warning: A has 1 of 5 instances healthy", "Resolved warning: A has 5 of 5 instances healthy"],
     },
     Scenario {
         name: "zone retired by draining",
@@ -330,7 +330,7 @@ const OVERLAPPING_INCIDENTS: &[Scenario] = &[
             (|w| w.set_quorum(true), 40, &["critical outage A"]),
             (|w| w.dead.clear(), MINUTE, &[]),
         ],
-        notifications: &["Started critical: A has no healthy instances", "Resolved critical: A has 6 of 6 instances UP"],
+        notifications: &["Started critical: A has no healthy instances", "Resolved critical: A has 6 of 6 instances healthy"],
     },
     Scenario {
         name: "an outage outlasts the deregistration of its instances",
@@ -365,7 +365,7 @@ const OVERLAPPING_INCIDENTS: &[Scenario] = &[
         notifications: &[
             "Started critical: Zone west is down",
             "Started critical: A has no healthy instances",
-            "Downgraded warning: A has 3 of 5 instances UP",
+            "Downgraded warning: A has 3 of 5 instances healthy",
             "Escalated critical: A has no healthy instances",
         ],
     },
@@ -380,7 +380,7 @@ const ENDINGS: &[Scenario] = &[
             (|w| w.holds_leases = false, 59 * MINUTE, &["warning degraded A"]),
             (NOTHING, 5 * MINUTE, &[]),
         ],
-        notifications: &["Started warning: A has 1 of 6 instances UP", "Dropped warning: A has 1 of 6 instances UP"],
+        notifications: &["Started warning: A has 1 of 6 instances healthy", "Dropped warning: A has 1 of 6 instances healthy"],
     },
     Scenario {
         name: "a failed instance is taken out just before a leader change",
@@ -388,7 +388,7 @@ const ENDINGS: &[Scenario] = &[
             (|w| { w.start("A", "ab", Up); w.start("A", "a", Down); }, MINUTE, &["warning degraded A"]),
             (|w| { w.take_out("A", "a", "disk"); w.change_leader(); }, MINUTE, &["info override A"]),
         ],
-        notifications: &["Started warning: A has 1 of 2 instances UP", "Dropped warning: A has 1 of 2 instances UP"],
+        notifications: &["Started warning: A has 1 of 2 instances healthy", "Dropped warning: A has 1 of 2 instances healthy"],
     },
     Scenario {
         name: "a failed instance recovers",
@@ -396,7 +396,7 @@ const ENDINGS: &[Scenario] = &[
             (|w| { w.start("A", "ab", Up); w.start("A", "a", Down); }, MINUTE, &["warning degraded A"]),
             (|w| w.start("A", "a", Up), MINUTE, &[]),
         ],
-        notifications: &["Started warning: A has 1 of 2 instances UP", "Resolved warning: A has 2 of 2 instances UP"],
+        notifications: &["Started warning: A has 1 of 2 instances healthy", "Resolved warning: A has 2 of 2 instances healthy"],
     },
     Scenario {
         name: "self-preservation ends because the leases expire",
@@ -739,7 +739,7 @@ fn headline_matches_counts() {
     // They may be shutting down.
     assert_eq!(world.headline(), "7 of 9 instances healthy");
     world.wait(45);
-    assert_eq!(world.headline(), "A has 4 of 6 instances UP");
+    assert_eq!(world.headline(), "A has 4 of 6 instances healthy");
     world.kill("B", "abc");
     world.wait(2 * MINUTE);
     assert_eq!(world.headline(), "1 application down, 1 degraded");

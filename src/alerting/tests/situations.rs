@@ -195,7 +195,7 @@ const INCIDENTS: &[Situation] = &[
         name: "14 of a zone's 15 instances die",
         applications: LARGE,
         events: |f| { f.kill_hosts("cfil"); f.wait(70); },
-        messages: &["critical: Zone 3 is down. 14 missing heartbeats; 1 still UP. Hosts: host-c"], open: &[ZONE],
+        messages: &["critical: Zone 3 is down. 14 missing heartbeats; 1 still healthy. Hosts: host-c"], open: &[ZONE],
     },
     Situation {
         name: "14 of a zone's 15 instances stay missing, also across a restart",

@@ -6,7 +6,7 @@ import { EXPIRED, alertButton, confirm, expectHeadline, pressOnAlert, request, s
 
 const HOUR_MS = 3_600_000;
 const OUTAGE = "ORDERS has no healthy instances";
-const DEGRADED = "CART has 1 of 2 instances UP";
+const DEGRADED = "CART has 1 of 2 instances healthy";
 const COUNTS = { Down: 2, Up: 1 };
 
 const ordersAlert = async () => (await request("GET", "api/alerts?app=ORDERS")).alerts[0];
@@ -83,7 +83,7 @@ async function clearing(page) {
   const thirdCart = await start("CART", "cart-extra");
   await expectHeadline(page, "ok", "All instances healthy", { Up: 4 });
   await Promise.all([otherCart.crash(), thirdCart.crash()]);
-  await expectHeadline(page, "warning", "CART has 1 of 3 instances UP", { [EXPIRED]: 2, Up: 2 });
+  await expectHeadline(page, "warning", "CART has 1 of 3 instances healthy", { [EXPIRED]: 2, Up: 2 });
   await startMany("CART", ["cart-replacement-1", "cart-replacement-2"]);
   await expectHeadline(page, "ok", "All instances healthy", { [EXPIRED]: 2, Up: 4 });
   await pressOnAlert(page, "CART lost 2 instances", "Clear expired instances");

@@ -8,7 +8,7 @@ const LONG_PATH = "/var/lib/rs-registry/certificates/node-1.shop.internal.pem";
 const COMMAND = `rs-registry instance ORDERS '<b>${LONG_ID}' out-of-service`;
 
 const orders = alert({
-  key: "orders", summary: "ORDERS has 1 of 2 instances UP", labels: { application: "ORDERS" },
+  key: "orders", summary: "ORDERS has 1 of 2 instances healthy", labels: { application: "ORDERS" },
   description: `Expired: ${LONG_ID}, \`quoted\`.`, next_step: `Check ${LONG_ID}. Then run \`${COMMAND}\` or \`rs-registry get holds\`.`,
 });
 const certificate = alert({ key: "certificate", summary: "Node 1 cannot use a file", labels: { node: "1" }, description: `Cannot read ${LONG_PATH}.`, next_step: "Correct the file." });

@@ -24,7 +24,7 @@ await browse(async (page) => {
   // A node that has just started may take no part yet, which is a line more for the keys.
   await page.waitForFunction(() => document.querySelectorAll("#alerts li").length === 1);
   const told = await headline(page);
-  await seen(page, "#alerts li", "INVENTORY has 1 of 2 instances UP 1 DOWN.");
+  await seen(page, "#alerts li", "INVENTORY has 1 of 2 instances healthy 1 DOWN.");
   await seen(page, "#applications-rows tr:first-child", "INVENTORY");
   await seen(page, "#latest li", "registered");
   assert.equal(await page.title(), `⚠ ${told} – rs-registry`);

@@ -116,7 +116,7 @@ const SCENARIOS = {
     const [first, ...others] = await startMany("ORDERS", ["a", "b", "c"], { metadata: { "min-instances": "3" } });
     await expectHeadline(page, "ok", HEALTHY, { Up: 5 });
     await first.report("DOWN");
-    await expectHeadline(page, "warning", "ORDERS has 2 of 3 required instances UP", { Down: 1, Up: 4 });
+    await expectHeadline(page, "warning", "ORDERS has 2 of 3 required instances healthy", { Down: 1, Up: 4 });
     await first.stop();
     await page.waitForFunction(() => !document.querySelector("#counts").textContent.includes("Down"));
     await seen(page, "#applications-rows tr:first-child", "ORDERS2/3");

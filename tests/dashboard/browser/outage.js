@@ -40,7 +40,7 @@ async function partialLoss(page) {
   const heights = (await page.$eval("#trend-line", (line) => line.getAttribute("d"))).match(/ [\d.]+/g).map(Number);
   assert.ok(heights.at(-1) > heights[0], `the line falls: ${heights}`);
   await go(page, "#app=ORDERS");
-  await seen(page, "#application-alerts", "ORDERS has 4 of 6 instances UP");
+  await seen(page, "#application-alerts", "ORDERS has 4 of 6 instances healthy");
   assert.equal((await page.$$("#application-alerts li")).length, 1);
   await seen(page, "#matrix tr:last-child", "Expired0/10/1–");
   await reviewLayouts(page, "expired-application");

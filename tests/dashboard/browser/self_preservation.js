@@ -5,7 +5,7 @@ import { accessible, browse, go, openInstance, picture, seen, showInfo } from ".
 await browse(async (page) => {
   await seen(page, "#counts", "Missing heartbeats 2");
   await showInfo(page);
-  await seen(page, "#alerts li", "6 of 8 instances UP 2 missing heartbeats.");
+  await seen(page, "#alerts li", "6 of 8 instances healthy 2 missing heartbeats.");
   await seen(page, "#alerts li", "QUIET is in self-preservation 2 instances stopped renewing together. They stay listed, so clients still call them.");
   await go(page, "#cluster");
   await seen(page, "#preservation", "Self-preservation is active: 2 leases retained in QUIET since");
