@@ -352,6 +352,7 @@ mod tests {
             is_up: true,
             has_renewed: true,
             has_returned: false,
+            is_restored: false,
         };
         for (now_ms, expected) in [(119_000, true), (120_000, false)] {
             let estimator = HoldEstimator::new(&Registry::default(), HealthClock::new(now_ms, Some(0)));

@@ -144,6 +144,7 @@ fn registration(instance: Instance, last_dirty_ms: Option<i64>) -> Registration 
             renew_seq: 1,
             heartbeat: None,
             has_returned: false,
+            had_renewed: false,
             owner: LeaseOwner::Client,
         },
         instance: instance.into(),

@@ -106,6 +106,7 @@ fn registration(app: &AppName, round: u64) -> Registration {
         renew_seq: round,
         heartbeat: None,
         has_returned: false,
+        had_renewed: false,
         owner: LeaseOwner::Client,
     };
     Registration { instance: instance.into(), lease, ..plain_registration(&key_of("MEMORY", "template")) }

@@ -284,10 +284,6 @@ impl World {
         let severity = if count == slots.len() { Severity::Critical } else { Severity::Warning };
         let looks_like_scale_in = loop_period_s.is_none() && 2 * count <= slots.len();
         let keeps_ids = self.rng.random_bool(0.5);
-        // See `HIDDEN_BY_PROBES` in `situations`.
-        if keeps_ids && loop_period_s.is_some_and(|period_s| period_s <= 2 * INTERVAL_S) {
-            self.probes = Probes::Off;
-        }
         self.holds_leases = self.rng.random_bool(0.3);
         self.has_script = self.rng.random_bool(0.3);
         self.log(format!(

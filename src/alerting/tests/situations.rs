@@ -2,7 +2,7 @@
 //!
 //! Critical means that callers of some application may have nothing to call, or that a zone or the registry has failed.
 //! A change to the rules must keep both halves: [`INCIDENTS`] are announced, and [`ROUTINE_WORK`] adds no page.
-//! Each situation sends the same messages with and without probes, except [`HIDDEN_BY_PROBES`].
+//! Each situation sends the same messages with and without probes.
 
 use rs_registry_core::registry::Status::{Down, Starting};
 
@@ -27,9 +27,6 @@ const WITH_LOCAL_APP: &[(&str, &str)] = &[("A", "abc"), ("B", "abc"), ("C", "def
 const LARGE: &[(&str, &str)] =
     &[("A", "abcdefghijkl"), ("B", "abcdefghijkl"), ("C", "abcdefghijkl"), ("D", "abcdefo")];
 const ONE_HOST_PER_ZONE: &[(&str, &str)] = &[("A", "abc"), ("B", "abc"), ("C", "abc")];
-
-/// A known limit. The removal forgets that the ID has sent renewals, so its registrations then count as heartbeats.
-const HIDDEN_BY_PROBES: &str = "one of five is in a fast crash loop under its own ID";
 
 const OUTAGE: &str = "critical: A has no healthy instances";
 const NODE_WARNING: &str = "warning: Node 3 is unreachable";
@@ -144,7 +141,7 @@ const INCIDENTS: &[Situation] = &[
         messages: &["warning: A has", OUTAGE], open: &[APP],
     },
     Situation {
-        name: HIDDEN_BY_PROBES,
+        name: "one of five is in a fast crash loop under its own ID",
         applications: &[("A", "abcde")],
         events: |f| crash_loop(f, "aaaaaaaaaa", 5, 15),
         messages: &["warning: A has 4 of 5"], open: &[APP],
@@ -419,10 +416,6 @@ fn incidents_are_announced_and_routine_work_is_quiet() {
             fleet.world.probes = probes;
             events(&mut fleet);
             let sent = &fleet.announcements;
-            if *name == HIDDEN_BY_PROBES && probes != Probes::Off {
-                assert!(sent.is_empty(), "{name}: remove this limit here and from the manual");
-                continue;
-            }
             let is_expected = sent.len() == messages.len()
                 && sent.iter().zip(*messages).all(|(text, pattern)| starts_with_pattern(text, pattern));
             let evaluation = fleet.world.evaluate();

@@ -414,6 +414,7 @@ impl SourceInstance {
                 renew_seq: 0,
                 heartbeat: None,
                 has_returned: false,
+                had_renewed: false,
                 owner: LeaseOwner::Import,
             },
             instance: accepted.instance.into(),

@@ -153,6 +153,9 @@ pub struct Lease {
     /// Not part of the state hash, so a version that ignores it has the same state.
     #[prost(bool, tag = "19")]
     pub has_returned: bool,
+    /// not part of the state hash either
+    #[prost(bool, tag = "20")]
+    pub had_renewed: bool,
 }
 /// The last request from the instance itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -51,6 +51,7 @@ pub fn decode_lease(lease: message::Lease, instance: EncodedInstance) -> Result<
             service_up_ms: lease.service_up_ms,
             renew_seq: lease.renew_seq,
             has_returned: lease.has_returned,
+            had_renewed: lease.had_renewed,
             owner: lease_owner(lease.lease_owner)?,
             heartbeat: lease
                 .heartbeat
@@ -158,6 +159,7 @@ fn lease_to_message(registration: &Registration) -> message::Lease {
         service_up_ms: lease.service_up_ms,
         renew_seq: lease.renew_seq,
         has_returned: lease.has_returned,
+        had_renewed: lease.had_renewed,
         lease_owner: lease_owner_to_message(lease.owner),
         heartbeat: lease.heartbeat.map(|heartbeat| message::Heartbeat {
             before_renewal_ms: lease.renewed_ms.wrapping_sub(heartbeat.at_ms),

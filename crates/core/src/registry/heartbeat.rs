@@ -11,7 +11,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::mutation::{LeaseEffect, UpdateOptions};
 use super::{
-    Change, ChangeCause, CommandOutcome, InstanceKey, Lease, Origin, Registration, Registry, Status,
+    Change, ChangeCause, CommandOutcome, InstanceKey, Lease, LeaseOwner, Origin, Registration, Registry,
+    Status,
 };
 use crate::cluster::StorageFormat;
 
@@ -94,6 +95,15 @@ impl Lease {
     pub fn has_renewed(&self) -> bool {
         self.heartbeat.is_none_or(|heartbeat| heartbeat.kind != HeartbeatKind::Registration)
     }
+
+    /// Whether the instance keeps registering, although its client is one that sends renewals. The state machine takes
+    /// that for heartbeats if the earlier lease was removed, which a probe does as soon as a crash loop begins.
+    pub fn is_restart_loop(&self) -> bool {
+        self.had_renewed
+            && self.owner.is_client()
+            && self.service_up_ms > 0
+            && self.heartbeat.is_some_and(|heartbeat| heartbeat.kind == HeartbeatKind::Repetition)
+    }
 }
 
 impl Registration {
@@ -172,6 +182,15 @@ impl Registry {
             }
         }
         Some(heartbeat)
+    }
+
+    /// See [`Lease::had_renewed`].
+    pub(super) fn had_renewed(&self, key: &InstanceKey) -> bool {
+        let Some(Registration { lease, .. }) = self.delta.deleted(key) else { return false };
+        let kind = lease.heartbeat.map(|heartbeat| heartbeat.kind);
+        lease.owner == LeaseOwner::Expired
+            && (lease.had_renewed
+                || matches!(kind, Some(HeartbeatKind::Renewal | HeartbeatKind::Reregistration)))
     }
 
     /// Sets the path by which the subsequent commands arrived.

@@ -69,6 +69,8 @@ pub struct Lease {
     ///
     /// This is stored but not hashed, because older versions lack it. Applying the log must never depend on it.
     pub has_returned: bool,
+    /// This ID had sent renewals before its previous lease expired. Not hashed either.
+    pub had_renewed: bool,
 }
 
 impl Lease {

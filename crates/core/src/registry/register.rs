@@ -191,6 +191,9 @@ impl Registry {
                 has_returned: existing
                     .as_ref()
                     .map_or_else(|| self.is_returning(&key), |existing| existing.lease.has_returned),
+                had_renewed: existing
+                    .as_ref()
+                    .map_or_else(|| self.had_renewed(&key), |existing| existing.lease.had_renewed),
             },
         };
         registration.status = match overridden.filter(|_| registration.is_pinned()) {

@@ -22,6 +22,8 @@ pub struct InstanceView {
     heartbeat_ms: AtomicI64,
     has_heartbeat: AtomicBool,
     has_renewed: AtomicBool,
+    /// See [`Lease::is_restart_loop`]. Only the first of those registrations counts as a heartbeat here.
+    is_restart_loop: AtomicBool,
     is_overdue: AtomicBool,
     has_timed_out: AtomicBool,
     /// Updated in place, because finishing a drain is not a visible change and creates no new view.
@@ -42,6 +44,7 @@ impl InstanceView {
             heartbeat_ms: lease.heartbeat_ms().into(),
             has_heartbeat: lease.heartbeat.is_some().into(),
             has_renewed: lease.has_renewed().into(),
+            is_restart_loop: lease.is_restart_loop().into(),
             is_overdue: lease.is_overdue().into(),
             has_timed_out: lease.has_timed_out().into(),
             registration,
@@ -66,17 +69,26 @@ impl InstanceView {
 
     /// See [`Lease::heartbeat_ms`].
     pub fn heartbeat_ms(&self) -> i64 {
-        self.heartbeat_ms.load(Ordering::Relaxed)
+        if self.is_restart_loop() {
+            self.registration.lease.service_up_ms
+        } else {
+            self.heartbeat_ms.load(Ordering::Relaxed)
+        }
+    }
+
+    fn is_restart_loop(&self) -> bool {
+        self.is_restart_loop.load(Ordering::Relaxed)
     }
 
     /// See [`Lease::has_renewed`].
     pub fn has_renewed(&self) -> bool {
-        self.has_renewed.load(Ordering::Relaxed)
+        self.has_renewed.load(Ordering::Relaxed) && !self.is_restart_loop()
     }
 
-    /// `None` for a lease from an older format, which has no such mark.
+    /// `None` for a lease from an older format, which has no such mark, and in a restart loop, which clears it.
     pub fn is_overdue(&self) -> Option<bool> {
-        self.has_heartbeat.load(Ordering::Relaxed).then(|| self.is_overdue.load(Ordering::Relaxed))
+        let has_mark = self.has_heartbeat.load(Ordering::Relaxed) && !self.is_restart_loop();
+        has_mark.then(|| self.is_overdue.load(Ordering::Relaxed))
     }
 
     /// See [`Lease::has_timed_out`].
@@ -108,6 +120,7 @@ impl InstanceView {
         self.heartbeat_ms.store(lease.heartbeat_ms(), Ordering::Relaxed);
         self.has_heartbeat.store(lease.heartbeat.is_some(), Ordering::Relaxed);
         self.has_renewed.store(lease.has_renewed(), Ordering::Relaxed);
+        self.is_restart_loop.store(lease.is_restart_loop(), Ordering::Relaxed);
         self.is_overdue.store(lease.is_overdue(), Ordering::Relaxed);
         self.has_timed_out.store(lease.has_timed_out(), Ordering::Relaxed);
         match cause {

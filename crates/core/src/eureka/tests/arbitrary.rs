@@ -181,6 +181,7 @@ pub fn registration() -> impl Strategy<Value = Registration> {
                 renew_seq: 1,
                 heartbeat: None,
                 has_returned: false,
+                had_renewed: false,
                 owner,
             },
             instance: instance.into(),

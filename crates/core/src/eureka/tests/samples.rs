@@ -95,6 +95,7 @@ pub fn from_request(request: &str) -> Registration {
             renew_seq: 1,
             heartbeat: None,
             has_returned: false,
+            had_renewed: false,
             owner: LeaseOwner::Client,
         },
         instance: accepted.instance.into(),

@@ -30,6 +30,7 @@ fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {
         is_up: true,
         has_renewed: true,
         has_returned: false,
+        is_restored: false,
     }
 }
 

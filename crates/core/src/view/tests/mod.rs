@@ -123,6 +123,7 @@ impl TestInstance {
                 renew_seq: 1,
                 heartbeat: None,
                 has_returned: false,
+                had_renewed: false,
                 owner: LeaseOwner::Client,
             },
             ..plain_registration(&key_of("APP", "template"))
