@@ -51,7 +51,11 @@ impl Registry {
         if losses == 0 || history.vacancies.is_full() {
             return up.len() + losses;
         }
-        let missing = history.missing(up.iter().copied(), now_ms);
+        // An instance that deregistered before it returned has left no vacancy, and must not fill another's.
+        let successors = up.iter().filter(|(_, registration)| {
+            !registration.lease.has_returned || history.vacancies.may_include(registration)
+        });
+        let missing = history.missing(successors.copied(), now_ms);
         let missing = missing.iter().filter(|vacancy| is_recent_loss(vacancy.expired_ms, now_ms)).count();
         // Vacancies merge the attempts of a crash loop, but these may also be instances that a fault hit early.
         let failed_starts =

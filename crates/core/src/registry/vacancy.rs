@@ -97,6 +97,13 @@ impl Vacancies {
             .filter(move |vacancy| vacancy.is_failed_start && latest_ms < Some(vacancy.fillable_from_ms))
     }
 
+    /// Whether an earlier lease of this instance may have left one of the vacancies.
+    pub(super) fn may_include(&self, registration: &Registration) -> bool {
+        let (ip_addr, _) = registration.instance.ip_addr_and_port();
+        let up_ms = registration.lease.service_up_ms;
+        self.0.iter().any(|vacancy| vacancy.expired_ms <= up_ms && *vacancy.ip_addr == ip_addr)
+    }
+
     /// Whether older vacancies may have been dropped.
     pub(super) fn is_full(&self) -> bool {
         self.0.len() == MAX_VACANCIES

@@ -38,7 +38,9 @@ impl Fleet {
     }
 
     fn start(&mut self, id: usize) {
-        self.0.register(key(id), plain_instance(&key(id)).into(), None, Origin::Client, &mut Vec::new());
+        let mut instance = plain_instance(&key(id));
+        instance.ip_addr = format!("2001:db8::{id}").into();
+        self.0.register(key(id), instance.into(), None, Origin::Client, &mut Vec::new());
     }
 
     fn crash(&mut self, id: usize) {
@@ -109,4 +111,14 @@ fn return_is_remembered_across_registrations() {
     fleet.apply(Command::Cancel { key: key(0), origin: Origin::Client });
     [0, 0, 1].into_iter().for_each(|id| fleet.start(id));
     assert_eq!([0, 1].map(|id| fleet.has_returned(id)), [true, false]);
+}
+
+#[test]
+fn graceful_restart_takes_no_other_place() {
+    let mut fleet = Fleet::new(4);
+    fleet.advance(3600);
+    fleet.crash(0);
+    fleet.apply(Command::Cancel { key: key(1), origin: Origin::Client });
+    fleet.start(1);
+    assert_eq!(fleet.expected(), 4);
 }
