@@ -10,7 +10,7 @@ use anyhow::{Context, anyhow, ensure};
 use rs_registry_client_cli::import::InitialRegistry;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{InitialImport, Registry};
-use rs_registry_core::view::instance_cost;
+use rs_registry_core::view::usage_of;
 use rs_registry_support::runtime::WallClock;
 use serde::{Deserialize, Serialize};
 
@@ -145,8 +145,7 @@ impl InitialSource {
             None => InitialRegistry::read(setting).await,
         };
         let registry = loaded.context("cannot read initial_registry")?;
-        let needed_bytes: u64 =
-            registry.instances.iter().map(|(_, instance, _)| instance_cost(instance)).sum();
+        let needed_bytes = usage_of(registry.instances.iter().map(|(key, instance, _)| (&key.app, instance)));
         ensure!(
             needed_bytes <= max_registry_bytes,
             "initial_registry needs {needed_bytes} bytes, but max_registry_bytes is {max_registry_bytes}; give the nodes \

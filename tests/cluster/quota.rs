@@ -112,6 +112,24 @@ fn full_application_is_rejected_on_every_path_and_can_be_removed() {
     assert!(run_err(&["delete", "runaway", "--all", "--urls", &url]).contains("not found"));
 }
 
+#[test]
+fn initial_registry_must_fit() {
+    let dir = tempfile::tempdir().unwrap();
+    let applications = (0..200).map(|number| {
+        let document = Document::new(&format!("APP-{number}"), "a");
+        let body: Value = serde_json::from_str(&document.json()).unwrap();
+        json!({"name": document.app, "instance": [body["instance"]]})
+    });
+    let registry = json!({"applications": {"application": applications.collect::<Vec<_>>()}});
+    let file = dir.path().join("apps.json");
+    std::fs::write(&file, registry.to_string()).unwrap();
+    let source = format!("--initial-registry={}", file.display());
+    let data_dir = format!("--data-dir={}", dir.path().join("data").display());
+    let check = |quota| ["config", "check", &source, &data_dir, "--max-registry-bytes", quota];
+    assert!(run_err(&check("1MiB")).contains("but max_registry_bytes is 1048576"));
+    run_ok(&check("4MiB"));
+}
+
 /// Runs a faulty client against nodes that may allocate 320 MiB each, with the default quota.
 fn survives(faulty_client: impl FnOnce(&[SocketAddr])) {
     let mut cluster = Cluster::start_prepared(3, |specs| {

@@ -14,7 +14,6 @@ use rs_registry_core::eureka::element_name;
 use rs_registry_core::registry::{
     AppName, DataCenter, Instance, InstanceId, InstanceKey, Metadata, Registration, scoped_ipv6,
 };
-use rs_registry_core::view::View;
 use rs_registry_support::runtime::blocking;
 
 use crate::changes::InstanceFilter;
@@ -25,6 +24,7 @@ use crate::http::response::{HttpResponse, streaming, text};
 use crate::http::state::AppState;
 use crate::http::watch::watchers::candidates;
 use crate::serving::ClientKind;
+use crate::state_machine::StateMachine;
 
 const LABEL_PREFIX: &str = "__meta_eureka_app_instance_";
 const CHUNK_BYTES: usize = 128 * 1024;
@@ -41,7 +41,7 @@ pub(crate) async fn prometheus(
         // Prometheus keeps its targets on an error, but would accept an empty or stale list.
         return Err(HttpError::NotCaughtUp.into());
     }
-    let encoder = TargetEncoder { view: state.state_machine.view(), filter, last: None };
+    let encoder = TargetEncoder { machine: state.state_machine.clone(), filter, last: None };
     let (first, rest) = scan(&state, move || encoder.next_chunk()).await?;
     if rest.is_none() {
         return Ok(text(StatusCode::OK, "application/json", first));
@@ -62,7 +62,8 @@ async fn continue_listing(
 
 /// Encodes the JSON array in chunks, because all of it would take more memory than the registry.
 struct TargetEncoder {
-    view: Arc<View>,
+    /// Each chunk uses the latest view, so that a slow client does not retain an old one.
+    machine: StateMachine,
     filter: InstanceFilter,
     /// The last instance of the previous chunk.
     last: Option<InstanceKey>,
@@ -71,10 +72,11 @@ struct TargetEncoder {
 impl TargetEncoder {
     /// Also returns the encoder of the remaining chunks, if there are any.
     fn next_chunk(mut self) -> (Vec<u8>, Option<Self>) {
+        let view = self.machine.view();
         let after = self.last.take();
         let mut is_first = after.is_none();
         let mut chunk = if is_first { b"[".to_vec() } else { Vec::new() };
-        for (app, id, instance) in candidates(&self.view, &self.filter, after.as_ref()) {
+        for (app, id, instance) in candidates(&view, &self.filter, after.as_ref()) {
             if !self.filter.matches(app, instance.registration()) {
                 continue;
             }

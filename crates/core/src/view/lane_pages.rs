@@ -7,6 +7,7 @@ use super::application::AppView;
 use super::delta::DeltaGroup;
 use super::lanes::{AppLayer, LaneLayers, LaneSelection, ResolvedApp, merge_instances, visible_layers};
 use super::page::{Envelope, Page};
+use super::usage::uncached_encoding;
 use super::{FULL_FETCH_VERSION, FetchKind, View, delta_version, vip};
 use crate::eureka::{StatusCounts, WireFormat, instance_document, write_application_document};
 use crate::lock;
@@ -166,7 +167,7 @@ impl View {
         format: WireFormat,
     ) -> Option<Page> {
         let registrations = self.resolve_app(app, layers)?.into_registrations();
-        Some(Page::from_text(format, self.encoding(false), |out| {
+        Some(Page::from_text(format, uncached_encoding(registrations.iter()), |out| {
             write_application_document(format, app, registrations.iter(), out);
         }))
     }
@@ -235,9 +236,14 @@ impl View {
         let members = apps.iter().filter_map(|app| {
             let mut registrations = self.resolve_app(app, layers)?.into_registrations();
             registrations.retain(&has_name);
-            (!registrations.is_empty()).then(|| ResolvedApp::merged(app, registrations.into_iter()))
+            (!registrations.is_empty()).then_some((app, registrations))
         });
-        vip::encode(format, self.encoding(false), &members.collect::<Vec<_>>())
+        let members: Vec<_> = members.collect();
+        let encoding = uncached_encoding(members.iter().flat_map(|(_, registrations)| registrations));
+        let members = members
+            .into_iter()
+            .map(|(app, registrations)| ResolvedApp::merged(app, registrations.into_iter()));
+        vip::encode(format, encoding, &members.collect::<Vec<_>>())
     }
 }
 

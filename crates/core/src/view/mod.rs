@@ -58,7 +58,7 @@ pub use page::{Page, PageChunks};
 use pieces::Piece;
 pub use query::{PageQuery, Resource};
 use selection::AppChangeIndexes;
-pub use usage::{MIN_INSTANCE_COST, instance_cost};
+pub use usage::usage_of;
 use vip::VipIndex;
 
 use crate::eureka::{StatusCounts, WireFormat};

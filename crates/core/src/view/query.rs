@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use super::{FetchKind, LaneLayers, LaneSelection, MIN_INSTANCE_COST, Page, View};
+use super::usage::MIN_INSTANCE_COST;
+use super::{FetchKind, LaneLayers, LaneSelection, Page, View};
 use crate::eureka::WireFormat;
 use crate::registry::AppName;
 

@@ -4,12 +4,15 @@
 //! the indexes and the cached responses. A removed instance counts until it leaves the delta, which retains its
 //! document. The totals are maintained with each change, so reading them takes constant time.
 
+use std::collections::BTreeSet;
+
 use super::View;
 use super::page::PageEncoding;
-use crate::registry::{AppName, EncodedInstance};
+use super::vip::VipIndex;
+use crate::registry::{AppName, EncodedInstance, Registration};
 
 /// The cost of an instance with an ordinary document.
-pub const MIN_INSTANCE_COST: u64 = 2 << 10;
+pub(super) const MIN_INSTANCE_COST: u64 = 2 << 10;
 /// A document is also cached in several responses, and may be incompressible.
 const COST_PER_DOCUMENT_BYTE: u64 = 4;
 /// The maps, caches and history of one application.
@@ -18,10 +21,33 @@ const APPLICATION_COST: u64 = 6 << 10;
 pub(super) const VIP_COST: u64 = 2 << 10;
 /// Above this usage, responses are cached only in compressed form. Their text is several times the registry's size.
 const MAX_USAGE_WITH_PLAIN_CACHE: u64 = 32 << 20;
+/// A page for one request is compressed in memory only above this cost.
+const MAX_UNCACHED_PLAIN_COST: u64 = 2 << 20;
 
 /// The bytes that an instance counts for.
-pub fn instance_cost(instance: &EncodedInstance) -> u64 {
+pub(super) fn instance_cost(instance: &EncodedInstance) -> u64 {
     (instance.bytes().len() as u64 * COST_PER_DOCUMENT_BYTE).max(MIN_INSTANCE_COST)
+}
+
+/// The [`View::usage`] of a registry with these instances.
+pub fn usage_of<'i>(instances: impl Iterator<Item = (&'i AppName, &'i EncodedInstance)>) -> u64 {
+    let mut apps = BTreeSet::new();
+    let mut plain = VipIndex::default();
+    let mut secure = VipIndex::default();
+    let mut costs = 0;
+    for (app, instance) in instances {
+        apps.insert(app);
+        let vips = instance.vips();
+        let names = plain.insert(vips.vip_address, app) + secure.insert(vips.secure_vip_address, app);
+        costs += instance_cost(instance) + names * VIP_COST;
+    }
+    costs + apps.len() as u64 * APPLICATION_COST
+}
+
+/// How to hold a page of these instances that is built for one request.
+pub(super) fn uncached_encoding<'r>(registrations: impl Iterator<Item = &'r Registration>) -> PageEncoding {
+    let costs: u64 = registrations.map(|registration| instance_cost(&registration.instance)).sum();
+    if costs > MAX_UNCACHED_PLAIN_COST { PageEncoding::Deflated } else { PageEncoding::Plain }
 }
 
 impl View {
