@@ -5,6 +5,7 @@
 //! the leader nor any node that it reaches is a survivor: one that has been part of the cluster since its process
 //! started, or was restarted only briefly during the gap.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rs_registry_core::registry::ClusterOutage;
@@ -44,7 +45,15 @@ pub(super) async fn is_cluster_outage(
     loop {
         let evidence = peers.survival_evidence(PEER_TIMEOUT).await;
         if evidence.values().any(|peer| peer.is_survivor(term, log_gap)) {
-            tracing::debug!(?evidence, ?log_gap, term, "no cluster outage: another node kept running");
+            let first_terms: BTreeMap<_, _> =
+                evidence.iter().map(|(id, peer)| (id, peer.first_term)).collect();
+            tracing::debug!(
+                ?first_terms,
+                ?evidence,
+                ?log_gap,
+                term,
+                "no cluster outage: another node kept running"
+            );
             return false;
         }
         // A survivor that voted for this leader must be heard.
