@@ -172,7 +172,8 @@ fn new_nodes_replicate_to_every_eureka_server() {
 
 #[test]
 fn secrets_that_regards_shares_do_not_enable_authentication() {
-    let secrets = "jwt.secret: hunter2\njwt.signing-key.HS256: hunter2\naccess_token.validity_period: 3600\n\
+    let secrets = "server.port: 9032\n\
+                   jwt.secret: hunter2\njwt.signing-key.HS256: hunter2\naccess_token.validity_period: 3600\n\
                    regards.jpa.multitenant.tenants:\n- password: hunter2\n";
     let auth_file = "auth_file = '/etc/rs-registry/auth.toml'";
     Translation::of_yaml(secrets).assert_has(auth_file);

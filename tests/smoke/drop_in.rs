@@ -36,20 +36,17 @@ fn dead_instances_expire_after_a_long_stop_of_the_whole_stack() {
     for number in 0..8 {
         let document = Document::new(&format!("OLD-{number}"), "dead").lease_secs(SHORT_LEASE_SECS);
         assert_eq!(document.register().expect_available(addr).status, 204);
+        assert_eq!(document.renew().expect_available(addr).status, 200);
     }
     cluster.nodes[0].kill();
     // The stop must outlast the leases.
     thread::sleep(Duration::from_secs((SHORT_LEASE_SECS + 1).into()));
     cluster.start_nodes();
-    until("self-preservation holds the leases while no client gets through", || {
-        let scopes =
-            Request::get("/api/cluster").expect(addr).value()["self_preservation"]["in_force"].clone();
-        if scopes[0]["held"] == 8 { Ok(()) } else { Err(scopes.to_string()) }
-    });
-    assert_eq!(Document::new("NEW", "live").register().expect_available(addr).status, 204);
-    until("only the live instance is left", || match applications(addr).into_keys().collect::<Vec<_>>() {
-        names if names == ["NEW"] => Ok(()),
-        names => Err(format!("{names:?}")),
+    until("the dead instances expire without any write", || {
+        match applications(addr).into_keys().collect::<Vec<_>>() {
+            names if names.is_empty() => Ok(()),
+            names => Err(format!("{names:?}")),
+        }
     });
 }
 

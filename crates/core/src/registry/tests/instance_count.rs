@@ -95,6 +95,7 @@ fn losses_count_for_ten_minutes() {
     for (size, lost) in [(6, 3), (300, 150), (1200, 600)] {
         let mut fleet = Fleet::new(size);
         // This one dies before its first renewal.
+        fleet.0.advance_time(fleet.0.now_ms() + 20_000, &mut Vec::new());
         fleet.crash(0);
         fleet.advance(30);
         (1..lost).for_each(|id| fleet.crash(id));
