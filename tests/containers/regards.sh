@@ -20,7 +20,7 @@ check_regards_stack() {
     eventually is_healthy "$container"
     address=$(docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$container")
     eventually start_regards_service "http://$address:9032"
-    docker compose run --rm --no-deps rs-registry health --urls http://rs-registry:9032
+    docker run --rm --network regards_default rs-registry health --urls http://rs-registry:9032
     docker compose down
 }
 
