@@ -17,7 +17,7 @@ use rs_registry_support::runtime::lock;
 
 use super::fault_effects::FaultEffect;
 use super::fault_kinds::{FaultKind, TargetNodes};
-use super::faults::FaultInjector;
+use super::faults::{FaultInjector, REPLACEMENT_NODE};
 use super::fleet::LAPTOP_LANE;
 use super::host::SimHost;
 use super::invariants::InvariantChecker;
@@ -150,6 +150,8 @@ struct PathState {
     /// The overloaded nodes and the issuer, while they turn clients away.
     rejecting: Vec<Dependency>,
     paused_followers: Vec<NodeId>,
+    /// The node whose address leads to its replacement. Clients use it until it leaves the membership.
+    retired: Option<NodeId>,
     broken: BTreeMap<Dependency, FaultAftermath>,
     /// The faults in which a node neither responded nor refused connections.
     unreachable: FaultAftermath,
@@ -178,7 +180,11 @@ impl PathModel {
         Self { max_hold_ms, state: Arc::default() }
     }
 
-    pub fn record_heartbeat(&self, key: &InstanceKey, heartbeat: SentHeartbeat) {
+    pub fn record_heartbeat(&self, key: &InstanceKey, mut heartbeat: SentHeartbeat) {
+        let mut state = lock(&self.state);
+        if state.retired.is_some_and(|retired| heartbeat.path.contains(&Dependency::Node(retired))) {
+            heartbeat.path.push(Dependency::Node(REPLACEMENT_NODE));
+        }
         let lease = PathLease {
             // Until it sees a newer token, the leader cannot distinguish a crash from an outage of the issuer.
             may_be_held: heartbeat.path.contains(&Dependency::Issuer),
@@ -189,7 +195,6 @@ impl PathModel {
             may_hang: false,
             interrupted_ms: None,
         };
-        let mut state = lock(&self.state);
         state.applications.entry(key.app.clone()).or_default();
         state.leases.insert(key.clone(), lease);
     }
@@ -350,6 +355,7 @@ impl PathState {
     ) {
         self.rejecting.clear();
         self.paused_followers.clear();
+        self.retired = hosts.iter().find(|host| host.is_retired()).map(|host| host.id);
         let leader = checker.latest_leader();
         let mut unreachable = BTreeSet::new();
         for (kind, nodes) in faults.active() {
