@@ -110,14 +110,13 @@ impl HealthClock {
         let mut overdue = Vec::new();
         for (app, id, instance) in view.applications().flat_map(AppView::named_instances) {
             // Read first, so that a concurrent heartbeat voids the mark.
-            let heartbeat_ms = instance.heartbeat_ms();
+            let Some(heartbeat_ms) = instance.recorded_heartbeat_ms() else { continue };
             // A lower bound that needs no decoding.
             let earliest_ms =
                 heartbeat_ms.saturating_add_unsigned(instance.registration().lease.duration_ms / 2);
             if earliest_ms < latest_ms
-                && instance.is_overdue().is_some()
                 && !instance.has_timed_out()
-                && self.has_missed_heartbeats(instance)
+                && self.is_silent_for(heartbeat_ms, instance.registration().lease_terms().overdue_after_ms())
             {
                 overdue.push((InstanceKey::new(app.clone(), id.clone()), heartbeat_ms));
             }
@@ -130,11 +129,13 @@ impl HealthClock {
     }
 
     pub(super) fn has_not_renewed_for(&self, instance: &InstanceView, duration_ms: u64) -> bool {
+        self.is_silent_for(instance.heartbeat_ms(), duration_ms)
+    }
+
+    fn is_silent_for(&self, heartbeat_ms: i64, duration_ms: u64) -> bool {
         let current = self.leases_restarted_ms.map(|since_ms| (since_ms, self.now_ms));
         let mut periods = current.iter().chain(&self.earlier_periods).filter(|(start, end)| start < end);
-        periods.any(|(start, end)| {
-            instance.heartbeat_ms().max(*start).saturating_add_unsigned(duration_ms) < *end
-        })
+        periods.any(|(start, end)| heartbeat_ms.max(*start).saturating_add_unsigned(duration_ms) < *end)
     }
 
     pub(crate) fn lifetime_ms(&self, instance: &InstanceView) -> u64 {
@@ -452,4 +453,37 @@ pub(super) fn applications<'s>(
             ScannedApplication::with_early_removals(app, instances, removals, state, clock)
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rs_registry_core::cluster::StorageFormat;
+    use rs_registry_core::command::Command;
+    use rs_registry_core::registry::{Origin, Registry};
+    use rs_registry_testkit::arbitrary::{key_of, plain_instance};
+
+    use super::*;
+
+    #[test]
+    fn restart_loop_is_marked_overdue_once_it_stops() {
+        let key = key_of("ORDERS", "a");
+        let origin = Origin::Client;
+        let mut registry = Registry::default();
+        let changes = &mut Vec::new();
+        Command::RaiseFormat { to: StorageFormat::HEARTBEATS }.apply(&mut registry, changes);
+        registry.register(key.clone(), plain_instance(&key).into(), None, origin, changes);
+        Command::Renew { key: key.clone(), last_dirty_ms: None, overridden: None, reported: None, origin }
+            .apply(&mut registry, changes);
+        let renew_seq = registry.get(&key).unwrap().lease.renew_seq;
+        Command::Expire { leases: vec![(key.clone(), renew_seq)] }.apply(&mut registry, changes);
+        for now_ms in [20_000, 40_000] {
+            registry.advance_time(now_ms, changes);
+            registry.register(key.clone(), plain_instance(&key).into(), None, origin, changes);
+        }
+        assert!(registry.get(&key).unwrap().lease.is_restart_loop());
+
+        let view = View::from_registry(&registry, 1);
+        assert!(HealthClock::new(100_000, Some(0)).newly_overdue(&view).is_empty());
+        assert_eq!(HealthClock::new(100_001, Some(0)).newly_overdue(&view), [(key, 40_000)]);
+    }
 }

@@ -76,6 +76,11 @@ impl InstanceView {
         }
     }
 
+    /// The time in [`Lease::heartbeat`], to which an overdue mark must refer.
+    pub fn recorded_heartbeat_ms(&self) -> Option<i64> {
+        self.has_heartbeat.load(Ordering::Relaxed).then(|| self.heartbeat_ms.load(Ordering::Relaxed))
+    }
+
     fn is_restart_loop(&self) -> bool {
         self.is_restart_loop.load(Ordering::Relaxed)
     }
