@@ -52,12 +52,12 @@ impl AvailabilityCheck {
 
 /// Whether a majority of the voters have their data, agree on the membership, and all reach each other.
 fn has_connected_majority(voters: &BTreeSet<NodeId>, hosts: &[SimHost], network: &SimNetwork) -> bool {
-    let is_current =
-        |consensus: &Consensus| consensus.was_caught_up() && consensus.status().voters == *voters;
+    let is_current = |host: &SimHost| {
+        host.consensus().is_some_and(Consensus::was_caught_up)
+            && host.status().is_some_and(|status| status.voters == *voters)
+    };
     let mut groups: Vec<Vec<NodeId>> = vec![Vec::new()];
-    for host in
-        hosts.iter().filter(|host| voters.contains(&host.id) && host.consensus().is_some_and(is_current))
-    {
+    for host in hosts.iter().filter(|host| voters.contains(&host.id) && is_current(host)) {
         for mut group in groups.clone() {
             if group.iter().all(|member| network.is_connected(*member, host.id)) {
                 group.push(host.id);

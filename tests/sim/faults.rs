@@ -609,8 +609,7 @@ fn targets(kind: FaultKind, hosts: &[SimHost], checker: &InvariantChecker) -> Ve
         | FaultKind::CorruptBeforeCatchUp(_)
         | FaultKind::CorruptBeforePowerCut(_) => return Vec::new(),
     };
-    let is_leader =
-        |host: &&SimHost| host.consensus().is_some_and(|consensus| consensus.status().role == Role::Leader);
+    let is_leader = |host: &&SimHost| host.status().is_some_and(|status| status.role == Role::Leader);
     let healthy = || hosts.iter().filter(|host| host.is_healthy());
     let followers = || healthy().filter(|host| !is_leader(host)).map(|host| host.id);
     let max_targets = if matches!(kind, FaultKind::SwapMembers(_)) { 2 } else { hosts.len() };

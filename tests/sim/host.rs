@@ -20,7 +20,7 @@ use rs_registry::node::{NodeCore, NodeDependencies};
 use rs_registry::outgoing::Outgoing;
 use rs_registry::probes::Prober;
 use rs_registry::raft::propose::{ClientConnection, ClientSocket};
-use rs_registry::raft::{Consensus, ConsensusError, StateDeviation};
+use rs_registry::raft::{Consensus, ConsensusError, RaftStatus, StateDeviation};
 use rs_registry::state_machine::StateMachine;
 use rs_registry::storage::{self, SnapshotDir, StateStore};
 use rs_registry_core::cluster::StorageFormatRange;
@@ -317,7 +317,7 @@ impl SimHost {
     }
 
     pub fn purged_index(&self) -> u64 {
-        self.consensus().map_or(0, |consensus| consensus.status().purged_index)
+        self.status().map_or(0, |status| status.purged_index)
     }
 
     /// Sets `initial_cluster` for the next start.
@@ -581,6 +581,13 @@ impl SimHost {
 
     pub fn consensus(&self) -> Option<&Consensus> {
         self.process.as_ref().map(|process| &process.consensus)
+    }
+
+    /// Reading the status records the time of the last quorum, so it must not see the real clock.
+    pub fn status(&self) -> Option<RaftStatus> {
+        let process = self.process.as_ref()?;
+        let _clock = process.runtime.enter();
+        Some(process.consensus.status())
     }
 
     pub fn machine(&self) -> Option<&StateMachine> {

@@ -496,7 +496,7 @@ impl InvariantChecker {
     }
 
     fn check_leader(&self, now_ms: u64, host: &SimHost) {
-        let Some(status) = host.consensus().map(|consensus| consensus.status()) else {
+        let Some(status) = host.status() else {
             return;
         };
         if status.role != Role::Leader {
@@ -667,7 +667,7 @@ impl InvariantChecker {
 }
 
 fn describe_states(hosts: &[SimHost]) -> String {
-    let describe = |host: &SimHost| match host.consensus().map(|consensus| consensus.status()) {
+    let describe = |host: &SimHost| match host.status() {
         Some(status) => format!(
             "node {} is {} in term {} at index {}",
             host.id,

@@ -223,8 +223,7 @@ impl ProbeModel {
         for address in state.foreign_probes.drain(..) {
             checker.record_violation(format!("a node probed {address}, which is not in {NETWORK}"));
         }
-        let is_leader =
-            |host: &&SimHost| host.consensus().is_some_and(|node| node.status().role == Role::Leader);
+        let is_leader = |host: &&SimHost| host.status().is_some_and(|status| status.role == Role::Leader);
         state.report_connections(now_ms, hosts);
         let size = state.known_size(hosts);
         state.track_permission(now_ms, size);

@@ -63,10 +63,13 @@ impl StalenessModel {
             }
         }
         for host in hosts {
-            let Some(leader) = host.consensus().filter(|node| node.leader() == Leader::ThisNode) else {
+            if host.consensus().is_none_or(|node| node.leader() != Leader::ThisNode) {
                 continue;
-            };
-            let own_voters = self.leaders.entry(host.id).or_insert_with(|| leader.status().voters);
+            }
+            let own_voters = self
+                .leaders
+                .entry(host.id)
+                .or_insert_with(|| host.status().expect("a running leader").voters);
             let node = self.nodes.entry(host.id).or_default();
             node.heard_ms.insert(host.id, now_ms);
             let committed_voters = checker.voters();

@@ -223,7 +223,7 @@ pub fn run(scenario: &Scenario) -> RunResult {
     let quarantines = hosts.iter().map(|host| host.quarantines).sum();
     let restores = hosts.iter().map(|host| host.restores).sum();
     let interventions = world.faults.corrupter.interventions;
-    let terms = hosts.iter().filter_map(SimHost::consensus).map(|consensus| consensus.status().term);
+    let terms = hosts.iter().filter_map(SimHost::status).map(|status| status.term);
     let last_term = terms.max().unwrap_or(0);
     RunResult { violations, trace, compared, stopped, quarantines, restores, interventions, last_term }
 }
