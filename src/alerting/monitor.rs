@@ -349,7 +349,7 @@ impl HealthMonitor {
         let mut unrecorded_ms = None;
         loop {
             sleep(TICK).await;
-            let ended_loss_ms = detector.poll(&self.consensus, self.machine.log_clock(), self.now_ms());
+            let ended_loss_ms = detector.poll(&self.consensus, self.machine.log_clock(), &self.wall_clock);
             let Some(lost_ms) = unrecorded_ms.take().or(ended_loss_ms) else { continue };
             if self.consensus.status().role != Role::Leader
                 || self.machine.format() < StorageFormat::HEARTBEATS

@@ -3,7 +3,7 @@
 //! Neither kind of evidence suffices alone: a node without contact to a leader may have been cut off on its own, and
 //! a log without entries may have been idle. A quorum loss is a period with neither.
 
-use rs_registry_support::runtime::millis;
+use rs_registry_support::runtime::{WallClock, millis};
 use tokio::time::Instant;
 
 use super::{Consensus, Leader};
@@ -21,10 +21,17 @@ pub struct QuorumLossDetector {
 impl QuorumLossDetector {
     /// Call this at least every second. If the quorum has just returned, gives the log time at which it was lost. To
     /// the leader, a pause of its process and a stop of the whole cluster are quorum losses too.
-    pub fn poll(&mut self, consensus: &Consensus, log_clock: &LogClock, now_ms: i64) -> Option<i64> {
+    pub fn poll(
+        &mut self,
+        consensus: &Consensus,
+        log_clock: &LogClock,
+        wall_clock: &WallClock,
+    ) -> Option<i64> {
         if !consensus.knows_leader() || !consensus.caught_up() {
             return None;
         }
+        // An earlier reading could be that of a replayed entry from before the loss.
+        let now_ms = log_clock.estimate_ms(wall_clock.epoch_ms());
         self.record_contact(consensus.leader() == Leader::ThisNode, log_clock, now_ms)
     }
 

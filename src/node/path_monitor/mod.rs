@@ -90,6 +90,9 @@ impl PathMonitor {
         let mut last_tick_ms = self.now_ms();
         loop {
             sleep(TICK).await;
+            let status = consensus.status();
+            let ended_loss_ms = loss_detector.poll(consensus, state_machine.log_clock(), &self.wall_clock);
+            // Log time jumps when a term begins after a restart, so it must be no older than those two.
             let now = Instant::now();
             let now_ms = self.now_ms();
             let gap = now - last_tick;
@@ -105,7 +108,6 @@ impl PathMonitor {
             last_tick = now;
             last_tick_ms = now_ms;
 
-            let status = consensus.status();
             let recorded = state_machine.with_registry(|registry| registry.path_faults().to_vec());
             // `recorded` includes the predecessor's last faults only if this leader had applied an entry of its own.
             let is_leader = status.role == Role::Leader && status.applied_term == status.term;
@@ -113,7 +115,7 @@ impl PathMonitor {
                 tracker.inherit(&recorded);
                 leadership = is_leader.then_some((status.term, now));
             }
-            recent_loss.update(loss_detector.poll(consensus, state_machine.log_clock(), now_ms), is_stalled);
+            recent_loss.update(ended_loss_ms, is_stalled);
             let mut observations = self.observe_nodes(&status, leadership.map(|(_, since)| since));
             if !is_stalled {
                 tracker.record_working(&observations, now_ms);
