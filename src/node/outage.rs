@@ -11,12 +11,13 @@ use std::time::Duration;
 use rs_registry_core::registry::ClusterOutage;
 use tokio::time::Instant;
 
-use crate::raft::{Consensus, Peers};
+use crate::raft::{Consensus, NodeId, Peers, RaftStatus};
 
 /// No lease is shorter, so a shorter outage has no effect.
 const MIN_OUTAGE_MS: u64 = 1000;
-/// How long to wait for the other nodes. Leases do not start to expire until then.
 const PEER_TIMEOUT: Duration = Duration::from_millis(300);
+/// How long to keep querying a node that is running but slow. Leases do not start to expire until then.
+const SLOW_PEER_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Waits until this leader has applied the entries of earlier terms, and returns whether `downtime`, the gap
@@ -42,8 +43,11 @@ pub(super) async fn is_cluster_outage(
     if consensus.survival_evidence().is_survivor(term, log_gap) {
         return false;
     }
+    let slow_peer_deadline = Instant::now() + SLOW_PEER_TIMEOUT;
+    let mut evidence = BTreeMap::new();
     loop {
-        let evidence = peers.survival_evidence(PEER_TIMEOUT).await;
+        let connected = peers.survival_evidence(PEER_TIMEOUT).await;
+        evidence.extend(connected.iter().filter_map(|(id, response)| Some((*id, (*response)?))));
         if evidence.values().any(|peer| peer.is_survivor(term, log_gap)) {
             let first_terms: BTreeMap<_, _> =
                 evidence.iter().map(|(id, peer)| (id, peer.first_term)).collect();
@@ -56,12 +60,22 @@ pub(super) async fn is_cluster_outage(
             );
             return false;
         }
+        let status = consensus.status();
         // A survivor that voted for this leader must be heard.
-        let voters = consensus.status().voters;
-        let responded = voters.iter().filter(|id| **id == consensus.node_id() || evidence.contains_key(id));
-        if responded.count() > voters.len() / 2 {
+        let responded = status.voters.iter().filter(|id| **id == status.node_id || evidence.contains_key(id));
+        let has_majority = responded.count() > status.voters.len() / 2;
+        // The restarted nodes can form that majority on their own.
+        let mut running = connected.keys().copied().chain(acknowledging_peers(&status));
+        let has_heard_all = running.all(|id| evidence.contains_key(&id));
+        if has_majority && (has_heard_all || Instant::now() >= slow_peer_deadline) {
             return true;
         }
         tokio::time::sleep(PEER_TIMEOUT).await;
     }
+}
+
+fn acknowledging_peers(status: &RaftStatus) -> impl Iterator<Item = NodeId> {
+    let recent =
+        status.last_ack.iter().filter(|(_, age)| age.is_some_and(|age| age < status.unresponsive_after));
+    recent.map(|(id, _)| *id).filter(|id| *id != status.node_id)
 }

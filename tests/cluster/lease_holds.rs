@@ -193,6 +193,26 @@ fn survivor_that_is_killed_and_follows_remembers_the_quorum_loss() {
 }
 
 #[test]
+fn leader_waits_for_a_slow_survivor() {
+    let mut cluster = Cluster::start(3);
+    let survivor = cluster.follower();
+    let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
+    let restarted = cluster.addrs()[lost[0]];
+    // The pause is a fault too, but holds neither this path nor an application with a healthy half.
+    Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(restarted, 204);
+    let backing_off = register("backing-off", restarted);
+    cluster.kill_together(&lost);
+    // The lengths of the loss and of the pause.
+    thread::sleep(Duration::from_secs(21));
+    cluster.nodes[survivor].pause();
+    lost.iter().for_each(|node| cluster.nodes[*node].start());
+    Document::new("MAIL", "first").register().expect_eventually(restarted, 204);
+    thread::sleep(Duration::from_secs(2));
+    cluster.nodes[survivor].resume();
+    assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
+}
+
+#[test]
 fn stopping_and_starting_node_by_node_is_no_quorum_loss() {
     let mut cluster = Cluster::start(3);
     let addr = cluster.addrs()[0];

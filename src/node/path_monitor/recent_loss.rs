@@ -15,7 +15,7 @@ pub(super) struct RecentQuorumLoss(Option<QuorumLoss>);
 struct QuorumLoss {
     /// In log time.
     lost_ms: i64,
-    /// Since when the cluster has accepted renewals without interruption.
+    /// Since when the cluster has accepted renewals without interruption, and this node has not had to wait as its leader.
     stable_since: Instant,
     /// The term in which this node has recorded the loss.
     recorded_term: Option<u64>,
@@ -51,7 +51,11 @@ impl RecentQuorumLoss {
         if loss.recorded_term == Some(term) {
             return None;
         }
-        if was_stopped(loss.lost_ms)? {
+        let Some(was_stopped) = was_stopped(loss.lost_ms) else {
+            loss.stable_since = Instant::now();
+            return None;
+        };
+        if was_stopped {
             self.0 = None;
             return None;
         }
@@ -83,6 +87,18 @@ mod tests {
         advance(RETENTION).await;
         recent.update(None, false);
         assert_eq!(recent.take_unrecorded(4, |_| Some(false)), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn loss_is_retained_while_the_leader_looks_for_a_survivor() {
+        let mut recent = RecentQuorumLoss::default();
+        recent.update(Some(100), false);
+        for _ in 0..4 {
+            assert_eq!(recent.take_unrecorded(2, |_| None), None);
+            advance(RETENTION / 2).await;
+            recent.update(None, false);
+        }
+        assert_eq!(recent.take_unrecorded(2, |_| Some(false)), Some(100));
     }
 
     #[test]

@@ -291,11 +291,15 @@ impl Peers {
         describe(id, &connection, self.describe_request()).await.map_err(|status| status.message().to_owned())
     }
 
-    /// Queries [`PeerDescription::survival`] of each peer. Omits those that do not respond within `timeout`.
-    pub async fn survival_evidence(&self, timeout: Duration) -> BTreeMap<NodeId, SurvivalEvidence> {
+    /// Queries [`PeerDescription::survival`] of each peer. The value is `None` for one that accepts the connection but
+    /// does not respond within `timeout`. Omits those that are unreachable or reject the request.
+    pub async fn survival_evidence(&self, timeout: Duration) -> BTreeMap<NodeId, Option<SurvivalEvidence>> {
         let queries = self.connections().into_iter().map(|(id, connection)| async move {
-            let response = tokio::time::timeout(timeout, describe(id, &connection, self.describe_request()));
-            Some((id, response.await.ok()?.ok()?.survival))
+            connection.client().await.ok()?;
+            match tokio::time::timeout(timeout, describe(id, &connection, self.describe_request())).await {
+                Ok(response) => Some((id, Some(response.ok()?.survival))),
+                Err(_) => Some((id, None)),
+            }
         });
         join_all(queries).await.into_iter().flatten().collect()
     }
