@@ -143,7 +143,7 @@ impl PathMonitor {
                     let worked_until_ms =
                         worked_until_ms.max(self.verified_by_predecessor_ms(&status)).min(now_ms);
                     state_machine
-                        .with_registry(|registry| overdue::cutoff_ms(registry, worked_until_ms, &stall_ms))
+                        .with_registry(|registry| overdue::cutoffs(registry, worked_until_ms, &stall_ms))
                 });
                 tracker.record_responsive(self.responsive_members(&status, leads_since));
                 let faults = tracker.faults();

@@ -3,26 +3,55 @@
 //! The log's overdue marks decide that, so the result survives a leader change. But a lease is also marked during a
 //! fault, and a mark has no time. A fault therefore records a **cutoff**: it holds no lease that was due to become
 //! overdue by then.
+//!
+//! An election delays the mark of a long lease more than that of a short one, so shorter leases can have later cutoffs.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use rs_registry_core::registry::{LeaseFacts, LeaseProfile, LogTime, Registry, Timestamp};
+use rs_registry_core::registry::{LaterCutoff, LeaseFacts, LeaseProfile, LogTime, Registry, Timestamp};
 
 use crate::alerting::MAX_TOLERATED_STALL_MS;
 
-/// The latest cutoff that excludes only marked leases, for a path that worked until `worked_until_ms`. Renewals were
+/// The leases that would need more get the earliest cutoff, which may hold them.
+const MAX_LATER_CUTOFFS: usize = 16;
+
+/// The default excludes no lease.
+#[derive(Debug, Default)]
+pub(super) struct Cutoffs {
+    pub earliest_ms: i64,
+    pub later: Vec<LaterCutoff>,
+}
+
+impl Cutoffs {
+    /// `limits_ms` has the latest safe cutoff for the leases of each length.
+    fn within(worked_until_ms: i64, limits_ms: BTreeMap<u64, i64>) -> Self {
+        let mut cutoff_ms = worked_until_ms;
+        let mut later = Vec::new();
+        for (overdue_after_ms, limit_ms) in limits_ms {
+            if limit_ms < cutoff_ms {
+                later.push(LaterCutoff { shorter_than_ms: overdue_after_ms, cutoff_ms });
+                cutoff_ms = limit_ms;
+            }
+        }
+        later.truncate(MAX_LATER_CUTOFFS);
+        Self { earliest_ms: cutoff_ms.max(0), later }
+    }
+}
+
+/// The latest cutoffs that exclude only marked leases, for a path that worked until `worked_until_ms`. Renewals were
 /// last blocked during `stall_ms`.
-pub(super) fn cutoff_ms(registry: &Registry, worked_until_ms: i64, stall_ms: &Range<i64>) -> i64 {
+pub(super) fn cutoffs(registry: &Registry, worked_until_ms: i64, stall_ms: &Range<i64>) -> Cutoffs {
     #[cfg(feature = "injected-bugs")]
     if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::HoldsOverdueLeases) {
-        return 0;
+        return Cutoffs::default();
     }
-    let mut cutoff_ms = worked_until_ms;
+    let mut limits_ms = BTreeMap::new();
     for (app, instances) in registry.applications() {
         for (_, registration) in instances {
             let lease = &registration.lease;
             // A lower bound that needs no decoding.
-            if lease.heartbeat_ms().saturating_add_unsigned(lease.duration_ms / 2) > cutoff_ms {
+            if lease.heartbeat_ms().saturating_add_unsigned(lease.duration_ms / 2) > worked_until_ms {
                 continue;
             }
             let facts = LeaseFacts::new(lease, LeaseProfile::of(app, registration), false, ());
@@ -33,12 +62,19 @@ pub(super) fn cutoff_ms(registry: &Registry, worked_until_ms: i64, stall_ms: &Ra
             let retried_by = if was_stalled { due.plus_ms(MAX_TOLERATED_STALL_MS) } else { due };
             let was_overdue = lease.has_timed_out() && retried_by <= LogTime(worked_until_ms);
             if !was_overdue {
-                cutoff_ms = cutoff_ms.min(due.0 - 1);
+                let limit_ms = limits_ms.entry(facts.terms.overdue_after_ms()).or_insert(i64::MAX);
+                *limit_ms = (due.0 - 1).min(*limit_ms);
             }
         }
     }
-    tracing::debug!(worked_until_ms, ?stall_ms, cutoff_ms, "chose the cutoff of a new fault");
-    cutoff_ms.max(0)
+    let cutoffs = Cutoffs::within(worked_until_ms, limits_ms);
+    tracing::debug!(
+        worked_until_ms,
+        ?stall_ms,
+        cutoff_ms = cutoffs.earliest_ms,
+        "chose the cutoff of a new fault"
+    );
+    cutoffs
 }
 
 #[cfg(test)]
@@ -67,6 +103,19 @@ mod tests {
     }
 
     #[test]
+    fn unmarked_lease_does_not_limit_the_cutoff_of_shorter_ones() {
+        let cutoffs = Cutoffs::within(100, BTreeMap::from([(2, 101), (4, 90), (6, 95), (10, 50)]));
+        let later: Vec<_> =
+            cutoffs.later.iter().map(|later| (later.shorter_than_ms, later.cutoff_ms)).collect();
+        assert_eq!(later, [(4, 100), (10, 90)]);
+        assert_eq!(cutoffs.earliest_ms, 50);
+
+        let many = Cutoffs::within(100, (1..).zip((1..100).rev()).collect());
+        assert_eq!(many.later.len(), MAX_LATER_CUTOFFS);
+        assert_eq!(many.earliest_ms, 1);
+    }
+
+    #[test]
     fn cutoff_excludes_the_marked_leases_and_no_other() {
         for (case, leases, stall_ms, expected_ms) in [
             ("no stall", &[(10, true), (90, false)][..], 0..0, 100_000),
@@ -75,7 +124,7 @@ mod tests {
             ("a stall long before", &[(10, true)], 39_000..41_000, 100_000),
             ("a stall may have delayed a heartbeat", &[(10, true), (38, true)], 67_000..69_000, 97_999),
         ] {
-            assert_eq!(cutoff_ms(&registry(leases), 100_000, &stall_ms), expected_ms, "{case}");
+            assert_eq!(cutoffs(&registry(leases), 100_000, &stall_ms).earliest_ms, expected_ms, "{case}");
         }
     }
 }

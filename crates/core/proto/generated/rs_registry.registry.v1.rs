@@ -198,7 +198,7 @@ pub struct SetFailing {
     pub is_failing: bool,
 }
 /// A fault that keeps clients from renewing.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PathFault {
     /// The last period in which the path was known to work.
     #[prost(sint64, tag = "4")]
@@ -211,6 +211,9 @@ pub struct PathFault {
     pub ended_ms: ::core::option::Option<i64>,
     #[prost(uint64, tag = "8")]
     pub max_hold_ms: u64,
+    /// not hashed, and ignored by older versions
+    #[prost(message, repeated, tag = "9")]
+    pub later_cutoffs: ::prost::alloc::vec::Vec<LaterCutoff>,
     #[prost(oneof = "path_fault::Cause", tags = "1, 2, 3")]
     pub cause: ::core::option::Option<path_fault::Cause>,
 }
@@ -225,6 +228,14 @@ pub mod path_fault {
         #[prost(string, tag = "3")]
         UnreachableIssuer(::prost::alloc::string::String),
     }
+}
+/// Replaces worked_until_ms for the leases that become overdue in less than shorter_than_ms.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LaterCutoff {
+    #[prost(uint64, tag = "1")]
+    pub shorter_than_ms: u64,
+    #[prost(sint64, tag = "2")]
+    pub cutoff_ms: i64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetPathFaults {

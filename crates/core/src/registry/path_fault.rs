@@ -62,20 +62,35 @@ pub struct PathFault {
     /// The fault does not hold a lease that was silent for long enough to become overdue within this period. It starts
     /// at 0 unless an earlier version recorded it.
     pub worked_ms: Range<i64>,
+    /// Extends `worked_ms` for short leases, shortest first. This is stored but not hashed, because older versions drop
+    /// it, which only holds more leases. Applying the log must never depend on it.
+    pub later_cutoffs: Vec<LaterCutoff>,
     pub since_ms: i64,
     pub ended_ms: Option<i64>,
     /// How long a lease may be held past its expiry; 0 if holds are disabled.
     pub max_hold_ms: u64,
 }
 
+/// The end of [`PathFault::worked_ms`] for the leases that become overdue in less than `shorter_than_ms`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LaterCutoff {
+    pub shorter_than_ms: u64,
+    pub cutoff_ms: i64,
+}
+
 impl PathFault {
+    fn cutoff_ms(&self, terms: LeaseTerms) -> i64 {
+        let later = self.later_cutoffs.iter().find(|later| terms.overdue_after_ms() < later.shorter_than_ms);
+        later.map_or(self.worked_ms.end, |later| later.cutoff_ms)
+    }
+
     /// Whether the timing allows this fault to be the reason why a lease has not been renewed. Its client was free to
     /// renew from `unblocked` on.
     pub(super) fn coincides_with_silence<T>(&self, lease: &LeaseFacts<T>, unblocked: LogTime) -> bool {
         let LogTime(heartbeat_ms) = lease.silent_since();
         let overdue_ms =
             unblocked.0.max(self.worked_ms.start).saturating_add_unsigned(lease.terms.overdue_after_ms());
-        let was_overdue_before = overdue_ms <= self.worked_ms.end;
+        let was_overdue_before = overdue_ms <= self.cutoff_ms(lease.terms);
         let has_returned = self.ended_ms.is_some_and(|ended_ms| {
             heartbeat_ms > ended_ms.saturating_add_unsigned(self.late_heartbeat_ms())
         });

@@ -37,7 +37,14 @@ fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {
 /// A fault that starts at 100 s.
 fn fault(cause: PathFaultCause, ended_secs: Option<i64>) -> [TimedFault<LogTime>; 1] {
     let ended_ms = ended_secs.map(|secs| secs * 1000);
-    let fault = PathFault { cause, worked_ms: 0..100_000, since_ms: 100_000, ended_ms, max_hold_ms: 600_000 };
+    let fault = PathFault {
+        cause,
+        worked_ms: 0..100_000,
+        later_cutoffs: Vec::new(),
+        since_ms: 100_000,
+        ended_ms,
+        max_hold_ms: 600_000,
+    };
     [TimedFault { fault, ended: ended_ms.map(LogTime) }]
 }
 
@@ -47,6 +54,19 @@ fn deadline_secs(lease: LeaseFacts<LogTime>, faults: &[TimedFault<LogTime>]) -> 
 
 fn preserved_secs(lease: LeaseFacts<LogTime>, preservation: PreservationState<LogTime>) -> i64 {
     POLICY.deadline(&lease, HoldConditions { preservation, ..HoldConditions::default() }).at.0 / 1000
+}
+
+#[test]
+fn later_cutoff_applies_only_to_shorter_leases() {
+    let mut frozen = fault(FROZEN, None);
+    frozen[0].fault.worked_ms = 0..10_000;
+    for (shorter_than_ms, heartbeat_secs, hold_secs) in
+        [(60_001, 40, 0), (60_001, 41, 600), (60_000, 40, 600)]
+    {
+        frozen[0].fault.later_cutoffs =
+            vec![crate::registry::LaterCutoff { shorter_than_ms, cutoff_ms: 100_000 }];
+        assert_eq!(deadline_secs(lease(2, heartbeat_secs), &frozen), heartbeat_secs + 90 + hold_secs);
+    }
 }
 
 #[test]

@@ -82,6 +82,7 @@ fn fault(cause: PathFaultCause) -> PathFault {
     PathFault {
         cause,
         worked_ms: 0..100_000,
+        later_cutoffs: vec![crate::registry::LaterCutoff { shorter_than_ms: 60_000, cutoff_ms: 100_500 }],
         since_ms: 101_000,
         ended_ms: Some(200_000),
         max_hold_ms: 600_000,
@@ -99,6 +100,8 @@ fn heartbeats_and_faults_are_stored_and_hashed() {
 
     assert!(registry.snapshot().verify_hash().is_ok());
     let mut snapshot = registry.snapshot();
+    snapshot.path_faults[2].later_cutoffs.clear();
+    assert!(snapshot.verify_hash().is_ok(), "older versions drop these");
     snapshot.path_faults[2].ended_ms = None;
     assert!(snapshot.verify_hash().is_err());
     let mut snapshot = registry.snapshot();
