@@ -143,15 +143,16 @@ fn quorum_loss_holds_leases_for_the_backoff_and_no_longer() {
 const LOSS_FILE: &str = "quorum-loss";
 /// Long enough for a node to record the loss.
 const RECORDED_LOSS: Duration = Duration::from_secs(7);
+const LONG_LOSS: Duration = Duration::from_secs(21);
 
 /// Restarts the only running node after `delay`, and returns when the quorum loss is to end.
 fn restart_survivor(node: &mut Node, delay: Duration, stop: fn(&mut Node)) {
-    const LOSS: Duration = Duration::from_secs(21);
     // The length of the fault, not a wait for a condition.
     thread::sleep(delay);
     stop(node);
     node.start();
-    thread::sleep(LOSS.saturating_sub(delay));
+    Request::get("/livez").expect_eventually(node.spec.http, 200);
+    thread::sleep(LONG_LOSS.saturating_sub(delay));
 }
 
 fn assert_held_after_quorum_loss(backing_off: &Document, survivor: &Node) {
@@ -177,39 +178,38 @@ fn survivor_that_is_restarted_and_leads_remembers_the_quorum_loss() {
     assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
 }
 
-#[test]
-fn survivor_that_is_killed_and_follows_remembers_the_quorum_loss() {
-    let mut cluster = Cluster::start(3);
-    let survivor = cluster.follower();
-    let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
-    let backing_off = register("backing-off", cluster.addrs()[survivor]);
-    cluster.kill_together(&lost);
-    let campaign_late = ["--election-timeout-min-ms=60000", "--election-timeout-max-ms=61000"];
-    cluster.nodes[survivor].spec.extra_flags.extend(campaign_late.map(str::to_owned));
-    restart_survivor(&mut cluster.nodes[survivor], Duration::from_secs(18), Node::kill);
-    lost.iter().for_each(|node| cluster.nodes[*node].start());
-    assert_ne!(cluster.leader(), survivor);
-    assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
-}
-
-#[test]
-fn leader_waits_for_a_slow_survivor() {
+/// The survivor is paused until `delay` after the election, so it cannot lead.
+fn assert_follower_reports_quorum_loss(outlast_loss: fn(&mut Node), delay: Duration) {
     let mut cluster = Cluster::start(3);
     let survivor = cluster.follower();
     let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
     let restarted = cluster.addrs()[lost[0]];
     // The pause is a fault too, but holds neither this path nor an application with a healthy half.
-    Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(restarted, 204);
+    let alive = Document::new("ORDERS", "alive").lease_secs(3600);
+    alive.register().expect_eventually(cluster.addrs()[survivor], 204);
     let backing_off = register("backing-off", restarted);
     cluster.kill_together(&lost);
-    // The lengths of the loss and of the pause.
-    thread::sleep(Duration::from_secs(21));
+    outlast_loss(&mut cluster.nodes[survivor]);
+
     cluster.nodes[survivor].pause();
     lost.iter().for_each(|node| cluster.nodes[*node].start());
     Document::new("MAIL", "first").register().expect_eventually(restarted, 204);
-    thread::sleep(Duration::from_secs(2));
+    thread::sleep(delay);
     cluster.nodes[survivor].resume();
     assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
+}
+
+#[test]
+fn survivor_that_is_killed_and_follows_remembers_the_quorum_loss() {
+    assert_follower_reports_quorum_loss(
+        |node| restart_survivor(node, Duration::from_secs(18), Node::kill),
+        Duration::ZERO,
+    );
+}
+
+#[test]
+fn leader_waits_for_a_slow_survivor() {
+    assert_follower_reports_quorum_loss(|_| thread::sleep(LONG_LOSS), Duration::from_secs(4));
 }
 
 #[test]
