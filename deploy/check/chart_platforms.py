@@ -3,6 +3,7 @@
 Usage: chart_platforms.py HELM
 """
 
+import json
 import pathlib
 import re
 import shutil
@@ -127,9 +128,28 @@ def check_metadata(chart: Chart) -> None:
         resources = chart.render({**INSECURE, "serviceAccount": account, "backup": BACKUP})
         same("created accounts", [name for kind, name in resources if kind == "ServiceAccount"], created)
         for component, pod in pod_templates(resources):
-            expected = used if component in ("", "backup") else None
+            expected = used if component in ("", "backup") or not created else None
             same(f"account of {component!r}", pod["spec"].get("serviceAccountName"), expected)
             same(f"token of {component!r}", pod["spec"]["automountServiceAccountToken"], False)
+
+
+def check_pod_metadata(chart: Chart) -> None:
+    values = {
+        "podLabels": {"team": "platform", "sidecar.istio.io/inject": "true", "app.kubernetes.io/name": "rs-registry"},
+        "podAnnotations": {"owner": "ops", "linkerd.io/inject": "enabled"},
+        "commonLabels": {"team": "all", "app.kubernetes.io/instance": "reg"},
+        "commonAnnotations": {"owner": "all"},
+    }
+    for component, pod in all_pods(chart, values):
+        labels = pod["metadata"]["labels"]
+        annotations = pod["metadata"]["annotations"]
+        same(f"metadata of {component!r}", (labels["team"], annotations["owner"]), ("platform", "ops"))
+        own = (labels["app.kubernetes.io/name"], labels["sidecar.istio.io/inject"], annotations["linkerd.io/inject"])
+        wanted = (f"rs-registry-{component}", "false", "disabled") if component else ("rs-registry", "true", "enabled")
+        same(f"name and sidecars of {component!r}", own, wanted)
+        if component in ("init", "renew"):
+            metadata = json.loads(pod["spec"]["containers"][0]["env"][0]["value"])
+            same("metadata of the Secrets", metadata, {"labels": {"team": "all"}, "annotations": {"owner": "all"}})
 
 
 def main(helm: str) -> None:
@@ -141,6 +161,7 @@ def main(helm: str) -> None:
     check_app_protocols(chart)
     check_selectors(chart)
     check_metadata(chart)
+    check_pod_metadata(chart)
 
 
 if __name__ == "__main__":

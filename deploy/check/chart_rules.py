@@ -189,8 +189,8 @@ def check_generated_secrets(chart: Chart) -> None:
     certificate = [f"{NAME}-auto-ca", f"{NAME}-auto-tls"]
     users = [f"{NAME}-auto-passwords", f"{NAME}-auto-users"]
     cases: list[tuple[Object, Object]] = [
-        ({}, {f"{NAME}-init": certificate + users, f"{NAME}-renew": certificate}),
-        ({"tls": SECURED["tls"]}, {f"{NAME}-init": users}),
+        ({}, {f"{NAME}-init": certificate + users, f"{NAME}-renew": certificate + users}),
+        ({"tls": SECURED["tls"]}, {f"{NAME}-init": users, f"{NAME}-renew": users}),
         ({**SECURED, "tls": {"clientSecret": "public"}}, {f"{NAME}-init": certificate, f"{NAME}-renew": certificate}),
         (SECURED, {}),
         (INSECURE, {}),
@@ -231,6 +231,45 @@ def check_backup_credentials(chart: Chart) -> None:
         chart.check_refused({**SECURED, "backup": backup | invalid}, reason)
 
 
+def check_listen_host(chart: Chart, rs_registry: str) -> None:
+    for host, expected in (("::", "[::]"), ("[::]", "[::]"), ("fd00::1", "[fd00::1]"), ("10.0.0.255", "10.0.0.255")):
+        config = parsed_config(chart, rs_registry, {**DNS, "listenHost": host})
+        same(f"address with {host}", config["http_addr"], f"{expected}:8761")
+    for host in ("*", "localhost", "0.0.0.0:8761", "[::]:8761", "[::", "10.0.0.256"):
+        chart.check_refused({"listenHost": host}, "not an IP address")
+
+
+def check_service_monitor(chart: Chart) -> None:
+    certificate = {"cert": {"secret": {"name": "prometheus", "key": "tls.crt"}}}
+    cases: list[tuple[Object, Object, set[str]]] = [
+        ({}, {}, {"basicAuth", "tlsConfig"}),
+        ({"tls": SECURED["tls"]}, {}, {"basicAuth"}),
+        ({"auth": SECURED["auth"]}, {}, {"tlsConfig"}),
+        (SECURED, {}, set()),
+        (INSECURE, {}, set()),
+        ({}, {"authorization": {"credentials": {"name": "token", "key": "token"}}}, {"authorization", "tlsConfig"}),
+        ({}, {"tlsConfig": certificate}, {"tlsConfig"}),
+        ({}, {"basicAuth": None}, {"tlsConfig"}),
+    ]
+    for values, overrides, fields in cases:
+        resources = chart.render({**values, "serviceMonitor": {"enabled": True, "endpoint": overrides}})
+        (endpoint,) = resources["ServiceMonitor", NAME]["spec"]["endpoints"]
+        same(f"fields with {values} and {overrides}", set(endpoint), {"port", "path", "interval", "scheme"} | fields)
+        same("overridden fields", {key: endpoint.get(key) for key in overrides}, overrides)
+
+
+def check_test_pod(chart: Chart) -> None:
+    def arguments(values: Object) -> list[list[str]]:
+        pod = chart.render(values)["Pod", f"{NAME}-test"]["spec"]
+        return [each["args"] for each in pod.get("initContainers", []) + pod["containers"]]
+
+    (replaced,) = arguments({"replacements": {"2": {"nodeId": 102, "replaces": 2}}})
+    same("tested members", re.findall(r"--member (\d+)", " ".join(replaced)), ["1", "102", "3"])
+    for count in (1, 3):
+        expected = [["health", "--urls", f"https://{NAME}-{n + 1}.{NAME}-peers.ops:8761"] for n in range(count)]
+        same("test without credentials", arguments({**SECURED, "replicas": count, "foundingReplicas": 1}), expected)
+
+
 def check_dns_upgrade(chart: Chart) -> None:
     """A strategic merge patch cannot edit a list with a repeated merge key; it can only create the list's parent."""
     without_dns, with_dns = chart.render(INSECURE), chart.render(DNS)
@@ -261,7 +300,8 @@ def check_reused_values(chart: Chart) -> None:
         # Chart 0.4.0 has the same defaults.
         shutil.copy(DEPLOY / "check" / "values-0.3.0.yaml", copy / "values.yaml")
         for case in ({}, values, SECURED, identities, {**SECURED, **added}, {**SECURED, **maintenance}):
-            same("resources with the defaults of 0.3.0", Chart(chart.binary, copy).render(case), chart.render(case))
+            expected = chart.render({**case, "antiAffinity": "required"})
+            same("resources with the defaults of 0.3.0", Chart(chart.binary, copy).render(case), expected)
 
 
 def check_sample_env(sample: Chart) -> None:
@@ -279,6 +319,9 @@ def main(helm: str, rs_registry: str) -> None:
     check_network_policy(chart)
     check_generated_secrets(chart)
     check_backup_credentials(chart)
+    check_listen_host(chart, rs_registry)
+    check_service_monitor(chart)
+    check_test_pod(chart)
     check_dns_upgrade(chart)
     check_reused_values(chart)
     check_sample_env(Chart(helm, DEPLOY / "sample" / "helm"))

@@ -11,7 +11,7 @@ import tempfile
 import tomllib
 from typing import Any
 
-from chart_platforms import BACKUP, MAINTENANCE, SERVING
+from chart_platforms import BACKUP, MAINTENANCE, SERVING, pod_templates
 from chart_rules import DEPLOY, INSECURE, NAME, SECURED, Object
 from rendering import Chart, node_configs, same
 
@@ -206,6 +206,65 @@ def check_immutable_fields(chart: Chart) -> None:
         same("immutable fields, as in charts 0.3 and 0.4", immutable, released)
 
 
+def check_hook_names(chart: Chart) -> None:
+    base = {**SERVING, "fullnameOverride": "a" * 63}
+    hooks = {key: hook for key, hook in chart.render(base).items() if key[0] in ("Job", "Pod")}
+    same("number of hooks", len(hooks), 4)
+    changes: list[Object] = [{}, NEW_IMAGE, {"replicas": 5}, {"podLabels": {"a": "b"}}, {"nodeSelector": {"a": "b"}}]
+    for change in changes:
+        changed = chart.render({**base, **change})
+        for key, hook in hooks.items():
+            name = changed[key]["metadata"]["name"]
+            is_changed = changed[key]["spec"] != hook["spec"]
+            same(f"{key} is renamed by {change}", name != hook["metadata"]["name"], is_changed)
+            same(f"{name} fits in a label", len(name) <= 63, True)
+
+
+def check_pull_secrets(chart: Chart) -> None:
+    attached = [{"name": "attached"}]
+    listed = [{"name": "listed"}]
+    cases: list[tuple[str, Object, Any]] = [
+        ("default", {"serviceAccount": {}}, attached),
+        ("mine", {"serviceAccount": {"name": "mine"}}, attached),
+        (NAME, {"serviceAccount": {"create": True}}, attached),
+        ("mine", {"serviceAccount": {"name": "mine"}, "imagePullSecrets": listed}, listed),
+        ("other", {"serviceAccount": {"name": "mine"}}, None),
+    ]
+    for account, values, expected in cases:
+        live = {"ServiceAccount": {account: {"imagePullSecrets": attached}}}
+        for component, pod in pod_templates(render_upgrade(chart, live, {**SERVING, **values, "insecure": False})):
+            inherited = attached if pod["spec"].get("serviceAccountName", "default") == account else None
+            found = pod["spec"].get("imagePullSecrets", inherited)
+            same(f"pull secrets of {component!r} with {values}", found, expected)
+
+    upgraded = render_upgrade(chart, live_objects(chart.render(INSECURE)), {"serviceAccount": {"name": "later"}})
+    hook = dict(pod_templates(upgraded))["config-check"]
+    same("account that does not exist yet", hook["spec"].get("serviceAccountName"), None)
+
+
+def check_anti_affinity(chart: Chart) -> None:
+    def rules(resources: Any) -> list[str]:
+        pod = resources["StatefulSet", NAME]["spec"]["template"]["spec"]
+        affinities = [rule.split("During")[0] for rule in pod.get("affinity", {}).get("podAntiAffinity", {})]
+        constraints = [each for each in pod["topologySpreadConstraints"] if each["topologyKey"].endswith("hostname")]
+        return affinities + [each["whenUnsatisfiable"] for each in constraints]
+
+    new = live_objects(chart.render(INSECURE))
+    required = live_objects(chart.render({**INSECURE, "antiAffinity": "required"}))
+    own = {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway"}
+    cases: list[tuple[Object, Object, list[str]]] = [
+        (MISSING, {}, ["DoNotSchedule"]),
+        (MISSING, {"topologySpreadConstraints": []}, ["DoNotSchedule"]),
+        (MISSING, {"topologySpreadConstraints": [own]}, ["required", "ScheduleAnyway"]),
+        (new, {}, ["DoNotSchedule"]),
+        (required, {}, ["required"]),
+        (required, {"antiAffinity": "preferred"}, ["preferred"]),
+        (required, {"antiAffinity": "none"}, []),
+    ]
+    for live, values, expected in cases:
+        same(f"placement with {values}", rules(render_upgrade(chart, live, values)), expected)
+
+
 def main(helm: str) -> None:
     chart = Chart(helm, DEPLOY / "helm" / "rs-registry")
     check_guard(chart)
@@ -213,6 +272,9 @@ def main(helm: str) -> None:
     check_probes(chart)
     check_previous_configs(chart)
     check_hook(chart)
+    check_hook_names(chart)
+    check_pull_secrets(chart)
+    check_anti_affinity(chart)
     check_immutable_fields(chart)
 
 

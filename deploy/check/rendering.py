@@ -3,6 +3,7 @@
 import base64
 import dataclasses
 import pathlib
+import re
 import subprocess
 import tempfile
 
@@ -25,13 +26,13 @@ class Chart:
         self._helm("lint", "--strict", str(self.path), values=values)
 
     def render(self, values, *flags):
-        """The resources by kind and name."""
+        """The resources by kind and name, without the hash that ends the name of a Job or pod."""
         rendered = self._helm("template", "reg", str(self.path), "--namespace", "ops", *flags, values=values)
         resources = [resource for resource in yaml.safe_load_all(rendered) if resource]
         for resource in resources:
             if resource["kind"] not in CUSTOM_KINDS:
                 kubernetes_validate.validate(resource, OLDEST_KUBERNETES, strict=True)
-        return {(resource["kind"], resource["metadata"]["name"]): resource for resource in resources}
+        return {resource_key(resource["kind"], resource["metadata"]["name"]): resource for resource in resources}
 
     def check_refused(self, values, reason):
         try:
@@ -51,6 +52,10 @@ class Chart:
         if done.returncode != 0:
             raise ValueError(f"helm {arguments[0]}: {done.stdout}{done.stderr}")
         return done.stdout
+
+
+def resource_key(kind: str, name: str) -> tuple[str, str]:
+    return kind, re.sub(r"-[0-9a-f]{8}$", "", name) if kind in ("Job", "Pod") else name
 
 
 def node_configs(resources, fullname):

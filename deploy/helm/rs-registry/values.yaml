@@ -8,6 +8,8 @@ image:
   # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
+# Defaults to those of the nodes' service account. With Argo CD or "helm template", the Jobs that have their own accounts
+# get only the ones listed here.
 imagePullSecrets: []
 
 # Number of nodes. Pod rs-registry-1 is node 1.
@@ -22,7 +24,7 @@ replacements: {}
 
 clusterName: rs-registry
 clusterDomain: cluster.local
-# Use "[::]" in IPv6-only clusters.
+# An IP address. Use "::" in IPv6-only clusters.
 listenHost: 0.0.0.0
 # Additional configuration file settings, such as {max_connections: 20000}. See docs/configuration.md.
 # A new cluster gets provisional_changes: true, so that a pod without a quorum still shows its callers the instances that
@@ -86,9 +88,9 @@ drainSeconds: 10
 # Time allowed for graceful shutdown. Must exceed settings.stop_timeout_ms (default 10 s).
 stopSeconds: 20
 
-# Pod anti-affinity across machines: required, preferred or none. Use preferred if there are fewer machines than replicas,
-# as with kind, minikube and Docker Desktop.
-antiAffinity: required
+# How pods are spread across machines. auto gives each its own if the cluster has enough, required always does, preferred
+# lets them share whenever no other machine is available, and none sets no rule. See "Machines" in docs/kubernetes.md.
+antiAffinity: auto
 # Use each topologyKey once: upgrades merge these entries by that key.
 topologySpreadConstraints:
   - maxSkew: 1
@@ -98,7 +100,7 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 # The pods must not get a service mesh sidecar. If the namespace injects one, add the label sidecar.istio.io/inject: "false"
-# or the annotation linkerd.io/inject: disabled.
+# or the annotation linkerd.io/inject: disabled. These two values also apply to the pods of Jobs and tests.
 podAnnotations: {}
 podLabels: {}
 # Labels for all objects and pods, and annotations for all objects.
@@ -118,7 +120,8 @@ serviceAccount:
   # Nodes need the account's token only to accept service account tokens; see docs/identity.md.
   mountToken: false
   create: false
-  # Defaults to the full name if create is set, and otherwise to the namespace's default account.
+  # Defaults to the full name if create is set, and otherwise to the namespace's default account. Without create, the
+  # account must exist before the hooks run.
   name: ""
   annotations: {}
 
@@ -200,5 +203,6 @@ serviceMonitor:
   enabled: false
   interval: 15s
   labels: {}
-  # Additional endpoint fields, such as basicAuth and tlsConfig.
+  # Endpoint fields. Each replaces its default, and null removes it. tlsConfig defaults to the generated CA, and basicAuth
+  # to the generated user apps; with your own Secrets, set them here.
   endpoint: {}

@@ -29,7 +29,7 @@
 {{- if $authorized }}true{{ end -}}
 {{- end -}}
 
-{{- define "rs-registry.cliEnv" -}}
+{{- define "rs-registry.cliUrls" -}}
 {{- $backup := .Values.backup | default dict -}}
 {{- $fullname := include "rs-registry.fullname" . -}}
 {{- $files := include "rs-registry.cliFiles" . | fromJsonArray -}}
@@ -46,8 +46,12 @@
 {{- range $backup.hosts | default $hosts -}}
 {{- $urls = append $urls (printf "%s://%s%s" $scheme $user .) -}}
 {{- end -}}
-- {name: RS_REGISTRY_URLS, value: {{ join "," $urls | quote }}}
-{{- range $files }}
+{{- join "," $urls -}}
+{{- end -}}
+
+{{- define "rs-registry.cliEnv" -}}
+- {name: RS_REGISTRY_URLS, value: {{ include "rs-registry.cliUrls" . | quote }}}
+{{- range include "rs-registry.cliFiles" . | fromJsonArray }}
 - {name: RS_REGISTRY_{{ .variable }}_FILE, value: /etc/rs-registry/credentials/{{ .key }}}
 {{- end }}
 {{- end -}}

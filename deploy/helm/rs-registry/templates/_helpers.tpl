@@ -111,6 +111,11 @@ dns_addr: dns.enabled
 {{- fail (printf "%s; a cluster keeps the pods that it was installed with. For a smaller one, restore a backup into a new release" $problem) -}}
 {{- end -}}
 {{- include "rs-registry.checkGenerated" . -}}
+{{- $octet := `(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)` -}}
+{{- $ipv6 := `([[:xdigit:]]*:){2,7}[[:xdigit:].]*(%\d+)?` -}}
+{{- if not (regexMatch (printf `^((%s\.){3}%s|%s|\[%s\])$` $octet $octet $ipv6 $ipv6) .Values.listenHost) -}}
+{{- fail (printf "listenHost %q is not an IP address; use 0.0.0.0, or \"::\" for IPv6" .Values.listenHost) -}}
+{{- end -}}
 {{- if and .Values.probeNetworks (hasKey (.Values.settings | default dict) "probe_networks") -}}
 {{- fail "probeNetworks and settings.probe_networks are both set; remove one" -}}
 {{- end -}}
@@ -163,9 +168,11 @@ dns_addr: dns.enabled
 
 {{/* The settings that all nodes have alike. */}}
 {{- define "rs-registry.settings" -}}
+{{- $host := .Values.listenHost -}}
+{{- if contains ":" $host }}{{ $host = printf "[%s]" (trimAll "[]" $host) }}{{ end -}}
 cluster_name = {{ .Values.clusterName | toJson }}
-http_addr = "{{ .Values.listenHost }}:8761"
-peer_listen_addr = "{{ .Values.listenHost }}:9761"
+http_addr = "{{ $host }}:8761"
+peer_listen_addr = "{{ $host }}:9761"
 {{- if .Values.insecure }}
 insecure = true
 {{- end }}
@@ -185,7 +192,7 @@ peer_tls_ca_file = "/etc/rs-registry/peer/ca.crt"
 auth_file = "/etc/rs-registry/auth/auth.toml"
 {{- end }}
 {{- if .Values.dns.enabled }}
-dns_addr = "{{ .Values.listenHost }}:8600"
+dns_addr = "{{ $host }}:8600"
 {{- end }}
 {{- $settings := deepCopy (.Values.settings | default dict) }}
 {{- if and (not (hasKey $settings "provisional_changes")) (include "rs-registry.defaultsToProvisional" .) }}

@@ -66,6 +66,39 @@ serviceAccountName: {{ . | quote }}
 {{- end }}
 {{- end -}}
 
+{{- define "rs-registry.liveServiceAccount" -}}
+{{- include "rs-registry.liveObject" (list . "v1" "ServiceAccount" (include "rs-registry.serviceAccountName" . | default "default")) -}}
+{{- end -}}
+
+{{/*
+A Job that calls the Kubernetes API has its own account, so that the nodes do not get its permissions. It borrows the
+pull secrets of theirs, which a tool that only renders the chart cannot see. Takes (list $ COMPONENT).
+*/}}
+{{- define "rs-registry.componentAccount" -}}
+{{- $root := index . 0 -}}
+serviceAccountName: {{ include "rs-registry.fullname" $root }}-{{ index . 1 }}
+{{- if not $root.Values.imagePullSecrets }}
+{{- with (include "rs-registry.liveServiceAccount" $root | fromJson).imagePullSecrets }}
+imagePullSecrets: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/*
+Another hook uses the nodes' account if it may need its pull secrets, unless this release has yet to create the account.
+Without a cluster, an account that the chart does not create is assumed to exist.
+*/}}
+{{- define "rs-registry.hookAccount" -}}
+automountServiceAccountToken: false
+{{- $name := include "rs-registry.serviceAccountName" . }}
+{{- if and $name (not .Values.imagePullSecrets) }}
+{{- $isAssumed := not (or .Values.serviceAccount.create (include "rs-registry.liveStatefulSet" . | fromJson)) }}
+{{- if or $isAssumed (include "rs-registry.liveServiceAccount" . | fromJson) }}
+serviceAccountName: {{ $name | quote }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
 {{/*
 Selects the pods of a component that is not a node. They have their own name, because the Services, the disruption
 budget and the StatefulSet select on name and instance alone, and the last of these is immutable. Takes (list $ COMPONENT).
@@ -81,9 +114,44 @@ app.kubernetes.io/instance: {{ $root.Release.Name }}
 {{- $root := index . 0 -}}
 labels:
   {{- $own := include "rs-registry.componentSelector" . | fromYaml }}
-  {{- merge $own (dict "sidecar.istio.io/inject" "false") ($root.Values.commonLabels | default dict) | toYaml | nindent 2 }}
+  {{- merge $own (dict "sidecar.istio.io/inject" "false") ($root.Values.podLabels | default dict) ($root.Values.commonLabels | default dict) | toYaml | nindent 2 }}
 annotations:
-  linkerd.io/inject: disabled
+  {{- $annotations := omit ($root.Values.podAnnotations | default dict) "sidecar.istio.io/inject" }}
+  {{- set $annotations "linkerd.io/inject" "disabled" | toYaml | nindent 2 }}
+{{- end -}}
+
+{{/*
+"kubectl apply" does not delete hooks, and cannot change a Job or a pod, so each spec gets its own name.
+Takes (list $ COMPONENT SPEC).
+*/}}
+{{- define "rs-registry.hookName" -}}
+{{- include "rs-registry.fullname" (index . 0) }}-{{ index . 1 }}-{{ index . 2 | sha256sum | trunc 8 -}}
+{{- end -}}
+
+{{/* Takes {root, component, annotations, spec}, and optionally an input that the Job reads from another object. */}}
+{{- define "rs-registry.hookJob" -}}
+{{- $name := include "rs-registry.hookName" (list .root .component (print .spec .input)) -}}
+{{- $annotations := merge (dict "helm.sh/hook-output-log-policy" "hook-failed") .annotations -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "rs-registry.metadata" (dict "root" .root "name" $name "annotations" $annotations) | nindent 2 }}
+spec:
+  ttlSecondsAfterFinished: 3600
+  {{- .spec | nindent 2 }}
+{{- end -}}
+
+{{/*
+antiAffinity, except that "auto" is "required" for a release that has that rule, and for one that has its own constraint
+on machines, because a pod cannot have two.
+*/}}
+{{- define "rs-registry.antiAffinity" -}}
+{{- $live := include "rs-registry.liveStatefulSet" . | fromJson -}}
+{{- $isRequired := dig "spec" "template" "spec" "affinity" "podAntiAffinity" "requiredDuringSchedulingIgnoredDuringExecution" false $live -}}
+{{- range .Values.topologySpreadConstraints -}}
+{{- if eq .topologyKey "kubernetes.io/hostname" }}{{ $isRequired = true }}{{ end -}}
+{{- end -}}
+{{- if and $isRequired (eq .Values.antiAffinity "auto") }}required{{ else }}{{ .Values.antiAffinity }}{{ end -}}
 {{- end -}}
 
 {{/* The security context and resources of a container that is not a node. */}}

@@ -94,11 +94,16 @@ template:
     {{- include "rs-registry.componentMetadata" (list .root .component) | nindent 4 }}
   spec:
     {{- include "rs-registry.commonPodSpec" .root | nindent 4 }}
-    serviceAccountName: {{ include "rs-registry.fullname" .root }}-{{ .component }}
+    {{- include "rs-registry.componentAccount" (list .root .component) | nindent 4 }}
     restartPolicy: Never
     containers:
       - name: {{ .component }}
         {{- include "rs-registry.image" .root | nindent 8 }}
         args: {{ prepend .args "init" | toJson }}
+        {{- /* Argo CD would prune a Secret that has the release's instance label. */}}
+        {{- $labels := omit (.root.Values.commonLabels | default dict) "app.kubernetes.io/instance" }}
+        env:
+          - name: SECRET_METADATA
+            value: {{ dict "labels" $labels "annotations" (.root.Values.commonAnnotations | default dict) | toJson | quote }}
         {{- include "rs-registry.toolContainer" .root | nindent 8 }}
 {{- end -}}

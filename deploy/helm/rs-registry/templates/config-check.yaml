@@ -9,32 +9,32 @@ metadata:
 data:
   node.toml: {{ include "rs-registry.nodeConfig" (list . 1) | b64enc }}
 ---
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- include "rs-registry.metadata" (dict "root" . "name" $name "annotations" (merge (dict "helm.sh/hook-output-log-policy" "hook-failed") $hook)) | nindent 2 }}
-spec:
-  backoffLimit: 0
-  activeDeadlineSeconds: 240
-  template:
-    metadata:
-      {{- include "rs-registry.componentMetadata" (list . "config-check") | nindent 6 }}
-    spec:
-      {{- include "rs-registry.commonPodSpec" . | nindent 6 }}
-      automountServiceAccountToken: false
-      restartPolicy: Never
-      containers:
-        - name: config-check
-          {{- include "rs-registry.image" . | nindent 10 }}
-          args: [config, check, --settings-only, --config, /etc/rs-registry/node.toml]
-          {{- /* A hook runs before the objects that a valueFrom may refer to exist. */}}
-          {{- $literals := list }}
-          {{- range .Values.extraEnv }}{{ if not .valueFrom }}{{ $literals = append $literals . }}{{ end }}{{ end }}
-          env: {{ toJson $literals }}
-          {{- include "rs-registry.toolContainer" . | nindent 10 }}
-          volumeMounts:
-            - {name: settings, mountPath: /etc/rs-registry, readOnly: true}
-      volumes:
-        - name: settings
-          secret: {secretName: {{ $name }}, defaultMode: 0440}
+{{- $spec := include "rs-registry.configCheckJob" . }}
+{{ include "rs-registry.hookJob" (dict "root" . "component" "config-check" "annotations" $hook "spec" $spec "input" (include "rs-registry.configSecret" .)) }}
+{{- end }}
+
+{{- define "rs-registry.configCheckJob" -}}
+backoffLimit: 0
+activeDeadlineSeconds: 240
+template:
+  metadata:
+    {{- include "rs-registry.componentMetadata" (list . "config-check") | nindent 4 }}
+  spec:
+    {{- include "rs-registry.commonPodSpec" . | nindent 4 }}
+    {{- include "rs-registry.hookAccount" . | nindent 4 }}
+    restartPolicy: Never
+    containers:
+      - name: config-check
+        {{- include "rs-registry.image" . | nindent 8 }}
+        args: [config, check, --settings-only, --config, /etc/rs-registry/node.toml]
+        {{- /* A hook runs before the objects that a valueFrom may refer to exist. */}}
+        {{- $literals := list }}
+        {{- range .Values.extraEnv }}{{ if not .valueFrom }}{{ $literals = append $literals . }}{{ end }}{{ end }}
+        env: {{ toJson $literals }}
+        {{- include "rs-registry.toolContainer" . | nindent 8 }}
+        volumeMounts:
+          - {name: settings, mountPath: /etc/rs-registry, readOnly: true}
+    volumes:
+      - name: settings
+        secret: {secretName: {{ include "rs-registry.fullname" . }}-config-check, defaultMode: 0440}
 {{- end }}

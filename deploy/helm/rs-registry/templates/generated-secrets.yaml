@@ -1,11 +1,10 @@
 {{- $generated := include "rs-registry.generatedValues" . }}
 {{- $fullname := include "rs-registry.fullname" . }}
-{{- $certificateArgs := include "rs-registry.certificateArgs" . | fromJsonArray }}
 {{- if $generated }}
 {{- $args := list }}
 {{- $suffixes := list }}
 {{- if contains "tls." $generated }}
-{{- $args = $certificateArgs }}
+{{- $args = include "rs-registry.certificateArgs" . | fromJsonArray }}
 {{- $suffixes = list "ca" "tls" }}
 {{- end }}
 {{- if contains "auth." $generated }}
@@ -18,17 +17,12 @@
 {{- $first := merge (dict "helm.sh/hook-weight" "-1") $hook }}
 {{ include "rs-registry.secretsAccount" (dict "root" . "name" $name "annotations" $first "suffixes" $suffixes "verbs" (list "get" "create" "patch")) }}
 ---
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- include "rs-registry.metadata" (dict "root" . "name" $name "annotations" (merge (dict "helm.sh/hook-output-log-policy" "hook-failed") $hook)) | nindent 2 }}
-spec:
-  {{- include "rs-registry.secretsJob" (dict "root" . "component" "init" "args" $args) | nindent 2 }}
-{{- end }}
-{{- if contains "tls." $generated }}
-{{- $name := print $fullname "-renew" }}
+{{- $spec := include "rs-registry.secretsJob" (dict "root" . "component" "init" "args" $args) }}
+{{ include "rs-registry.hookJob" (dict "root" . "component" "init" "annotations" $hook "spec" $spec) }}
+{{- /* Renews the certificate and checks the passwords. rotate.sh runs it with one more argument. */}}
+{{- $name = print $fullname "-renew" }}
 ---
-{{ include "rs-registry.secretsAccount" (dict "root" . "name" $name "suffixes" (list "ca" "tls") "verbs" (list "get" "patch")) }}
+{{ include "rs-registry.secretsAccount" (dict "root" . "name" $name "suffixes" $suffixes "verbs" (list "get" "patch")) }}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -40,5 +34,5 @@ spec:
   successfulJobsHistoryLimit: 1
   jobTemplate:
     spec:
-      {{- include "rs-registry.secretsJob" (dict "root" . "component" "renew" "args" $certificateArgs) | nindent 6 }}
+      {{- include "rs-registry.secretsJob" (dict "root" . "component" "renew" "args" $args) | nindent 6 }}
 {{- end }}

@@ -207,10 +207,15 @@ spec:
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- if ne .Values.antiAffinity "none" }}
+      {{- $antiAffinity := include "rs-registry.antiAffinity" . }}
+      {{- $constraints := .Values.topologySpreadConstraints | default list }}
+      {{- if eq $antiAffinity "auto" }}
+      {{- /* Cordoned and failed machines count too, so a pod waits for its machine instead of joining another voter. */}}
+      {{- $constraints = append $constraints (dict "maxSkew" 1 "topologyKey" "kubernetes.io/hostname" "whenUnsatisfiable" "DoNotSchedule") }}
+      {{- else if ne $antiAffinity "none" }}
       affinity:
         podAntiAffinity:
-          {{- if eq .Values.antiAffinity "required" }}
+          {{- if eq $antiAffinity "required" }}
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -226,7 +231,7 @@ spec:
                     {{- include "rs-registry.selectorLabels" . | nindent 20 }}
           {{- end }}
       {{- end }}
-      {{- with .Values.topologySpreadConstraints }}
+      {{- with $constraints }}
       topologySpreadConstraints:
         {{- range . }}
         - {{- toYaml . | nindent 10 }}

@@ -26,32 +26,32 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace | quote }}}
 ---
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- include "rs-registry.metadata" (dict "root" . "name" $name "annotations" $hook) | nindent 2 }}
-spec:
-  backoffLimit: 0
-  activeDeadlineSeconds: 240
-  template:
-    metadata:
-      {{- include "rs-registry.componentMetadata" (list . "upgrade-check") | nindent 6 }}
-    spec:
-      {{- include "rs-registry.commonPodSpec" . | nindent 6 }}
-      serviceAccountName: {{ $name }}
-      restartPolicy: Never
-      containers:
-        - name: kubectl
-          {{- $version := regexFind "[0-9]+\\.[0-9]+" .Capabilities.KubeVersion.Version }}
-          image: {{ (.Values.tools | default dict).kubectlImage | default (printf "registry.k8s.io/kubectl:v%s.0" $version) | quote }}
-          {{- /* Unlike a name, a selector that matches nothing succeeds. Argo CD runs this hook on the first sync too. */}}
-          command:
-            - kubectl
-            - rollout
-            - status
-            - statefulset
-            - --namespace={{ .Release.Namespace }}
-            - --selector=app.kubernetes.io/name={{ include "rs-registry.name" . }},app.kubernetes.io/instance={{ .Release.Name }}
-            - --timeout=60s
-          {{- include "rs-registry.toolContainer" . | nindent 10 }}
+{{- $spec := include "rs-registry.upgradeCheckJob" . }}
+{{ include "rs-registry.hookJob" (dict "root" . "component" "upgrade-check" "annotations" $hook "spec" $spec) }}
+{{- end }}
+
+{{- define "rs-registry.upgradeCheckJob" -}}
+backoffLimit: 0
+activeDeadlineSeconds: 240
+template:
+  metadata:
+    {{- include "rs-registry.componentMetadata" (list . "upgrade-check") | nindent 4 }}
+  spec:
+    {{- include "rs-registry.commonPodSpec" . | nindent 4 }}
+    {{- include "rs-registry.componentAccount" (list . "upgrade-check") | nindent 4 }}
+    restartPolicy: Never
+    containers:
+      - name: kubectl
+        {{- $version := regexFind "[0-9]+\\.[0-9]+" .Capabilities.KubeVersion.Version }}
+        image: {{ (.Values.tools | default dict).kubectlImage | default (printf "registry.k8s.io/kubectl:v%s.0" $version) | quote }}
+        {{- /* Unlike a name, a selector that matches nothing succeeds. Argo CD runs this hook on the first sync too. */}}
+        command:
+          - kubectl
+          - rollout
+          - status
+          - statefulset
+          - --namespace={{ .Release.Namespace }}
+          - --selector=app.kubernetes.io/name={{ include "rs-registry.name" . }},app.kubernetes.io/instance={{ .Release.Name }}
+          - --timeout=60s
+        {{- include "rs-registry.toolContainer" . | nindent 8 }}
 {{- end }}
