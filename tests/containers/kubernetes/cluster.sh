@@ -11,20 +11,20 @@ here=$(realpath "$(dirname "$0")")
 . "$here/sandbox.sh"
 
 install_tools() {
-    local dir=$tools/kubernetes package
+    local dir=$tools/kubernetes package packages=(busybox-static containernetworking-plugins prometheus)
     "$here/../engine.sh" --install
     ln -sf "$("$here/../../../.ci/tool" helm)" "$CONTAINERS_DIR/bin/"
-    [ ! -e "$dir/installed" ] || return 0
+    [ "$(cat "$dir/installed" 2>/dev/null)" != "${packages[*]}" ] || return 0
     rm -rf "$dir"
     mkdir -p "$dir/debian"
     micromamba create -qy -p "$dir/conda" --override-channels -c conda-forge \
         kubernetes-{client,node,server}==1.34.3 coredns==1.8.4 etcd==3.4.16
-    (cd "$dir" && apt-get download -q -o APT::Sandbox::User=root busybox-static containernetworking-plugins)
+    (cd "$dir" && apt-get download -q -o APT::Sandbox::User=root "${packages[@]}")
     for package in "$dir"/*.deb; do
         dpkg --extract "$package" "$dir/debian"
         rm "$package"
     done
-    touch "$dir/installed"
+    echo "${packages[*]}" >"$dir/installed"
 }
 
 remove_state() {

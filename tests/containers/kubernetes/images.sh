@@ -40,37 +40,39 @@ busybox_root() {
     done
 }
 
-# The Spring client of tests/clients, which runs until its standard input ends.
-spring_image() {
-    local root=$work/spring java_home
+# A JRE with a shell, for the notes' init container, and the Spring client of tests/clients without a shell or keytool.
+# The client runs until its standard input ends.
+java_images() {
+    local root=$work/spring java_home command
     java_home=$(dirname "$(dirname "$(realpath "$(command -v java)")")")
     busybox_root "$root"
     mkdir "$root/java"
     tar -C "$java_home" -c --dereference --exclude src.zip --exclude 'classes*.jsa' bin conf lib | tar -C "$root/java" -x
     copy_libraries "$root" "$root/java/bin/java" "$root/java/lib/server/libjvm.so" "$root"/java/lib/lib{java,net,nio,zip}.so
+    import_image "$jre" "$root" 'ENV JAVA_HOME=/java PATH=/java/bin:/bin'
+
+    rm -r "${root:?}/bin" "$root/java/bin/keytool"
     cp target/clients/spring/boot-3/client.jar "$root/"
-    install /dev/stdin "$root/bin/start" <<'END'
-#!/bin/sh
-export IP_ADDRESS=$(hostname -i)
-sleep 86400 | java -XX:TieredStopAtLevel=1 -Dtest.default-intervals=true -Dtest.transport=RestTemplate \
-    -Dserver.port=8080 -jar /client.jar orders orders-1 orders http://127.0.0.1/ '{}'
-END
-    import_image images.example/orders:1 "$root" 'ENV JAVA_HOME=/java PATH=/java/bin:/bin' 'USER 1000' 'CMD ["start"]'
+    command=$(printf '"%s",' /java/bin/java -XX:TieredStopAtLevel=1 -Dtest.default-intervals=true -Dtest.transport=RestTemplate \
+        -Dserver.port=8080 -jar /client.jar orders orders-1 orders http://127.0.0.1/ '{}')
+    import_image images.example/orders:1 "$root" 'USER 1000' "CMD [${command%,}]"
 }
 
 version=$(sed -n 's/^version: //p' deploy/helm/rs-registry/Chart.yaml)
 previous_version=$(git show "$PREVIOUS_RELEASE:deploy/helm/rs-registry/Chart.yaml" | sed -n 's/^version: //p')
 busybox=$(sed -n 's/^ *busyboxImage: //p' deploy/helm/rs-registry/values.yaml)
+jre=$(grep -o 'docker.io/[^ ]*' deploy/helm/rs-registry/templates/NOTES.txt)
 
 deploy/release/licenses.sh "$work/licenses"
 server_image "$CONTAINERS_DIR/bin/rs-registry" "$version"
+docker tag "$repository:$version" rs-registry:latest
 # Releases up to 0.8.0 can deadlock with several workers.
 TEST_WORKERS=1 server_image "$cache/releases/$PREVIOUS_RELEASE/rs-registry" "$previous_version"
 busybox_root "$work/busybox"
 import_image "$busybox" "$work/busybox" 'ENV PATH=/bin'
 import_image images.example/pause "$work/busybox" 'CMD ["/bin/sh", "-c", "trap exit TERM; sleep 86400 & wait"]'
-spring_image
+java_images
 
 docker save --output "$CONTAINERS_DIR/images.tar" "$repository:$version" "$repository:$previous_version" "$busybox" \
-    images.example/pause images.example/orders:1
+    images.example/pause images.example/orders:1 "$jre" rs-registry:latest
 rm -rf "$work"

@@ -32,6 +32,26 @@ kubectl() {
     timeout --foreground 300 kubectl "$@"
 }
 
+# The machines already have the images, so these only record their arguments.
+docker() {
+    echo "$*" >>docker.log
+}
+
+kind() {
+    echo "$*" >>kind.log
+}
+
+# use_chart COMMIT|current
+use_chart() {
+    [ -e current-helm ] || cp -a deploy/helm current-helm
+    rm -r deploy/helm
+    if [ "$1" = current ]; then
+        cp -a current-helm deploy/helm
+    else
+        git -C "$(dirname "$heartbeats")/../../.." archive "$1" deploy/helm | tar -x
+    fi
+}
+
 upgrade() {
     helm upgrade registry deploy/helm/rs-registry --reuse-values "$@" >/dev/null
 }
@@ -126,6 +146,7 @@ generated_secrets() {
 
 remove_release() {
     helm uninstall registry --ignore-not-found --no-hooks
+    kubectl delete statefulset,cronjob,service,networkpolicy,pdb,serviceaccount,role,rolebinding -l app.kubernetes.io/instance=registry
     kubectl delete deployment,job,secret,persistentvolumeclaim --all --wait=false
     kubectl delete pod --all --grace-period 1 --wait=false
     kubectl uncordon machine{1,2,3}

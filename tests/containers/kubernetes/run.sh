@@ -9,7 +9,7 @@ here=tests/containers/kubernetes
 
 # The later scripts share their files through this directory.
 export CONTAINERS_DIR=$PWD/target/kubernetes
-export PREVIOUS_RELEASE=75e5283
+export PREVIOUS_RELEASE=0d72b4e
 
 if [ "${1:-}" = --binary ]; then
     binary=$(realpath "$2")

@@ -12,13 +12,16 @@ root=$(realpath "$here/../../..")
 . "$here/sandbox.sh"
 # shellcheck source=tests/containers/kubernetes/release.sh
 . "$here/release.sh"
-all_scenarios=(one_command credentials_last disruptions invalid_setting upgrade_from_previous_release backup_and_restore
-    two_lost_volumes scaling)
+all_scenarios=(one_command credentials_last disruptions invalid_setting upgrade_with_own_secrets backup_and_restore
+    two_lost_volumes scaling password_change ca_rotation upgrade_from_previous_release rendered_twice missing_image
+    reinstall one_usable_machine one_machine)
 
 one_command() {
     follow Install 1 | tee output.txt
     diff <(block kubernetes.md Install 1 text) <(sed -n '/^NOTES:/,$p' output.txt) || fail "the manual shows other notes"
     follow_notes "Wait for it"
+    grep -xF "push $(kubectl get pod $name-1 -o 'jsonpath={.spec.containers[0].image}')" docker.log
+    assert_machine_count 3
     follow_notes "Save the generated credentials"
     follow_notes "Open the dashboard" &
     follow_notes "Connect the CLI"
@@ -38,7 +41,10 @@ one_command() {
 
 start_spring_pod() {
     kubectl label namespace default pod-security.kubernetes.io/enforce-
-    kubectl create -f - <<END
+    # Only the test client needs these.
+    local patch='{"spec": {"containers": [{"name": "app", "stdin": true,
+        "env": [{"name": "IP_ADDRESS", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}]}]}}'
+    kubectl patch --local -f - --patch "$patch" -o json <<END | kubectl create -f -
 apiVersion: v1
 kind: Pod
 metadata: {name: orders}
@@ -65,7 +71,7 @@ credentials_last() {
     # As a GitOps tool does, which cannot look anything up.
     helm template registry deploy/helm/rs-registry --set image.repository=images.example/rs-registry --skip-tests >rendered.yaml
     kubectl apply -f rendered.yaml
-    kubectl wait --for condition=complete job/$name-init --timeout 3m
+    kubectl wait --for condition=complete job --all --timeout 3m
     assert_instances stored-1
     kubectl delete -f rendered.yaml
     eventually is_absent pod/$name-{1,2,3}
@@ -166,21 +172,22 @@ invalid_setting() {
     assert_instances stored-1 stored-2
 }
 
-upgrade_from_previous_release() {
-    mv deploy/helm current-helm
-    git -C "$root" archive "$PREVIOUS_RELEASE" deploy/helm | tar -x
+upgrade_with_own_secrets() {
+    # Chart 0.7.0 generates no Secrets.
+    use_chart 75e5283
+    sed -i "s/^appVersion: .*/appVersion: $(previous_version)/" deploy/helm/rs-registry/Chart.yaml
     follow "Use your own Secrets" 1 >/dev/null
     cp deploy/secrets/{ca.pem,admin.password,apps.password} .
     connect
     await_rollout
     eventually register stored-1
-    rm -r deploy/helm
-    mv current-helm deploy/helm
+    use_chart current
 
     assert_fails --reuse-values helm upgrade registry deploy/helm/rs-registry --set image.repository=images.example/rs-registry
     under_heartbeats follow Upgrade 1
     kubectl exec $name-1 -- /rs-registry -V | grep -xF "$(rs-registry -V)"
-    helm test registry
+    helm test registry --logs
+    assert_fails "generates no Secrets" follow "Change the passwords" 1
     is_absent secret/$name-auto-{ca,users} || fail "Secrets were generated although all are named"
     under_heartbeats roll_back
 }
@@ -190,9 +197,30 @@ roll_back() {
     await_rollout
 }
 
-backup_and_restore() {
-    local backups
-    install_release
+previous_version() {
+    git -C "$root" show "$PREVIOUS_RELEASE:deploy/helm/rs-registry/Chart.yaml" | sed -n 's/^version: //p'
+}
+
+upgrade_from_previous_release() {
+    local before
+    use_chart "$PREVIOUS_RELEASE"
+    install_release --set commonLabels.team=platform
+    before=$(generated_secrets)
+    use_chart current
+    under_heartbeats follow Upgrade 1
+    kubectl exec $name-1 -- /rs-registry -V | grep -xF "$(rs-registry -V)"
+    helm test registry
+    [ "$(generated_secrets)" = "$before" ] || fail "a generated Secret has changed"
+    assert_secrets_are_labeled
+    under_heartbeats follow "Change the passwords" 1
+    under_heartbeats roll_back
+}
+
+assert_secrets_are_labeled() {
+    [ "$(kubectl get secret -l team=platform -o name | grep -c -e -auto-)" = 4 ] || fail "a generated Secret lacks commonLabels"
+}
+
+enable_backups() {
     kubectl create -f - <<END
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -201,6 +229,12 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 END
     follow "Back up" 1 >/dev/null
     kubectl wait --for condition=complete job/first-backup --timeout 3m
+}
+
+backup_and_restore() {
+    local backups
+    install_release
+    enable_backups
     backups=$(kubectl get pv "$(kubectl get pvc registry-backups -o 'jsonpath={.spec.volumeName}')" -o 'jsonpath={.spec.local.path}')
     check_retention "$backups"
     register stored-2
@@ -268,6 +302,184 @@ scaling() {
 
 has_three_voters_and_no_warning() {
     rs-registry cluster status --json | jq -e '.voters == [1, 2, 3]' && ! rs-registry cluster status 2>&1 | grep -i warning
+}
+
+password_change() {
+    local user url
+    install_release
+    enable_backups
+    scrape_with_prometheus
+    assert_fails "out of order" follow "Change the passwords" 4
+    kubectl patch secret $name-auto-passwords --patch '{"stringData": {"apps": "edited"}}'
+    kubectl create job daily --from=cronjob/$name-renew
+    assert_fails "the password of apps" upgrade
+    kubectl wait --for condition=failed job/daily --timeout 3m
+    kubectl logs job/daily | grep "the password of apps"
+    mkdir old
+    cp {admin,apps}.password old/
+    follow_notes "For a Spring application"
+
+    under_heartbeats add_passwords
+    follow "Change the passwords" 2
+    assert_fails apps follow "Change the passwords" 3
+    under_heartbeats remove_old_passwords
+    for url in "${pod_urls[@]}"; do
+        for user in admin apps; do
+            curl -fsS --cacert ca.pem --user "$user:$(cat $user.password)" --output /dev/null "$url/eureka/apps"
+            assert_fails 401 curl -fsS --cacert ca.pem --user "$user:$(cat old/$user.password)" "$url/eureka/apps"
+        done
+    done
+    back_up after-change
+    upgrade
+    scrape_with_prometheus
+}
+
+add_passwords() {
+    follow "Change the passwords" 1 | tee output.txt
+    diff -w <(block kubernetes.md "Change the passwords" 1 text) output.txt
+    assert_fails "out of order" follow "Change the passwords" 1
+    back_up during-change
+    follow_notes "Save the generated credentials"
+}
+
+remove_old_passwords() {
+    eventually eval "$(block kubernetes.md "Change the passwords" 3 | sed s/10m/5s/)"
+    follow "Change the passwords" 4
+}
+
+# back_up JOB: the first attempt must succeed.
+back_up() {
+    kubectl create job "$1" --from=cronjob/$name-backup
+    kubectl wait --for condition=complete "job/$1" --timeout 3m
+    [ -z "$(kubectl get job "$1" -o 'jsonpath={.status.failed}')" ] || fail "the backup needed a retry"
+}
+
+scrape_with_prometheus() {
+    local prometheus
+    helm template registry deploy/helm/rs-registry --set serviceMonitor.enabled=true --show-only templates/servicemonitor.yaml |
+        kubectl patch --local -f - --type merge --patch '{}' -o json | jq --slurp . >monitor.json
+    kubectl get secret,endpointslice -o json | jq --slurpfile rendered monitor.json -f "$here/prometheus.jq" >scrape.json
+    jq -r .ca scrape.json >scrape-ca.pem
+    jq .config scrape.json >prometheus.yml
+    "$tools/kubernetes/debian/usr/bin/prometheus" --config.file prometheus.yml --storage.tsdb.path "$(mktemp -d -p .)" \
+        --web.listen-address 127.0.0.1:9090 --log.level warn &
+    prometheus=$!
+    eventually scrapes_three_nodes
+    kill $prometheus
+    wait $prometheus
+}
+
+scrapes_three_nodes() {
+    curl -fsS http://127.0.0.1:9090/api/v1/targets | jq -e '.data.activeTargets | map(.health + .lastError) | debug == ["up", "up", "up"]'
+}
+
+ca_rotation() {
+    install_release
+    cp ca.pem old-ca.pem
+    assert_fails "out of order" follow "Rotate the CA" 2
+    under_heartbeats follow "Rotate the CA" 1
+    follow_notes "Save the generated credentials"
+    under_heartbeats finish_rotation
+    [ "$(grep -c BEGIN ca.pem)" = 1 ] || fail "the old CA is still trusted"
+    assert_fails certificate curl -fsS --cacert old-ca.pem "${pod_urls[0]}/readyz"
+    helm test registry
+}
+
+finish_rotation() {
+    follow "Rotate the CA" 2
+    follow "Rotate the CA" 3
+    follow_notes "Save the generated credentials"
+    eventually has_three_voters_and_no_warning
+    # Only new connections use the new certificates.
+    evict 1
+    await_new_pod 1
+}
+
+rendered_twice() {
+    apply_rendered --set "image.tag=$(previous_version)"
+    # There is no release from which to get the notes.
+    eval "$(block kubernetes.md Install 1 text | awk -v RS= '/base64 -d/')"
+    connect
+    eventually register stored-1
+    under_heartbeats apply_rendered --set podLabels.team=platform
+    kubectl exec $name-1 -- /rs-registry -V | grep -xF "$(rs-registry -V)"
+}
+
+apply_rendered() {
+    helm template registry deploy/helm/rs-registry --set image.repository=images.example/rs-registry "$@" | kubectl apply -f -
+    kubectl wait --for condition=complete job --all --timeout 3m
+    await_rollout
+}
+
+missing_image() {
+    kubectl apply -f - <<<'{"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "mine"}, "imagePullSecrets": [{"name": "pull"}]}'
+    assert_fails init helm upgrade --install registry deploy/helm/rs-registry --timeout 15s \
+        --set image.repository=images.example/missing --set serviceAccount.name=mine
+    follow Install 2 | grep 'Failed to pull image "images.example/missing'
+    [ "$(kubectl get pod -o 'jsonpath={.items[*].spec.imagePullSecrets[*].name}')" = pull ] || fail "the Job lacks the pull secret"
+    install_release --set serviceAccount.name=mine --set commonLabels.team=platform
+    assert_secrets_are_labeled
+    helm test registry
+    follow Uninstall 1
+    eventually has_no_release_objects
+}
+
+has_no_release_objects() {
+    local objects
+    objects=$(kubectl get all,pvc,secret,configmap,serviceaccount,role,rolebinding,networkpolicy,pdb -o name) && ! grep registry <<<"$objects"
+}
+
+reinstall() {
+    install_release --set replicas=1 --set foundingReplicas=1
+    helm test registry
+    helm uninstall registry --wait
+    eventually is_absent pod/$name-1
+    sed -i 's/"2m"/"10s"/' deploy/helm/rs-registry/templates/test.yaml
+    follow Install 1 >/dev/null
+    eventually register stored-2
+    assert_fails "node 2 is not a member" helm test registry --logs
+
+    follow Uninstall 1
+    eventually has_no_release_objects
+    install_release --set listenHost=::
+    assert_instances stored-1
+    helm test registry
+}
+
+assert_machine_count() {
+    local count
+    count=$(kubectl get pod $name-{1,2,3} -o json | jq '[.items[].spec.nodeName | values] | unique | length')
+    [ "$count" = "$1" ] || fail "expected pods on $1 machines, but found $count"
+}
+
+one_usable_machine() {
+    kubectl cordon machine{2,3}
+    follow Install 1 >/dev/null
+    eventually has_two_unschedulable_pods
+    local started=$SECONDS
+    follow Machines 1 >/dev/null
+    [ $((SECONDS - started)) -lt 150 ] || fail "the pods waited for the scheduler's periodic retry"
+    helm test registry
+}
+
+has_two_unschedulable_pods() {
+    kubectl get pod -o json | jq -e '[.items[].status.conditions[] | select(.reason == "Unschedulable")] | length == 2'
+}
+
+one_machine() {
+    trap restore_machines EXIT
+    "$here/machine.sh" power-off 2
+    "$here/machine.sh" power-off 3
+    kubectl delete node machine{2,3}
+    follow Install 3 >/dev/null
+    follow_notes "Wait for it"
+    assert_machine_count 1
+}
+
+restore_machines() {
+    "$here/machine.sh" power-on 2
+    "$here/machine.sh" power-on 3
+    eventually kubectl wait --for condition=Ready node/machine{2,3}
 }
 
 print_diagnostics() {
