@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rs_registry_support::input::{FileWatcher, Watched};
+use rs_registry_support::logging::DistinctLogThrottle;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::lock;
 use rs_registry_support::tls::{ClientTls, ClientTlsConfigs};
@@ -30,9 +31,12 @@ use super::identity_log::IdentityLog;
 use super::jwt::{self, Issuers};
 use super::reserve::{AccountQuota, Reserve};
 use super::session::{Session, SessionKeys};
-use super::stored_secret::StoredSecret;
+use super::stored_secret::{AccountSecrets, SecretVersion};
 use super::verifier::Verifier;
 use super::{ClientCertificate, IdentitySource, Principal, auth_file};
+
+/// Minimum interval between warnings about the same user and address.
+const PREVIOUS_PASSWORD_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why authentication failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -72,6 +76,7 @@ pub struct Authenticator {
     tls: Option<ClientTls>,
     verifier: Verifier,
     reserve: Reserve,
+    metrics: Arc<Metrics>,
 }
 
 impl Authenticator {
@@ -93,7 +98,13 @@ impl Authenticator {
             *last_loaded = Some(accounts.clone());
             Ok(accounts)
         })?;
-        Ok((Self { accounts, tls, verifier: Verifier::new(), reserve: Reserve::new() }, watcher))
+        let metrics = Arc::default();
+        Ok((Self { accounts, tls, verifier: Verifier::new(), reserve: Reserve::new(), metrics }, watcher))
+    }
+
+    #[must_use]
+    pub fn with_metrics(self, metrics: Arc<Metrics>) -> Self {
+        Self { metrics, ..self }
     }
 
     pub fn accounts(&self) -> Arc<Accounts> {
@@ -147,14 +158,28 @@ impl Authenticator {
         }
         let credentials = Credentials::parse(header).ok_or(AuthError::MalformedCredentials)?;
         let account = accounts.get(&credentials);
-        let secrets =
-            account.map_or(std::slice::from_ref(&accounts.dummy_secret), |account| &account.secrets);
-        if !secrets.iter().any(|secret| Some(secret.tag(&credentials)) == secret.valid_tag()) {
-            let quota = account.map(|account| &account.quota);
-            // Boxed, because every connection holds this future and few requests get here.
-            Box::pin(self.verify_any(secrets, quota, Arc::new(credentials), from)).await?;
+        let secrets = account.map_or(&accounts.dummy_secret, |account| &account.secrets);
+        let version = match secrets.cached_match(&credentials) {
+            Some(version) => version,
+            None => {
+                let quota = account.map(|account| &account.quota);
+                // Boxed, because every connection holds this future and few requests get here.
+                Box::pin(self.verify(secrets, quota, Arc::new(credentials), from)).await?
+            }
+        };
+        let account = account.ok_or(AuthError::InvalidCredentials)?;
+        if version == SecretVersion::Previous {
+            self.record_previous_password(account, from);
         }
-        account.map(|account| account.principal.clone()).ok_or(AuthError::InvalidCredentials)
+        Ok(account.principal.clone())
+    }
+
+    fn record_previous_password(&self, account: &LoadedAccount, from: IpAddr) {
+        self.metrics.previous_password_uses.inc();
+        let suppressed = lock(&account.previous_password_warnings).try_acquire(&from.to_string());
+        if let Some(suppressed) = suppressed {
+            tracing::warn!(who = &*account.principal.name, %from, suppressed, "previous password used");
+        }
     }
 
     fn identify_connection(
@@ -184,38 +209,22 @@ impl Authenticator {
         }
     }
 
-    /// Reports wrong credentials only if every secret has been checked.
-    async fn verify_any(
-        &self,
-        secrets: &[Arc<StoredSecret>],
-        quota: Option<&Arc<AccountQuota>>,
-        credentials: Arc<Credentials>,
-        from: IpAddr,
-    ) -> Result<(), AuthError> {
-        let mut failure = AuthError::InvalidCredentials;
-        for secret in secrets {
-            match self.verify(secret, quota, credentials.clone(), from).await {
-                Ok(()) => return Ok(()),
-                Err(AuthError::InvalidCredentials) => {}
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
-    }
-
     async fn verify(
         &self,
-        secret: &Arc<StoredSecret>,
+        secrets: &AccountSecrets,
         quota: Option<&Arc<AccountQuota>>,
         credentials: Arc<Credentials>,
         from: IpAddr,
-    ) -> Result<(), AuthError> {
-        match self.verifier.verify(secret, &credentials, from).await {
+    ) -> Result<SecretVersion, AuthError> {
+        match self.verifier.verify(secrets, &credentials, from).await {
             Err(error @ (AuthError::Busy | AuthError::RateLimited(_))) => {
-                self.reserve.verify(secret, quota, credentials, from).await.then_some(()).ok_or(error)
+                if !self.reserve.verify(secrets, quota, credentials.clone(), from).await {
+                    return Err(error);
+                }
             }
-            result => result,
+            result => result?,
         }
+        secrets.cached_match(&credentials).ok_or(AuthError::InvalidCredentials)
     }
 }
 
@@ -254,8 +263,10 @@ pub(super) struct Account {
 #[derive(Clone)]
 struct LoadedAccount {
     principal: Arc<Principal>,
-    secrets: Vec<Arc<StoredSecret>>,
+    secrets: AccountSecrets,
     quota: Arc<AccountQuota>,
+    /// Per account, so that a fleet of applications cannot hide an hourly backup job.
+    previous_password_warnings: Arc<Mutex<DistinctLogThrottle>>,
 }
 
 /// The accounts in one version of the auth file. Clones share their cached verifications.
@@ -265,7 +276,7 @@ pub struct Accounts {
     /// The principal for requests without credentials, if anonymous access is enabled.
     anonymous: Option<Arc<Principal>>,
     /// Verified in place of a real hash for unknown names, so that timing does not reveal which names exist.
-    dummy_secret: Arc<StoredSecret>,
+    dummy_secret: AccountSecrets,
     pub(super) certificates: Arc<[CertificateRule]>,
     pub(super) issuers: Arc<Issuers>,
     pub session_keys: Arc<SessionKeys>,
@@ -284,16 +295,19 @@ impl Accounts {
     ) -> Result<Self, SecretError> {
         let mut by_name: HashMap<_, HashMap<_, _>> = HashMap::new();
         for ((kind, name), Account { principal, hash, previous_hash }) in entries {
-            let hashes = [hash].into_iter().chain(previous_hash);
-            let secrets =
-                hashes.map(|hash| StoredSecret::new(hash).map(Arc::new)).collect::<Result<_, _>>()?;
-            let quota = Arc::new(AccountQuota::new());
-            by_name.entry(kind).or_default().insert(name, LoadedAccount { principal, secrets, quota });
+            let throttle = DistinctLogThrottle::new(PREVIOUS_PASSWORD_LOG_INTERVAL);
+            let account = LoadedAccount {
+                principal,
+                secrets: AccountSecrets::new(hash, previous_hash)?,
+                quota: Arc::new(AccountQuota::new()),
+                previous_password_warnings: Arc::new(Mutex::new(throttle)),
+            };
+            by_name.entry(kind).or_default().insert(name, account);
         }
         Ok(Self {
             by_name,
             anonymous,
-            dummy_secret: Arc::new(StoredSecret::random()?),
+            dummy_secret: AccountSecrets::random()?,
             certificates: certificates.into(),
             issuers: issuers.into(),
             session_keys: SessionKeys::generate()?.into(),
@@ -354,11 +368,8 @@ impl Accounts {
                 let Some(old) = previous.by_name.get(kind).and_then(|accounts| accounts.get(name)) else {
                     continue;
                 };
-                for secret in &mut account.secrets {
-                    if let Some(same) = old.secrets.iter().find(|old| old.has_same_hash(secret)) {
-                        *secret = same.clone();
-                        account.quota = old.quota.clone();
-                    }
+                if account.secrets.inherit(&old.secrets) {
+                    account.quota = old.quota.clone();
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Verification capacity that is reserved for each account until its secret has been verified once.
+//! Verification capacity that is reserved for each account until each of its secrets has been verified once.
 //!
 //! Clients behind a proxy share one address, so wrong passwords can use up the [verifier's](super::verifier)
 //! limits while a restarted node has nothing cached. Requests that it turns away come here, where they compete
@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::credentials::Credentials;
-use super::stored_secret::{CredentialTag, StoredSecret};
+use super::stored_secret::{AccountSecrets, CredentialTag};
 use super::verifier::log_failure;
 
 /// Per-account rate and burst limits, for all addresses together.
@@ -81,19 +81,22 @@ impl Reserve {
     /// Returns whether the credentials were found to be valid in time. `quota` is `None` for an unknown name.
     pub(super) async fn verify(
         &self,
-        secret: &Arc<StoredSecret>,
+        secrets: &AccountSecrets,
         quota: Option<&Arc<AccountQuota>>,
         credentials: Arc<Credentials>,
         from: IpAddr,
     ) -> bool {
-        let (deadline, tag) = (Instant::now() + MAX_WAIT, secret.tag(&credentials));
-        if let Some(quota) = quota.filter(|_| secret.valid_tag().is_none()) {
-            self.enqueue(secret.clone(), quota.clone(), credentials, tag, from);
+        let deadline = Instant::now() + MAX_WAIT;
+        let tag = secrets.tag(&credentials);
+        if let Some(quota) = quota
+            && !secrets.are_all_cached()
+        {
+            self.enqueue(secrets.clone(), quota.clone(), credentials.clone(), tag, from);
         }
         let Ok(_waiting) = self.waiting_requests.try_acquire() else {
             return false;
         };
-        if timeout_at(deadline, secret.wait_for_valid_tag()).await.is_ok_and(|valid| valid == tag) {
+        if timeout_at(deadline, secrets.wait_for_match(&credentials)).await.is_ok() {
             return true;
         }
         sleep_until(deadline).await;
@@ -102,7 +105,7 @@ impl Reserve {
 
     fn enqueue(
         &self,
-        secret: Arc<StoredSecret>,
+        secrets: AccountSecrets,
         quota: Arc<AccountQuota>,
         credentials: Arc<Credentials>,
         tag: CredentialTag,
@@ -114,11 +117,11 @@ impl Reserve {
         let worker = self.worker.clone();
         tokio::spawn(async move {
             let _permits = (slot, worker.acquire().await);
-            if secret.valid_tag().is_some() {
+            if secrets.are_all_cached() {
                 return;
             }
             let candidate = credentials.clone();
-            match blocking(move || secret.verify(&candidate)).await {
+            match blocking(move || secrets.verify(&candidate)).await {
                 Ok(true) => {}
                 Ok(false) => log_failure(&credentials, from, None),
                 // The result is unknown, so allow another attempt.
@@ -134,9 +137,9 @@ mod tests {
     use crate::auth::credentials::CredentialKind;
 
     fn tags() -> impl Iterator<Item = CredentialTag> {
-        let secret = StoredSecret::new(String::new()).unwrap();
+        let secrets = AccountSecrets::new(String::new(), None).unwrap();
         (0_u32..).map(move |n| {
-            secret.tag(&Credentials { kind: CredentialKind::User, name: n.to_string(), secret: Vec::new() })
+            secrets.tag(&Credentials { kind: CredentialKind::User, name: n.to_string(), secret: Vec::new() })
         })
     }
 

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use super::AuthError;
 use super::credentials::Credentials;
 use super::rate_limiter::RateLimiter;
-use super::stored_secret::{CredentialTag, StoredSecret};
+use super::stored_secret::{AccountSecrets, CredentialTag};
 
 pub(super) const MAX_CONCURRENT_VERIFICATIONS: usize = 2;
 /// Per-address rate and burst limits on verifications, which slow down password guessing.
@@ -54,22 +54,22 @@ impl Verifier {
     /// Fails immediately with [`AuthError::Busy`] or [`AuthError::RateLimited`] if a limit is reached.
     pub(super) async fn verify(
         &self,
-        secret: &Arc<StoredSecret>,
+        secrets: &AccountSecrets,
         credentials: &Arc<Credentials>,
         from: IpAddr,
     ) -> Result<(), AuthError> {
-        let mut result = self.join_or_start(secret, credentials, from)?;
+        let mut result = self.join_or_start(secrets, credentials, from)?;
         let is_valid = *result.wait_for(Option::is_some).await.map_err(|_| AuthError::Busy)? == Some(true);
         is_valid.then_some(()).ok_or(AuthError::InvalidCredentials)
     }
 
     fn join_or_start(
         &self,
-        secret: &Arc<StoredSecret>,
+        secrets: &AccountSecrets,
         credentials: &Arc<Credentials>,
         from: IpAddr,
     ) -> Result<VerificationResult, AuthError> {
-        let tag = secret.tag(credentials);
+        let tag = secrets.tag(credentials);
         let mut verifications = lock(&self.verifications);
         if verifications.failed.touch(tag) {
             drop(verifications);
@@ -90,11 +90,12 @@ impl Verifier {
         verifications.in_flight.insert(tag, result.clone());
         drop(verifications);
         let permit = VerificationPermit { verifications: self.verifications.clone(), tag };
-        let (secret, credentials) = (secret.clone(), credentials.clone());
+        let secrets = secrets.clone();
+        let credentials = credentials.clone();
         // Spawn a task, because other requests may still be waiting for the result if this one is canceled.
         tokio::spawn(async move {
             let candidate = credentials.clone();
-            let Ok(is_valid) = blocking(move || secret.verify(&candidate)).await else {
+            let Ok(is_valid) = blocking(move || secrets.verify(&candidate)).await else {
                 return;
             };
             if !is_valid {
@@ -169,9 +170,9 @@ mod tests {
 
     #[test]
     fn failure_cache_is_bounded_and_retains_repeated_failures() {
-        let secret = StoredSecret::new(String::new()).unwrap();
+        let secrets = AccountSecrets::new(String::new(), None).unwrap();
         let tag = |n: usize| {
-            secret.tag(&Credentials { kind: CredentialKind::User, name: n.to_string(), secret: Vec::new() })
+            secrets.tag(&Credentials { kind: CredentialKind::User, name: n.to_string(), secret: Vec::new() })
         };
         let (mut cache, repeated) = (FailureCache::default(), tag(0));
         cache.insert(repeated);

@@ -45,7 +45,7 @@ pub(crate) fn http_guard(
             if authenticator.accounts().has_certificates() && config.tls_client_ca_file.is_none() {
                 tracing::warn!("[[certificate]] in the auth file has no effect without tls_client_ca_file");
             }
-            Some(authenticator)
+            Some(authenticator.with_metrics(metrics.clone()))
         }
     };
     Ok(PortSecurity { tls, access_control: AccessControl::new(config, authenticator) })

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the manual's commands as printed, on containers that boot systemd: the installation, a Spring client over TLS,
-# a replacement and a renewal without a failed heartbeat, and then a CA rotation, a restore, a recovery, and a node with
-# another data disk and port 443.
+# a replacement and a renewal without a failed heartbeat, and then a CA rotation, a password change, a restore, a
+# recovery, and a node with another data disk and port 443.
 # Only ssh, scp and sudo are stand-ins. Needs root, systemd-nspawn, a JDK and Maven.
 #
 # Usage: tests/install/manual.sh RS_REGISTRY
@@ -136,6 +136,11 @@ serves_current_certificate() {
     openssl s_client -connect "$1:8761" </dev/null | openssl x509 | cmp - "$1/node.pem"
 }
 
+# responds_with STATUS HOST PASSWORD_FILE
+responds_with() {
+    [ "$(curl -s -o /dev/null -w '%{http_code}' --cacert operator/ca.pem -u "apps:$(cat "$3")" "https://$2:8761/metrics")" = "$1" ]
+}
+
 ip link set lo up
 ip link add lan up address 02:00:00:00:00:fe type bridge
 ip addr add 10.93.0.254/24 dev lan
@@ -200,6 +205,31 @@ for step in 1 2 3; do
     sleep 1
     await_heartbeats
 done
+
+cp operator/apps.password $work/old.password
+follow security.md "Change the passwords" 1
+follow install.md systemd 1
+for host in $hosts; do
+    eventually responds_with 200 "$host" operator/apps.password
+    eventually responds_with 200 "$host" $work/old.password
+    eventually ssh "$host" "journalctl -u rs-registry | grep 'previous password used.*apps.*10.93.0.254'"
+done
+pkill --parent "$spring" || kill "$spring"
+wait "$spring" || true
+REGISTRY_PASSWORD=$(cat operator/apps.password)
+: >$work/spring.log
+follow install.md "Connect a Spring application" 1
+await_heartbeats
+uses=$(follow security.md "Change the passwords" 2)
+[ "$(grep -c '_total [1-9]' <<<"$uses")" -eq 3 ] || fail "a node did not count the old password: $uses"
+await_heartbeats
+[ "$(follow security.md "Change the passwords" 2)" = "$uses" ] || fail "the old password is still in use"
+follow security.md "Change the passwords" 3
+follow install.md systemd 1
+for host in $hosts; do
+    eventually responds_with 401 "$host" $work/old.password
+done
+await_heartbeats
 
 follow backup.md "Back up" 1
 for host in $hosts; do

@@ -212,3 +212,32 @@ async fn previous_password_works_until_it_is_removed() {
     fixture.reload(&changed).await;
     assert_eq!([accepts(SECRET).await, accepts("new").await], [false, true]);
 }
+
+/// The entry of `eve`, whose password changes from "old" to [`SECRET`].
+fn changing_user(fixture: &Fixture) -> String {
+    format!("{}previous_password_hash = \"{}\"\n", user("eve", &fixture.hash, "write"), hash(b"old").unwrap())
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejected_password_works_once_it_is_added_as_the_previous_one() {
+    let fixture = Fixture::new("none");
+    assert_eq!(fixture.role(basic("eve", "old")).await, Err(AuthError::InvalidCredentials));
+    fixture.reload(&changing_user(&fixture)).await;
+    assert_eq!(fixture.role(basic("eve", "old")).await, Ok(Role::Write));
+}
+
+#[tokio::test(start_paused = true)]
+async fn both_passwords_pass_without_delay_while_their_address_is_rate_limited() {
+    for passwords in [["old", SECRET], [SECRET, "old"]] {
+        let mut fixture = Fixture::new("none");
+        fixture.reload(&changing_user(&fixture)).await;
+        for password in passwords {
+            fixture.authenticator.verifier = Verifier::with_burst(1);
+            fixture.authenticator.verifier.exhaust_rate_limit(FROM);
+            let start = Instant::now();
+            assert_eq!(fixture.role(basic("eve", password)).await, Ok(Role::Write));
+            assert!(start.elapsed() < reserve::MAX_WAIT);
+        }
+        assert_eq!(fixture.authenticator.metrics.previous_password_uses.get(), 1);
+    }
+}

@@ -50,7 +50,8 @@ fn summary(request: &InitRequest, outcome: &InitOutcome) -> String {
     let ca_file = shell_word(&outcome.operator_dir.join(CA_FILE));
     match request.password_step {
         Some(PasswordStep::Add) => {
-            return "Added new passwords. Deploy them, and give them to every client before --remove-old-passwords."
+            return "Added new passwords. Deploy them, and give them to every client before --remove-old-passwords.\n\
+                    The nodes log \"previous password used\" for clients that still send an old one."
                 .to_owned();
         }
         Some(PasswordStep::RemoveOld) => {

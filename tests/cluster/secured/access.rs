@@ -3,9 +3,11 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use rs_registry_testkit::users::{PASSWORD, basic, bearer, start_node_with_auth, write_auth_file};
+use rs_registry_testkit::users::{
+    PASSWORD, basic, bearer, hash_secret, start_node_with_auth, write_auth_file,
+};
 use rs_registry_testkit::{Cluster, Credentials, Document, Node, Request, until};
 use serde_json::{Value, json};
 
@@ -61,6 +63,53 @@ fn requests_without_valid_credentials_get_a_401() {
     for protected in ["/", "/metrics", "/api/cluster", "/actuator/info", "/serverinfo/statusoverrides"] {
         assert_eq!(status(Request::get(protected), &Credentials::default(), addr), 401, "{protected}");
     }
+}
+
+#[test]
+fn previous_password_is_logged_and_counted_but_not_audited_as_wrong() {
+    let dir = tempfile::tempdir().expect("create temp dir");
+    let file = dir.path().join("auth.toml");
+    let mut cluster = start_node_with_auth(&file, &[]);
+    let addr = cluster.addrs()[0];
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    let entry = format!("[[user]]\nprevious_password_hash = \"{}\"", hash_secret("old secret"));
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("[[user]]", &entry)).unwrap();
+    node.start();
+    node.wait_ready();
+
+    let start = Instant::now();
+    let scrape = |user, password| Request::get("/metrics").with(&basic(user, password)).expect(addr);
+    for (user, password, uses) in [
+        ("admin", PASSWORD, 0),
+        ("writer", "old secret", 1),
+        ("writer", "old secret", 2),
+        ("writer", PASSWORD, 2),
+        ("reader", "old secret", 3),
+    ] {
+        let metrics = scrape(user, password).text();
+        assert!(
+            metrics.contains(&format!("rs_registry_previous_password_uses_total {uses}\n")),
+            "{user}: {uses}"
+        );
+    }
+    assert_eq!(scrape("admin", "wrong").status, 401);
+    assert_eq!(scrape("last-user", "old secret").status, 401);
+    node.wait_for_log("last-user");
+
+    let users_in = |message: &str| -> Vec<Value> {
+        let mut lines = log_lines(node);
+        lines.retain(|line| line["message"] == message && line["from"].is_string());
+        lines.iter().map(|line| line["who"].clone()).collect()
+    };
+    assert_eq!(users_in("wrong credentials"), ["admin", "last-user"]);
+    let mut users = users_in("previous password used");
+    // On a stalled machine, the throttle's interval can pass.
+    if start.elapsed() >= Duration::from_secs(60) {
+        users.dedup();
+    }
+    assert_eq!(users, ["writer", "reader"]);
+    assert!(!node.log().contains("old secret"));
 }
 
 #[test]

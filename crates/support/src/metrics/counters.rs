@@ -23,6 +23,8 @@ metric_group! {
         pub replicated: ReplicatedItems as "replicated_items",
         /// Writes denied by the permissions of the user or token, by reason
         pub denied_writes: DeniedWriteCounters as "refused_writes",
+        /// Requests that authenticated with a user's previous password
+        pub previous_password_uses: Counter as "previous_password_uses",
         /// Writes rejected because they would exceed max_registry_bytes
         pub quota_rejections: Counter as "quota_rejections",
         pub dns: DnsQueryCounters,
