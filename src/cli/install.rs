@@ -15,7 +15,8 @@ use crate::setup::install::{self, InstallStep, TargetSystem};
 /// node's files to /etc/rs-registry, and enables the service.
 ///
 /// Run it again to deploy new certificates, users or settings. It never changes the node's data, a package's files,
-/// or a configuration that was edited on this machine, and never restarts a running node.
+/// or a configuration that was edited on this machine, and never restarts a running node. If an edited file has also
+/// changed in DIR, it fails without changing anything.
 #[derive(Debug, clap::Args)]
 pub(crate) struct InstallArgs {
     /// The directory that init wrote for this machine

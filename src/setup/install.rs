@@ -2,6 +2,7 @@
 //!
 //! A plan never touches the data directory or a package's files, and never restarts a node. Like a package manager, it
 //! keeps a configuration that was edited on the machine, which it detects from the checksums of what it wrote before.
+//! If the new version has changed too, planning fails: keeping the file could leave a revoked password or CA valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -66,6 +67,7 @@ pub(crate) fn plan(source: &Path, system: &TargetSystem) -> anyhow::Result<Insta
     let mut planner = Planner::new(system)?;
     let binary = planner.add_software()?;
     planner.add_node_files(source)?;
+    planner.check_conflicts(source)?;
     let node = check_node(&config_path, |path| planner.read_planned(path)).with_context(|| {
         format!(
             "the node would not start, so nothing was changed. Correct {}, and put each file that it names there or \
@@ -89,6 +91,14 @@ pub(crate) fn plan(source: &Path, system: &TargetSystem) -> anyhow::Result<Insta
             "{} is not copied: the service uses {}",
             config.data_dir.display(),
             node.data_dir.display()
+        ));
+    }
+    let auth_path = Path::new(INSTALLED_CONFIG_DIR).join(AUTH_FILE);
+    if planner.writes(&auth_path) && !node.files.contains(&auth_path) {
+        planner.warnings.push(format!(
+            "the users and passwords in {} have no effect, because auth_file in {} does not name that file",
+            auth_path.display(),
+            config_path.display()
         ));
     }
     planner.add_sandbox_exceptions(&node)?;
@@ -154,6 +164,8 @@ struct Planner<'s> {
     warnings: Vec<String>,
     /// Of the files that an operator may edit, as they were last installed.
     checksums: BTreeMap<PathBuf, u64>,
+    /// The files that have changed both on this machine and in the node's directory.
+    conflicts: Vec<String>,
 }
 
 impl<'s> Planner<'s> {
@@ -161,7 +173,7 @@ impl<'s> Planner<'s> {
         let recorded = read_optional(&system.locate(CHECKSUMS_PATH)?)?.unwrap_or_default();
         // Without checksums, every existing file counts as edited.
         let checksums = serde_json::from_str(&recorded).unwrap_or_default();
-        Ok(Self { system, steps: Vec::new(), warnings: Vec::new(), checksums })
+        Ok(Self { system, steps: Vec::new(), warnings: Vec::new(), checksums, conflicts: Vec::new() })
     }
 
     /// Plans the binary, the unit and the user. Returns the binary's path.
@@ -227,7 +239,7 @@ impl<'s> Planner<'s> {
         }
         let auth_file = read_required(&source.join(AUTH_FILE))?;
         for (path, contents) in [(&auth_path, auth_file), (&config_path, document.to_string().into())] {
-            self.add_editable_file(path.clone(), contents, CONFIG_MODE, Ownership::ServiceGroup)?;
+            self.add_node_file(path.clone(), contents)?;
         }
         let settings_steps = self.steps.split_off(first_file);
         let mut named = BTreeSet::new();
@@ -261,7 +273,7 @@ impl<'s> Planner<'s> {
         let cert_path = dir.join(CERT_FILE);
         let cert = read_required(&source.join(CERT_FILE))?;
         if let Some(current) = self.read(&cert_path)?
-            && self.checksums.get(&cert_path) != Some(&xxh3_64(&current))
+            && !self.is_recorded(&cert_path, &current)
             && has_generated_issuer(&cert_path, &current).is_ok_and(|is_generated| !is_generated)
             && issuer_name(&cert_path, &current)? != issuer_name(&source.join(CERT_FILE), &cert)?
         {
@@ -288,7 +300,44 @@ impl<'s> Planner<'s> {
         if let Some(current) = self.read(&path)? {
             self.checksums.entry(path.clone()).or_insert_with(|| xxh3_64(&current));
         }
+        self.add_node_file(path, contents)
+    }
+
+    fn add_node_file(&mut self, path: PathBuf, contents: Vec<u8>) -> anyhow::Result<()> {
+        if self.has_conflict(&path, &contents)? {
+            self.conflicts.push(path.display().to_string());
+            return Ok(());
+        }
         self.add_editable_file(path, contents, CONFIG_MODE, Ownership::ServiceGroup)
+    }
+
+    /// Whether replacing the file with `contents` would lose an edit that was made on this machine.
+    fn has_local_edits(&self, path: &Path, contents: &[u8]) -> anyhow::Result<bool> {
+        let Some(current) = self.read(path)? else { return Ok(false) };
+        Ok(current != contents
+            && !self.is_recorded(path, &current)
+            && !is_equivalent_toml(&current, contents))
+    }
+
+    fn has_conflict(&self, path: &Path, contents: &[u8]) -> anyhow::Result<bool> {
+        Ok(self.has_local_edits(path, contents)? && !self.is_recorded(path, contents))
+    }
+
+    fn is_recorded(&self, path: &Path, contents: &[u8]) -> bool {
+        self.checksums.get(path) == Some(&xxh3_64(contents))
+    }
+
+    fn check_conflicts(&self, source: &Path) -> anyhow::Result<()> {
+        if self.conflicts.is_empty() {
+            return Ok(());
+        }
+        bail!(
+            "cannot update {}: both this machine's copy and the one in {} have changed, so nothing was changed. Make the \
+             edits that you want to keep in the directories from `rs-registry init` (for users, in the operator's \
+             {AUTH_FILE}), and run it there. Then move this machine's copy aside, and install the new directory",
+            self.conflicts.join(", "),
+            source.display()
+        )
     }
 
     fn add_sandbox_exceptions(&mut self, node: &CheckedNode) -> anyhow::Result<()> {
@@ -298,6 +347,13 @@ impl<'s> Planner<'s> {
             self.add_dir(node.data_dir.clone(), 0o700, Ownership::Service);
         }
         let drop_in = drop_in(node)?;
+        if self.has_conflict(Path::new(DROP_IN_PATH), drop_in.as_bytes())? {
+            bail!(
+                "cannot update {DROP_IN_PATH} for this configuration: it was edited on this machine, so nothing was \
+                 changed. Move your edits to another drop-in with `systemctl edit {SERVICE}`, delete the file, and run \
+                 this again"
+            );
+        }
         if drop_in != EMPTY_DROP_IN || self.system.has_file(DROP_IN_PATH) {
             self.add_editable_file(DROP_IN_PATH.into(), drop_in.into(), 0o644, Ownership::Root)?;
         }
@@ -359,10 +415,7 @@ impl<'s> Planner<'s> {
         mode: u32,
         ownership: Ownership,
     ) -> anyhow::Result<()> {
-        if let Some(current) = self.read(&path)?
-            && current != contents
-            && self.checksums.get(&path) != Some(&xxh3_64(&current))
-        {
+        if self.has_local_edits(&path, &contents)? {
             self.warnings.push(format!(
                 "kept {}, which was edited on this machine; to replace it, move it aside and run this again",
                 path.display()
@@ -413,6 +466,16 @@ impl<'s> Planner<'s> {
     fn writes(&self, file: &Path) -> bool {
         planned_contents(&self.steps, file).is_some()
     }
+}
+
+/// Whether `new` has the same settings as `current`, and all of its comments. A restore, for example, sets the cluster
+/// name in both copies, possibly on different lines.
+fn is_equivalent_toml(current: &[u8], new: &[u8]) -> bool {
+    let Ok(current) = str::from_utf8(current) else { return false };
+    let Ok(new) = str::from_utf8(new) else { return false };
+    let Ok(settings) = current.parse::<toml::Table>() else { return false };
+    let has_comments = current.lines().filter(|line| line.contains('#')).all(|line| new.contains(line));
+    has_comments && new.parse::<toml::Table>().is_ok_and(|new_settings| new_settings == settings)
 }
 
 fn planned_contents<'s>(steps: &'s [InstallStep], file: &Path) -> Option<&'s [u8]> {

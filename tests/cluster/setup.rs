@@ -1,5 +1,7 @@
 //! `init` and `install`. `tests/install/manual.sh` runs them on machines with systemd.
 
+#[cfg(target_os = "linux")]
+mod conflicts;
 mod defaults;
 mod sequences;
 
@@ -30,6 +32,13 @@ impl Workspace {
     /// A machine image that has the service's user.
     fn prepare_root(&self) {
         self.ok("mkdir -p root/etc; echo rs-registry:x:990:990::/: >root/etc/passwd");
+    }
+
+    /// With a package, no run copies the binary.
+    fn install_with_package(&self) {
+        self.prepare_root();
+        self.ok("mkdir -p root/usr/{bin,lib/systemd/system}; touch root/usr/{bin/rs-registry,lib/systemd/system/rs-registry.service}");
+        self.ok("$RS_REGISTRY install --root root a");
     }
 
     fn path(&self, name: &str) -> PathBuf {

@@ -30,10 +30,7 @@ struct Operator {
 impl Operator {
     fn new(seed: u64) -> Self {
         let workspace = Workspace::with_cluster();
-        workspace.prepare_root();
-        // With a package, no run copies the binary.
-        workspace.ok("mkdir -p root/usr/{bin,lib/systemd/system}; touch root/usr/{bin/rs-registry,lib/systemd/system/rs-registry.service}");
-        workspace.ok("$RS_REGISTRY install --root root a");
+        workspace.install_with_package();
         let hash = workspace.ok("echo secret | $RS_REGISTRY hash 2>/dev/null").trim().to_owned();
         Self {
             workspace,
@@ -136,7 +133,7 @@ impl Operator {
         if !output.status.success() {
             assert!(self.workspace.files() == before, "a failed run changed a file:\n{log}");
             // Conflicting edits, a missed rotation and a secret that only `init` copies are causes too.
-            let conflicts = ["has contents that", "has another CA", ".secret"];
+            let conflicts = ["has contents that", "both this machine's copy", "has another CA", ".secret"];
             let mut causes = self.mistakes.iter().map(|(name, _)| name.as_str()).chain(conflicts);
             assert!(causes.any(|cause| stderr.contains(cause)), "no cause is named:\n{log}");
             return false;
