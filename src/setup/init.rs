@@ -1,6 +1,6 @@
 //! Creates or updates the directories of a cluster's nodes and of its operator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{self, Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,14 +13,14 @@ use rs_registry_support::tls::issuing::{
 
 use super::authority::Authority;
 use super::copies::{CHECKSUMS_FILE, NodeCopies};
-use super::files::{FileChanges, read_optional};
+use super::files::{FileChanges, read_optional, read_toml};
 use super::members::{Membership, existing_hosts, load_config};
 use super::named_files::named_files;
 use super::operator::{OPERATOR_DIR, cli_variables, password_warnings, prepare_users, spring_properties};
 use super::staging::{check_auth_file, parse};
 use super::{
-    AUTH_FILE, CA_FILE, CERT_FILE, Deployment, HostName, INSTALLED_CONFIG_DIR, KEY_FILE, LOCAL_NAMES,
-    NodeNames, PasswordStep, RotationStep,
+    AUTH_FILE, CA_FILE, CERT_FILE, CONFIG_FILE, Deployment, HostName, INSTALLED_CONFIG_DIR, KEY_FILE,
+    LOCAL_NAMES, NodeNames, PasswordStep, RotationStep, STATE_DIR,
 };
 use crate::config::missing_prefix_warning;
 use crate::storage::marker::{self, Marker, MarkerError};
@@ -100,13 +100,19 @@ pub(crate) fn init(request: &InitRequest) -> anyhow::Result<InitOutcome> {
     if let Some(membership) = membership {
         membership.write(&mut run.changes);
     }
-    let InitRun { operation, operator_dir, changes, affected_ids, certified_hosts, warnings, .. } = run;
+    let InitRun { operation, operator_dir, changes, affected_ids, certified_hosts, mut warnings, .. } = run;
     let mut updated_files = changes.updated_files();
     updated_files.retain(|file| !file.ends_with(CERT_FILE) && !file.ends_with(CHECKSUMS_FILE));
     changes.apply()?;
 
     let has_script_layout = request.is_script || operator_dir == request.out;
     let deployment = Deployment::detect(&request.out, &hosts, has_script_layout)?;
+    // Compose and the chart have their own settings.
+    if matches!(deployment, Deployment::InPlace | Deployment::Systemd) {
+        for host in &hosts {
+            warnings.extend(config_warnings(&path::absolute(request.out.join(host.as_str()))?, host));
+        }
+    }
     let client_addrs = deployment
         .published_addrs()
         .unwrap_or_else(|| hosts.iter().map(|host| client_addr(&request.out, host)).collect());
@@ -129,6 +135,38 @@ pub(crate) fn init(request: &InitRequest) -> anyhow::Result<InitOutcome> {
         updated_files,
         warnings,
     })
+}
+
+/// Reports what a node's configuration lacks. These are not errors: a file may exist only on the node's machine, and a
+/// new node has no directory to put it in before this run.
+fn config_warnings(dir: &Path, host: &HostName) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let config_path = dir.join(CONFIG_FILE);
+    // Loading the membership has reported an invalid file.
+    let Ok(mut config) = read_toml(&config_path) else { return warnings };
+    // Only the first start reads it.
+    config.remove("initial_registry");
+    for file in BTreeSet::from_iter(named_files(&config, dir)) {
+        let local =
+            file.strip_prefix(INSTALLED_CONFIG_DIR).map_or_else(|_| file.clone(), |name| dir.join(name));
+        let is_on_this_machine = host.loopback_ip().is_some() && !file.starts_with(STATE_DIR);
+        let is_missing = !local.exists() && (local.starts_with(dir) || is_on_this_machine);
+        if is_missing {
+            warnings.push(format!(
+                "{} names {}, which does not exist; {host} starts only if you add that file, or its machine has it",
+                config_path.display(),
+                local.display()
+            ));
+        }
+    }
+    let has_certificates = read_toml(&dir.join(AUTH_FILE)).is_ok_and(|auth| auth.contains_key("certificate"));
+    if has_certificates && !config.contains_key("tls_client_ca_file") {
+        warnings.push(format!(
+            "[[certificate]] in the auth file has no effect on {host}; set tls_client_ca_file in {}",
+            config_path.display()
+        ));
+    }
+    warnings
 }
 
 fn client_addr(out: &Path, host: &HostName) -> String {

@@ -394,3 +394,34 @@ fn directories_without_checksums_accept_only_additions() {
     workspace.ok("cat user >>operator/auth.toml; $RS_REGISTRY init");
     assert!(workspace.read("c/auth.toml").contains("more"));
 }
+
+#[test]
+fn init_warns_about_a_missing_client_ca() {
+    for (host, setting, file) in [
+        ("a", "{config_dir}/clients.pem", "a/clients.pem"),
+        ("a", "/etc/rs-registry/clients.pem", "a/clients.pem"),
+        ("127.0.0.1", "$PWD/clients.pem", "clients.pem"),
+    ] {
+        let workspace = Workspace::new();
+        workspace.ok(&format!("$RS_REGISTRY init {host}"));
+        workspace.ok(r#"printf '[[certificate]]\nmatch = "x"\nrole = "read"\n' >>operator/auth.toml"#);
+        assert!(workspace.ok("$RS_REGISTRY init").contains("set tls_client_ca_file"));
+
+        workspace.ok(&format!(r#"echo "tls_client_ca_file = \"{setting}\"" | cat - {host}/node.toml >new"#));
+        let printed = workspace.ok(&format!("mv new {host}/node.toml; $RS_REGISTRY init"));
+        assert!(printed.contains(&format!("{file}, which does not exist")), "{printed}");
+        let printed = workspace.ok(&format!("touch {file}; $RS_REGISTRY init"));
+        assert!(!printed.contains("warning"), "{printed}");
+    }
+}
+
+#[test]
+fn init_warns_about_the_files_that_a_new_node_lacks() {
+    let workspace = Workspace::with_cluster();
+    let webhook =
+        "[[webhook]]\nurl = 'https://hook'\ntoken_file = '{config_dir}/token'\nca_file = '/remote/ca.pem'\n";
+    fs::write(workspace.path("a/node.toml"), workspace.read("a/node.toml") + webhook).unwrap();
+    let printed = workspace.ok("touch a/token; $RS_REGISTRY init --add d");
+    assert!(printed.contains("d/token, which does not exist"), "{printed}");
+    assert_eq!(printed.matches("warning").count(), 1, "{printed}");
+}
