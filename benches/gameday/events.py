@@ -2,6 +2,7 @@
 
 started INSTANCE
 stopped INSTANCE                      shut down or killed, but not paused
+resolved INSTANCE ADDRESS...          the order in which the client tries nodes when it next needs one
 cached CALLER INSTANCE...             the services that are now UP in the caller's Eureka client
 succeeded CALLER APPLICATION          the time is that of the call's start
 failed CALLER APPLICATION EXCEPTION

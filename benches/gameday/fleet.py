@@ -11,6 +11,7 @@ from pathlib import Path
 from events import EventLog
 from jvm import java_command
 from network import Host
+from node_order import NodeOrders
 
 CLIENTS_JAR = Path("target/gameday/clients/application/clients.jar").resolve()
 CALLER_COUNT = 12
@@ -48,6 +49,7 @@ class Fleet:
         self._instances: dict[str, Instance] = {}
         self._stdin_by_address: dict[str, asyncio.StreamWriter] = {}
         self._ports = itertools.count(8001)
+        self._node_orders = NodeOrders()
 
     async def start_services(self, host: Host, applications: list[str]) -> None:
         for application in applications:
@@ -76,6 +78,14 @@ class Fleet:
             self.callers.append(await self._start(host, "caller", callees))
             await asyncio.sleep(next_start - time.monotonic())
 
+    def unpin_node_orders(self) -> None:
+        """Lets each client reshuffle its nodes, starting with its next five-minute refresh."""
+        resolved = {event.subject for event in self._log.events if event.kind == "resolved"}
+        if unpinned := self._instances.keys() - resolved:
+            raise RuntimeError(f"{sorted(unpinned)} chose nodes at random: check the hook in NodeOrder.java")
+        for stdin in self._stdin_by_address.values():
+            stdin.write(b"unpin\n")
+
     def redeploy(self) -> None:
         """Moves every service to a new port, in the background. Each shuts down once its replacement has started."""
         for service in self.services:
@@ -99,7 +109,9 @@ class Fleet:
         instance = Instance(application, host, next(self._ports))
         self._instances[instance.id] = instance
         registers = json.dumps(self.callers_register or not callees)
-        self._send(host, " ".join(["start", instance.id, application, str(instance.port), registers, *callees]))
+        urls = self._node_orders.assign(application, self.default_zone.split(","))
+        command = ["start-pinned", ",".join(urls), instance.id, application, str(instance.port), registers, *callees]
+        self._send(host, " ".join(command))
         await asyncio.wait_for(instance.started.wait(), timeout=600)
         return instance
 

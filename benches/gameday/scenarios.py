@@ -4,6 +4,7 @@ A scenario runs on a fixed schedule and never waits for the registry, so every t
 It has several applications, each of which is one sample of the result.
 """
 
+import time
 from abc import ABC, abstractmethod
 from asyncio import sleep
 from signal import SIGCONT, SIGSTOP
@@ -31,6 +32,8 @@ class Scenario(ABC):
         self.follower = registry.nodes[2]
         self.caller_host = network.add_host()
         self.spare_host = network.add_host()
+        # `run` sets this to start the measurement later than the fault.
+        self.measure_from_unix_secs: float | None = None
 
     @abstractmethod
     async def deploy(self) -> None:
@@ -38,7 +41,7 @@ class Scenario(ABC):
 
     @abstractmethod
     async def run(self) -> None:
-        """Injects the fault and waits for the recovery. All of this is measured."""
+        """Injects the fault and waits for the recovery. By default, all of this is measured."""
 
 
 class PowerLoss(Scenario):
@@ -70,6 +73,8 @@ class HostLoss(Scenario):
 
 
 class CutOffCallers(Scenario):
+    """Measured from the repair, because no registry can update the callers before it."""
+
     name = "cut-off-callers"
 
     async def deploy(self) -> None:
@@ -82,6 +87,7 @@ class CutOffCallers(Scenario):
         self.fleet.redeploy()
         await sleep(4.5 * MINUTE)
         self.network.connect(self.caller_host)
+        self.measure_from_unix_secs = time.time()
         await sleep(RECOVERY_SECS)
 
 

@@ -75,6 +75,7 @@ class Trial:
 
     async def _run_fault(self) -> Result:
         self._logger.info("injecting the fault")
+        self._fleet.unpin_node_orders()
         start = time.time()
         await self._scenario.run()
         end = time.time()
@@ -86,7 +87,7 @@ class Trial:
             settings=self._registry.settings,
             fault_unix_secs=start,
             duration_secs=end - start,
-            metrics=self._measure(start, end),
+            metrics=self._measure(self._scenario.measure_from_unix_secs or start, end),
         )
 
     def _check_processes(self) -> None:

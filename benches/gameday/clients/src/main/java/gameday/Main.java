@@ -16,8 +16,12 @@ import java.util.concurrent.ConcurrentHashMap;
  *
  * <pre>
  * start ID APPLICATION PORT REGISTERS [APPLICATION_TO_CALL...]
+ * start-pinned DEFAULT_ZONE ID APPLICATION PORT REGISTERS [APPLICATION_TO_CALL...]
+ * unpin
  * stop ID
  * </pre>
+ *
+ * <p>A pinned client tries its own {@code DEFAULT_ZONE} in order; see {@link NodeOrder}.
  */
 public final class Main {
 
@@ -38,6 +42,7 @@ public final class Main {
     public static void main(String[] args) throws IOException {
         // Spring logs to stdout, which is reserved for events.
         System.setOut(System.err);
+        NodeOrder.install();
         Main main = new Main(args);
         try (var commands = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8))) {
             // Each command gets a thread, because startup and shutdown can hang on an unreachable registry.
@@ -49,8 +54,12 @@ public final class Main {
         List<String> words = List.of(command.split(" "));
         try {
             switch (words.get(0)) {
-                case "start" -> start(words.get(1), words.get(2), Integer.parseInt(words.get(3)),
-                        Boolean.parseBoolean(words.get(4)), words.subList(5, words.size()));
+                case "start" -> start(defaultZone, words.subList(1, words.size()));
+                case "start-pinned" -> {
+                    NodeOrder.pin(words.get(2));
+                    start(words.get(1), words.subList(2, words.size()));
+                }
+                case "unpin" -> NodeOrder.unpinAll();
                 case "stop" -> instances.remove(words.get(1)).stop();
                 default -> throw new IllegalArgumentException("unknown command: " + command);
             }
@@ -61,9 +70,13 @@ public final class Main {
         }
     }
 
-    private void start(String id, String application, int port, boolean registers, List<String> callees)
-            throws IOException {
-        Instance instance = Instance.start(id, application, address, port, defaultZone, registers);
+    private void start(String urls, List<String> arguments) throws IOException {
+        String id = arguments.get(0);
+        String application = arguments.get(1);
+        int port = Integer.parseInt(arguments.get(2));
+        boolean registers = Boolean.parseBoolean(arguments.get(3));
+        List<String> callees = arguments.subList(4, arguments.size());
+        Instance instance = Instance.start(id, application, address, port, urls, registers);
         instances.put(id, instance);
         if (!callees.isEmpty()) {
             new Caller(id, instance.context(), callees).start(callInterval);
