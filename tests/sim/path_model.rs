@@ -155,6 +155,8 @@ struct PathState {
     broken: BTreeMap<Dependency, FaultAftermath>,
     /// The faults in which a node neither responded nor refused connections.
     unreachable: FaultAftermath,
+    /// The nodes that were unreachable when they were last members.
+    unreachable_members: BTreeSet<NodeId>,
     /// The faults in which the leader's lease clock may have paused or restarted. That alone justifies no hold.
     disturbed: FaultAftermath,
     /// Since when each member has been running without having caught up.
@@ -385,9 +387,19 @@ impl PathState {
         for host in hosts {
             host.set_overloaded(self.rejecting.contains(&Dependency::Node(host.id)));
         }
+        self.observe_removals(now_ms, &unreachable, checker);
         self.observe_starts(now_ms, hosts, checker);
         self.observe_leadership(now_ms, hosts, &unreachable, checker);
         self.observe_commits(now_ms, hosts, checker);
+    }
+
+    /// Clients may still hang on a node that was removed while it was unreachable, so the floor applies for 30 minutes.
+    fn observe_removals(&mut self, now_ms: u64, unreachable: &BTreeSet<NodeId>, checker: &InvariantChecker) {
+        self.unreachable_members.retain(|node| !checker.is_member(*node));
+        if !self.unreachable_members.is_empty() {
+            self.unreachable.record_fault(now_ms);
+        }
+        self.unreachable_members.extend(unreachable.iter().filter(|node| checker.is_member(**node)));
     }
 
     /// A starting node accepts connections, but may not respond before it has caught up.
