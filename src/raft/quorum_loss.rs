@@ -31,7 +31,7 @@ impl QuorumLossDetector {
             return None;
         }
         // An earlier reading could be that of a replayed entry from before the loss.
-        let now_ms = log_clock.estimate_ms(wall_clock.epoch_ms());
+        let now_ms = log_clock.steady_estimate_ms(wall_clock.epoch_ms());
         self.record_contact(consensus.leader() == Leader::ThisNode, log_clock, now_ms)
     }
 

@@ -139,6 +139,12 @@ impl LogClock {
         }
     }
 
+    /// Like [`Self::estimate_ms`], but does not fall back when this leader's entry commits late, as after a quorum loss.
+    pub(crate) fn steady_estimate_ms(&self, wall_ms: i64) -> i64 {
+        let min_stamp_ms = lock(&self.0).min_stamp_ms();
+        self.estimate_ms(wall_ms).max(min_stamp_ms)
+    }
+
     /// How far log time is ahead of `wall_ms`, if ordinary clock skew does not explain it.
     pub fn ahead_of_ms(&self, wall_ms: i64) -> Option<i64> {
         let ahead_ms = lock(&self.0).min_stamp_ms().saturating_sub(wall_ms);
@@ -211,6 +217,13 @@ mod tests {
         clock.stamp(WALL_MS + HOUR_MS);
         clock.begin_term();
         assert_eq!(clock.stamp(WALL_MS), WALL_MS);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_steady_estimate_includes_the_latency_of_a_late_commit() {
+        let clock = LogClock::new(0);
+        commit(&clock, WALL_MS, 10 * SECOND).await;
+        assert_eq!(clock.steady_estimate_ms(WALL_MS + HOUR_MS), WALL_MS + 9000);
     }
 
     /// A leader that runs an older version repeats the same log time until its wall clock catches up.

@@ -75,7 +75,7 @@ impl PathMonitor {
     }
 
     fn now_ms(&self) -> i64 {
-        self.node.state_machine.log_clock().estimate_ms(self.wall_clock.epoch_ms())
+        self.node.state_machine.log_clock().steady_estimate_ms(self.wall_clock.epoch_ms())
     }
 
     async fn track_faults(&self) {
