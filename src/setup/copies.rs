@@ -79,6 +79,15 @@ impl NodeCopies {
                 copy = self.path(name).display()
             );
         }
+        // Without a checksum, a copy that lacks an entry may only be stale.
+        if self.checksums.contains_key(name) && !includes_settings(&copy, original) {
+            bail!(
+                "{copy} was edited and lacks entries of {}, so nothing was changed. Make your edits in that file, and \
+                 delete {copy}",
+                original_path.display(),
+                copy = self.path(name).display()
+            );
+        }
         self.record(name, original);
         Ok(original.to_owned())
     }

@@ -396,6 +396,17 @@ fn directories_without_checksums_accept_only_additions() {
 }
 
 #[test]
+fn init_does_not_restore_a_user_that_was_deleted_from_a_copy() {
+    let workspace = Workspace::with_cluster();
+    workspace.ok("sed -n '1,4{s/admin/leaver/; s/role = .*/role = \"read\"/; p}' operator/auth.toml >user");
+    workspace.ok("cp operator/auth.toml before; cat user >>operator/auth.toml; $RS_REGISTRY init");
+    workspace.ok("cp before a/auth.toml; sed s/leaver/joiner/ user >>operator/auth.toml");
+    workspace.assert_rejected("$RS_REGISTRY init", "a/auth.toml was edited and lacks entries of");
+    workspace.ok("rm a/auth.toml; $RS_REGISTRY init");
+    assert!(workspace.read("a/auth.toml").contains("joiner"));
+}
+
+#[test]
 fn init_warns_about_a_missing_client_ca() {
     for (host, setting, file) in [
         ("a", "{config_dir}/clients.pem", "a/clients.pem"),

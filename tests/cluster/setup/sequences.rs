@@ -133,7 +133,13 @@ impl Operator {
         if !output.status.success() {
             assert!(self.workspace.files() == before, "a failed run changed a file:\n{log}");
             // Conflicting edits, a missed rotation and a secret that only `init` copies are causes too.
-            let conflicts = ["has contents that", "both this machine's copy", "has another CA", ".secret"];
+            let conflicts = [
+                "has contents that",
+                "lacks entries of",
+                "both this machine's copy",
+                "has another CA",
+                ".secret",
+            ];
             let mut causes = self.mistakes.iter().map(|(name, _)| name.as_str()).chain(conflicts);
             assert!(causes.any(|cause| stderr.contains(cause)), "no cause is named:\n{log}");
             return false;
