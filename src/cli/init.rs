@@ -18,6 +18,8 @@ use crate::setup::{HostName, NodeNames, PasswordStep, RotationStep, parse_certif
 const MEMBERSHIP: &str = "Membership changes";
 const PASSWORDS: &str = "Password change, in this order";
 const ROTATION: &str = "CA rotation, in this order";
+/// The arguments that do not apply to Kubernetes Secrets.
+const HOST_ARGS: [&str; 6] = ["hosts", "renew", "add", "replace", "rename", "remove"];
 
 /// Create the CA, certificates, users and configurations of a secure cluster
 ///
@@ -96,15 +98,32 @@ pub(crate) struct InitArgs {
     script_layout: bool,
 
     /// For the Helm chart's Jobs: create or renew the Secrets PREFIX-ca and PREFIX-tls, for the names in --san
-    #[arg(long, hide = true, value_name = "PREFIX", requires = "san", conflicts_with_all = ["hosts", "operation"])]
+    #[arg(long, hide = true, value_name = "PREFIX", requires = "san", conflicts_with_all = HOST_ARGS)]
     tls_secrets: Option<String>,
 
-    /// For the Helm chart's Jobs: create the Secrets PREFIX-passwords and PREFIX-users
-    #[arg(long, hide = true, value_name = "PREFIX", conflicts_with_all = ["hosts", "operation"])]
+    /// For the Helm chart's Jobs: create or check the Secrets PREFIX-passwords and PREFIX-users
+    #[arg(long, hide = true, value_name = "PREFIX", conflicts_with_all = HOST_ARGS)]
     user_secrets: Option<String>,
 }
 
 impl InitArgs {
+    fn rotation_step(&self) -> Option<RotationStep> {
+        let steps = [
+            self.add_ca.then_some(RotationStep::Add),
+            self.switch_ca.then_some(RotationStep::Switch),
+            self.remove_old_ca.then_some(RotationStep::RemoveOld),
+        ];
+        steps.into_iter().flatten().next()
+    }
+
+    fn password_step(&self) -> Option<PasswordStep> {
+        let steps = [
+            self.add_passwords.then_some(PasswordStep::Add),
+            self.remove_old_passwords.then_some(PasswordStep::RemoveOld),
+        ];
+        steps.into_iter().flatten().next()
+    }
+
     fn request(&self) -> anyhow::Result<InitRequest> {
         let mut nodes = Vec::new();
         for text in &self.hosts {
@@ -128,20 +147,11 @@ impl InitArgs {
             self.replace.clone().map(Operation::Replace),
             self.rename.clone().map(Operation::Rename),
         ];
-        let steps = [
-            self.add_ca.then_some(RotationStep::Add),
-            self.switch_ca.then_some(RotationStep::Switch),
-            self.remove_old_ca.then_some(RotationStep::RemoveOld),
-        ];
-        let password_steps = [
-            self.add_passwords.then_some(PasswordStep::Add),
-            self.remove_old_passwords.then_some(PasswordStep::RemoveOld),
-        ];
         Ok(InitRequest {
             out: self.out.clone(),
             operation: operations.into_iter().flatten().next(),
-            rotation: steps.into_iter().flatten().next(),
-            password_step: password_steps.into_iter().flatten().next(),
+            rotation: self.rotation_step(),
+            password_step: self.password_step(),
             nodes,
             extra_names: self.san.clone(),
             cluster_name: self.cluster_name.clone(),
@@ -169,6 +179,8 @@ fn run_in_pod(args: &InitArgs) -> anyhow::Result<()> {
         tls_prefix: args.tls_secrets.as_deref(),
         users_prefix: args.user_secrets.as_deref(),
         certificate_names: &args.san,
+        rotation: args.rotation_step(),
+        password_step: args.password_step(),
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let written = runtime.block_on(update_secrets(&request))?;

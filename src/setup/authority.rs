@@ -109,6 +109,6 @@ fn rotate(
     }
 }
 
-fn concatenate(first: &str, second: &str) -> String {
+pub(super) fn concatenate(first: &str, second: &str) -> String {
     format!("{}\n{second}", first.trim_end())
 }

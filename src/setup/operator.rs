@@ -17,8 +17,8 @@ const USERS: [(&str, &str); 2] = [("admin", "admin"), ("apps", "write")];
 /// The file is in the chart, because Helm reads none outside it.
 const RECOMMENDED_PROPERTIES: &str = include_str!("../../deploy/helm/rs-registry/spring.properties");
 
-const HASH_KEY: &str = "password_hash";
-const PREVIOUS_HASH_KEY: &str = "previous_password_hash";
+pub(super) const HASH_KEY: &str = "password_hash";
+pub(super) const PREVIOUS_HASH_KEY: &str = "previous_password_hash";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PasswordStep {
@@ -50,7 +50,7 @@ fn password_file(dir: &Path, user: &str) -> PathBuf {
 }
 
 /// The entries of the users that `init` created, by name.
-fn generated_users(document: &mut DocumentMut) -> Vec<(&'static str, &mut Table)> {
+pub(super) fn generated_users(document: &mut DocumentMut) -> Vec<(&'static str, &mut Table)> {
     let users = document.get_mut("user").and_then(Item::as_array_of_tables_mut);
     let mut generated = Vec::new();
     for user in users.into_iter().flat_map(|users| users.iter_mut()) {
@@ -66,8 +66,21 @@ fn generated_users(document: &mut DocumentMut) -> Vec<(&'static str, &mut Table)
 /// Whether the user has a password file that its entry does not accept.
 fn has_wrong_password_file(dir: &Path, name: &str, user: &Table) -> anyhow::Result<bool> {
     let Some(password) = read_optional(&password_file(dir, name))? else { return Ok(false) };
+    Ok(!has_password(user, &password))
+}
+
+pub(super) fn has_password(user: &Table, password: &str) -> bool {
     let hash = user.get(HASH_KEY).and_then(Item::as_str).unwrap_or_default();
-    Ok(!auth::verify(hash.trim(), password.trim_end_matches(['\r', '\n']).as_bytes()))
+    auth::verify(hash.trim(), password.trim_end_matches(['\r', '\n']).as_bytes())
+}
+
+/// Returns the user's new password. The current one becomes the previous one.
+pub(super) fn add_password(name: &str, user: &mut Table) -> anyhow::Result<String> {
+    let password = generate_password()?;
+    let hash = user.get(HASH_KEY).and_then(Item::as_str).map(str::to_owned);
+    user[PREVIOUS_HASH_KEY] = value(hash.with_context(|| format!("{name} has no {HASH_KEY}"))?);
+    user[HASH_KEY] = value(auth::hash(password.as_bytes())?);
+    Ok(password)
 }
 
 /// The nodes know only the hashes, so editing a password file changes nothing.
@@ -105,13 +118,7 @@ fn change_passwords(dir: &Path, step: PasswordStep, changes: &mut FileChanges) -
     for (name, user) in users {
         match step {
             // The password files are written first, so an interrupted step can be repeated.
-            PasswordStep::Add => {
-                let password = generate_password()?;
-                let hash = user.get(HASH_KEY).and_then(Item::as_str).map(str::to_owned);
-                user[PREVIOUS_HASH_KEY] = value(hash.with_context(|| format!("{name} has no {HASH_KEY}"))?);
-                user[HASH_KEY] = value(auth::hash(password.as_bytes())?);
-                changes.write(password_file(dir, name), password + "\n");
-            }
+            PasswordStep::Add => changes.write(password_file(dir, name), add_password(name, user)? + "\n"),
             PasswordStep::RemoveOld if has_wrong_password_file(dir, name, user)? => {
                 bail!(
                     "{} does not have the new password; restore it from a copy",
