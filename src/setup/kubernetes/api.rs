@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// A Secret holds at most 1 MiB.
 const MAX_RESPONSE_BYTES: usize = 4 << 20;
 
-#[derive(Clone, Default, serde::Deserialize, serde::Serialize)]
+#[derive(Clone, Default, serde::Deserialize)]
 #[serde(default)]
 struct Metadata {
     labels: BTreeMap<String, String>,
@@ -179,16 +179,18 @@ impl SecretsApi {
             .iter()
             .map(|(key, value)| (key, value.as_ref().map(|text| STANDARD.encode(text))))
             .collect();
-        let mut patch = json!({ "metadata": self.metadata, "data": data });
-        patch["metadata"]["resourceVersion"] = json!(version);
+        let Metadata { labels, annotations } = &self.metadata;
+        let metadata = json!({ "resourceVersion": version, "labels": labels, "annotations": annotations });
+        let patch = json!({ "metadata": metadata, "data": data });
         self.patch(&secret.name, "application/merge-patch+json", &patch).await.with_context(context)?;
         Ok(())
     }
 
     /// Uses server-side apply, because RBAC can limit that to certain names, unlike a `POST`.
     async fn create_empty(&self, name: &str) -> anyhow::Result<Secret> {
-        let mut object = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": self.metadata });
-        object["metadata"]["name"] = json!(name);
+        let Metadata { labels, annotations } = &self.metadata;
+        let metadata = json!({ "name": name, "labels": labels, "annotations": annotations });
+        let object = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata });
         let created = Secret::parse(
             name.to_owned(),
             &self.patch(name, "application/apply-patch+yaml", &object).await?,
