@@ -18,7 +18,7 @@ pub fn has_instance(node: &Node, id: &str) -> bool {
     applications(node.spec.http).get("DEMO").is_some_and(|instances| instances.contains_key(id))
 }
 
-fn wait_until_live(node: &Node) {
+pub(crate) fn wait_until_live(node: &Node) {
     until("the node is live", || {
         Request::get("/livez").send(node.spec.http).map(drop).map_err(|error| error.to_string())
     });

@@ -10,6 +10,7 @@ use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_aut
 use rs_registry_testkit::{Cluster, Document, MetricSamples, Node, Request, run_ok, until};
 use serde_json::json;
 
+use super::data_loss::wait_until_live;
 use super::drain::{self, PollingReader};
 
 const LEASE_SECS: u32 = 6;
@@ -151,7 +152,7 @@ fn restart_survivor(node: &mut Node, delay: Duration, stop: fn(&mut Node)) {
     thread::sleep(delay);
     stop(node);
     node.start();
-    Request::get("/livez").expect_eventually(node.spec.http, 200);
+    wait_until_live(node);
     thread::sleep(LONG_LOSS.saturating_sub(delay));
 }
 
@@ -193,7 +194,7 @@ fn assert_follower_reports_quorum_loss(outlast_loss: fn(&mut Node), delay: Durat
 
     cluster.nodes[survivor].pause();
     lost.iter().for_each(|node| cluster.nodes[*node].start());
-    Document::new("MAIL", "first").register().expect_eventually(restarted, 204);
+    lost.iter().for_each(|node| cluster.nodes[*node].wait_ready());
     thread::sleep(delay);
     cluster.nodes[survivor].resume();
     assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
