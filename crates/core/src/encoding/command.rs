@@ -39,7 +39,7 @@ impl EncodedCommands {
         Self::encoded(command, command.into())
     }
 
-    /// Encodes a command with its author and path, as far as `format` supports them. Renewals are too frequent to be
+    /// Encodes a command with its path, and its author if `format` supports that. Renewals are too frequent to be
     /// worth an author, unless they carry an override from a Eureka peer.
     pub fn with_sender(command: &Command, author: &Author, path: ClientPath, format: StorageFormat) -> Self {
         let mut message = message::Command::from(command);
@@ -49,10 +49,9 @@ impl EncodedCommands {
             message.who = author.user.to_string();
             message.reason = author.reason.to_string();
         }
-        if format >= StorageFormat::HEARTBEATS {
-            message.node_id = path.node_id;
-            message.issuer = IssuerId::to_stored(path.issuer);
-        }
+        // A node that is catching up does not know the cluster's format yet. Older formats ignore the path.
+        message.node_id = path.node_id;
+        message.issuer = IssuerId::to_stored(path.issuer);
         let encoded = Self::encoded(command, message);
         Self {
             min_format: encoded.min_format.max(has_author.then_some(StorageFormat::COMMAND_AUTHORS)),

@@ -14,8 +14,8 @@ use crate::command::Command;
 use crate::eureka::arbitrary::{registration, text};
 use crate::registry::arbitrary::{START_MS, command, key_of};
 use crate::registry::{
-    Author, CommandOutcome, DeclaredStatus, DeltaEntry, EncodedInstance, InstanceKey, Metadata, Origin,
-    Registry, Status, VipAddresses,
+    Author, ClientPath, CommandOutcome, DeclaredStatus, DeltaEntry, EncodedInstance, InstanceKey, Metadata,
+    Origin, Registry, Status, VipAddresses,
 };
 
 fn any_command() -> impl Strategy<Value = Command> {
@@ -306,4 +306,16 @@ fn gated_command_requires_its_format_unless_the_batch_raises_it() {
     let raised = encode(&[raise, set_id]);
     assert_eq!(raised.required_format(), None);
     assert_eq!(raised.into_batch(0, StorageFormat::FIRST).format(), StorageFormat::CLUSTER_IDS);
+}
+
+#[test]
+fn path_is_encoded_in_any_format_and_requires_none() {
+    let key = key_of("ORDERS", "o-1");
+    let origin = Origin::Client;
+    let renewal = Command::Renew { key, last_dirty_ms: None, overridden: None, reported: None, origin };
+    let path = ClientPath { node_id: 7, issuer: None };
+    let encoded = EncodedCommands::with_sender(&renewal, &Author::default(), path, StorageFormat::FIRST);
+    assert_eq!(encoded.required_format(), None);
+    let (_, commands) = encoded.into_batch(1, StorageFormat::HEARTBEATS).decode_with_senders().unwrap();
+    assert_eq!(commands[0].2.node_id, 7);
 }
