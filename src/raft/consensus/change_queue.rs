@@ -8,6 +8,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 const MAX_PENDING_CHANGES: usize = 16;
 
 type ChangeFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
+type QueuedChange<Owner> = Box<dyn FnOnce(Owner) -> ChangeFuture + Send>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeQueueError {
@@ -17,33 +18,37 @@ pub enum ChangeQueueError {
     ShuttingDown,
 }
 
-pub(crate) struct ChangeQueue {
-    sender: mpsc::Sender<ChangeFuture>,
+/// A change gets the queue's owner only when it starts. Otherwise, a queued one would keep both alive after a shutdown.
+pub(crate) struct ChangeQueue<Owner> {
+    sender: mpsc::Sender<QueuedChange<Owner>>,
     /// Locked only by the task that executes the changes.
-    receiver: Mutex<mpsc::Receiver<ChangeFuture>>,
+    receiver: Mutex<mpsc::Receiver<QueuedChange<Owner>>>,
 }
 
-impl Default for ChangeQueue {
+impl<Owner> Default for ChangeQueue<Owner> {
     fn default() -> Self {
         let (sender, receiver) = mpsc::channel(MAX_PENDING_CHANGES);
         Self { sender, receiver: Mutex::new(receiver) }
     }
 }
 
-impl ChangeQueue {
+impl<Owner> ChangeQueue<Owner> {
     /// Enqueues `change` and returns its result. Dropping this future does not cancel the change.
-    pub(crate) async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
-        change: impl Future<Output = T> + Send + 'static,
+        change: impl FnOnce(Owner) -> F + Send + 'static,
     ) -> Result<T, ChangeQueueError> {
         let (result_tx, result_rx) = oneshot::channel();
-        let change = Box::pin(async move { drop(result_tx.send(change.await)) });
+        let change: QueuedChange<Owner> = Box::new(move |owner| {
+            let result = change(owner);
+            Box::pin(async move { drop(result_tx.send(result.await)) })
+        });
         self.sender.try_send(change).map_err(|_| ChangeQueueError::Full)?;
         result_rx.await.map_err(|_| ChangeQueueError::ShuttingDown)
     }
 
     /// Waits for the next change, which the caller must run. Cancel safe.
-    pub(crate) async fn next(&self) -> ChangeFuture {
+    pub(crate) async fn next(&self) -> QueuedChange<Owner> {
         match self.receiver.lock().await.recv().await {
             Some(change) => change,
             None => std::future::pending().await,
@@ -64,9 +69,9 @@ mod tests {
 
     const STEP: Duration = Duration::from_secs(1);
 
-    async fn run_changes(queue: Arc<ChangeQueue>) {
+    async fn run_changes(queue: Arc<ChangeQueue<()>>) {
         loop {
-            queue.next().await.await;
+            queue.next().await(()).await;
         }
     }
 
@@ -81,10 +86,10 @@ mod tests {
             completed.fetch_add(1, Ordering::Relaxed);
         };
         tokio::spawn(run_changes(queue.clone()));
-        assert!(tokio::time::timeout(STEP / 2, queue.run(change)).await.is_err(), "client disconnects");
+        assert!(tokio::time::timeout(STEP / 2, queue.run(|()| change)).await.is_err(), "client disconnects");
         assert_eq!(steps.load(Ordering::Relaxed), 1, "change should be half done");
         let seen = steps.clone();
-        let next = queue.run(async move { seen.load(Ordering::Relaxed) });
+        let next = queue.run(|()| async move { seen.load(Ordering::Relaxed) });
         assert_eq!(next.await, Ok(2), "next change must start after this one completes");
     }
 
@@ -92,9 +97,9 @@ mod tests {
     async fn full_queue_rejects_changes() {
         let queue = ChangeQueue::default();
         for _ in 0..MAX_PENDING_CHANGES {
-            assert_eq!(queue.run(async {}).now_or_never(), None, "change should be pending");
+            assert_eq!(queue.run(|()| async {}).now_or_never(), None, "change should be pending");
         }
-        let rejected = queue.run(async {}).now_or_never();
+        let rejected = queue.run(|()| async {}).now_or_never();
         assert!(matches!(rejected, Some(Err(ChangeQueueError::Full))), "{rejected:?}");
     }
 }

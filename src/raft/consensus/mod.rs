@@ -69,7 +69,7 @@ pub struct Consensus {
     pending_writes: Arc<Mutex<PendingWrites>>,
     pub(super) write_timeout: Duration,
     /// Serializes membership changes.
-    pub(super) change_queue: Arc<ChangeQueue>,
+    pub(super) change_queue: Arc<ChangeQueue<Self>>,
     pub(super) addresses: AddressBook,
     machine: StateMachine,
     pub(super) log_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,

@@ -59,9 +59,10 @@ impl Consensus {
         peers: &Arc<Peers>,
         change: &MembershipChange,
     ) -> Result<String, MembershipError> {
-        let (consensus, peers, change) = (self.clone(), peers.clone(), change.clone());
+        let peers = peers.clone();
+        let change = change.clone();
         let pending_change =
-            self.change_queue.run(async move { consensus.execute_change(&peers, &change).await });
+            self.change_queue.run(|consensus| async move { consensus.execute_change(&peers, &change).await });
         match tokio::time::timeout(CHANGE_TIMEOUT * 2, pending_change).await {
             Ok(changed) => changed?,
             Err(_) => Err(MembershipError::Unknown("timed out waiting in the change queue".to_owned())),
@@ -328,7 +329,7 @@ impl Consensus {
         loop {
             tokio::select! {
                 biased;
-                change = self.change_queue.next() => change.await,
+                change = self.change_queue.next() => change(self.clone()).await,
                 pending = self.wait_for_pending() => self.complete_pending(pending).await,
             }
         }

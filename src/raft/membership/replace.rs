@@ -89,9 +89,10 @@ impl Consensus {
     pub async fn handle_join(&self, request: peer::JoinRequest) -> peer::JoinResponse {
         let result = match self.leader() {
             Leader::ThisNode if self.knows_leader() => {
-                let consensus = self.clone();
-                let outcome =
-                    self.change_queue.run(async move { consensus.advance_replacement(request).await }).await;
+                let outcome = self
+                    .change_queue
+                    .run(move |consensus| async move { consensus.advance_replacement(request).await })
+                    .await;
                 outcome.unwrap_or_else(|error| JoinResult::NotYet(MembershipError::from(error).to_string()))
             }
             _ => JoinResult::NotLeader(true),
