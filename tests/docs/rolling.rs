@@ -1,4 +1,4 @@
-//! Checks that the plot at the top of the README shows the data in `docs/rolling.csv`.
+//! Checks that the plot of a rolling deployment shows the data in `docs/rolling.csv`.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use rs_registry_docs::{plot, timeline};
 
 const DATA: &str = include_str!("../../docs/rolling.csv");
 const PLOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rolling.svg");
-const README: &str = include_str!("../../README.md");
+const PAGE: &str = include_str!("../../docs/benchmarks.md");
 
 const MAX_BYTES: usize = 40_000;
 
@@ -27,10 +27,10 @@ fn plot_matches_its_data() {
 }
 
 #[test]
-fn readme_alt_text_matches_plot() {
+fn alt_text_matches_plot() {
     let summary = plot::summary(&timeline::from_csv(DATA));
-    let image = format!("![{summary}](docs/rolling.svg)");
-    assert!(README.contains(&image), "README is missing {image}");
+    let image = format!("![{summary}](rolling.svg)");
+    assert!(PAGE.contains(&image), "docs/benchmarks.md is missing {image}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-// What a newcomer sees after `rs-registry dev --demo`. The README shows this screenshot.
+// What a newcomer sees after `rs-registry dev --demo`. The quick start shows this screenshot.
 
 import { accessible, browse, picture, seen } from "./browse.js";
 
