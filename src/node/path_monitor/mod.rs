@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use recent_loss::RecentQuorumLoss;
+use recent_loss::{LossAction, RecentQuorumLoss};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{PathFault, PathFaultCause};
@@ -123,16 +123,20 @@ impl PathMonitor {
             let issuers = self.publish_tokens();
             if let Some((_, leads_since)) = leadership {
                 let was_stopped = |lost_ms| lessor.was_cluster_stopped_after(lost_ms);
-                if let Some(lost_ms) = recent_loss.take_unrecorded(status.term, was_stopped) {
-                    let age = Duration::from_millis(u64::try_from(now_ms - lost_ms).unwrap_or(0));
-                    tracing::info!(
-                        duration_ms = millis(age),
-                        "quorum restored; holding leases while clients back off"
-                    );
-                    for id in status.nodes.keys().copied() {
-                        let cause = PathFaultCause::NodeUnreachable(id);
-                        observations.insert(Dependency::Node(id), Observation::Broken { cause, age });
+                match recent_loss.next_action(status.term, was_stopped) {
+                    Some(LossAction::Record { lost_ms }) => {
+                        let age = Duration::from_millis(u64::try_from(now_ms - lost_ms).unwrap_or(0));
+                        tracing::info!(
+                            duration_ms = millis(age),
+                            "quorum restored; holding leases while clients back off"
+                        );
+                        for id in status.nodes.keys().copied() {
+                            let cause = PathFaultCause::NodeUnreachable(id);
+                            observations.insert(Dependency::Node(id), Observation::Broken { cause, age });
+                        }
                     }
+                    Some(LossAction::Retract { lost_ms }) => tracker.retract(lost_ms),
+                    None => {}
                 }
                 let needs = lessor.take_token_needs();
                 for url in issuers {

@@ -21,6 +21,13 @@ struct QuorumLoss {
     recorded_term: Option<u64>,
 }
 
+/// What the leader must do about the faults of the loss that began at `lost_ms`.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum LossAction {
+    Record { lost_ms: i64 },
+    Retract { lost_ms: i64 },
+}
+
 impl RecentQuorumLoss {
     /// `ended_loss_ms` is the start of a loss that has just ended. It continues one that is still remembered.
     pub(super) fn update(&mut self, ended_loss_ms: Option<i64>, is_stalled: bool) {
@@ -36,31 +43,31 @@ impl RecentQuorumLoss {
         self.0.take_if(|loss| loss.stable_since.elapsed() >= RETENTION);
     }
 
-    /// The start of the loss, once in each term that this node leads. A stop of the whole cluster has its own rule,
-    /// so this waits until `was_stopped` knows that there was none.
-    pub(super) fn take_unrecorded(
+    /// A loss is recorded once in each term that this node leads. A stop of the whole cluster has its own rule, but the
+    /// leader may fail before `was_stopped` knows, and its successor may not have seen the loss. So the loss is recorded
+    /// first, and retracted if it was a stop.
+    pub(super) fn next_action(
         &mut self,
         term: u64,
         was_stopped: impl FnOnce(i64) -> Option<bool>,
-    ) -> Option<i64> {
+    ) -> Option<LossAction> {
         #[cfg(feature = "injected-bugs")]
         if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresQuorumLoss) {
             return None;
         }
         let loss = self.0.as_mut()?;
-        if loss.recorded_term == Some(term) {
-            return None;
+        let lost_ms = loss.lost_ms;
+        match was_stopped(lost_ms) {
+            Some(true) => {
+                let was_recorded = loss.recorded_term.is_some();
+                self.0 = None;
+                return was_recorded.then_some(LossAction::Retract { lost_ms });
+            }
+            Some(false) => {}
+            None => loss.stable_since = Instant::now(),
         }
-        let Some(was_stopped) = was_stopped(loss.lost_ms) else {
-            loss.stable_since = Instant::now();
-            return None;
-        };
-        if was_stopped {
-            self.0 = None;
-            return None;
-        }
-        loss.recorded_term = Some(term);
-        Some(loss.lost_ms)
+        let previous_term = loss.recorded_term.replace(term);
+        (previous_term != Some(term)).then_some(LossAction::Record { lost_ms })
     }
 }
 
@@ -68,45 +75,47 @@ impl RecentQuorumLoss {
 mod tests {
     use tokio::time::advance;
 
+    use super::LossAction::{Record, Retract};
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn loss_is_recorded_once_per_term_until_the_cluster_is_stable() {
         let mut recent = RecentQuorumLoss::default();
         recent.update(Some(100), false);
-        assert_eq!(recent.take_unrecorded(2, |_| None), None);
-        assert_eq!(recent.take_unrecorded(2, |_| Some(false)), Some(100));
-        assert_eq!(recent.take_unrecorded(2, |_| Some(false)), None);
+        assert_eq!(recent.next_action(2, |_| None), Some(Record { lost_ms: 100 }));
+        assert_eq!(recent.next_action(2, |_| Some(false)), None);
 
         advance(RETENTION).await;
         recent.update(None, true);
-        assert_eq!(recent.take_unrecorded(3, |_| Some(false)), Some(100));
+        assert_eq!(recent.next_action(3, |_| Some(false)), Some(Record { lost_ms: 100 }));
         recent.update(Some(200), false);
-        assert_eq!(recent.take_unrecorded(3, |_| Some(false)), Some(100));
+        assert_eq!(recent.next_action(3, |_| Some(false)), Some(Record { lost_ms: 100 }));
 
         advance(RETENTION).await;
         recent.update(None, false);
-        assert_eq!(recent.take_unrecorded(4, |_| Some(false)), None);
+        assert_eq!(recent.next_action(4, |_| Some(false)), None);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn loss_is_retained_while_the_leader_looks_for_a_survivor() {
+    async fn loss_is_retracted_if_the_leader_finds_no_survivor() {
         let mut recent = RecentQuorumLoss::default();
         recent.update(Some(100), false);
+        assert_eq!(recent.next_action(2, |_| None), Some(Record { lost_ms: 100 }));
         for _ in 0..4 {
-            assert_eq!(recent.take_unrecorded(2, |_| None), None);
             advance(RETENTION / 2).await;
             recent.update(None, false);
+            assert_eq!(recent.next_action(2, |_| None), None);
         }
-        assert_eq!(recent.take_unrecorded(2, |_| Some(false)), Some(100));
+        assert_eq!(recent.next_action(2, |_| Some(true)), Some(Retract { lost_ms: 100 }));
+        assert_eq!(recent.next_action(2, |_| Some(true)), None);
     }
 
     #[test]
     fn stop_of_the_whole_cluster_is_not_recorded() {
         let mut recent = RecentQuorumLoss::default();
         recent.update(Some(100), false);
-        assert_eq!(recent.take_unrecorded(2, |_| Some(true)), None);
+        assert_eq!(recent.next_action(2, |_| Some(true)), None);
         recent.update(Some(200), false);
-        assert_eq!(recent.take_unrecorded(2, |_| Some(false)), Some(200));
+        assert_eq!(recent.next_action(2, |_| Some(false)), Some(Record { lost_ms: 200 }));
     }
 }

@@ -83,6 +83,11 @@ impl FaultTracker {
         self.responsive.clear();
     }
 
+    /// Removes the faults that began at `since_ms`. The next [`Self::reconcile`] reopens those that are still observed.
+    pub(super) fn retract(&mut self, since_ms: i64) {
+        self.faults.retain(|tracked| tracked.fault.since_ms != since_ms);
+    }
+
     /// Records the members that respond or refuse connections. After a quorum loss, even these briefly have an open
     /// fault, which must end if the member is removed before the next [`Self::reconcile`].
     pub(super) fn record_responsive(&mut self, members: BTreeSet<u64>) {
