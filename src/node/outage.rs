@@ -5,9 +5,10 @@
 //! the leader nor any node that it reaches is a survivor: one that has been part of the cluster since its process
 //! started, or was restarted only briefly during the gap.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use rs_registry_core::registry::ClusterOutage;
 use tokio::time::Instant;
 
@@ -45,6 +46,7 @@ pub(super) async fn is_cluster_outage(
     }
     let slow_peer_deadline = Instant::now() + SLOW_PEER_TIMEOUT;
     let mut evidence = BTreeMap::new();
+    let mut running = BTreeSet::new();
     loop {
         let connected = peers.survival_evidence(PEER_TIMEOUT).await;
         evidence.extend(connected.iter().filter_map(|(id, response)| Some((*id, (*response)?))));
@@ -65,8 +67,11 @@ pub(super) async fn is_cluster_outage(
         let responded = status.voters.iter().filter(|id| **id == status.node_id || evidence.contains_key(id));
         let has_majority = responded.count() > status.voters.len() / 2;
         // The restarted nodes can form that majority on their own.
-        let mut running = connected.keys().copied().chain(acknowledging_peers(&status));
-        let has_heard_all = running.all(|id| evidence.contains_key(&id));
+        running.extend(connected.keys().copied().chain(acknowledging_peers(&status)));
+        // A frozen node stops accepting connections once its backlog is full, so only a refusal shows that it has exited.
+        let unheard: Vec<NodeId> = running.iter().copied().filter(|id| !evidence.contains_key(id)).collect();
+        let refusals = join_all(unheard.iter().map(|id| peers.refuses_connections(*id, PEER_TIMEOUT))).await;
+        let has_heard_all = refusals.into_iter().all(|has_exited| has_exited);
         if has_majority && (has_heard_all || Instant::now() >= slow_peer_deadline) {
             return true;
         }

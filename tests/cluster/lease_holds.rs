@@ -1,13 +1,14 @@
 //! A lease is held while the path that it last used is broken, and expires on time otherwise.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use rs_registry_testkit::test_ca::{CertFiles, TestCa};
 use rs_registry_testkit::test_issuer::TestIssuer;
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
-use rs_registry_testkit::{Cluster, Document, MetricSamples, Node, Request, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Node, Request, TestDir, run_ok, until};
 use serde_json::json;
 
 use super::data_loss::wait_until_live;
@@ -145,6 +146,7 @@ const LOSS_FILE: &str = "quorum-loss";
 /// Long enough for a node to record the loss.
 const RECORDED_LOSS: Duration = Duration::from_secs(7);
 const LONG_LOSS: Duration = Duration::from_secs(21);
+const SURVIVOR_DELAY: Duration = Duration::from_secs(4);
 
 /// Restarts the only running node after `delay`, and returns when the quorum loss is to end.
 fn restart_survivor(node: &mut Node, delay: Duration, stop: fn(&mut Node)) {
@@ -179,9 +181,25 @@ fn survivor_that_is_restarted_and_leads_remembers_the_quorum_loss() {
     assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
 }
 
-/// The survivor is paused until `delay` after the election, so it cannot lead.
-fn assert_follower_reports_quorum_loss(outlast_loss: fn(&mut Node), delay: Duration) {
-    let mut cluster = Cluster::start(3);
+fn start_with_peer_tls() -> Cluster {
+    let ca = TestCa::new();
+    let dir = TestDir::temporary();
+    let ca_file = dir.path().join("ca.pem");
+    fs::write(&ca_file, ca.pem()).unwrap();
+    let mut flags =
+        CertFiles::issue(&ca, dir.path(), "peer").flags("--peer-tls-cert-file", "--peer-tls-key-file");
+    flags.push(format!("--peer-tls-ca-file={}", ca_file.display()));
+    Cluster::start_in(dir, 3, |specs| {
+        specs.iter_mut().for_each(|spec| spec.extra_flags.extend(flags.clone()))
+    })
+}
+
+/// The survivor is paused until `after_election` returns, so it cannot lead. That function gets the leader.
+fn assert_follower_reports_quorum_loss(
+    mut cluster: Cluster,
+    outlast_loss: fn(&mut Node),
+    after_election: fn(&mut Node),
+) {
     let survivor = cluster.follower();
     let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
     let restarted = cluster.addrs()[lost[0]];
@@ -195,7 +213,11 @@ fn assert_follower_reports_quorum_loss(outlast_loss: fn(&mut Node), delay: Durat
     cluster.nodes[survivor].pause();
     lost.iter().for_each(|node| cluster.nodes[*node].start());
     lost.iter().for_each(|node| cluster.nodes[*node].wait_ready());
-    thread::sleep(delay);
+    let leader = until("a restarted node leads", || {
+        let leads = |node: &usize| cluster.nodes[*node].view().is_ok_and(|view| view.is_leader());
+        lost.into_iter().find(leads).ok_or_else(|| "no leader".to_owned())
+    });
+    after_election(&mut cluster.nodes[leader]);
     cluster.nodes[survivor].resume();
     assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
 }
@@ -203,14 +225,79 @@ fn assert_follower_reports_quorum_loss(outlast_loss: fn(&mut Node), delay: Durat
 #[test]
 fn survivor_that_is_killed_and_follows_remembers_the_quorum_loss() {
     assert_follower_reports_quorum_loss(
+        Cluster::start(3),
         |node| restart_survivor(node, Duration::from_secs(18), Node::kill),
-        Duration::ZERO,
+        |_| {},
     );
 }
 
 #[test]
 fn leader_waits_for_a_slow_survivor() {
-    assert_follower_reports_quorum_loss(|_| thread::sleep(LONG_LOSS), Duration::from_secs(4));
+    assert_follower_reports_quorum_loss(
+        Cluster::start(3),
+        |_| thread::sleep(LONG_LOSS),
+        |_| thread::sleep(SURVIVOR_DELAY),
+    );
+}
+
+#[test]
+fn leader_waits_for_a_survivor_whose_tls_handshake_times_out() {
+    assert_follower_reports_quorum_loss(
+        start_with_peer_tls(),
+        |_| thread::sleep(LONG_LOSS),
+        |_| thread::sleep(SURVIVOR_DELAY),
+    );
+}
+
+#[test]
+fn quorum_loss_outlasts_a_leader_that_dies_while_it_waits_for_the_survivor() {
+    assert_follower_reports_quorum_loss(
+        Cluster::start(3),
+        |_| thread::sleep(LONG_LOSS),
+        |leader| {
+            thread::sleep(SURVIVOR_DELAY);
+            leader.kill();
+        },
+    );
+}
+
+/// Stops all nodes for `stop`, and starts two of them. The listener stands for the third, which hangs as it starts.
+fn restart_with_a_hung_node(cluster: &mut Cluster, stop: Duration) -> TcpListener {
+    cluster.kill_together(&[0, 1, 2]);
+    let hung = TcpListener::bind(cluster.nodes[2].spec.peer).unwrap();
+    thread::sleep(stop);
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    cluster.nodes[..2].iter_mut().for_each(Node::wait_ready);
+    hung
+}
+
+#[test]
+fn leader_waits_30_seconds_for_a_hung_node() {
+    let mut cluster = start_with_peer_tls();
+    register("dead", cluster.addrs()[0]);
+    let stopped_at = Instant::now();
+    let _hung = restart_with_a_hung_node(&mut cluster, RECORDED_LOSS);
+    let leader = cluster.leader();
+    cluster.nodes[leader].wait_for_log("resuming after a stop of the whole cluster");
+    let waited = stopped_at.elapsed().saturating_sub(RECORDED_LOSS);
+    assert!(waited >= Duration::from_secs(30), "waited only {waited:?}");
+}
+
+#[test]
+fn stop_that_was_first_recorded_as_a_quorum_loss_holds_no_lease() {
+    let mut cluster = Cluster::start(3);
+    let addr = cluster.addrs()[0];
+    Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(addr, 204);
+    let dead = register("dead", addr);
+    let hung = restart_with_a_hung_node(&mut cluster, LONG_LOSS);
+    let leader = cluster.leader();
+    cluster.nodes[leader].wait_for_log("quorum restored");
+    drop(hung);
+
+    let exited_at = Instant::now();
+    outlive_leases(addr);
+    assert_eq!(dead.read().expect(addr).status, 404);
+    assert!(exited_at.elapsed() < LONG_LOSS, "expired after {:?}", exited_at.elapsed());
 }
 
 #[test]

@@ -295,7 +295,11 @@ impl Peers {
     /// does not respond within `timeout`. Omits those that are unreachable or reject the request.
     pub async fn survival_evidence(&self, timeout: Duration) -> BTreeMap<NodeId, Option<SurvivalEvidence>> {
         let queries = self.connections().into_iter().map(|(id, connection)| async move {
-            connection.client().await.ok()?;
+            if let Err(error) = connection.client().await {
+                // A rejected certificate is final, but a handshake that timed out looks like an unreachable host.
+                let is_slow = !error.was_accepted && connection.is_listening().await;
+                return is_slow.then_some((id, None));
+            }
             match tokio::time::timeout(timeout, describe(id, &connection, self.describe_request())).await {
                 Ok(response) => Some((id, Some(response.ok()?.survival))),
                 Err(_) => Some((id, None)),
