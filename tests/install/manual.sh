@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the manual's commands as printed, on containers that boot systemd: the installation, a Spring client over TLS,
 # a replacement and a renewal without a failed heartbeat, and then a CA rotation, a password change, a restore, a
-# recovery, and a node with another data disk and port 443.
+# recovery, daily operations, membership changes, and a node with another data disk and port 443.
 # Only ssh, scp and sudo are stand-ins. Needs root, systemd-nspawn, a JDK and Maven.
 #
 # Usage: tests/install/manual.sh RS_REGISTRY
@@ -74,6 +74,7 @@ END
     ip link add "$name" up master lan type veth peer name eth0 netns "$name"
     ip -n "$name" addr add "10.93.0.$1/24" dev eth0
     ip -n "$name" link set eth0 up
+    ip -n "$name" link set lo up
     start_container "$name" >"$machine.log" 2>&1 </dev/null &
     echo $! >"$machine.pid"
     eventually ssh "$name" systemctl is-active basic.target
@@ -145,7 +146,7 @@ ip link set lo up
 ip link add lan up address 02:00:00:00:00:fe type bridge
 ip addr add 10.93.0.254/24 dev lan
 echo "127.0.0.1 localhost $(hostname)" >$work/hosts
-for number in 1 2 3 4 5; do
+for number in 1 2 3 4 5 6 7; do
     echo "10.93.0.$number node$number" >>$work/hosts
 done
 mount --bind $work/hosts /etc/hosts
@@ -254,6 +255,36 @@ eval "$(block backup.md "Permanent quorum loss" 3 | sed s/node3/node4/)"
 follow install.md systemd 1
 eval "$(block backup.md "Permanent quorum loss" 4 | tr 45 56)"
 [[ $(rs-registry cluster status) == *"3 voters"* ]] || fail "the recovered cluster lacks a voter"
+await_heartbeats
+
+follow operations.md "Take an instance out of service" 1
+[[ $(follow operations.md "Event history" 1) == *"admin (ticket-4711)"* ]] || fail "the history lacks the override"
+follow_on node2 cli.md health 1
+
+follow_on node2 membership.md "Rebuild a node that lost its disk" 1
+follow operations.md "Rolling restart" 1
+
+# The next ID is 7. That node joins on node6, moves to node7, and leaves.
+boot 6
+boot 7
+eval "$(block membership.md "Add a node" 1 | sed s/node4/node6/)"
+hosts="node1 node2 node4 node6"
+follow install.md systemd 1
+eval "$(block membership.md "Add a node" 2 | tr 4 7)"
+for step in 1 2; do
+    eval "$(block membership.md "Move a node" $step | sed 's/node3/node6/g; s/node4/node7/g')"
+done
+hosts="node1 node2 node4 node7"
+follow install.md systemd 1
+follow install.md "Verify the cluster" 1
+[[ $(rs-registry cluster status) == *"4 voters"*node7:9761* ]] || fail "the moved node is not a voter"
+! ssh node7 "journalctl -u rs-registry | grep 'admission barrier'" || fail "the moved node did not find its data"
+[[ $(rs-registry cluster status) != "node 7 is the leader"* ]] || rs-registry cluster transfer-leader
+eval "$(block membership.md "Remove a node" 1 | tr 4 7)"
+ssh node7 systemctl disable --now rs-registry
+hosts="node1 node2 node4"
+follow install.md systemd 1
+follow install.md "Verify the cluster" 1
 await_heartbeats
 
 # A node of another cluster, whose name does not resolve when it first starts again.
