@@ -288,7 +288,10 @@ fn stop_that_was_first_recorded_as_a_quorum_loss_holds_no_lease() {
     let mut cluster = Cluster::start(3);
     let addr = cluster.addrs()[0];
     Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(addr, 204);
-    let dead = register("dead", addr);
+    // A hold would last ten of its intervals, which is longer than for the other leases.
+    let lease = json!({"renewalIntervalInSecs": 2, "durationInSecs": LEASE_SECS});
+    let dead = Document::new("ORDERS", "dead").set("leaseInfo", lease);
+    dead.register().expect_eventually(addr, 204);
     let hung = restart_with_a_hung_node(&mut cluster, LONG_LOSS);
     let leader = cluster.leader();
     cluster.nodes[leader].wait_for_log("quorum restored");
