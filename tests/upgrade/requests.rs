@@ -93,7 +93,9 @@ fn summary<'r>(
         headers.remove("content-length");
     }
     let is_rejection = response.status >= 400 && response.status != 404;
-    (response.status, headers, is_rejection.then(|| response.text()))
+    // 0.8.0 has no `ids` in its list of valid parameters.
+    let text = is_rejection.then(|| response.text().replace("meta.NAME, ids,", "meta.NAME,"));
+    (response.status, headers, text)
 }
 
 fn random_request(rng: &mut StdRng, base: &str, paths: &[&str]) -> Request {
