@@ -1,5 +1,7 @@
 //! Generates valid and invalid instance documents in JSON and XML, as clients send them.
 
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
 
 use super::data_center::{DataCenter, data_centers};
@@ -112,9 +114,12 @@ impl Document {
         self.members.iter().find_map(|member| member.scalar_text("status")).unwrap_or_else(|| "UP".to_owned())
     }
 
-    /// Returns the overridden status as written, defaulting to `UNKNOWN`.
+    /// Returns the overridden status as written, defaulting to `UNKNOWN`. Of its two spellings, the later one counts.
     pub fn overridden_status(&self, target: Target) -> String {
-        let word = self.optional_fields(target).find_map(|member| member.scalar_text("overriddenStatus"));
+        // Only the first field of each name is rendered.
+        let mut names = BTreeSet::new();
+        let rendered = self.optional_fields(target).filter(|member| names.insert(member.name()));
+        let word = rendered.filter_map(|member| member.scalar_text("overriddenStatus")).last();
         word.unwrap_or_else(|| "UNKNOWN".to_owned())
     }
 
