@@ -60,6 +60,8 @@ pub struct FaultInjector {
     /// The paused node that clients should send their updates to, or 0 for none.
     paused_node: Arc<AtomicU64>,
     fault_free_since_ms: Option<u64>,
+    /// A sync that began on a slow disk takes its full time, even if the fault ends first.
+    slow_syncs_end_ms: u64,
     /// The node that most recently lost its disk, and the cluster's last applied index at that time.
     lost_disk: Option<(NodeId, u64)>,
     /// The nodes that can detect a stale disk, and the time until which they are exempt from new faults.
@@ -115,6 +117,7 @@ impl FaultInjector {
             checker,
             paused_node,
             fault_free_since_ms: Some(0),
+            slow_syncs_end_ms: 0,
             lost_disk: None,
             detectors: (Vec::new(), 0),
             corrupter: Corrupter::default(),
@@ -168,12 +171,16 @@ impl FaultInjector {
                     if is_replacing && !self.checker.is_stable_voter(REPLACEMENT_NODE) {
                         continue;
                     }
+                    let sync_ms = hosts.iter().map(|host| host.disk.sync_latency_ms()).max().unwrap_or(0);
+                    self.slow_syncs_end_ms = self.slow_syncs_end_ms.max(now_ms + sync_ms);
                     self.heal(now_ms, index, hosts);
                 }
                 _ => continue,
             }
-            let any_active = self.faults.iter().any(|fault| fault.state == FaultState::Active);
-            self.fault_free_since_ms = (!any_active).then_some(now_ms);
+            self.fault_free_since_ms = None;
+        }
+        if self.active().next().is_none() && now_ms >= self.slow_syncs_end_ms {
+            self.fault_free_since_ms.get_or_insert(now_ms);
         }
     }
 

@@ -79,6 +79,8 @@ struct ProbedInstance {
     connection: Option<Connection>,
     /// The node whose connection it closed after its last heartbeat, having reused it, and when.
     closed_connection: Option<(NodeId, u64)>,
+    /// That node has had enough witnesses ever since.
+    is_close_witnessed: bool,
     /// Since when its port has failed while half of the application accepts.
     failing_alone_ms: Option<u64>,
     may_be_removed: bool,
@@ -249,6 +251,7 @@ impl ModelState {
             if connection.is_closed {
                 host.with_prober(|prober| prober.record_close(&connection.at_node));
                 instance.closed_connection = (connection.heartbeats > 1).then_some((host.id, now_ms));
+                instance.is_close_witnessed = true;
                 instance.connection = None;
             }
         }
@@ -307,8 +310,14 @@ impl ModelState {
     }
 
     /// A killed instance leaves sooner than a late heartbeat could explain, if its node has all the baselines.
-    fn check_kill_detection(&self, now_ms: u64, stable_since_ms: Option<u64>, checker: &InvariantChecker) {
-        for (index, instance) in self.instances.iter().enumerate() {
+    fn check_kill_detection(
+        &mut self,
+        now_ms: u64,
+        stable_since_ms: Option<u64>,
+        checker: &InvariantChecker,
+    ) {
+        for index in 0..INSTANCES {
+            let instance = &self.instances[index];
             let Some((node, closed_ms)) = instance.closed_connection else { continue };
             let is_stable = stable_since_ms.is_some_and(|since_ms| since_ms + MAX_DETECTION_MS < closed_ms);
             let is_killed = instance.port == PortState::Refusing
@@ -318,10 +327,11 @@ impl ModelState {
             };
             let has_witnesses = self.instances.iter().filter(is_witness).count() * 2 >= INSTANCES;
             let is_known = instance.is_listed && instance.baselines.contains(&node);
+            self.instances[index].is_close_witnessed &= has_witnesses;
             if is_stable
                 && is_killed
                 && is_known
-                && has_witnesses
+                && self.instances[index].is_close_witnessed
                 && now_ms > closed_ms + MAX_KILL_DETECTION_MS
             {
                 checker.record_violation(format!("probed-{index} was killed at {closed_ms}, but is listed"));
