@@ -22,6 +22,14 @@ fn register(id: &str, addr: SocketAddr) -> Document {
     document
 }
 
+/// A hold allows ten intervals for the backoff: 20 s for this lease, and 10 s for one from [`register`].
+fn register_with_long_backoff(id: &str, addr: SocketAddr) -> Document {
+    let lease = json!({"renewalIntervalInSecs": 2, "durationInSecs": LEASE_SECS});
+    let document = Document::new("ORDERS", id).set("leaseInfo", lease);
+    document.register().expect_eventually(addr, 204);
+    document
+}
+
 /// Returns once every earlier lease that is not held has expired.
 fn outlive_leases(addr: SocketAddr) {
     // The floor does not apply to an application with a healthy half.
@@ -206,7 +214,7 @@ fn assert_follower_reports_quorum_loss(
     // The pause is a fault too, but holds neither this path nor an application with a healthy half.
     let alive = Document::new("ORDERS", "alive").lease_secs(3600);
     alive.register().expect_eventually(cluster.addrs()[survivor], 204);
-    let backing_off = register("backing-off", restarted);
+    let backing_off = register_with_long_backoff("backing-off", restarted);
     cluster.kill_together(&lost);
     outlast_loss(&mut cluster.nodes[survivor]);
 
@@ -288,10 +296,7 @@ fn stop_that_was_first_recorded_as_a_quorum_loss_holds_no_lease() {
     let mut cluster = Cluster::start(3);
     let addr = cluster.addrs()[0];
     Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(addr, 204);
-    // A hold would last ten of its intervals, which is longer than for the other leases.
-    let lease = json!({"renewalIntervalInSecs": 2, "durationInSecs": LEASE_SECS});
-    let dead = Document::new("ORDERS", "dead").set("leaseInfo", lease);
-    dead.register().expect_eventually(addr, 204);
+    let dead = register_with_long_backoff("dead", addr);
     let hung = restart_with_a_hung_node(&mut cluster, LONG_LOSS);
     let leader = cluster.leader();
     cluster.nodes[leader].wait_for_log("quorum restored");
