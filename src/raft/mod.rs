@@ -53,7 +53,7 @@ pub use peers::{
     ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ForwardError, PeerDescription, PeerPollResult,
     Peers, SharedSettings, handle_readers_request,
 };
-pub use quorum_loss::QuorumLossDetector;
+pub use quorum_loss::{MIN_QUORUM_LOSS_MS, QuorumLossDetector};
 pub use recovery::{
     CapturedState, Comparer, OfflineStatus, OfflineStorage, SeedError, SeededCluster, StateComparison,
     StateDeviation, compare_with_peers, last_entry_ms, restore, seed,

@@ -10,7 +10,7 @@ use super::{Consensus, Leader};
 use crate::state_machine::LogClock;
 
 /// A shorter time without a leader is an election.
-pub(super) const MIN_QUORUM_LOSS_MS: i64 = 5000;
+pub const MIN_QUORUM_LOSS_MS: i64 = 5000;
 
 #[derive(Debug, Default)]
 pub struct QuorumLossDetector {

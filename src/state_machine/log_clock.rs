@@ -6,6 +6,7 @@
 //! slightly slow (it is slewed), so that the wall clock eventually catches up. Slewing only lengthens
 //! intervals measured in log time, such as the delta's retention.
 
+use std::ops::Range;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -16,6 +17,8 @@ use tokio::time::Instant;
 const SLEWED_RATE_PERCENT: u32 = 90;
 /// Log time may be this far ahead of a wall clock because of ordinary skew between nodes.
 const SKEW_TOLERANCE_MS: i64 = 5000;
+/// The shortest time between two entries that counts as a gap.
+const MIN_GAP_MS: i64 = 5000;
 
 /// A log time, and the monotonic instant at which this node observed it.
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +54,8 @@ struct ClockAnchors {
     is_current: bool,
     previous_term_end_ms: i64,
     term_start_ms: Option<i64>,
+    last_gap_ms: Range<i64>,
+    gap_before_term_ms: Range<i64>,
     /// The anchor for this node's timestamps in the current term. It moves only when another clock overtakes
     /// it: re-anchoring at `applied` for each batch would drop the commit latency every time, which under
     /// load is nearly all of the elapsed time.
@@ -58,6 +63,18 @@ struct ClockAnchors {
 }
 
 impl ClockAnchors {
+    fn new(log_ms: i64) -> Self {
+        Self {
+            applied: ClockAnchor::new(log_ms),
+            is_current: false,
+            previous_term_end_ms: log_ms,
+            term_start_ms: Some(log_ms),
+            last_gap_ms: 0..0,
+            gap_before_term_ms: 0..0,
+            stamp_base: None,
+        }
+    }
+
     fn min_stamp_ms(&self) -> i64 {
         self.stamp_base.map_or(i64::MIN, ClockAnchor::slewed_ms).max(self.applied.slewed_ms())
     }
@@ -70,29 +87,20 @@ pub struct LogClock(Mutex<ClockAnchors>);
 impl LogClock {
     /// Starts from the log time of a loaded state.
     pub(crate) fn new(log_ms: i64) -> Self {
-        Self(Mutex::new(ClockAnchors {
-            applied: ClockAnchor::new(log_ms),
-            is_current: false,
-            stamp_base: None,
-            previous_term_end_ms: log_ms,
-            term_start_ms: Some(log_ms),
-        }))
+        Self(Mutex::new(ClockAnchors::new(log_ms)))
     }
 
     /// Restarts from the log time of an installed snapshot.
     pub(crate) fn reset(&self, log_ms: i64) {
-        *lock(&self.0) = ClockAnchors {
-            applied: ClockAnchor::new(log_ms),
-            is_current: false,
-            stamp_base: None,
-            previous_term_end_ms: log_ms,
-            term_start_ms: Some(log_ms),
-        };
+        *lock(&self.0) = ClockAnchors::new(log_ms);
     }
 
     /// Records the log time of an entry that is being applied.
     pub(crate) fn set(&self, log_ms: i64) {
         let mut anchors = lock(&self.0);
+        if log_ms.saturating_sub(anchors.applied.log_ms) >= MIN_GAP_MS {
+            anchors.last_gap_ms = anchors.applied.log_ms..log_ms;
+        }
         anchors.applied = ClockAnchor::new(log_ms);
         anchors.is_current = true;
         anchors.term_start_ms.get_or_insert(log_ms);
@@ -106,6 +114,12 @@ impl LogClock {
         anchors.stamp_base = None;
         anchors.previous_term_end_ms = anchors.applied.log_ms;
         anchors.term_start_ms = None;
+        anchors.gap_before_term_ms = anchors.last_gap_ms.clone();
+    }
+
+    /// The last gap between two entries of earlier terms. Empty if there was none since the state was loaded.
+    pub(crate) fn gap_before_term_ms(&self) -> Range<i64> {
+        lock(&self.0).gap_before_term_ms.clone()
     }
 
     /// The log time of the last entry before the current leader's first, or of the loaded state if that is later.

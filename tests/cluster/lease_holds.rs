@@ -269,6 +269,60 @@ fn quorum_loss_outlasts_a_leader_that_dies_while_it_waits_for_the_survivor() {
     );
 }
 
+/// Kills the first leader after a quorum loss as soon as a follower has caught up. It records the loss within 0.2 s, so
+/// the kill does not precede that in every run.
+fn assert_quorum_loss_outlasts_a_brief_leader(mut cluster: Cluster, survivor: usize) {
+    let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
+    let restarted = cluster.addrs()[lost[0]];
+    Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(restarted, 204);
+    let backing_off = register_with_long_backoff("backing-off", restarted);
+    cluster.kill_together(&lost);
+    thread::sleep(LONG_LOSS);
+
+    lost.iter().for_each(|node| cluster.nodes[*node].start());
+    cluster.nodes[lost[0]].wait_ready();
+    let leader = until("a node leads", || {
+        let leads = |node: &Node| node.view().is_ok_and(|view| view.is_leader());
+        cluster.nodes.iter().position(leads).ok_or_else(|| "no leader".to_owned())
+    });
+    cluster.nodes[leader].kill();
+    let listening = if leader == survivor { lost[0] } else { survivor };
+    assert_held_after_quorum_loss(&backing_off, &cluster.nodes[listening]);
+}
+
+#[test]
+fn quorum_loss_outlasts_a_new_leader_that_dies_immediately() {
+    let mut cluster = Cluster::start(3);
+    let survivor = cluster.follower();
+    assert_quorum_loss_outlasts_a_brief_leader(cluster, survivor);
+}
+
+#[test]
+fn quorum_loss_outlasts_a_surviving_leader_that_dies_immediately() {
+    let mut cluster = Cluster::start(3);
+    let survivor = cluster.leader();
+    assert_quorum_loss_outlasts_a_brief_leader(cluster, survivor);
+}
+
+#[test]
+fn restarted_follower_that_takes_over_an_idle_log_sees_no_quorum_loss() {
+    let mut cluster = Cluster::start(3);
+    let follower = cluster.follower();
+    let addr = cluster.addrs()[cluster.leader()];
+    Document::new("ORDERS", "alive").lease_secs(90).register().expect_eventually(addr, 204);
+    let node = &mut cluster.nodes[follower];
+    node.kill();
+    thread::sleep(RECORDED_LOSS);
+    node.start();
+    node.wait_ready();
+    // Long enough for the node to notice the leader, but not to consider it stable.
+    thread::sleep(Duration::from_secs(1));
+    run_ok(&["cluster", "transfer-leader", &node.spec.id.to_string(), "--urls", &format!("http://{addr}")]);
+
+    outlive_leases(addr);
+    assert!(!node.log().contains("quorum restored"), "{}", node.log());
+}
+
 /// Stops all nodes for `stop`, and starts two of them. The listener stands for the third, which hangs as it starts.
 fn restart_with_a_hung_node(cluster: &mut Cluster, stop: Duration) -> TcpListener {
     cluster.kill_together(&[0, 1, 2]);

@@ -9,6 +9,7 @@
 mod overdue;
 mod recent_loss;
 mod tracker;
+mod unrecorded_loss;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -24,6 +25,7 @@ use rs_registry_support::runtime::{WallClock, lock, millis};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracker::{Dependency, FaultTracker, Observation};
+use unrecorded_loss::UnrecordedLossDetector;
 
 use super::background::BackgroundTasks;
 use crate::auth::IssuerActivity;
@@ -84,6 +86,7 @@ impl PathMonitor {
         // The term in which this node leads, and since when.
         let mut leadership: Option<(u64, Instant)> = None;
         let mut loss_detector = QuorumLossDetector::default();
+        let mut unrecorded_loss = UnrecordedLossDetector::default();
         let mut recent_loss = RecentQuorumLoss::default();
         let mut stall_ms = 0..0;
         let mut last_tick = Instant::now();
@@ -114,7 +117,14 @@ impl PathMonitor {
             if !is_leader || leadership.is_none_or(|(term, _)| term != status.term) {
                 tracker.inherit(&recorded);
                 leadership = is_leader.then_some((status.term, now));
+                if is_leader {
+                    let lost_ms = unrecorded_loss.find(state_machine.log_clock(), now_ms, |since_ms| {
+                        self.shortest_silent_lease_ms(since_ms)
+                    });
+                    recent_loss.update(lost_ms, is_stalled);
+                }
             }
+            unrecorded_loss.observe(gap < MAX_GAP && consensus.knows_leader());
             recent_loss.update(ended_loss_ms, is_stalled);
             let mut observations = self.observe_nodes(&status, leadership.map(|(_, since)| since));
             if !is_stalled {
@@ -155,6 +165,14 @@ impl PathMonitor {
                 self.unreplicated.send_replace((faults != recorded).then_some(faults));
             }
         }
+    }
+
+    /// The shortest duration among the leases without a heartbeat after `since_ms`.
+    fn shortest_silent_lease_ms(&self, since_ms: i64) -> Option<u64> {
+        self.node.state_machine.with_registry(|registry| {
+            let leases = registry.registrations().map(|(_, registration)| &registration.lease);
+            leases.filter(|lease| lease.heartbeat_ms() <= since_ms).map(|lease| lease.duration_ms).min()
+        })
     }
 
     /// The previous leader has recorded every fault that began before this time.

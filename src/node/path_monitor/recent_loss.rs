@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// A leader that has accepted renewals for this long has also recorded its faults.
-const RETENTION: Duration = Duration::from_secs(3);
+pub(super) const RETENTION: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(super) struct RecentQuorumLoss(Option<QuorumLoss>);
@@ -32,7 +32,7 @@ impl RecentQuorumLoss {
     /// `ended_loss_ms` is the start of a loss that has just ended. It continues one that is still remembered.
     pub(super) fn update(&mut self, ended_loss_ms: Option<i64>, is_stalled: bool) {
         if let Some(lost_ms) = ended_loss_ms {
-            let lost_ms = self.0.as_ref().map_or(lost_ms, |earlier| earlier.lost_ms);
+            let lost_ms = self.0.as_ref().map_or(lost_ms, |known| known.lost_ms.min(lost_ms));
             self.0 = Some(QuorumLoss { lost_ms, stable_since: Instant::now(), recorded_term: None });
         }
         if let Some(loss) = &mut self.0
