@@ -114,13 +114,22 @@ pub fn write_application_document<'r>(
     instances: impl Iterator<Item = &'r Registration>,
     out: &mut dyn TextSink,
 ) {
-    match format {
-        WireFormat::Json | WireFormat::CompactJson => {
-            out.buffer().extend_from_slice(b"{\"application\":");
-            json_application(format, name, instances, out);
-            out.buffer().push(b'}');
+    match application_wrapper(format) {
+        Some((header, trailer)) => {
+            out.buffer().extend_from_slice(header);
+            application_fragment(format, name, instances, out);
+            out.buffer().extend_from_slice(trailer);
         }
-        WireFormat::Xml | WireFormat::CompactXml => xml_application(format, name, instances, 0, out),
+        None => xml_application(format, name, instances, 0, out),
+    }
+}
+
+/// The header and trailer that turn an [`application_fragment`] into an [`application_document`]. XML has none,
+/// because its document is indented differently.
+pub const fn application_wrapper(format: WireFormat) -> Option<(&'static [u8], &'static [u8])> {
+    match format {
+        WireFormat::Json | WireFormat::CompactJson => Some((b"{\"application\":", b"}")),
+        WireFormat::Xml | WireFormat::CompactXml => None,
     }
 }
 

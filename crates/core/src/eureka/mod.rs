@@ -38,8 +38,9 @@ pub use decode::{
 };
 pub use document::{DeclaredDataCenter, InstanceDocument};
 pub use envelope::{
-    TextSink, application_document, application_fragment, applications_header, applications_separator,
-    applications_trailer, instance_document, instance_fragment, write_application_document,
+    TextSink, application_document, application_fragment, application_wrapper, applications_header,
+    applications_separator, applications_trailer, instance_document, instance_fragment,
+    write_application_document,
 };
 pub use format::{RequestFormat, WireFormat};
 pub use negotiate::{

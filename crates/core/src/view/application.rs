@@ -12,7 +12,7 @@ use super::lanes::LaneMembership;
 use super::members::RoutableInstance;
 use super::page::{Page, PageEncoding, PerFormat};
 use crate::eureka::{
-    StatusCounts, TextSink, WireFormat, application_fragment, applications_separator,
+    StatusCounts, TextSink, WireFormat, application_fragment, application_wrapper, applications_separator,
     write_application_document,
 };
 use crate::registry::{AppName, InstanceId, InstanceKey, LaneApp, Registration};
@@ -152,6 +152,11 @@ impl AppView {
     /// The single-application response, uncompressed. Renewal times are as of the first encoding.
     pub(super) fn page(&self, format: WireFormat, encoding: PageEncoding) -> Page {
         let encode_page = || {
+            if encoding == PageEncoding::Deflated
+                && let Some((header, trailer)) = application_wrapper(format)
+            {
+                return Page::from_deflated_fragments(format, header, std::iter::once(self), trailer);
+            }
             let current = self.current();
             Page::from_text(format, encoding, |out| {
                 write_application_document(format, &self.name, current.iter(), out)

@@ -42,6 +42,28 @@ impl Page {
         Self { len_bytes: text_len, ..Self::new(format, PageEncoding::Deflated, chunks) }
     }
 
+    /// A page that is sent uncompressed, and shares its fragments with the gzip pages.
+    pub(super) fn from_deflated_fragments<'a, F>(
+        format: WireFormat,
+        header: &[u8],
+        applications: impl Iterator<Item = &'a F>,
+        trailer: &[u8],
+    ) -> Self
+    where
+        F: FragmentSource + 'a,
+    {
+        let mut encoder = FragmentEncoder::default();
+        let mut text_len = header.len() + trailer.len();
+        let mut chunks = vec![stored_block(header)];
+        for (position, application) in applications.enumerate() {
+            let (bytes, checksum) = encoder.deflated(application, format, position == 0);
+            text_len += checksum.text_len();
+            chunks.push(bytes);
+        }
+        chunks.push(stored_block(trailer));
+        Self::deflated(format, chunks, text_len)
+    }
+
     /// A page that is sent uncompressed, and shares nothing with others.
     pub(super) fn from_text(
         format: WireFormat,
@@ -211,28 +233,11 @@ impl Envelope<'_> {
     {
         match encoding {
             PageEncoding::Plain => self.plain(applications),
-            PageEncoding::Deflated => self.deflated(applications),
+            PageEncoding::Deflated => {
+                Page::from_deflated_fragments(self.format, &self.header(), applications, &self.trailer())
+            }
             PageEncoding::Gzip => self.gzip(applications, &[]).0,
         }
-    }
-
-    /// Shares its fragments with the gzip pages.
-    fn deflated<'a, F>(&self, applications: impl Iterator<Item = &'a F>) -> Page
-    where
-        F: FragmentSource + 'a,
-    {
-        let mut encoder = FragmentEncoder::default();
-        let header = self.header();
-        let trailer = self.trailer();
-        let mut text_len = header.len() + trailer.len();
-        let mut chunks = vec![stored_block(&header)];
-        for (position, application) in applications.enumerate() {
-            let (bytes, checksum) = encoder.deflated(application, self.format, position == 0);
-            text_len += checksum.text_len();
-            chunks.push(bytes);
-        }
-        chunks.push(stored_block(&trailer));
-        Page::deflated(self.format, chunks, text_len)
     }
 
     fn plain<'a, F>(&self, applications: impl Iterator<Item = &'a F>) -> Page

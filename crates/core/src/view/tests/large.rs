@@ -55,4 +55,8 @@ fn streamed_page_shares_the_fragments_of_the_gzip_page() {
     let gzip = largest_chunk(large.bulk(FetchKind::Full, WireFormat::Json, true));
     assert_eq!(largest_chunk(large.bulk(FetchKind::Full, WireFormat::Json, false)), gzip);
     assert_eq!(largest_chunk(large.vip("all", WireFormat::Json)), gzip);
+    // A page with only this application skips the separator at the start of its fragment.
+    let ends = |page: Page| page.chunks().iter().map(|chunk| chunk.as_ptr_range().end).collect::<Vec<_>>();
+    let application = ends(large.app("ORDERS", WireFormat::Json).unwrap());
+    assert!(ends(large.vip("all", WireFormat::Json)).iter().any(|end| application.contains(end)));
 }
