@@ -6,11 +6,15 @@ use super::{GIB, MIB};
 
 /// Room for the largest supported registry. More would only let a faulty client fill the disk.
 const MAX_DEFAULT_BYTES: u64 = 4 * GIB;
+/// Address space that a node reserves but hardly touches, mostly for thread stacks. A resource limit counts it, and a
+/// cgroup does not.
+const RESERVED_BYTES: u64 = 64 * MIB;
 
 pub(super) fn default_max_registry_bytes() -> u64 {
     let mut limits = system_limits();
-    limits.extend(getrlimit(Resource::Data).current);
-    limits.extend(getrlimit(Resource::As).current);
+    for resource in [Resource::Data, Resource::As] {
+        limits.extend(getrlimit(resource).current.map(|limit| limit.saturating_sub(RESERVED_BYTES)));
+    }
     quota_for(limits.into_iter().min().unwrap_or(u64::MAX))
 }
 

@@ -139,7 +139,7 @@ fn survives(faulty_client: impl FnOnce(&[SocketAddr])) {
         }
     });
     let addrs = cluster.addrs();
-    assert_eq!(MetricSamples::scrape(addrs[0]).value("rs_registry_quota_bytes"), f64::from(160 << 20));
+    assert_eq!(MetricSamples::scrape(addrs[0]).value("rs_registry_quota_bytes"), f64::from(128 << 20));
     let orders = Document::new("ORDERS", "orders-1").lease_secs(LEASE_SECS);
     assert_eq!(orders.register().expect_available(addrs[0]).status, 204);
     let is_done = AtomicBool::new(false);
@@ -187,7 +187,7 @@ fn read_everything(addr: SocketAddr) {
 fn memory_limit_holds_with_new_ids() {
     survives(|addrs| {
         let accepted = fill(|number| large("RUNAWAY", number).register().expect_available(addrs[number % 3]));
-        assert!(accepted > 1000, "{accepted}");
+        assert!(accepted > 800, "{accepted}");
     });
 }
 
