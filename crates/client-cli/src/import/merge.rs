@@ -253,6 +253,14 @@ impl ImportReconciler {
             LocalState::Preexisting(existing) if existing.is_equivalent(listed) => {
                 ImportTask::renew(key.clone(), listed)
             }
+            // The previous process may have been drained since the last pass, so `observed_override` is not enough.
+            LocalState::Registered(previous) | LocalState::Preexisting(previous)
+                if listed.last_dirty_ms() > previous.last_dirty_ms() && listed.overridden().is_none() =>
+            {
+                let steps =
+                    vec![ImportStep::RemoveStatus(listed.status()), ImportStep::Register(listed.clone())];
+                ImportTask { key: key.clone(), steps }
+            }
             local => {
                 let mut overridden = local.listed().and_then(SourceInstance::overridden);
                 // An override that was set on the cluster, such as a drain, must not outlive its process.

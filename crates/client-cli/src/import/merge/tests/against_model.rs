@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{DELTA_RETENTION_MS, InstanceKey, Origin, Status};
 use rs_registry_testkit::search_size;
@@ -174,4 +175,37 @@ proptest! {
         prop_assert_eq!(simulation.reconciler.instance_count(), simulation.source.0.instance_count());
         prop_assert_eq!(simulation.reconciler.renewed_count(), simulation.source.0.instance_count());
     }
+}
+
+/// The cluster's status of an instance that got an override there, and registered on the source before the next pass.
+fn status_after_override(until_removed: bool, registration: Command) -> (Status, Option<Status>) {
+    let key = key("APP", "i-0");
+    let mut simulation = ImportSimulation::new(true);
+    simulation.cluster.0.raise_format(StorageFormat::HEARTBEATS);
+    simulation.source.apply(register_command("i-0", Status::Starting, 1));
+    simulation.poll();
+    let ImportSimulation { source, cluster, reconciler, now, .. } = &mut simulation;
+    cluster.apply(Command::SetStatus {
+        key: key.clone(),
+        status: Status::OutOfService,
+        last_dirty_ms: None,
+        until_removed,
+        origin: Origin::Client,
+    });
+    source.apply(registration);
+    reconciler.apply_delta(0, source.delta());
+    assert_eq!(reconciler.pending_count(), 1);
+    cluster.run_tasks(reconciler, *now);
+    let imported = cluster.0.get(&key).unwrap();
+    (imported.status, imported.overridden)
+}
+
+#[test]
+fn unobserved_override_ends_with_its_process() {
+    let same_process = register_command("i-0", Status::Up, 1);
+    let successor = register_command("i-0", Status::Up, 2);
+    let overridden = (Status::OutOfService, Some(Status::OutOfService));
+    assert_eq!(status_after_override(false, same_process), overridden);
+    assert_eq!(status_after_override(true, successor.clone()), overridden, "an operator override");
+    assert_eq!(status_after_override(false, successor), (Status::Up, None));
 }
