@@ -69,7 +69,7 @@ impl MigrationScenario {
     fn add_second_eureka_server(&mut self) {
         self.env.fleet.start(&self.billing, &self.env.cluster_side());
         self.env.start_eureka(1);
-        // The first server repeats a batch that this cold one was slow to answer, which can restore a removed override.
+        // The first server retries a batch that timed out on this one, which can restore a removed override.
         sleep(OBSERVATION_PERIOD / 3);
         self.env.events.assert_no_violations();
     }
