@@ -72,7 +72,8 @@ fn serve(stream: TcpStream, handler: &Mutex<RequestHandler>) -> io::Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
     let mut head = String::new();
     while reader.read_line(&mut head)? > 2 {}
-    let (line, headers) = head.split_once("\r\n").unwrap_or_default();
+    // A killed import may have connected without sending a request.
+    let (line, headers) = head.split_once("\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
     let headers = headers.to_lowercase();
     let length = headers.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];

@@ -13,7 +13,7 @@ use super::fake::{FakeImportServer, instance, registry_handler};
 use super::{document, without_server_fields};
 
 /// A running `import --follow` process, killed on drop.
-struct ImportProcess {
+pub(super) struct ImportProcess {
     child: Child,
     log: PathBuf,
     _dir: tempfile::TempDir,
@@ -21,7 +21,7 @@ struct ImportProcess {
 
 impl ImportProcess {
     /// Starts the import and waits until the first pass is done.
-    fn start(from: &str, to: SocketAddr) -> Self {
+    pub(super) fn start(from: &str, to: SocketAddr) -> Self {
         let dir = tempfile::tempdir().expect("create temp dir");
         let log = dir.path().join("log");
         let log_file = File::create(&log).expect("create log file");

@@ -1,5 +1,6 @@
 //! `rs-registry import`, which copies the registry of Eureka servers into a cluster.
 
+mod cached_listings;
 mod dry_run;
 pub mod fake;
 mod follow;

@@ -21,7 +21,7 @@ use super::source::{
     Freshness, ImportSource, MAX_CONCURRENT_READS, SkippedInstances, SourceError, SourceInstance,
     SourceListing,
 };
-use super::writer::{BatchWriter, WriteError};
+use super::writer::{BatchWriter, ImportTask, WriteError};
 
 /// Renewals that fall due within one tick are batched.
 const TICK: Duration = Duration::from_millis(250);
@@ -38,6 +38,9 @@ const MAX_DELTA_GAP: Duration = Duration::from_secs(2 * 60);
 
 /// Bounds the single-instance reads of one pass.
 const READS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Bounds each side's reads before a batch, because renewals wait for them.
+const BATCH_READS_TIMEOUT: Duration = Duration::from_secs(2);
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -93,6 +96,17 @@ struct BothSides {
     uncached: BTreeMap<InstanceKey, Arc<SourceInstance>>,
     cluster: SourceListing,
     is_full: bool,
+}
+
+/// Reads instances concurrently. The result omits those that could not be read within `timeout`.
+async fn read_each<F: Future<Output = Option<(InstanceKey, Arc<SourceInstance>)>>>(
+    keys: Vec<InstanceKey>,
+    timeout: Duration,
+    read: impl FnMut(InstanceKey) -> F,
+) -> BTreeMap<InstanceKey, Arc<SourceInstance>> {
+    let reads =
+        stream::iter(keys).map(read).buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(timeout));
+    reads.collect::<Vec<_>>().await.into_iter().flatten().collect()
 }
 
 impl ContinuousImport {
@@ -166,18 +180,21 @@ impl ContinuousImport {
         }
     }
 
+    fn reachable_source(&self) -> Option<&ImportSource> {
+        self.sources.iter().find(|state| !state.lost).map(|state| &state.source)
+    }
+
     fn read_both_sides(&mut self) -> impl Future<Output = Result<BothSides, WriteError>> + use<> {
         let now = Instant::now();
         self.next_comparison = now + self.interval;
         let keys = self.comparison.select_reads(&self.reconciler, now.into_std());
-        let source = self.sources.iter().find(|state| !state.lost).map(|state| state.source.clone());
+        let source = self.reachable_source().cloned();
         let is_full = self.cluster_read_at.is_none_or(|at| now - at > MAX_DELTA_GAP);
         let writer = self.writer.clone();
         async move {
             let source = source.as_ref();
-            let reads = stream::iter(keys).map(|key| async move { source?.read_instance(&key).await });
-            let reads = reads.buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(READS_TIMEOUT));
-            let uncached = reads.collect::<Vec<_>>().await.into_iter().flatten().collect();
+            let uncached =
+                read_each(keys, READS_TIMEOUT, |key| async move { source?.read_instance(&key).await }).await;
             Ok(BothSides { uncached, cluster: writer.read(is_full).await?, is_full })
         }
     }
@@ -269,13 +286,39 @@ impl ContinuousImport {
         self.report_skipped(&skipped, report);
     }
 
+    /// Returns the tasks that are due, after reading the overrides that they depend on. Either side may have
+    /// a new one that neither the last comparison nor a cached listing shows.
+    async fn next_batch(&mut self, now: Instant) -> Vec<ImportTask> {
+        let due = |reconciler: &ImportReconciler| reconciler.tasks(now.into_std(), MAX_OUTGOING_ITEMS);
+        let tasks = due(&self.reconciler);
+        let keys = tasks.iter().map(|task| &task.key);
+        let updates: Vec<InstanceKey> =
+            keys.filter(|key| self.reconciler.has_pending_update(key)).cloned().collect();
+        if updates.is_empty() {
+            return tasks;
+        }
+        let writer = &self.writer;
+        let read_cluster = |key| async move { writer.read_instance(&key).await };
+        for (key, copy) in read_each(updates, BATCH_READS_TIMEOUT, read_cluster).await {
+            self.reconciler.observe_override(&key, Some(&copy));
+        }
+        let removals = due(&self.reconciler).into_iter().filter(ImportTask::removes_override);
+        let removals = removals.map(|task| task.key).collect();
+        let source = self.reachable_source();
+        let read_source = |key| async move { source?.read_instance(&key).await };
+        for (key, copy) in read_each(removals, BATCH_READS_TIMEOUT, read_source).await {
+            self.reconciler.observe_uncached(&key, copy);
+        }
+        due(&self.reconciler)
+    }
+
     /// Writes one batch of tasks and returns whether more are pending.
     async fn write(&mut self, report: &mut impl FnMut(ImportEvent)) -> bool {
         let now = Instant::now();
         if self.retry_writes_at.is_some_and(|until| until > now) {
             return false;
         }
-        let tasks = self.reconciler.tasks(now.into_std(), MAX_OUTGOING_ITEMS);
+        let tasks = self.next_batch(now).await;
         if tasks.is_empty() {
             return false;
         }

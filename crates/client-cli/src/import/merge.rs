@@ -142,6 +142,7 @@ impl ImportReconciler {
     /// Records how an instance was registered in this cluster before the import. Instances that no source
     /// lists are ignored.
     pub(crate) fn record_existing(&mut self, key: &InstanceKey, listed: Arc<SourceInstance>) {
+        self.observe_override(key, Some(&listed));
         if let Some(entry) = self.entries.get_mut(key) {
             entry.local = LocalState::Preexisting(listed);
         }
@@ -150,19 +151,29 @@ impl ImportReconciler {
     /// Postpones the overrides that differ at startup: a cached listing may lack a change that was made on the cluster.
     pub(super) fn postpone_overrides(&mut self) {
         for entry in self.entries.values_mut() {
-            if let (LocalState::Preexisting(existing), Some(listed)) = (&entry.local, entry.newest())
-                && existing.last_dirty_ms() == listed.last_dirty_ms()
-                && existing.overridden() != listed.overridden()
-            {
-                let assumed = LocalState::Preexisting(listed.clone());
-                entry.postponed = Some(existing.clone());
-                entry.local = assumed;
+            let (LocalState::Preexisting(existing), Some(listed)) = (&entry.local, entry.newest()) else {
+                continue;
+            };
+            if existing.overridden() == listed.overridden() {
+                continue;
             }
+            let assumed = if existing.last_dirty_ms() == listed.last_dirty_ms() {
+                LocalState::Preexisting(listed.clone())
+            } else if listed.overridden().is_none()
+                && listed.last_dirty_ms() <= existing.registration.last_updated_ms
+            {
+                // The override may be meant for the new process. Registering it leaves the override in place.
+                LocalState::Unknown
+            } else {
+                continue;
+            };
+            entry.postponed = Some(existing.clone());
+            entry.local = assumed;
         }
     }
 
-    /// Writes a postponed override if the import owns the instance, the cluster's copy is unchanged, and the listing
-    /// matches the uncached copy.
+    /// Writes a postponed override if the import owns the instance, the cluster's override is unchanged, and the
+    /// listing matches the uncached copy.
     pub(super) fn resume_override(
         &mut self,
         key: &InstanceKey,
@@ -173,7 +184,10 @@ impl ImportReconciler {
         let is_confirmed = matches!(&entry.local, LocalState::Registered(listed) if listed.overridden() == uncached.overridden());
         if is_confirmed
             && let Some(existing) = entry.postponed.take()
-            && existing.registration.last_updated_ms == cluster.registration.last_updated_ms
+            && existing.registration.last_updated_ms
+                == entry
+                    .observed_override
+                    .map_or(cluster.registration.last_updated_ms, |observed| observed.since_ms)
         {
             entry.local = LocalState::Preexisting(existing);
             self.refresh(key);
@@ -193,9 +207,33 @@ impl ImportReconciler {
         self.entries.keys().filter(|key| self.is_owned_elsewhere(key))
     }
 
-    pub(super) fn observe_override(&mut self, key: &InstanceKey, overridden: Option<Status>) {
-        if let Some(entry) = self.entries.get_mut(key) {
-            entry.observed_override = overridden;
+    /// Records the override of the cluster's copy.
+    pub(super) fn observe_override(&mut self, key: &InstanceKey, cluster: Option<&SourceInstance>) {
+        let Some(entry) = self.entries.get_mut(key) else { return };
+        let observed = cluster.and_then(|cluster| {
+            Some(ObservedOverride {
+                status: cluster.overridden()?,
+                since_ms: cluster.registration.last_updated_ms,
+            })
+        });
+        if observed.map(|new| new.status) != entry.observed_override.map(|old| old.status) {
+            entry.observed_override = observed;
+        }
+    }
+
+    /// Whether the next write replaces a registration in the cluster, and so depends on its override.
+    pub(super) fn has_pending_update(&self, key: &InstanceKey) -> bool {
+        let copies = self.entries.get(key).and_then(|entry| entry.local.listed().zip(entry.newest()));
+        copies.is_some_and(|(previous, listed)| !previous.is_equivalent(listed))
+    }
+
+    /// Prefers an uncached copy that has an override to the listings, until a source lists the instance again.
+    pub(super) fn observe_uncached(&mut self, key: &InstanceKey, uncached: Arc<SourceInstance>) {
+        if let Some(entry) = self.entries.get_mut(key)
+            && uncached.overridden().is_some()
+            && entry.newest().is_some_and(|listed| uncached.last_dirty_ms() >= listed.last_dirty_ms())
+        {
+            entry.uncached = Some(uncached);
         }
     }
 
@@ -253,22 +291,19 @@ impl ImportReconciler {
             LocalState::Preexisting(existing) if existing.is_equivalent(listed) => {
                 ImportTask::renew(key.clone(), listed)
             }
-            // The previous process may have been drained since the last pass, so `observed_override` is not enough.
-            LocalState::Registered(previous) | LocalState::Preexisting(previous)
-                if listed.last_dirty_ms() > previous.last_dirty_ms() && listed.overridden().is_none() =>
-            {
-                let steps =
-                    vec![ImportStep::RemoveStatus(listed.status()), ImportStep::Register(listed.clone())];
-                ImportTask { key: key.clone(), steps }
-            }
             local => {
-                let mut overridden = local.listed().and_then(SourceInstance::overridden);
-                // An override that was set on the cluster, such as a drain, must not outlive its process.
-                if local.listed().is_some_and(|local| local.last_dirty_ms() != listed.last_dirty_ms()) {
-                    overridden = overridden.or(entry.observed_override);
-                }
-                // Eureka echoes the cluster's overrides. Setting one again would turn a drain into a plain override.
-                if overridden.is_none() && entry.observed_override == listed.overridden() {
+                let previous = local.listed();
+                let observed = entry.observed_override.map(|observed| observed.status);
+                let mut overridden = previous.and_then(SourceInstance::overridden);
+                // An override that was set on the cluster, such as a drain, ends with the next registration after it.
+                // The listing is cached, so a registration that is new to the import may precede the override.
+                let has_ended = previous.zip(entry.observed_override).is_some_and(|(previous, observed)| {
+                    listed.last_dirty_ms() > previous.last_dirty_ms().max(observed.since_ms)
+                });
+                if has_ended {
+                    overridden = overridden.or(observed);
+                } else if observed == listed.overridden() && overridden.or(observed) == observed {
+                    // Eureka echoes the cluster's overrides. Setting one again would turn a drain into a plain override.
                     return Some(ImportTask {
                         key: key.clone(),
                         steps: vec![ImportStep::Register(listed.clone())],
@@ -281,6 +316,7 @@ impl ImportReconciler {
 
     fn claim(&mut self, source: usize, key: InstanceKey, listed: Arc<SourceInstance>) {
         let entry = self.entries.entry(key.clone()).or_default();
+        entry.uncached = None;
         let counts = &mut self.sources[source].counts;
         counts.add(listed.status());
         let claim = SourceClaim { source, listed, stale_deadline: None };
@@ -357,10 +393,19 @@ fn difference(minuend: &StatusCounts, subtrahend: &StatusCounts) -> [i64; Status
 pub(crate) struct ImportEntry {
     pub claims: Vec<SourceClaim>,
     pub local: LocalState,
-    /// The override that the cluster had in the last pass.
-    observed_override: Option<Status>,
+    observed_override: Option<ObservedOverride>,
+    /// See [`ImportReconciler::observe_uncached`].
+    uncached: Option<Arc<SourceInstance>>,
     /// The cluster's copy at startup, if its override differed.
     postponed: Option<Arc<SourceInstance>>,
+}
+
+/// The override that the cluster had when it was last read.
+#[derive(Debug, Clone, Copy)]
+struct ObservedOverride {
+    status: Status,
+    /// The `lastUpdatedTimestamp` of the first copy that had it.
+    since_ms: i64,
 }
 
 /// One source's version of an instance.
@@ -394,7 +439,7 @@ impl ImportEntry {
             let Registration { last_dirty_ms, lease, .. } = &claim.listed.registration;
             (*last_dirty_ms, claim.stale_deadline.is_none(), lease.renewed_ms)
         };
-        self.claims.iter().max_by_key(recency).map(|claim| &claim.listed)
+        self.claims.iter().max_by_key(recency).map(|claim| self.uncached.as_ref().unwrap_or(&claim.listed))
     }
 }
 
@@ -436,6 +481,9 @@ impl ImportReconciler {
     /// Records the HTTP status of each step of a task.
     pub(crate) fn record_result(&mut self, task: &ImportTask, statuses: &[u16], now: Instant) -> TaskOutcome {
         let steps = || task.steps.iter().zip(statuses.iter().copied());
+        if task.removes_override() {
+            self.observe_override(&task.key, None);
+        }
         let on_registered = steps().find_map(|(step, status)| match step {
             ImportStep::Register(listed) => Some((listed, status)),
             _ => None,

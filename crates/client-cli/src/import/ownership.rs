@@ -121,8 +121,7 @@ impl SideComparison {
         self.instances.retain(|key, tracked| tracked.cluster.is_some() || reconciler.is_owned_elsewhere(key));
         let mut corrections = Corrections::default();
         for (key, tracked) in &mut self.instances {
-            reconciler
-                .observe_override(key, tracked.cluster.as_ref().and_then(|(copy, _)| copy.overridden()));
+            reconciler.observe_override(key, tracked.cluster.as_ref().map(|(copy, _)| copy.as_ref()));
             let eureka = uncached.get(key);
             if reconciler.is_owned_elsewhere(key) && tracked.has_returned(reconciler.listed(key), eureka) {
                 reconciler.retry(key);

@@ -181,6 +181,17 @@ impl ImportSource {
         SourceInstance::validate(decode_listed_instance(&response.body).ok()?).ok()
     }
 
+    /// Like [`Self::read_instance`], but linearizable, and the cluster's drains do not count it as a caller.
+    pub(super) async fn read_target_instance(
+        &self,
+        key: &InstanceKey,
+    ) -> Option<(InstanceKey, Arc<SourceInstance>)> {
+        let path = format!("{}?consistency=linearizable", instance_path(key));
+        let request = json_request(&self.url, &path);
+        let response = self.client.send(request, SHORT_TIMEOUT, MAX_APPLICATIONS_BYTES).await.ok()?;
+        SourceInstance::validate(decode_listed_instance(&response.body).ok()?).ok()
+    }
+
     /// Reads the target cluster, whose credentials come from other options than a source's.
     pub(crate) async fn read_target(&self, is_full: bool) -> Result<SourceListing, SourceError> {
         let (path, timeout) = if is_full {

@@ -137,6 +137,21 @@ impl BatchWriter {
         Err(last_error)
     }
 
+    /// Reads one instance, trying the nodes in the same order as a write.
+    pub(super) async fn read_instance(
+        &self,
+        key: &InstanceKey,
+    ) -> Option<(InstanceKey, Arc<SourceInstance>)> {
+        let nodes = self.nodes.current();
+        for node in nodes.iter().cycle().skip(self.current).take(nodes.len()) {
+            let copy = ImportSource::new(self.client.clone(), node.clone()).read_target_instance(key).await;
+            if copy.is_some() {
+                return copy;
+            }
+        }
+        None
+    }
+
     /// Writes as many leading tasks as fit in one batch, and returns a result for each. Fails on a timeout or
     /// a non-retryable error.
     pub(crate) async fn write(&mut self, tasks: &[ImportTask]) -> Result<Vec<TaskResult>, WriteError> {
@@ -299,6 +314,10 @@ impl ImportTask {
 
     pub(crate) fn cancel(key: InstanceKey) -> Self {
         Self { key, steps: vec![ImportStep::Cancel] }
+    }
+
+    pub(super) fn removes_override(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step, ImportStep::RemoveStatus(_)))
     }
 
     pub(crate) fn items(&self) -> Vec<OutgoingItem<'_>> {

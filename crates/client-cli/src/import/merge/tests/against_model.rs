@@ -177,7 +177,7 @@ proptest! {
     }
 }
 
-/// The cluster's status of an instance that got an override there, and registered on the source before the next pass.
+/// The cluster's status of an instance that got an override there at 5,000 ms, once the source lists `registration`.
 fn status_after_override(until_removed: bool, registration: Command) -> (Status, Option<Status>) {
     let key = key("APP", "i-0");
     let mut simulation = ImportSimulation::new(true);
@@ -195,17 +195,20 @@ fn status_after_override(until_removed: bool, registration: Command) -> (Status,
     source.apply(registration);
     reconciler.apply_delta(0, source.delta());
     assert_eq!(reconciler.pending_count(), 1);
+    reconciler.observe_override(&key, Some(&by_key(cluster.all())[&key]));
     cluster.run_tasks(reconciler, *now);
     let imported = cluster.0.get(&key).unwrap();
     (imported.status, imported.overridden)
 }
 
 #[test]
-fn unobserved_override_ends_with_its_process() {
+fn override_ends_with_a_later_registration() {
     let same_process = register_command("i-0", Status::Up, 1);
-    let successor = register_command("i-0", Status::Up, 2);
+    let listed_late = register_command("i-0", Status::Up, 4_999);
+    let successor = register_command("i-0", Status::Up, 5_001);
     let overridden = (Status::OutOfService, Some(Status::OutOfService));
     assert_eq!(status_after_override(false, same_process), overridden);
+    assert_eq!(status_after_override(false, listed_late), overridden);
     assert_eq!(status_after_override(true, successor.clone()), overridden, "an operator override");
     assert_eq!(status_after_override(false, successor), (Status::Up, None));
 }
