@@ -123,6 +123,11 @@ machine_of() {
     kubectl get pod "$name-$1" -o 'jsonpath={.spec.nodeName}' | tr -dc 0-9
 }
 
+# volume_path CLAIM
+volume_path() {
+    kubectl get pv "$(kubectl get pvc "$1" -o 'jsonpath={.spec.volumeName}')" -o 'jsonpath={.spec.local.path}'
+}
+
 evict() {
     kubectl create --raw "/api/v1/namespaces/default/pods/$name-$1/eviction" -f - <<END
 {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "$name-$1"}}

@@ -235,7 +235,7 @@ backup_and_restore() {
     local backups
     install_release
     enable_backups
-    backups=$(kubectl get pv "$(kubectl get pvc registry-backups -o 'jsonpath={.spec.volumeName}')" -o 'jsonpath={.spec.local.path}')
+    backups=$(volume_path registry-backups)
     check_retention "$backups"
     register stored-2
 
@@ -267,17 +267,18 @@ check_retention() {
 }
 
 two_lost_volumes() {
-    local machine
+    local volume
     install_release
-    # Pod 1 cannot start, as if its volume were slow to attach.
-    machine=machine$(machine_of 1)
-    kubectl cordon "$machine"
-    kubectl delete pvc/data-$name-{2,3} pod/$name-{1,2,3} --wait=false
+    # Pod 1 cannot start on any machine, as if its volume were slow to attach.
+    volume=$(volume_path data-$name-1)
+    mv "$volume" "$volume.detached"
+    kubectl delete pod/$name-1
+    kubectl delete pvc/data-$name-{2,3} pod/$name-{2,3} --wait=false
     eventually readiness_mentions 2 "waiting for node 1"
     eventually readiness_mentions 3 "waiting for node 1"
     assert_fails "" curl -fsS --max-time 5 --cacert ca.pem --user "apps:$(cat apps.password)" https://$name.default:8761/eureka/apps
 
-    kubectl uncordon "$machine"
+    mv "$volume.detached" "$volume"
     eventually readiness_mentions 1 "rs-registry recover"
     rs-registry get STORED stored-1
     assert_fails "disruption budget" evict 1
