@@ -6,7 +6,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use rs_registry_core::eureka::MAX_OUTGOING_ITEMS;
 use rs_registry_core::registry::InstanceKey;
 use rs_registry_support::http_client::ServerUrl;
@@ -14,13 +13,14 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
 use super::compare::StatusConflict;
-use super::merge::{ImportReconciler, STALE_GRACE_PERIOD, TaskOutcome};
+use super::merge::{ImportReconciler, ListingTimes, RequiredReads, STALE_GRACE_PERIOD, TaskOutcome};
 use super::once::{Import, ImportStats, rejection_reason};
 use super::ownership::SideComparison;
 use super::source::{
-    Freshness, ImportSource, MAX_CONCURRENT_READS, SkippedInstances, SourceError, SourceInstance,
-    SourceListing,
+    CACHE_DELAY, Freshness, ImportSource, SkippedInstances, SourceError, SourceInstance, SourceListing,
+    read_each,
 };
+use super::update_reader::{FailedRead, ReadBatch, UPDATE_READS_TIMEOUT, UpdateReader};
 use super::writer::{BatchWriter, ImportTask, WriteError};
 
 /// Renewals that fall due within one tick are batched.
@@ -39,9 +39,6 @@ const MAX_DELTA_GAP: Duration = Duration::from_secs(2 * 60);
 /// Bounds the single-instance reads of one pass.
 const READS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Bounds each side's reads before a batch, because renewals wait for them.
-const BATCH_READS_TIMEOUT: Duration = Duration::from_secs(2);
-
 const STATUS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Maximum number of skipped instances tracked for deduplication. Further ones are not reported.
@@ -54,7 +51,7 @@ pub(crate) struct ContinuousImport {
     reconciler: ImportReconciler,
     comparison: SideComparison,
     next_comparison: Instant,
-    /// When the cluster was last read without missing a change.
+    /// The start of the last comparison that read the cluster without missing a change.
     cluster_read_at: Option<Instant>,
     writer: BatchWriter,
     interval: Duration,
@@ -62,6 +59,8 @@ pub(crate) struct ContinuousImport {
     retry_writes_at: Option<Instant>,
     /// Skipped instances that have already been reported.
     reported: HashSet<String>,
+    /// Failed reads are reported at most once per status interval.
+    has_reported_failed_read: bool,
     stats: ImportStats,
     since_report: ImportStats,
     renewed_this_minute: u64,
@@ -96,17 +95,7 @@ struct BothSides {
     uncached: BTreeMap<InstanceKey, Arc<SourceInstance>>,
     cluster: SourceListing,
     is_full: bool,
-}
-
-/// Reads instances concurrently. The result omits those that could not be read within `timeout`.
-async fn read_each<F: Future<Output = Option<(InstanceKey, Arc<SourceInstance>)>>>(
-    keys: Vec<InstanceKey>,
-    timeout: Duration,
-    read: impl FnMut(InstanceKey) -> F,
-) -> BTreeMap<InstanceKey, Arc<SourceInstance>> {
-    let reads =
-        stream::iter(keys).map(read).buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(timeout));
-    reads.collect::<Vec<_>>().await.into_iter().flatten().collect()
+    started_at: Instant,
 }
 
 impl ContinuousImport {
@@ -136,6 +125,7 @@ impl ContinuousImport {
             interval,
             retry_writes_at: None,
             reported: imported.skipped.reasons().map(|(name, _)| name.to_owned()).collect(),
+            has_reported_failed_read: false,
             stats: ImportStats::default(),
             since_report: ImportStats::default(),
             renewed_this_minute: 0,
@@ -154,6 +144,8 @@ impl ContinuousImport {
     pub(crate) async fn run(&mut self, mut report: impl FnMut(ImportEvent)) -> Infallible {
         let mut polls = JoinSet::new();
         let mut comparisons = JoinSet::new();
+        // Two readers, so that a stalled source delays only the updates that depend on it.
+        let mut readers = [RequiredReads::Cluster, RequiredReads::BothSides].map(UpdateReader::new);
         loop {
             while let Some(polled) = polls.try_join_next() {
                 // If a poll task panicked, the source is simply polled again.
@@ -167,7 +159,13 @@ impl ContinuousImport {
             if comparisons.is_empty() && self.next_comparison <= Instant::now() {
                 comparisons.spawn(self.read_both_sides());
             }
-            let is_busy = self.write(&mut report).await;
+            for reader in &mut readers {
+                if let Some(batch) = reader.take_finished() {
+                    self.write_updates(batch, &mut report).await;
+                }
+                reader.start(&self.reconciler, self.sources.iter().map(|state| &state.source), &self.writer);
+            }
+            let is_busy = self.write_due_tasks(&mut report).await;
             self.report_progress(&mut report);
             if !is_busy {
                 tokio::select! {
@@ -195,14 +193,14 @@ impl ContinuousImport {
             let source = source.as_ref();
             let uncached =
                 read_each(keys, READS_TIMEOUT, |key| async move { source?.read_instance(&key).await }).await;
-            Ok(BothSides { uncached, cluster: writer.read(is_full).await?, is_full })
+            Ok(BothSides { uncached, cluster: writer.read(is_full).await?, is_full, started_at: now })
         }
     }
 
     async fn compare(&mut self, sides: BothSides, report: &mut impl FnMut(ImportEvent)) {
         let now = Instant::now();
         let is_current = self.comparison.observe_cluster(sides.cluster, sides.is_full, now.into_std());
-        self.cluster_read_at = is_current.then_some(now);
+        self.cluster_read_at = is_current.then_some(sides.started_at);
         if !is_current {
             return;
         }
@@ -286,50 +284,56 @@ impl ContinuousImport {
         self.report_skipped(&skipped, report);
     }
 
-    /// Returns the tasks that are due, after reading the overrides that they depend on. Either side may have
-    /// a new one that neither the last comparison nor a cached listing shows.
-    async fn next_batch(&mut self, now: Instant) -> Vec<ImportTask> {
-        let due = |reconciler: &ImportReconciler| reconciler.tasks(now.into_std(), MAX_OUTGOING_ITEMS);
-        let tasks = due(&self.reconciler);
-        let keys = tasks.iter().map(|task| &task.key);
-        let updates: Vec<InstanceKey> =
-            keys.filter(|key| self.reconciler.has_pending_update(key)).cloned().collect();
-        if updates.is_empty() {
-            return tasks;
+    async fn write_updates(&mut self, batch: ReadBatch, report: &mut impl FnMut(ImportEvent)) {
+        if let Some(FailedRead { key, source }) = batch.first_failure
+            && !std::mem::replace(&mut self.has_reported_failed_read, true)
+        {
+            report(match source {
+                Some(index) => {
+                    ImportEvent::RemovalDelayed { key, url: self.sources[index].source.url().clone() }
+                }
+                None => ImportEvent::UpdateDelayed(key),
+            });
         }
-        let writer = &self.writer;
-        let read_cluster = |key| async move { writer.read_instance(&key).await };
-        for (key, copy) in read_each(updates, BATCH_READS_TIMEOUT, read_cluster).await {
-            self.reconciler.observe_override(&key, Some(&copy));
+        let now = Instant::now().into_std();
+        let mut tasks = Vec::new();
+        for update in &batch.updates {
+            let listed_at = ListingTimes {
+                cluster: self.cluster_read_at.map(Instant::into_std),
+                source: self.sources[update.source].last_success_at.into_std(),
+            };
+            tasks.extend(self.reconciler.confirm_update(update, listed_at, now));
         }
-        let removals = due(&self.reconciler).into_iter().filter(ImportTask::removes_override);
-        let removals = removals.map(|task| task.key).collect();
-        let source = self.reachable_source();
-        let read_source = |key| async move { source?.read_instance(&key).await };
-        for (key, copy) in read_each(removals, BATCH_READS_TIMEOUT, read_source).await {
-            self.reconciler.observe_uncached(&key, copy);
+        let mut remaining = tasks.as_slice();
+        while let written @ 1.. = self.write(remaining, report).await {
+            remaining = &remaining[written..];
         }
-        due(&self.reconciler)
     }
 
-    /// Writes one batch of tasks and returns whether more are pending.
-    async fn write(&mut self, report: &mut impl FnMut(ImportEvent)) -> bool {
+    /// Writes one batch and returns whether more tasks are due.
+    async fn write_due_tasks(&mut self, report: &mut impl FnMut(ImportEvent)) -> bool {
+        let tasks = self.reconciler.tasks(Instant::now().into_std(), MAX_OUTGOING_ITEMS);
+        let written = self.write(&tasks, report).await;
+        written > 0
+            && (self.reconciler.pending_count() > 0
+                || written < tasks.len()
+                || tasks.len() == MAX_OUTGOING_ITEMS)
+    }
+
+    /// Writes as many leading tasks as fit in one batch. Returns their number, or 0 if the cluster is unavailable.
+    async fn write(&mut self, tasks: &[ImportTask], report: &mut impl FnMut(ImportEvent)) -> usize {
         let now = Instant::now();
-        if self.retry_writes_at.is_some_and(|until| until > now) {
-            return false;
+        if tasks.is_empty() || self.retry_writes_at.is_some_and(|until| until > now) {
+            return 0;
         }
-        let tasks = self.next_batch(now).await;
-        if tasks.is_empty() {
-            return false;
-        }
-        let responses = match self.writer.write(&tasks).await {
+        let responses = match self.writer.write(tasks).await {
             Ok(responses) => responses,
             Err(reason) => {
                 let before = self.retry_writes_at.replace(Instant::now() + WRITE_RETRY_DELAY);
                 if before.is_none() {
                     report(ImportEvent::ClusterUnavailable { reason });
                 }
-                return false;
+                return 0;
             }
         };
         if self.retry_writes_at.take().is_some() {
@@ -344,9 +348,7 @@ impl ContinuousImport {
             }
         }
         self.report_skipped(&rejected, report);
-        self.reconciler.pending_count() > 0
-            || responses.len() < tasks.len()
-            || tasks.len() == MAX_OUTGOING_ITEMS
+        responses.len()
     }
 
     fn report_skipped(&mut self, skipped: &SkippedInstances, report: &mut impl FnMut(ImportEvent)) {
@@ -359,7 +361,9 @@ impl ContinuousImport {
 
     fn report_progress(&mut self, report: &mut impl FnMut(ImportEvent)) {
         let now = Instant::now();
-        let is_settled = self.since_report.has_changes() && self.reconciler.pending_count() == 0;
+        let is_settled = self.since_report.has_changes()
+            && self.reconciler.pending_count() == 0
+            && self.reconciler.held_updates(RequiredReads::Cluster, None).next().is_none();
         if !is_settled && now < self.status_at {
             return;
         }
@@ -374,6 +378,7 @@ impl ContinuousImport {
         let renewed = stats.renewed + std::mem::take(&mut self.renewed_this_minute);
         let stats = ImportStats { renewed, ..stats };
         self.status_at = now + STATUS_INTERVAL;
+        self.has_reported_failed_read = false;
         self.reconciler.retry_rejected();
         report(ImportEvent::Status {
             instances: self.reconciler.instance_count(),
@@ -407,6 +412,11 @@ pub(crate) enum ImportEvent {
     ClusterRecovered,
     Changed(ImportStats),
     OverrideForwarded(InstanceKey),
+    UpdateDelayed(InstanceKey),
+    RemovalDelayed {
+        key: InstanceKey,
+        url: ServerUrl,
+    },
     Conflict(StatusConflict),
     Skipped {
         name: String,
@@ -438,6 +448,19 @@ impl fmt::Display for ImportEvent {
             ImportEvent::ClusterRecovered => write!(f, "the cluster is accepting writes again"),
             ImportEvent::Changed(stats) => write!(f, "{stats}"),
             ImportEvent::OverrideForwarded(key) => write!(f, "forwarded a change of the override of {key}"),
+            ImportEvent::UpdateDelayed(key) => write!(
+                f,
+                "the cluster did not return {key} within {} s, so its update is delayed; if this repeats, run \
+                 `rs-registry cluster status`",
+                UPDATE_READS_TIMEOUT.as_secs()
+            ),
+            ImportEvent::RemovalDelayed { key, url } => write!(
+                f,
+                "{url} did not return {key} within {} s, so its override stays until the removal has been listed for \
+                 {} s; if this repeats, check that the server allows reads of single instances",
+                UPDATE_READS_TIMEOUT.as_secs(),
+                CACHE_DELAY.as_secs()
+            ),
             ImportEvent::Conflict(conflict) => write!(f, "{conflict}"),
             ImportEvent::Skipped { name, reason } => write!(f, "skipped {name}: {reason}"),
             ImportEvent::Status { instances, renewed, reachable, sources, stats } => write!(

@@ -1,6 +1,8 @@
 //! Reconciles the sources' instances with this cluster and decides what to write. It has no I/O and no clock:
 //! the caller supplies the listings, the write results and the time.
 
+mod held_updates;
+
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,6 +10,8 @@ use std::time::{Duration, Instant};
 use rs_registry_core::eureka::StatusCounts;
 use rs_registry_core::registry::{InstanceKey, Registration, Status};
 
+use self::held_updates::HeldUpdates;
+pub(super) use self::held_updates::{HeldUpdate, ListingTimes, RequiredReads};
 use super::renewals::RenewalSchedule;
 use super::source::{SourceInstance, SourceListing};
 use super::writer::ImportTask;
@@ -25,8 +29,9 @@ const MIN_MASS_REMOVAL: usize = 5;
 pub(crate) struct ImportReconciler {
     entries: BTreeMap<InstanceKey, ImportEntry>,
     sources: Vec<SourceCounts>,
-    /// Instances whose state in this cluster differs from the sources.
+    /// Instances whose state in this cluster differs from the sources, except the held ones.
     pending: BTreeSet<InstanceKey>,
+    held: HeldUpdates,
     renewals: RenewalSchedule,
 }
 
@@ -46,6 +51,7 @@ impl ImportReconciler {
             entries: BTreeMap::new(),
             sources,
             pending: BTreeSet::new(),
+            held: HeldUpdates::default(),
             renewals: RenewalSchedule::default(),
         }
     }
@@ -125,14 +131,14 @@ impl ImportReconciler {
     /// Stops renewing instances whose grace period has ended, so their leases expire. Returns the count.
     pub(crate) fn expire_stale(&mut self, now: Instant) -> usize {
         let before = self.entries.len();
-        let (pending, renewals) = (&mut self.pending, &mut self.renewals);
         self.entries.retain(|key, entry| {
             let claims = entry.claims.len();
             entry.claims.retain(|claim| claim.stale_deadline.is_none_or(|until| until > now));
             let expired = claims > 0 && entry.claims.is_empty();
             if expired {
-                pending.remove(key);
-                renewals.remove(key);
+                self.pending.remove(key);
+                self.held.remove(key);
+                self.renewals.remove(key);
             }
             !expired
         });
@@ -216,24 +222,12 @@ impl ImportReconciler {
                 since_ms: cluster.registration.last_updated_ms,
             })
         });
-        if observed.map(|new| new.status) != entry.observed_override.map(|old| old.status) {
+        // A registration also advances the timestamp, but leaves the override as it is.
+        let is_set_again = cluster.is_some_and(|cluster| cluster.is_modified)
+            && observed.zip(entry.observed_override).is_some_and(|(new, old)| new.since_ms > old.since_ms);
+        if is_set_again || observed.map(|new| new.status) != entry.observed_override.map(|old| old.status) {
             entry.observed_override = observed;
-        }
-    }
-
-    /// Whether the next write replaces a registration in the cluster, and so depends on its override.
-    pub(super) fn has_pending_update(&self, key: &InstanceKey) -> bool {
-        let copies = self.entries.get(key).and_then(|entry| entry.local.listed().zip(entry.newest()));
-        copies.is_some_and(|(previous, listed)| !previous.is_equivalent(listed))
-    }
-
-    /// Prefers an uncached copy that has an override to the listings, until a source lists the instance again.
-    pub(super) fn observe_uncached(&mut self, key: &InstanceKey, uncached: Arc<SourceInstance>) {
-        if let Some(entry) = self.entries.get_mut(key)
-            && uncached.overridden().is_some()
-            && entry.newest().is_some_and(|listed| uncached.last_dirty_ms() >= listed.last_dirty_ms())
-        {
-            entry.uncached = Some(uncached);
+            entry.held_since = None;
         }
     }
 
@@ -272,7 +266,7 @@ impl ImportReconciler {
         tasks
     }
 
-    /// The number of instances that differ from the sources.
+    /// The number of instances that differ from the sources, except the held ones.
     pub(crate) fn pending_count(&self) -> usize {
         self.pending.len()
     }
@@ -362,7 +356,8 @@ impl ImportReconciler {
     /// Recomputes whether an instance needs a write after a change.
     fn refresh(&mut self, key: &InstanceKey) {
         let Some(entry) = self.entries.get(key) else { return };
-        let pending = match (entry.newest(), &entry.local) {
+        let is_registered = matches!(entry.local, LocalState::Registered(_)) && entry.newest().is_some();
+        let needs_write = match (entry.newest(), &entry.local) {
             (None, LocalState::Unknown | LocalState::OwnedElsewhere(_) | LocalState::Rejected(_)) => {
                 self.entries.remove(key);
                 false
@@ -376,10 +371,14 @@ impl ImportReconciler {
                 listed.last_dirty_ms() != local.last_dirty_ms()
             }
         };
-        if pending {
+        self.pending.remove(key);
+        self.held.remove(key);
+        if needs_write && is_registered {
+            self.held.insert(key, self.required_reads(key));
+        } else if needs_write {
             self.pending.insert(key.clone());
-        } else {
-            self.pending.remove(key);
+        } else if let Some(entry) = self.entries.get_mut(key) {
+            entry.held_since = None;
         }
     }
 }
@@ -394,7 +393,9 @@ pub(crate) struct ImportEntry {
     pub claims: Vec<SourceClaim>,
     pub local: LocalState,
     observed_override: Option<ObservedOverride>,
-    /// See [`ImportReconciler::observe_uncached`].
+    /// Since when a held update has waited, with the same override on the cluster.
+    held_since: Option<Instant>,
+    /// An uncached copy that has an override. It replaces the claims until a source lists the instance again.
     uncached: Option<Arc<SourceInstance>>,
     /// The cluster's copy at startup, if its override differed.
     postponed: Option<Arc<SourceInstance>>,
@@ -434,12 +435,16 @@ pub(crate) enum LocalState {
 
 impl ImportEntry {
     /// The newest claim: by dirty timestamp, then fresh over stale, then by last renewal.
-    pub(crate) fn newest(&self) -> Option<&Arc<SourceInstance>> {
+    fn newest_claim(&self) -> Option<&SourceClaim> {
         let recency = |claim: &&SourceClaim| {
             let Registration { last_dirty_ms, lease, .. } = &claim.listed.registration;
             (*last_dirty_ms, claim.stale_deadline.is_none(), lease.renewed_ms)
         };
-        self.claims.iter().max_by_key(recency).map(|claim| self.uncached.as_ref().unwrap_or(&claim.listed))
+        self.claims.iter().max_by_key(recency)
+    }
+
+    pub(crate) fn newest(&self) -> Option<&Arc<SourceInstance>> {
+        self.newest_claim().map(|claim| self.uncached.as_ref().unwrap_or(&claim.listed))
     }
 }
 

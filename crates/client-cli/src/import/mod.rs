@@ -16,6 +16,7 @@ mod once;
 mod ownership;
 mod renewals;
 mod source;
+mod update_reader;
 mod writer;
 
 pub(crate) use check::check;

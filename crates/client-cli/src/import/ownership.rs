@@ -18,13 +18,11 @@ use rs_registry_core::registry::{InstanceKey, Status};
 
 use super::compare::StatusConflict;
 use super::merge::ImportReconciler;
-use super::source::{SourceInstance, SourceListing};
+use super::source::{CACHE_DELAY, SourceInstance, SourceListing};
 use super::writer::{ImportStep, ImportTask};
 
 /// Limits the single-instance requests to Eureka in one pass.
 const MAX_READS_PER_PASS: usize = 500;
-/// A new registration reaches Eureka's cached listings within this time.
-const CACHE_DELAY: Duration = Duration::from_secs(60);
 /// The leader retries a change to a reachable Eureka server within this time.
 const REPLICATION_DELAY: Duration = Duration::from_secs(10);
 /// Replication and the import settle an ordinary change within this time.

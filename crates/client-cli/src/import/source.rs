@@ -25,6 +25,7 @@ use rs_registry_support::http_client::{
 };
 use rs_registry_support::input::{Reloading, gunzip};
 use rs_registry_support::runtime::{WallClock, blocking};
+use tokio::time::sleep;
 
 use crate::auth_failure::AuthFailure;
 
@@ -37,7 +38,9 @@ pub(crate) const SERVICE_PATH: &str = "/eureka/";
 
 /// For a delta or a single instance.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
-pub(super) const MAX_CONCURRENT_READS: usize = 4;
+const MAX_CONCURRENT_READS: usize = 4;
+/// A change reaches Eureka's cached listings within this time.
+pub(super) const CACHE_DELAY: Duration = Duration::from_secs(60);
 /// Unlike the other commands, an import caches its source. If that is a cluster, its drains must wait for it.
 const SOURCE_USER_AGENT: &str = concat!("rs-registry-import/", env!("CARGO_PKG_VERSION"));
 
@@ -159,8 +162,7 @@ impl ImportSource {
         omitted.retain(|(key, _)| !local.contains(key));
         let keys: Vec<InstanceKey> = omitted.iter().map(|(key, _)| key.clone()).collect();
         let reads = stream::iter(keys).map(|key| async move { self.read_instance(&key).await.is_some() });
-        let reads =
-            reads.buffer_unordered(MAX_CONCURRENT_READS).take_until(tokio::time::sleep(SHORT_TIMEOUT));
+        let reads = reads.buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(SHORT_TIMEOUT));
         if reads.any(std::future::ready).await {
             current.warning = Some(format!(
                 "{} omits remote regions from an uncached read; using its cached registry for {} instances, which can \
@@ -272,6 +274,17 @@ impl ImportSource {
     }
 }
 
+/// Reads instances concurrently. The result omits those that could not be read within `timeout`.
+pub(super) async fn read_each<F: Future<Output = Option<(InstanceKey, Arc<SourceInstance>)>>>(
+    keys: Vec<InstanceKey>,
+    timeout: Duration,
+    read: impl FnMut(InstanceKey) -> F,
+) -> BTreeMap<InstanceKey, Arc<SourceInstance>> {
+    let reads =
+        stream::iter(keys).map(read).buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(timeout));
+    reads.collect::<Vec<_>>().await.into_iter().flatten().collect()
+}
+
 /// The path of an instance, relative to a Eureka service URL.
 pub fn instance_path(key: &InstanceKey) -> String {
     // Spring Security's firewall rejects an encoded period.
@@ -378,6 +391,8 @@ const RENEWALS_PER_DURATION: u32 = 3;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SourceInstance {
     pub registration: Registration,
+    /// Whether its last update was a status call, as opposed to a registration.
+    pub is_modified: bool,
 }
 
 /// Instances that are not imported, with reasons. Beyond a limit, they are only counted.
@@ -393,7 +408,7 @@ const MAX_REASONS: usize = 1_000;
 impl SourceInstance {
     /// Validates an instance as if its client had registered it. The error is its name and the reason.
     pub(crate) fn validate(instance: ListedInstance) -> Result<(InstanceKey, Arc<Self>), (String, String)> {
-        let ListedInstance { document, renewed_ms, updated_ms, .. } = instance;
+        let ListedInstance { document, renewed_ms, updated_ms, action, .. } = instance;
         let id = document.effective_id().unwrap_or("?");
         let name = format!("{}({})", printable_name(&document.app.to_uppercase()), printable_name(id));
         let app = document.app.clone();
@@ -430,7 +445,7 @@ impl SourceInstance {
             },
             instance: accepted.instance.into(),
         };
-        Ok((accepted.key, Arc::new(Self { registration })))
+        Ok((accepted.key, Arc::new(Self { registration, is_modified: action == Some(Action::Modified) })))
     }
 
     pub(crate) fn status(&self) -> Status {

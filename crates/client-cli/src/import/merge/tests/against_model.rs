@@ -133,7 +133,7 @@ impl ImportSimulation {
             self.reconciler.apply_full(0, self.source.all(), !self.has_delta, self.now);
         }
         self.needs_full_fetch = false;
-        self.cluster.run_tasks(&mut self.reconciler, self.now);
+        self.cluster.run_tasks(&self.source, &mut self.reconciler, self.now);
         self.compare();
     }
 
@@ -194,9 +194,7 @@ fn status_after_override(until_removed: bool, registration: Command) -> (Status,
     });
     source.apply(registration);
     reconciler.apply_delta(0, source.delta());
-    assert_eq!(reconciler.pending_count(), 1);
-    reconciler.observe_override(&key, Some(&by_key(cluster.all())[&key]));
-    cluster.run_tasks(reconciler, *now);
+    assert_eq!(cluster.run_tasks(source, reconciler, *now).len(), 1);
     let imported = cluster.0.get(&key).unwrap();
     (imported.status, imported.overridden)
 }

@@ -13,7 +13,7 @@ use rs_registry_core::registry::{
     Status,
 };
 
-use crate::import::merge::{ImportReconciler, TaskOutcome};
+use crate::import::merge::{ImportReconciler, ListingTimes, RequiredReads, TaskOutcome};
 use crate::import::source::{self, SourceInstance, SourceListing};
 use crate::import::writer::ImportTask;
 
@@ -46,11 +46,32 @@ impl ModelServer {
         source::decode_delta(&self.page(&entries.collect::<Vec<_>>())).expect("a delta")
     }
 
+    fn instance(&self, key: &InstanceKey) -> Option<std::sync::Arc<SourceInstance>> {
+        self.all().listed.into_iter().find_map(|(listed, copy)| (listed == *key).then_some(copy))
+    }
+
     /// Executes tasks until none remain.
-    pub(crate) fn run_tasks(&mut self, reconciler: &mut ImportReconciler, now: Instant) -> Vec<TaskOutcome> {
+    pub(crate) fn run_tasks(
+        &mut self,
+        source: &Self,
+        reconciler: &mut ImportReconciler,
+        now: Instant,
+    ) -> Vec<TaskOutcome> {
         let mut outcomes = Vec::new();
         loop {
-            let tasks = reconciler.tasks(now, MAX_OUTGOING_ITEMS);
+            let mut tasks = reconciler.tasks(now, MAX_OUTGOING_ITEMS);
+            for reads in [RequiredReads::Cluster, RequiredReads::BothSides] {
+                for mut update in reconciler.held_updates(reads, None).collect::<Vec<_>>() {
+                    update.cluster = self.instance(&update.key);
+                    update.uncached =
+                        source.instance(&update.key).filter(|_| reads == RequiredReads::BothSides);
+                    tasks.extend(reconciler.confirm_update(
+                        &update,
+                        ListingTimes { cluster: None, source: now },
+                        now,
+                    ));
+                }
+            }
             if tasks.is_empty() {
                 assert_eq!(reconciler.pending_count(), 0);
                 return outcomes;
