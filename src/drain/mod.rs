@@ -13,7 +13,9 @@ use futures_util::FutureExt;
 use rs_registry_api::readers::{DRAIN_INTERRUPTED_REASON, DRAIN_TIMED_OUT_REASON};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::{CommandOutcome, InstanceKey, LaneApp, Origin, Registry, Status};
+use rs_registry_core::registry::{
+    CommandOutcome, InstanceKey, LaneApp, LeaseOwner, Origin, Registry, Status,
+};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -172,25 +174,21 @@ impl Drain {
     async fn take_out_of_service(&mut self) -> Result<(), ProposeError> {
         let format = self.context.state_machine.format();
         let set = |key: &InstanceKey| {
-            let key = key.clone();
             if format >= StorageFormat::HEARTBEATS {
-                return Command::StartDrain { key };
-            }
-            let status = Status::OutOfService;
-            Command::SetStatus {
-                key,
-                status,
-                last_dirty_ms: None,
-                until_removed: false,
-                origin: Origin::Client,
+                Command::StartDrain { key: key.clone() }
+            } else {
+                set_status(key, Status::OutOfService)
             }
         };
         let mut registered = Vec::with_capacity(self.keys.len());
         for keys in self.keys.chunks(WRITE_BATCH_SIZE) {
-            let commands: Vec<Command> = keys.iter().map(set).collect();
+            let mut commands: Vec<Command> =
+                keys.iter().filter_map(|key| self.replace_imported_override(key)).collect();
+            let replaced = commands.len();
+            commands.extend(keys.iter().map(set));
             let written = self.context.commit(&self.requester, &commands).await?;
             self.index = written.log_index;
-            for (key, outcome) in keys.iter().zip(written.outcomes) {
+            for (key, outcome) in keys.iter().zip(written.outcomes.into_iter().skip(replaced)) {
                 let found = if outcome == CommandOutcome::Done { &mut registered } else { &mut self.missing };
                 found.push(key.clone());
             }
@@ -199,6 +197,17 @@ impl Drain {
         // If the instances were already out of service, this log entry is a no-op for readers.
         self.index = self.index.min(self.context.state_machine.view().index());
         Ok(())
+    }
+
+    /// An imported copy lags, so its override may be that of a process that has since restarted on Eureka. Repeating
+    /// that override would be a no-op: Eureka would not get it, and the import would end it. Passing through `DOWN` in
+    /// the same log entry makes it a new one, and unlike a removal never lists the instance as `UP`.
+    fn replace_imported_override(&self, key: &InstanceKey) -> Option<Command> {
+        let existing = self.context.state_machine.with_registry(|registry| registry.get(key).cloned())?;
+        let may_be_stale = existing.lease.owner == LeaseOwner::Import
+            && existing.overridden == Some(Status::OutOfService)
+            && !existing.is_pinned();
+        may_be_stale.then(|| set_status(key, Status::Down))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -280,6 +289,16 @@ impl Drain {
             self.context.state_machine.with_registry(status) == Some(Status::Up)
         };
         self.keys.iter().find(is_up).cloned().map(DrainOutcome::BackInService)
+    }
+}
+
+fn set_status(key: &InstanceKey, status: Status) -> Command {
+    Command::SetStatus {
+        key: key.clone(),
+        status,
+        last_dirty_ms: None,
+        until_removed: false,
+        origin: Origin::Client,
     }
 }
 

@@ -38,7 +38,7 @@ impl ImportProcess {
         fs::read_to_string(&self.log).expect("read log")
     }
 
-    fn wait_for_output(&self, text: &str) {
+    pub(super) fn wait_for_output(&self, text: &str) {
         until(&format!("import prints {text:?}"), || {
             let output = self.output();
             if output.contains(text) { Ok(()) } else { Err(output) }
