@@ -252,10 +252,11 @@ impl Deadlines {
         self.buckets.first_key_value().is_some_and(|(bucket, _)| *bucket <= now.0 / self.bucket_ms)
     }
 
-    /// Whether an expired lease must stay because its application needs it: a node is unreachable and the application
-    /// is below the floor, or this is its last instance. `leaving` are the leases that are about to be removed.
-    pub(crate) fn is_held_by_floor(
-        &self,
+    /// Holds an expired lease if its application needs it: a node is unreachable and the application is below the
+    /// floor, or this is its last instance. `leaving` are the leases that are about to be removed. Returns whether the
+    /// lease is held.
+    pub(crate) fn try_hold_for_floor(
+        &mut self,
         key: &InstanceKey,
         leaving: &[(InstanceKey, u64)],
         now: LeaseTime,
@@ -267,7 +268,7 @@ impl Deadlines {
         let Some(lease) = self.leases.get(key) else { return false };
         let application = Some(self.counts.health(&key.app));
         let is_last_instance = lease.is_client_owned && self.is_last_instance(key, leaving);
-        now < self.deadline(
+        let deadline = self.deadline(
             lease,
             HoldConditions {
                 faults: &self.faults,
@@ -275,7 +276,15 @@ impl Deadlines {
                 is_last_instance,
                 ..HoldConditions::default()
             },
-        )
+        );
+        if deadline <= now {
+            return false;
+        }
+        // The periodic recheck alone would overshoot the hold's limit.
+        if self.bucket(deadline) < lease.bucket {
+            self.reschedule(key, deadline, lease.state);
+        }
+        true
     }
 
     fn is_last_instance(&self, key: &InstanceKey, leaving: &[(InstanceKey, u64)]) -> bool {

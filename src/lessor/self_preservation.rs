@@ -96,7 +96,7 @@ impl SelfPreservation {
         self.deactivate_scopes(deadlines, &mut decisions, now);
         for lease in due {
             let hold = self.hold(&lease, deadlines, &mut decisions, now);
-            if hold.is_err() && deadlines.is_held_by_floor(&lease.key, &decisions.expire, now) {
+            if hold.is_err() && deadlines.try_hold_for_floor(&lease.key, &decisions.expire, now) {
                 tracing::debug!(instance = %lease.key, reason = "too few instances are healthy", "holding lease");
                 continue;
             }

@@ -332,7 +332,7 @@ fn floor_holds_only_applications_below_it_and_only_up_to_its_limit() {
     assert!(sim.expired.contains_key(&0), "a replacement lifts the application to the floor");
     sim.advance(3 * HOLD_MS);
     let limit_ms = DURATION_MS + 3 * HOLD_MS;
-    sim.assert_expired(1..2, limit_ms..limit_ms + 1000 + SLACK_MS);
+    sim.assert_expired(1..2, limit_ms..limit_ms + SLACK_MS);
 }
 
 /// Only the instance with this ID refuses probes.
@@ -359,7 +359,35 @@ fn last_instance_stays_for_three_minutes_unless_it_refuses_or_another_is_up() {
     sim.advance(1000 + SLACK_MS);
     assert!(sim.expired.contains_key(&0) && !sim.expired.contains_key(&1));
     sim.advance(DURATION_MS);
-    sim.assert_expired(1..2, 180_000..181_000 + SLACK_MS);
+    sim.assert_expired(1..2, 180_000..180_000 + SLACK_MS);
+}
+
+/// Makes the leader miss its checks until `early_ms` before the limit of the only lease's hold.
+fn assert_expires_at_limit(mut sim: Simulation, limit_ms: u64, early_ms: u64) {
+    sim.renew(0);
+    sim.disconnect(0..1);
+    sim.now_ms += limit_ms - early_ms;
+    sim.check();
+    sim.advance(INTERVAL_MS);
+    sim.assert_expired(0..1, limit_ms..limit_ms + SLACK_MS);
+}
+
+#[test]
+fn check_just_before_the_limit_does_not_extend_the_floor() {
+    for early_ms in [1, 250, 999, 1001] {
+        let mut sim = Simulation::new(settings(), &[1]);
+        sim.freeze_unused_node();
+        assert_expires_at_limit(sim, DURATION_MS + 3 * HOLD_MS, early_ms);
+    }
+}
+
+#[test]
+fn check_just_before_the_limit_does_not_extend_the_last_instance() {
+    for early_ms in [1, 250, 999, 1001] {
+        let mut sim = Simulation::new(settings(), &[1]);
+        sim.deadlines.probes = Some(std::sync::Arc::new(RefusingPort("")));
+        assert_expires_at_limit(sim, 180_000, early_ms);
+    }
 }
 
 #[test]
