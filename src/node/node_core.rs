@@ -11,7 +11,7 @@ use rs_registry_support::runtime::{WallClock, blocking};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
-use tonic::transport::server::{Connected, Server};
+use tonic::transport::server::Connected;
 
 use super::background::{BackgroundTasks, publish_warnings};
 use super::initial_import::InitialImporter;
@@ -33,14 +33,11 @@ use crate::raft::propose::{Batcher, ProposalTimeouts, Proposer};
 use crate::raft::{
     AddressBook, BlockerKind, ClusterIdentity, Comparer, Consensus, ConsensusError, MeteredConnection,
     NodeLog, PeerConnector, Peers, StateComparison, StateDeviation, auto_join, last_entry_ms,
-    replace_lost_node, restore, run_admission,
+    peer_server_builder, replace_lost_node, restore, run_admission,
 };
 use crate::serving::ServingMonitor;
 use crate::state_machine::StateMachine;
 use crate::storage::RequiredLog;
-
-/// HTTP/2 keepalive interval and timeout for incoming peer connections.
-const PEER_KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// The components injected into [`NodeCore::start`]. `lessor` must be the state machine's observer.
 pub struct NodeDependencies<L> {
@@ -271,9 +268,7 @@ impl NodeCore {
             tonic::service::interceptor::InterceptedService::new(server, self.recipient_check.clone());
         tokio::spawn(
             async move {
-                let serving = Server::builder()
-                    .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
-                    .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE))
+                let serving = peer_server_builder()
                     .add_service(service)
                     .serve_with_incoming_shutdown(incoming.map_ok(MeteredConnection::new), stopped);
                 if let Err(error) = serving.await {

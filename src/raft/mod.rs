@@ -62,6 +62,6 @@ pub use rpc::{MAX_MESSAGE_BYTES, peer};
 pub use survival::SurvivalEvidence;
 pub use transport::{
     AddressBook, AddressChange, ForwardedBatch, HandshakeError, LateBatchDetector, MeteredConnection,
-    PeerConnector, ReceivedBytes, Resolver, StreamClock,
+    PeerConnector, ReceivedBytes, Resolver, StreamClock, peer_server_builder,
 };
 pub use types::{NodeId, TypeConfig};

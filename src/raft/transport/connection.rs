@@ -17,6 +17,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
+use super::keep_alive::KEEP_ALIVE_INTERVAL;
 use super::resolver::Resolver;
 use crate::raft::identity::{CLUSTER_HEADER, CLUSTER_ID_HEADER, ClusterIdentity, RECIPIENT_HEADER};
 use crate::raft::rpc::MAX_MESSAGE_BYTES;
@@ -25,7 +26,6 @@ use crate::raft::types::NodeId;
 
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) type PeerRpcClient = PeerClient<InterceptedService<Channel, IdentityHeaders>>;
 

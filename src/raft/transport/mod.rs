@@ -4,12 +4,13 @@
 //! dropping `superseded` ones. `forward_stream` carries batches to the leader. Both use a `connection`, whose
 //! host name the `resolver` resolves.
 //!
-//! Transfers time out on lack of `progress`, not on total time. `retention` keeps the log that a slow
-//! follower still needs.
+//! Transfers time out on lack of `progress`, not on total time, and `keep_alive` pings do not interrupt them.
+//! `retention` keeps the log that a slow follower still needs.
 
 mod append_stream;
 mod connection;
 mod forward_stream;
+mod keep_alive;
 mod outgoing;
 mod progress;
 mod resolver;
@@ -23,6 +24,7 @@ pub use connection::{AddressBook, AddressChange, HandshakeError, PeerConnector};
 pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, root_cause, was_accepted};
 pub(super) use forward_stream::{ForwardStream, NotSent};
 pub use forward_stream::{ForwardedBatch, LateBatchDetector, StreamClock};
+pub use keep_alive::peer_server_builder;
 use openraft::errors::{NetworkError, RPCError};
 pub(super) use outgoing::{NetworkFactory, snapshot_chunks};
 pub(super) use progress::download_snapshot;

@@ -3,8 +3,7 @@
 //! A sender cannot tell a slow link from a dead peer: its writes land in socket buffers, and the response to a snapshot
 //! or a large entry only comes after the last byte. HTTP/2 pings do not help, because they queue behind the data. So the
 //! receiver counts the bytes it reads from each connection and reports them in the opposite direction, on a call that
-//! the sender opens first. The reports also postpone the sender's keep-alive pings, which hyper sends only after a
-//! period without incoming frames.
+//! the sender opens first.
 
 use std::future::ready;
 use std::io::{self, IoSlice};
@@ -22,9 +21,10 @@ use tonic::transport::server::Connected;
 use tonic::{Status, Streaming};
 
 use super::connection::{PeerConnection, PeerRpcClient};
+use super::keep_alive::TRANSFER_WINDOW_BYTES;
 use crate::raft::rpc::peer;
 
-/// Well below the append timeout and the keep-alive interval.
+/// Well below the append timeout.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Less traffic than this per interval is not progress: it may be nothing but pings and flow control.
 const MIN_REPORT_BYTES: u64 = 1024;
@@ -143,9 +143,6 @@ impl ProgressWatch {
 
 /// The peer verifies its snapshot before it responds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// HTTP/2 receive window. The sender gets no requests during a download, so it sends keep-alive pings with a
-/// 5 s timeout. The window bounds the data queued ahead of a ping to 2.1 s at 1 Mbit/s.
-const WINDOW_BYTES: u32 = 256 << 10;
 
 /// Downloads a snapshot at or after `least_index` on a dedicated connection. The caller must enforce an
 /// idle timeout.
@@ -153,7 +150,7 @@ pub(crate) async fn download_snapshot(
     peer: &PeerConnection,
     least_index: u64,
 ) -> Result<Streaming<peer::SnapshotChunk>, Status> {
-    let connection = peer.with_receive_window(WINDOW_BYTES);
+    let connection = peer.with_receive_window(TRANSFER_WINDOW_BYTES);
     let mut client = connection.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let call = client.fetch_snapshot(peer::FetchSnapshotRequest { least_index });
     let response =

@@ -20,6 +20,8 @@ const INSTANCE_BYTES: u64 = 30_000;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 /// A snapshot of this many instances takes 20 s, twice as long as HTTP/2 keep-alive waits.
 const SNAPSHOT_INSTANCES: u64 = 80;
+/// A transfer that starts after this much idle time is ahead of the next keep-alive ping.
+const IDLE_UNTIL_PING: Duration = Duration::from_millis(4800);
 const SHORT_LOG: [&str; 4] = ["--snapshot-entries", "100", "--snapshot-keep-entries", "0"];
 /// An election would restart the transfer, so a busy machine must not trigger one.
 const STABLE_LEADER: [&str; 6] = [
@@ -51,12 +53,9 @@ fn a_new_leader_finds_the_end_of_the_log_and_sends_the_rest() {
 }
 
 #[test]
-#[ignore = "takes 10 s at 1 Mbit/s"]
+#[ignore = "takes 15 s at 1 Mbit/s"]
 fn an_entry_may_take_longer_than_the_append_timeout() {
     let (mut cluster, proxies) = start(&[]);
-    let before = cluster.wait_converged()[0].last_log_index.expect("an index");
-    let link = &proxies[SLOW].to_server;
-    link.throttle();
     let registration = |number| {
         let document = large_instance(number);
         let body: Value = serde_json::from_str(&document.json()).expect("JSON");
@@ -64,6 +63,13 @@ fn an_entry_may_take_longer_than_the_append_timeout() {
     };
     let batch = json!({"replicationList": (0..30).map(registration).collect::<Vec<_>>()});
     let request = Request::post("/eureka/peerreplication/batch/").accept_json().json(batch.to_string());
+
+    write(&Document::new("SMALL", "i-0").lease_secs(3600).register(), cluster.addrs()[0]);
+    let idle_since = Instant::now();
+    let before = cluster.wait_converged()[0].last_log_index.expect("an index");
+    let link = &proxies[SLOW].to_server;
+    link.throttle();
+    thread::sleep(IDLE_UNTIL_PING.saturating_sub(idle_since.elapsed()));
     assert_eq!(request.expect(cluster.addrs()[0]).status, 200);
     let after = cluster.nodes[0].view().expect("a view").last_log_index.expect("an index");
     assert!(after - before <= 2, "the batch was split into {} entries", after - before);
@@ -188,11 +194,11 @@ fn wait_for_catch_up(cluster: &mut Cluster, name: &str, mut meanwhile: impl FnMu
     println!("slow link: {name} took {:.1?}", start.elapsed());
 }
 
-/// The allowance covers heartbeats and probes, but not a second copy.
+/// The allowance covers heartbeats and probes, but not a transfer that restarts halfway.
 fn assert_sent_once(link: &Link, instances: u64) {
     let (sent, payload) = (link.throttled_bytes(), instances * INSTANCE_BYTES);
     println!("slow link: {sent} bytes for a payload of {payload}");
-    assert!(sent < payload * 7 / 4, "{sent} bytes were sent for a payload of {payload}");
+    assert!(sent < payload * 3 / 2, "{sent} bytes were sent for a payload of {payload}");
 }
 
 fn assert_converged(cluster: &mut Cluster, instances: u64) {
