@@ -133,7 +133,7 @@ fn a_removal_waits_for_the_uncached_read_while_the_lease_is_renewed() {
     process["leaseInfo"]["durationInSecs"] = json!(12);
     assert_eq!(migration.status_after(overridden(process.clone()), Value::Null), OUT_OF_SERVICE);
     assert_eq!(migration.status_after(process.clone(), Value::Null), OUT_OF_SERVICE);
-    import.wait_for_output("so its override stays");
+    import.wait_for_output("returned 503 Service Unavailable), so its override stays");
     let renewed = || {
         let response = Request::get("/eureka/apps/APP/i")
             .header("Accept", "application/json")

@@ -20,7 +20,7 @@ use super::source::{
     CACHE_DELAY, Freshness, ImportSource, SkippedInstances, SourceError, SourceInstance, SourceListing,
     read_each,
 };
-use super::update_reader::{FailedRead, ReadBatch, UPDATE_READS_TIMEOUT, UpdateReader};
+use super::update_reader::{FailedRead, ReadBatch, ReadError, UpdateReader};
 use super::writer::{BatchWriter, ImportTask, WriteError};
 
 /// Renewals that fall due within one tick are batched.
@@ -191,8 +191,9 @@ impl ContinuousImport {
         let writer = self.writer.clone();
         async move {
             let source = source.as_ref();
-            let uncached =
-                read_each(keys, READS_TIMEOUT, |key| async move { source?.read_instance(&key).await }).await;
+            let read = |key: InstanceKey| async move { source?.read_instance(&key).await.ok() };
+            let copies = read_each(keys, READS_TIMEOUT, read).await;
+            let uncached = copies.into_iter().filter_map(|(key, copy)| Some((key, copy?))).collect();
             Ok(BothSides { uncached, cluster: writer.read(is_full).await?, is_full, started_at: now })
         }
     }
@@ -285,14 +286,14 @@ impl ContinuousImport {
     }
 
     async fn write_updates(&mut self, batch: ReadBatch, report: &mut impl FnMut(ImportEvent)) {
-        if let Some(FailedRead { key, source }) = batch.first_failure
+        if let Some(FailedRead { key, source, reason }) = batch.first_failure
             && !std::mem::replace(&mut self.has_reported_failed_read, true)
         {
             report(match source {
                 Some(index) => {
-                    ImportEvent::RemovalDelayed { key, url: self.sources[index].source.url().clone() }
+                    ImportEvent::RemovalDelayed { key, url: self.sources[index].source.url().clone(), reason }
                 }
-                None => ImportEvent::UpdateDelayed(key),
+                None => ImportEvent::UpdateDelayed { key, reason },
             });
         }
         let now = Instant::now().into_std();
@@ -412,10 +413,14 @@ pub(crate) enum ImportEvent {
     ClusterRecovered,
     Changed(ImportStats),
     OverrideForwarded(InstanceKey),
-    UpdateDelayed(InstanceKey),
+    UpdateDelayed {
+        key: InstanceKey,
+        reason: ReadError,
+    },
     RemovalDelayed {
         key: InstanceKey,
         url: ServerUrl,
+        reason: ReadError,
     },
     Conflict(StatusConflict),
     Skipped {
@@ -448,17 +453,15 @@ impl fmt::Display for ImportEvent {
             ImportEvent::ClusterRecovered => write!(f, "the cluster is accepting writes again"),
             ImportEvent::Changed(stats) => write!(f, "{stats}"),
             ImportEvent::OverrideForwarded(key) => write!(f, "forwarded a change of the override of {key}"),
-            ImportEvent::UpdateDelayed(key) => write!(
+            ImportEvent::UpdateDelayed { key, reason } => write!(
                 f,
-                "the cluster did not return {key} within {} s, so its update is delayed; if this repeats, run \
-                 `rs-registry cluster status`",
-                UPDATE_READS_TIMEOUT.as_secs()
+                "the cluster did not return {key} ({reason}), so its update is delayed; if this repeats, run \
+                 `rs-registry cluster status`"
             ),
-            ImportEvent::RemovalDelayed { key, url } => write!(
+            ImportEvent::RemovalDelayed { key, url, reason } => write!(
                 f,
-                "{url} did not return {key} within {} s, so its override stays until the removal has been listed for \
+                "{url} did not return {key} ({reason}), so its override stays until the removal has been listed for \
                  {} s; if this repeats, check that the server allows reads of single instances",
-                UPDATE_READS_TIMEOUT.as_secs(),
                 CACHE_DELAY.as_secs()
             ),
             ImportEvent::Conflict(conflict) => write!(f, "{conflict}"),

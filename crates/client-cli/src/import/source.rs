@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use hyper::{Method, StatusCode, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::digest::{SHA256, digest};
@@ -110,10 +110,25 @@ pub(crate) enum SourceError {
     Status { url: ServerUrl, status: StatusCode },
     #[error("the response from {url} is not a Eureka registry: {reason}")]
     InvalidResponse { url: ServerUrl, reason: DecodeError },
+    #[error("{url} returned {reason}")]
+    Instance { url: ServerUrl, reason: InstanceResponseError },
     #[error("{0} reports instances but lists none; try again")]
     InconsistentCounts(ServerUrl),
     #[error("cannot decode the response from {url}: {reason}")]
     DecodeTask { url: ServerUrl, reason: std::io::Error },
+}
+
+/// What a server returned instead of the requested instance.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InstanceResponseError {
+    #[error("{0}")]
+    Status(StatusCode),
+    #[error("an unreadable instance: {0}")]
+    Unreadable(#[from] DecodeError),
+    #[error("an invalid instance: {0}")]
+    Invalid(String),
+    #[error("an instance with another application name or ID")]
+    OtherInstance,
 }
 
 impl ImportSource {
@@ -161,7 +176,7 @@ impl ImportSource {
         let mut omitted = cached.listed;
         omitted.retain(|(key, _)| !local.contains(key));
         let keys: Vec<InstanceKey> = omitted.iter().map(|(key, _)| key.clone()).collect();
-        let reads = stream::iter(keys).map(|key| async move { self.read_instance(&key).await.is_some() });
+        let reads = stream::iter(keys).map(|key| async move { self.read_instance(&key).await.is_ok() });
         let reads = reads.buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(SHORT_TIMEOUT));
         if reads.any(std::future::ready).await {
             current.warning = Some(format!(
@@ -174,24 +189,23 @@ impl ImportSource {
         }
     }
 
-    /// Reads one instance, which Eureka does not cache. Returns `None` if that fails for any reason.
-    pub(super) async fn read_instance(
-        &self,
-        key: &InstanceKey,
-    ) -> Option<(InstanceKey, Arc<SourceInstance>)> {
-        let response = self.get(&instance_path(key), SHORT_TIMEOUT).await.ok()?;
-        SourceInstance::validate(decode_listed_instance(&response.body).ok()?).ok()
+    /// Reads one instance, which Eureka does not cache.
+    pub(super) async fn read_instance(&self, key: &InstanceKey) -> Result<Arc<SourceInstance>, SourceError> {
+        let response = self.get(&instance_path(key), SHORT_TIMEOUT).await?;
+        decode_instance(key, &response)
+            .map_err(|reason| SourceError::Instance { url: self.url.clone(), reason })
     }
 
     /// Like [`Self::read_instance`], but linearizable, and the cluster's drains do not count it as a caller.
     pub(super) async fn read_target_instance(
         &self,
         key: &InstanceKey,
-    ) -> Option<(InstanceKey, Arc<SourceInstance>)> {
+    ) -> Result<Arc<SourceInstance>, SourceError> {
         let path = format!("{}?consistency=linearizable", instance_path(key));
         let request = json_request(&self.url, &path);
-        let response = self.client.send(request, SHORT_TIMEOUT, MAX_APPLICATIONS_BYTES).await.ok()?;
-        SourceInstance::validate(decode_listed_instance(&response.body).ok()?).ok()
+        let response = self.client.send(request, SHORT_TIMEOUT, MAX_APPLICATIONS_BYTES).await?;
+        decode_instance(key, &response)
+            .map_err(|reason| SourceError::Instance { url: self.url.clone(), reason })
     }
 
     /// Reads the target cluster, whose credentials come from other options than a source's.
@@ -274,15 +288,14 @@ impl ImportSource {
     }
 }
 
-/// Reads instances concurrently. The result omits those that could not be read within `timeout`.
-pub(super) async fn read_each<F: Future<Output = Option<(InstanceKey, Arc<SourceInstance>)>>>(
+/// Reads instances concurrently. The result omits the reads that did not finish within `timeout`.
+pub(super) async fn read_each<F: Future>(
     keys: Vec<InstanceKey>,
     timeout: Duration,
-    read: impl FnMut(InstanceKey) -> F,
-) -> BTreeMap<InstanceKey, Arc<SourceInstance>> {
-    let reads =
-        stream::iter(keys).map(read).buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(timeout));
-    reads.collect::<Vec<_>>().await.into_iter().flatten().collect()
+    mut read: impl FnMut(InstanceKey) -> F,
+) -> BTreeMap<InstanceKey, F::Output> {
+    let reads = stream::iter(keys).map(|key| read(key.clone()).map(|result| (key, result)));
+    reads.buffer_unordered(MAX_CONCURRENT_READS).take_until(sleep(timeout)).collect().await
 }
 
 /// The path of an instance, relative to a Eureka service URL.
@@ -295,6 +308,22 @@ pub fn instance_path(key: &InstanceKey) -> String {
 
 fn json_request<'u>(url: &'u ServerUrl, path: &str) -> ClientRequest<'u> {
     ClientRequest::new(Method::GET, url, path).header(header::ACCEPT, "application/json").accept_gzip()
+}
+
+fn decode_instance(
+    key: &InstanceKey,
+    response: &ClientResponse,
+) -> Result<Arc<SourceInstance>, InstanceResponseError> {
+    if response.status != StatusCode::OK {
+        return Err(InstanceResponseError::Status(response.status));
+    }
+    let listed = decode_listed_instance(&response.body)?;
+    let (listed_key, copy) =
+        SourceInstance::validate(listed).map_err(|(_, reason)| InstanceResponseError::Invalid(reason))?;
+    if listed_key != *key {
+        return Err(InstanceResponseError::OtherInstance);
+    }
+    Ok(copy)
 }
 
 /// Decodes a full registry. Every instance in it exists, regardless of its action type.

@@ -138,18 +138,16 @@ impl BatchWriter {
     }
 
     /// Reads one instance, trying the nodes in the same order as a write.
-    pub(super) async fn read_instance(
-        &self,
-        key: &InstanceKey,
-    ) -> Option<(InstanceKey, Arc<SourceInstance>)> {
+    pub(super) async fn read_instance(&self, key: &InstanceKey) -> Result<Arc<SourceInstance>, WriteError> {
+        let mut last_error = WriteError::NoNode;
         let nodes = self.nodes.current();
         for node in nodes.iter().cycle().skip(self.current).take(nodes.len()) {
-            let copy = ImportSource::new(self.client.clone(), node.clone()).read_target_instance(key).await;
-            if copy.is_some() {
-                return copy;
+            match ImportSource::new(self.client.clone(), node.clone()).read_target_instance(key).await {
+                Ok(copy) => return Ok(copy),
+                Err(error) => last_error = WriteError::Unreadable(error),
             }
         }
-        None
+        Err(last_error)
     }
 
     /// Writes as many leading tasks as fit in one batch, and returns a result for each. Fails on a timeout or
