@@ -269,8 +269,10 @@ print_container_logs() {
 reset_engine() {
     docker ps --all --quiet | xargs -r docker rm --force
     docker volume ls --quiet | xargs -r docker volume rm
-    docker network ls --quiet --filter label=com.docker.compose.project | xargs -r docker network rm
-    docker network ls --quiet --filter label=rs-registry-test | xargs -r docker network rm
+    # Docker can miscount the endpoints of containers that leave a network concurrently, and then never removes it.
+    # `network rm` would fail; `network prune` skips it. No two scenarios share a network.
+    docker network prune --force --filter label=com.docker.compose.project
+    docker network prune --force --filter label=rs-registry-test
     docker images --quiet rs-registry:latest | xargs -r -I{} docker rmi rs-registry:latest
 }
 
