@@ -9,7 +9,7 @@ here=tests/containers/kubernetes
 
 # The later scripts share their files through this directory.
 export CONTAINERS_DIR=$PWD/target/kubernetes
-export PREVIOUS_RELEASE=0d72b4e
+export PREVIOUS_RELEASE=17ab3c6
 
 if [ "${1:-}" = --binary ]; then
     binary=$(realpath "$2")
