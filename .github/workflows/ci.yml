@@ -42,6 +42,8 @@ jobs:
           path: |
             target/ci
             target/chaos
+            target/hangs
+            /tmp/rs-test-*
 
   # The gate has no access to the real base image.
   image:

@@ -37,6 +37,8 @@ jobs:
           path: |
             target/ci
             target/chaos
+            target/hangs
+            /tmp/rs-test-*
 
   advisories:
     runs-on: ubuntu-24.04

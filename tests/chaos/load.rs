@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -56,6 +57,15 @@ impl RenewalLoad {
         let since_ms = millis(Instant::from_std(since) - self.shared.start);
         let renewed_ms = self.shared.renewed_ms.iter();
         renewed_ms.filter(|renewed_ms| renewed_ms.load(Ordering::Relaxed) <= since_ms).count()
+    }
+}
+
+/// Shows, for any failed assertion of a trial, whether the host starved its clients.
+impl Drop for RenewalLoad {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            eprintln!("--- {}", self.shared.recorder.latency_summary());
+        }
     }
 }
 

@@ -97,7 +97,7 @@ impl TrialRecorder {
             let first = violations[..violations.len().min(MAX_PRINTED_VIOLATIONS)].join("\n");
             text.push_str(&format!("\n{kind:?}: {} violations, starting with:\n{first}", violations.len()));
         }
-        panic!("{}; violations:{text}", self.latency_summary());
+        panic!("violations:{text}");
     }
 
     /// Formats the maximum latency and scheduling delay, which show whether the cluster or the host was slow.

@@ -108,6 +108,8 @@ impl Trial {
 
     /// Asserts that no node ever lost a live lease and that all nodes have the same state. Prints a summary.
     pub fn finish(mut self) {
+        // First, because these say when each lease was lost.
+        self.recorder.assert_no_violations();
         for addr in self.cluster.addrs() {
             let actual = self.shown(addr);
             assert!(actual == *self.registered, "{addr} differs from the initial registrations: {actual:?}");
@@ -200,7 +202,7 @@ pub fn seed() -> u64 {
 pub fn directory(name: &str, seed: u64) -> TestDir {
     let words = name.split(|letter: char| !letter.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
-    let directory = TestDir::retained_on_failure("chaos", &format!("{}-{seed}", words.join("-")));
+    let directory = TestDir::named("chaos", &format!("{}-{seed}", words.join("-")));
     let file = directory.path().join("seed");
     fs::write(&file, format!("{seed}\n")).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     directory

@@ -88,7 +88,7 @@ fn acknowledgments_and_silences_are_replicated_and_survive_a_restart() {
 
 #[test]
 fn a_team_can_acknowledge_and_silence_only_its_own_alerts() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let (file, hash) = (dir.path().join("auth.toml"), hash_secret(PASSWORD));
     let token =
         |name: &str| format!("[[token]]\nname = \"{name}\"\ntoken_hash = \"{hash}\"\nrole = \"write\"\n");

@@ -6,7 +6,9 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
-use rs_registry_testkit::{Applications, Cluster, MetricSamples, SERVER, applications, free_addr, until};
+use rs_registry_testkit::{
+    Applications, Cluster, MetricSamples, SERVER, TestDir, applications, free_addr, until,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -155,7 +157,7 @@ fn wait_until_empty(addrs: &[SocketAddr]) {
 
 #[test]
 fn paced_clients_use_tls_and_fail_over() {
-    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca, dir) = (TestCa::new(), TestDir::temporary());
     let (files, ca_file) = (CertFiles::issue(&ca, dir.path(), "node"), dir.path().join("ca.pem"));
     fs::write(&ca_file, ca.pem()).expect("write the CA");
     let cluster = Cluster::start_prepared(1, |specs| {

@@ -4,7 +4,9 @@ use std::fs;
 use std::process::Output;
 
 use rs_registry_testkit::users::{basic, write_auth_file};
-use rs_registry_testkit::{Cluster, Document, Node, Request, free_addr, run, run_err, run_ok, until};
+use rs_registry_testkit::{
+    Cluster, Document, Node, Request, TestDir, free_addr, run, run_err, run_ok, until,
+};
 
 #[test]
 fn get_put_status_and_delete_manage_instances() {
@@ -238,7 +240,7 @@ fn urls(cluster: &Cluster) -> String {
 
 #[test]
 fn a_short_password_causes_a_warning_and_works() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let secret_file = dir.path().join("secret").display().to_string();
     for (secret, succeeds, message) in [
         ("\n", false, "the secret is empty"),

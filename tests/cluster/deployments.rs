@@ -7,7 +7,7 @@ use std::process::Command;
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
 use rs_registry_testkit::users::{PASSWORD, enable_auth, write_auth_file};
-use rs_registry_testkit::{Cluster, Document, SERVER};
+use rs_registry_testkit::{Cluster, Document, SERVER, TestDir};
 
 const PAGE: &str = include_str!("../../docs/zero-downtime.md");
 
@@ -25,7 +25,7 @@ fn exports(recipe: &str) -> String {
 
 #[test]
 fn documented_recipes_drain_with_tls_and_auth() {
-    let (ca, temp) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca, temp) = (TestCa::new(), TestDir::temporary());
     let dir = temp.path();
     write_auth_file(&dir.join("auth.toml"), PASSWORD);
     fs::write(dir.join("ca.pem"), ca.pem()).expect("write CA");

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use rs_registry_testkit::{SERVER, ServerProcess, free_addr_at, run_ok};
+use rs_registry_testkit::{SERVER, ServerProcess, TestDir, free_addr_at, run_ok};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/spring");
 const PASSWORD: &str = "hunter2";
@@ -67,7 +67,7 @@ impl Translation {
     }
 
     fn with_options(yaml: &str, options: &str) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = TestDir::temporary();
         fs::write(dir.path().join("application.yml"), yaml).expect("a written file");
         Self::new(run(dir.path(), &format!("application.yml {options}"), &[]))
     }
@@ -105,7 +105,7 @@ impl Translation {
 }
 
 fn run_on(name: &str, content: &[u8]) -> Output {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = TestDir::temporary();
     fs::write(dir.path().join(name), content).expect("a written file");
     run(dir.path(), name, &[])
 }
@@ -529,7 +529,7 @@ fn listeners_match_the_addresses_of_the_node() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs loopback addresses other than 127.0.0.1")]
 fn nodes_on_loopback_addresses_form_a_cluster() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = TestDir::temporary();
     let addrs = [2, 3, 4].map(|host| free_addr_at(Ipv4Addr::new(127, 0, 65, host)));
     let nodes = addrs.map(|addr| addr.to_string()).join(",");
     let raft_ports = addrs.map(|_| free_addr_at(Ipv4Addr::LOCALHOST).port());

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 
 use rs_registry_testkit::users::{PASSWORD, enable_auth, write_auth_file};
-use rs_registry_testkit::{Cluster, Document, Request, night, run, run_err, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, Request, TestDir, night, run, run_err, run_ok, until};
 use serde_json::{Value, json};
 
 fn changes(addr: SocketAddr, query: &str) -> Value {
@@ -113,7 +113,7 @@ fn a_node_that_caught_up_from_a_snapshot_shows_the_gap() {
 
 #[test]
 fn changes_name_their_user() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let file = dir.path().join("auth.toml");
     write_auth_file(&file, PASSWORD);
     let mut cluster =

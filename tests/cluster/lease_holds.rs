@@ -441,7 +441,7 @@ fn closed_port_and_disabled_holds_hold_nothing() {
 #[test]
 fn lease_whose_token_ran_out_is_held_until_any_node_sees_a_newer_token() {
     let issuer = TestIssuer::new("https://sso.example");
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let file = dir.path().join("auth.toml");
     write_auth_file(&file, PASSWORD);
     fs::write(&file, fs::read_to_string(&file).unwrap() + &issuer.auth_entry(dir.path())).unwrap();

@@ -3,7 +3,7 @@
 //! replication.
 //!
 //! Run all tests with `cargo test -p rs-registry-suites --test cluster`, or one module with `cargo test -p rs-registry-suites --test cluster drain::`.
-//! A failing test prints the tail of each node's log.
+//! A failing test prints the tail of each node's log, and the directory that retains the whole logs and the data.
 
 mod abandoned_writes;
 mod acknowledged;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rs_registry_testkit::webhook::WebhookReceiver;
 use rs_registry_testkit::{
-    Cluster, Connection, Document, MetricSamples, applications, run_err, run_ok, until,
+    Cluster, Connection, Document, MetricSamples, TestDir, applications, run_err, run_ok, until,
 };
 use serde_json::{Value, json};
 
@@ -75,7 +75,7 @@ fn describe(app: &str, id: &str, addr: SocketAddr) -> String {
 #[test]
 fn next_leader_removes_an_instance_that_died_with_the_old_one_and_says_why() {
     let receiver = WebhookReceiver::start(0);
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let config = dir.path().join("node.toml");
     let settings =
         format!("probe_networks = ['{PROBED_ADDRESS}']\n[[webhook]]\nurl = 'http://{}/'\n", receiver.addr);

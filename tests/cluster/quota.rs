@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use rs_registry_testkit::{
-    Cluster, Document, MetricSamples, Request, Response, StopOnDrop, Timers, applications, run, run_err,
-    run_ok, until,
+    Cluster, Document, MetricSamples, Request, Response, StopOnDrop, TestDir, Timers, applications, run,
+    run_err, run_ok, until,
 };
 use serde_json::{Value, json};
 
@@ -114,7 +114,7 @@ fn full_application_is_rejected_on_every_path_and_can_be_removed() {
 
 #[test]
 fn initial_registry_must_fit() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let applications = (0..200).map(|number| {
         let document = Document::new(&format!("APP-{number}"), "a");
         let body: Value = serde_json::from_str(&document.json()).unwrap();

@@ -12,15 +12,20 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use rs_registry_support::tls::issuing::certificate_hosts;
-use rs_registry_testkit::{SERVER, ServerProcess, until};
-use tempfile::TempDir;
+use rs_registry_testkit::{SERVER, ServerProcess, TestDir, until};
 
 /// The operator's working directory. Its name needs quoting.
-struct Workspace(TempDir);
+struct Workspace {
+    path: PathBuf,
+    _parent: TestDir,
+}
 
 impl Workspace {
     fn new() -> Self {
-        Self(TempDir::with_prefix("operator's files").unwrap())
+        let parent = TestDir::temporary();
+        let path = parent.path().join("operator's files");
+        fs::create_dir(&path).unwrap();
+        Self { path, _parent: parent }
     }
 
     fn with_cluster() -> Self {
@@ -42,15 +47,12 @@ impl Workspace {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.path.join(name)
     }
 
     fn run(&self, script: &str) -> Output {
         let mut shell = Command::new("bash");
-        shell
-            .args(["-ec", &format!("IFS=; {script}")])
-            .current_dir(self.0.path())
-            .env("RS_REGISTRY", &*SERVER);
+        shell.args(["-ec", &format!("IFS=; {script}")]).current_dir(&self.path).env("RS_REGISTRY", &*SERVER);
         shell
             .env("SCRIPT", concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/certificates.sh"))
             .output()
@@ -78,7 +80,7 @@ impl Workspace {
     }
 
     fn mode(&self, name: impl AsRef<Path>) -> u32 {
-        self.0.path().join(name).metadata().unwrap().permissions().mode() & 0o777
+        self.path.join(name).metadata().unwrap().permissions().mode() & 0o777
     }
 
     /// All files but the binary.

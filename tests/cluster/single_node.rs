@@ -10,8 +10,8 @@ use std::{fs, thread};
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa};
 use rs_registry_testkit::{
-    Document, Request, SERVER, ServerProcess, StopOnDrop, applications, free_addr, is_free, run, run_err,
-    run_ok, until,
+    Document, Request, SERVER, ServerProcess, StopOnDrop, TestDir, applications, free_addr, is_free, run,
+    run_err, run_ok, until,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
@@ -53,7 +53,7 @@ fn wait_exit(mut node: ServerProcess, code: i32) -> String {
 
 #[test]
 fn default_node_persists_its_registry_and_logs_where() {
-    let (dir, (http, _)) = (tempfile::tempdir().unwrap(), free_addr_pair());
+    let (dir, (http, _)) = (TestDir::temporary(), free_addr_pair());
     let mut node = serve_with_defaults(dir.path(), http);
     wait_ready(&mut node, http);
     let instance = Document::new("ORDERS", "orders-1");
@@ -75,7 +75,7 @@ fn default_node_persists_its_registry_and_logs_where() {
 
 #[test]
 fn partly_configured_member_does_not_bootstrap() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let log =
         wait_exit(serve(dir.path(), &[("NODE_ID", "2".into()), ("HTTP_ADDR", free_addr().to_string())]), 1);
     for key in ["data_dir", "peer_addr", "initial_cluster"] {
@@ -86,7 +86,7 @@ fn partly_configured_member_does_not_bootstrap() {
 
 #[test]
 fn public_default_node_names_the_variable_and_tls() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let http = format!("0.0.0.0:{}", free_addr().port());
     let log = wait_exit(serve(dir.path(), &[("DEFAULT_HTTP_ADDR", http)]), 1);
     assert!(log.contains("RS_REGISTRY_INSECURE=true") && log.contains("tls_cert_file"), "{log}");
@@ -94,7 +94,7 @@ fn public_default_node_names_the_variable_and_tls() {
 
 #[test]
 fn config_check_rejects_placeholders_and_unprotected_listeners() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let (http, peer) = (free_addr(), free_addr());
     let (port, peer_port) = (http.port(), peer.port());
     let member = format!("--node-id=1 --peer-addr={peer} --initial-cluster=1={peer}");
@@ -118,7 +118,7 @@ fn config_check_rejects_placeholders_and_unprotected_listeners() {
 
 #[test]
 fn config_check_hides_the_password_in_initial_registry() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let file = dir.path().join("node.toml");
     for value in [
         "'http://u:hunter2@eureka:8761/eureka'",
@@ -138,7 +138,7 @@ fn config_check_hides_the_password_in_initial_registry() {
 #[test]
 fn default_node_grows_into_three_under_heartbeats() {
     const INSTANCES: usize = 10;
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let (http, default_peer) = free_addr_pair();
     let https = [http, free_addr(), free_addr()];
     // Node 1 still reaches itself at its old address, as it does when it listens on 0.0.0.0.
@@ -223,8 +223,7 @@ fn default_node_grows_into_three_under_heartbeats() {
 
 #[test]
 fn the_ipv6_wildcard_serves_every_family_of_the_host() {
-    let mut cluster =
-        rs_registry_testkit::Cluster::configure_in(rs_registry_testkit::TestDir::temporary(), 1, |_| {});
+    let mut cluster = rs_registry_testkit::Cluster::configure_in(TestDir::temporary(), 1, |_| {});
     let node = &mut cluster.nodes[0];
     let ipv4 = node.spec.http;
     node.spec.http.set_ip("::".parse().unwrap());
@@ -248,7 +247,7 @@ fn health(dir: &Path, flags: &[&str], variables: &[(&str, &str)]) -> Result<(), 
 
 #[test]
 fn health_uses_the_variables_of_the_node_unless_it_has_urls() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let (http, _) = free_addr_pair();
     let mut node = serve_with_defaults(dir.path(), http);
     wait_ready(&mut node, http);
@@ -265,7 +264,7 @@ fn health_uses_the_variables_of_the_node_unless_it_has_urls() {
 
 #[test]
 fn health_reads_a_config_file_with_tls_and_a_base_path() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = TestDir::temporary();
     let (http, _) = free_addr_pair();
     let files = CertFiles::issue(&TestCa::new(), dir.path(), "node");
     let config = format!(

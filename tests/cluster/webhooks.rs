@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 #[test]
 fn events_are_delivered_in_order_across_failover() {
     let receiver = WebhookReceiver::start(1);
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let (secret, config) = (dir.path().join("secret"), dir.path().join("webhooks.toml"));
     fs::write(&secret, "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").expect("write secret");
     let url = format!("http://{}/hooks/T0?key=1", receiver.addr);
@@ -61,7 +61,7 @@ fn events_are_delivered_in_order_across_failover() {
 #[test]
 fn text_format_delivers_only_selected_applications() {
     let chat = WebhookReceiver::start(0);
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let config = dir.path().join("webhooks.toml");
     let table = format!(
         "[[webhook]]\nurl = \"http://{}/\"\nformat = \"Text\"\napplications = [\"bill*\"]\n",

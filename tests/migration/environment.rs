@@ -52,7 +52,7 @@ impl MigrationEnv {
 
         let eureka_addrs: Vec<SocketAddr> =
             EUREKA_HOSTS.into_iter().take(eureka_count).map(free_addr_at).collect();
-        let directory = TestDir::retained_on_failure("migration", name);
+        let directory = TestDir::named("migration", name);
         let cluster = Cluster::configure_in(directory, 3, |specs| {
             for spec in specs {
                 spec.environment.push(("RS_REGISTRY_EUREKA_PEER".to_owned(), urls(&eureka_addrs).join(",")));

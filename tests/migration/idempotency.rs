@@ -31,7 +31,7 @@ struct IdempotencyScenario {
 #[ignore = "needs a Eureka server and clients: tests/migration/run.sh"]
 fn duplicate_replication_batches_are_idempotent() {
     let runtime = rs_registry_testkit::client_runtime();
-    let cluster = Cluster::start_in(TestDir::retained_on_failure("migration", "retried"), 3, |_| {});
+    let cluster = Cluster::start_in(TestDir::named("migration", "retried"), 3, |_| {});
     let duplicator = BatchDuplicator::new();
     let peers = cluster.addrs().into_iter().map(|addr| {
         let repeater = duplicator.open(runtime.handle(), addr);
@@ -77,7 +77,7 @@ fn duplicate_replication_batches_are_idempotent() {
 #[test]
 #[ignore = "needs a Eureka server and clients: tests/migration/run.sh"]
 fn instances_that_stop_just_after_a_heartbeat_stay_removed() {
-    let cluster = Cluster::start_in(TestDir::retained_on_failure("migration", "stopped"), 3, |_| {});
+    let cluster = Cluster::start_in(TestDir::named("migration", "stopped"), 3, |_| {});
     let addrs = cluster.addrs();
     let peers = addrs.iter().copied().map(service_url).collect();
     let log_file = cluster.scratch("eureka.log");

@@ -61,7 +61,7 @@ fn follow_guide(heading: &str, eureka: &mut EurekaServer, cluster: &mut Cluster,
 fn replacing_the_only_eureka_server_fails_no_call() {
     let events = Arc::new(EventLog::new());
     let _print = PrintOnFailure(events.clone());
-    let mut cluster = Cluster::configure_in(TestDir::retained_on_failure("migration", "in-place"), 1, |_| {});
+    let mut cluster = Cluster::configure_in(TestDir::named("migration", "in-place"), 1, |_| {});
     let addr = free_addr();
     let mut eureka = EurekaServer::standalone(addr, cluster.scratch("eureka.log"));
     eureka.start();

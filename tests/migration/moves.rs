@@ -147,7 +147,7 @@ impl World {
 #[ignore = "needs a Eureka server: tests/migration/run.sh"]
 fn both_sides_list_every_live_instance_or_report_it() {
     let eureka_addr = free_addr();
-    let mut cluster = Cluster::start_in(TestDir::retained_on_failure("migration", "moves"), 1, |specs| {
+    let mut cluster = Cluster::start_in(TestDir::named("migration", "moves"), 1, |specs| {
         specs[0].extra_flags = vec![
             format!("--eureka-peer={}", service_url(eureka_addr)),
             "--self-preservation=false".to_owned(),

@@ -71,8 +71,7 @@ fn migrating_from_the_only_eureka_server_and_back_fails_no_call() {
 
 impl SideBySide {
     fn start_on_eureka(events: &Arc<EventLog>) -> Self {
-        let cluster =
-            Cluster::configure_in(TestDir::retained_on_failure("migration", "side-by-side"), 3, |_| {});
+        let cluster = Cluster::configure_in(TestDir::named("migration", "side-by-side"), 3, |_| {});
         let mut eureka = EurekaServer::standalone(free_addr(), cluster.scratch("eureka.log"));
         eureka.start();
         let instances = PhasedInstances::start("original", eureka.addr);

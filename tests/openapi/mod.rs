@@ -30,7 +30,7 @@ fn run(dir: &Path, program: &str, arguments: &[&str]) {
 #[test]
 #[ignore = "needs openapi-python-client: tests/openapi/run.sh"]
 fn generated_python_client_works() {
-    let dir = TestDir::retained_on_failure("openapi", "python");
+    let dir = TestDir::named("openapi", "python");
     let cluster = users::start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let document = Request::get("/api/openapi.json").with(&users::basic("reader", PASSWORD)).expect(addr);

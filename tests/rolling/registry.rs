@@ -22,7 +22,7 @@ impl Registry {
         let jar = rs_registry_testkit::repository_root().join("target/differential/server.jar");
         assert!(jar.exists(), "{} is missing; run tests/rolling/run.sh", jar.display());
         let addr = free_addr();
-        let directory = TestDir::retained_on_failure("rolling", &format!("eureka-{}", addr.port()));
+        let directory = TestDir::named("rolling", &format!("eureka-{}", addr.port()));
         let mut command = Command::new("java");
         command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-jar"]).arg(jar);
         // Ignore the jar's bundled configuration, which disables caches for other tests.
@@ -41,7 +41,7 @@ impl Registry {
     }
 
     pub fn rs_registry() -> Self {
-        Self::RsRegistry(Cluster::start_in(TestDir::retained_on_failure("rolling", "ours"), 3, |_| ()))
+        Self::RsRegistry(Cluster::start_in(TestDir::named("rolling", "ours"), 3, |_| ()))
     }
 
     pub fn addrs(&self) -> Vec<SocketAddr> {

@@ -62,7 +62,7 @@ impl OutputDir {
 
     /// Creates an empty data directory. Avoids the temp directory, which may be a tmpfs where syncs are free.
     pub fn data_dir(&self, server: &str) -> TestDir {
-        TestDir::retained_on_failure(self.name, &format!("data-{server}"))
+        TestDir::named(self.name, &format!("data-{server}"))
     }
 
     pub fn write(&self, file: &str, content: impl AsRef<[u8]>) -> anyhow::Result<()> {

@@ -1,14 +1,13 @@
-//! A test cluster of real server processes, and the directory for its logs and data.
+//! A test cluster of real server processes.
 
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::{fs, thread};
-
-use tempfile::TempDir;
 
 use crate::http::Credentials;
 use crate::node::{ClusterView, Node, NodeBinary, NodeSpec, Timers, worker_threads};
 use crate::process::{free_addr, free_addr_at, raise_file_limit, until};
+use crate::test_dir::TestDir;
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
@@ -177,61 +176,4 @@ fn specs(dir: &Path, size: u64) -> Vec<NodeSpec> {
         }
     };
     addrs.into_iter().map(spec).collect()
-}
-
-/// A directory that is deleted on drop. `RetainedOnFailure` is left in place if the test failed.
-pub enum TestDir {
-    Temporary(TempDir),
-    RetainedOnFailure(PathBuf),
-}
-
-impl TestDir {
-    pub fn temporary() -> Self {
-        Self::Temporary(
-            tempfile::tempdir()
-                .unwrap_or_else(|error| panic!("cannot create a temporary directory: {error}")),
-        )
-    }
-
-    /// Creates an empty directory at `target/SUITE/NAME`.
-    pub fn retained_on_failure(suite: &str, name: &str) -> Self {
-        let target = crate::process::target_dir();
-        let path = target.join(suite).join(name);
-        if path.exists() {
-            fs::remove_dir_all(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        }
-        fs::create_dir_all(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        Self::RetainedOnFailure(path)
-    }
-
-    pub fn path(&self) -> &Path {
-        match self {
-            Self::Temporary(dir) => dir.path(),
-            Self::RetainedOnFailure(path) => path,
-        }
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        if let Self::RetainedOnFailure(path) = self {
-            if thread::panicking() {
-                eprintln!("--- retained: {}", path.display());
-            } else if let Err(error) = fs::remove_dir_all(&*path) {
-                eprintln!("{} cannot be deleted: {error}", path.display());
-            }
-        }
-    }
-}
-
-pub fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("create directory");
-    for entry in fs::read_dir(from).expect("read directory") {
-        let entry = entry.expect("directory entry");
-        if entry.file_type().expect("file type").is_dir() {
-            copy_dir(&entry.path(), &to.join(entry.file_name()))
-        } else {
-            fs::copy(entry.path(), to.join(entry.file_name())).expect("copy file");
-        }
-    }
 }

@@ -1,7 +1,8 @@
 //! Runs `rs-registry dev` on free ports.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader};
+use std::fs::File;
+use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
@@ -12,9 +13,10 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::liveness::Liveness;
 use crate::node::{THREADS_VARIABLE, worker_threads};
-use crate::{Credentials, Request, SERVER, free_addr, until};
+use crate::{Credentials, Request, SERVER, TestDir, free_addr, until};
 
 const NODES: u16 = 3;
+const LOG_FILE: &str = "dev.log";
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct DevCluster {
@@ -24,6 +26,8 @@ pub struct DevCluster {
     pub commands: Vec<String>,
     /// The lines printed after the banner.
     pub output: mpsc::Receiver<String>,
+    /// Holds only the log: `dev` deletes the data when it exits.
+    dir: TestDir,
 }
 
 impl DevCluster {
@@ -39,8 +43,15 @@ impl DevCluster {
             .expect("spawn dev");
         let output = BufReader::new(process.stdout.take().expect("piped stdout"));
         let (send, lines) = mpsc::channel();
+        let dir = TestDir::temporary();
+        let mut log = File::create(dir.path().join(LOG_FILE)).expect("create the log file");
         // Drain stdout until EOF so the nodes never block on a full pipe.
-        thread::spawn(move || output.lines().map_while(Result::ok).for_each(|line| drop(send.send(line))));
+        thread::spawn(move || {
+            for line in output.lines().map_while(Result::ok) {
+                let _ = writeln!(log, "{line}");
+                let _ = send.send(line);
+            }
+        });
         let deadline = Instant::now() + START_TIMEOUT;
         let next = || lines.recv_timeout(deadline.saturating_duration_since(Instant::now()));
         let banner: Vec<String> =
@@ -49,7 +60,7 @@ impl DevCluster {
         let examples =
             banner.windows(2).filter(|pair| pair[0].starts_with("# ") && !pair[0].starts_with("# Spring"));
         let commands = examples.map(|pair| pair[1].clone()).collect();
-        let cluster = Self { process, first_port, commands, output: lines };
+        let cluster = Self { process, first_port, commands, output: lines, dir };
         assert!(cluster.commands.len() >= 2, "no example commands: {banner:#?}");
         cluster
     }

@@ -20,13 +20,14 @@ mod probes;
 mod process;
 mod registry;
 pub mod test_ca;
+mod test_dir;
 pub mod test_issuer;
 pub mod users;
 pub mod webhook;
 
 pub use arbitrary::search_size;
 pub use clients::{ClientResponse, FailoverClient, Operation, OperationLoad, ReaderPool, client_runtime};
-pub use cluster::{Cluster, TestDir, copy_dir};
+pub use cluster::Cluster;
 pub use http::{Connection, Credentials, Request, Response, exchange, gzip, retry_on_eintr};
 pub use http2::{Frame, FrameConnection};
 pub use node::{
@@ -38,3 +39,4 @@ pub use process::{
     repository_root, resident_kib, run, run_err, run_ok, until, until_within, wait_for_loopback,
 };
 pub use registry::{Applications, Document, MetricSamples, applications};
+pub use test_dir::{TestDir, copy_dir};

@@ -5,7 +5,7 @@ use std::io::Write;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use rs_registry_testkit::{Cluster, Request, run, run_err, run_ok};
+use rs_registry_testkit::{Cluster, Request, TestDir, run, run_err, run_ok};
 use serde_json::{Value, json};
 
 use super::document;
@@ -28,7 +28,7 @@ fn lease(interval: u32, duration: u32) -> Value {
 
 /// Checks these dumps, and returns the output without the lines that name the files.
 fn check(dumps: &[&[u8]]) -> String {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = TestDir::temporary();
     let mut arguments = vec!["import".to_owned(), "--dry-run".to_owned()];
     for (index, dump) in dumps.iter().enumerate() {
         let path = dir.path().join(index.to_string());

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use rs_registry_testkit::{Cluster, MetricSamples, Request, SERVER, applications, until};
+use rs_registry_testkit::{Cluster, MetricSamples, Request, SERVER, TestDir, applications, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -16,13 +16,13 @@ use super::{document, without_server_fields};
 pub(super) struct ImportProcess {
     child: Child,
     log: PathBuf,
-    _dir: tempfile::TempDir,
+    _dir: TestDir,
 }
 
 impl ImportProcess {
     /// Starts the import and waits until the first pass is done.
     pub(super) fn start(from: &str, to: SocketAddr) -> Self {
-        let dir = tempfile::tempdir().expect("create temp dir");
+        let dir = TestDir::temporary();
         let log = dir.path().join("log");
         let log_file = File::create(&log).expect("create log file");
         let mut command = Command::new(&*SERVER);

@@ -1,7 +1,7 @@
 //! One-shot `import`, without `--follow`.
 
 use rs_registry_testkit::users::{PASSWORD, start_node_with_auth};
-use rs_registry_testkit::{Cluster, Document, Request, applications, run_err, run_ok};
+use rs_registry_testkit::{Cluster, Document, Request, TestDir, applications, run_err, run_ok};
 use serde_json::json;
 
 use super::fake::{FakeImportServer, instance, raw_response};
@@ -135,7 +135,7 @@ fn unreachable_source_is_reported_and_skipped() {
 
 #[test]
 fn source_and_cluster_may_both_require_credentials() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let (source, target) = (
         start_node_with_auth(&dir.path().join("there.toml"), &[]),
         start_node_with_auth(&dir.path().join("here.toml"), &[]),

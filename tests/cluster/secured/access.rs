@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rs_registry_testkit::users::{
     PASSWORD, basic, bearer, hash_secret, start_node_with_auth, write_auth_file,
 };
-use rs_registry_testkit::{Cluster, Credentials, Document, Node, Request, until};
+use rs_registry_testkit::{Cluster, Credentials, Document, Node, Request, TestDir, until};
 use serde_json::{Value, json};
 
 fn status(request: Request, credentials: &Credentials, addr: SocketAddr) -> u16 {
@@ -17,7 +17,7 @@ fn status(request: Request, credentials: &Credentials, addr: SocketAddr) -> u16 
 
 #[test]
 fn roles_restrict_user_operations() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let document = Document::new("ROLES", "i-1");
@@ -37,7 +37,7 @@ fn roles_restrict_user_operations() {
 
 #[test]
 fn requests_without_valid_credentials_get_a_401() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let apps = || Request::get("/eureka/apps");
@@ -67,7 +67,7 @@ fn requests_without_valid_credentials_get_a_401() {
 
 #[test]
 fn previous_password_is_logged_and_counted_but_not_audited_as_wrong() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let file = dir.path().join("auth.toml");
     let mut cluster = start_node_with_auth(&file, &[]);
     let addr = cluster.addrs()[0];
@@ -114,7 +114,7 @@ fn previous_password_is_logged_and_counted_but_not_audited_as_wrong() {
 
 #[test]
 fn override_records_user_and_reason() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let mut cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let writer = basic("writer", PASSWORD);
@@ -159,7 +159,7 @@ fn override_records_user_and_reason() {
 #[test]
 fn user_names_are_logged_only_if_format_supports_them() {
     for (flags, records_user) in [(&["--max-format", "3"][..], false), (&[], true)] {
-        let dir = tempfile::tempdir().expect("create temp dir");
+        let dir = TestDir::temporary();
         let mut cluster = start_node_with_auth(&dir.path().join("auth.toml"), flags);
         let (addr, writer) = (cluster.addrs()[0], basic("writer", PASSWORD));
         let document = Document::new("ORDERS", "o-1");
@@ -180,7 +180,7 @@ fn user_names_are_logged_only_if_format_supports_them() {
 
 #[test]
 fn auth_file_changes_apply_immediately() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let file = dir.path().join("auth.toml");
     let cluster = start_node_with_auth(&file, &[]);
     let addr = cluster.addrs()[0];
@@ -197,7 +197,7 @@ fn auth_file_changes_apply_immediately() {
 
 #[test]
 fn an_emptied_auth_file_does_not_lock_out_clients() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let file = dir.path().join("auth.toml");
     let mut cluster = start_node_with_auth(&file, &[]);
     let addr = cluster.addrs()[0];
@@ -235,7 +235,7 @@ fn an_emptied_auth_file_does_not_lock_out_clients() {
 
 #[test]
 fn watch_streams_close_when_permissions_are_revoked() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let file = dir.path().join("auth.toml");
     let cluster = start_node_with_auth(&file, &[]);
     let addr = cluster.addrs()[0];
@@ -277,7 +277,7 @@ fn read_until(stream: &mut TcpStream, delimiter: &str) -> String {
 
 #[test]
 fn every_write_is_audited_and_names_cannot_forge_lines() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let document = Document::new("AUDIT", "i-1\n{\"who\":\"admin\"}");
@@ -320,7 +320,7 @@ fn renewals_are_audited_with_audit_all() {
 #[test]
 fn debug_log_explains_decisions_without_secrets() {
     const SECRET: &str = "s3cr3t-value";
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let flags = ["--log-filter", "warn,rs_registry::http=debug", "--self-preservation", "false"];
     let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &flags);
     let (node, addr, writer) = (&cluster.nodes[0], cluster.addrs()[0], basic("writer", PASSWORD));

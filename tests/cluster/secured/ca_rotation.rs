@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rs_registry_testkit::test_ca::tls_client_config_from;
 use rs_registry_testkit::{
-    ChildProcess, Cluster, Credentials, Document, Request, SERVER, StopOnDrop, free_addr, until,
+    ChildProcess, Cluster, Credentials, Document, Request, SERVER, StopOnDrop, TestDir, free_addr, until,
 };
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -48,7 +48,7 @@ fn documented_rotation_fails_no_heartbeat() {
     let lines = section.expect("the rotation's section").lines();
     let steps: Vec<&str> = lines.filter(|line| line.trim().starts_with(&format!("{INIT} --"))).collect();
     assert_eq!(steps.len(), 3, "{steps:?}");
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let (secrets, client_ca) = (dir.path().join("secrets"), dir.path().join("client-ca.pem"));
     let installed = |id: u64, name: &str| dir.path().join(format!("{id}-{name}"));
     let deploy = |id: u64| {

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 use rs_registry_testkit::test_ca::{CertFiles, HOST, IssuedCert, TestCa, tls_client_config};
-use rs_registry_testkit::{Cluster, Connection, MetricSamples, NodeSpec, free_addr, until};
+use rs_registry_testkit::{Cluster, Connection, MetricSamples, NodeSpec, TestDir, free_addr, until};
 
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -31,7 +31,7 @@ fn node(ca: &TestCa, issued: &IssuedCert, dir: &Path) -> Cluster {
 
 #[test]
 fn certificate_near_expiry_is_logged() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let now = SystemTime::now();
     let ca = TestCa::expiring_at(now + 40 * DAY);
     let cluster = node(&ca, &ca.issue_until(HOST, now + 20 * DAY), dir.path());
@@ -50,7 +50,7 @@ fn certificate_near_expiry_is_logged() {
 
 #[test]
 fn host_mismatch_is_logged_at_startup_and_on_rejection() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let ca = TestCa::new();
     let cluster = node(&ca, &ca.issue("node1.internal"), dir.path());
     let node = &cluster.nodes[0];
@@ -62,11 +62,11 @@ fn host_mismatch_is_logged_at_startup_and_on_rejection() {
 
 #[test]
 fn expired_certificate_rejected_by_client_is_logged() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let ca = TestCa::new();
     let files = CertFiles { cert: dir.path().join("cert.pem"), key: dir.path().join("key.pem") };
     write_cert(&files, &ca.issue_until(HOST, SystemTime::now() - DAY));
-    let mut cluster = Cluster::configure_in(rs_registry_testkit::TestDir::temporary(), 1, |specs| {
+    let mut cluster = Cluster::configure_in(TestDir::temporary(), 1, |specs| {
         specs[0].extra_flags = files.flags("--tls-cert-file", "--tls-key-file");
         specs[0].credentials.tls = Some(tls_client_config(&ca));
     });

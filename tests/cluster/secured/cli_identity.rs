@@ -9,9 +9,8 @@ use std::time::{Duration, SystemTime};
 use rs_registry_testkit::test_ca::{CertFiles, IssuedCert, TestCa, tls_client_config};
 use rs_registry_testkit::test_issuer::TestIssuer;
 use rs_registry_testkit::users::{PASSWORD, enable_auth, write_auth_file};
-use rs_registry_testkit::{Cluster, Document, Request, SERVER, free_addr, until};
+use rs_registry_testkit::{Cluster, Document, Request, SERVER, TestDir, free_addr, until};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use crate::import::fake::{FakeImportServer, instance, raw_response};
 use crate::run::{CONTROL_FILE_ENV, service};
@@ -23,12 +22,12 @@ struct Fixture {
     issuer: TestIssuer,
     /// A second issuer, whose keys the node cannot fetch.
     failing_provider: FakeImportServer,
-    dir: TempDir,
+    dir: TestDir,
 }
 
 impl Fixture {
     fn start() -> Self {
-        let dir = tempfile::tempdir().expect("create temp dir");
+        let dir = TestDir::temporary();
         let (ca, client_ca, issuer) = (TestCa::new(), TestCa::new(), TestIssuer::new("https://sso.example"));
         let failing_provider = FakeImportServer::start(|_| raw_response(503, "", ""));
         let path = |name: &str| dir.path().join(name);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
-use rs_registry_testkit::{Cluster, Connection, Credentials, Document, Request, until};
+use rs_registry_testkit::{Cluster, Connection, Credentials, Document, Request, TestDir, until};
 use rustls::ClientConfig;
 use tonic::Code;
 
@@ -15,7 +15,7 @@ use crate::xds::{XdsClient, XdsConnectOptions};
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts a node with a certificate issued by `ca`, and also returns the certificate files.
-fn start_tls_node(ca: &TestCa, dir: &tempfile::TempDir) -> (Cluster, CertFiles) {
+fn start_tls_node(ca: &TestCa, dir: &TestDir) -> (Cluster, CertFiles) {
     let files = CertFiles::issue(ca, dir.path(), "node");
     let credentials = Credentials { tls: Some(tls_client_config(ca)), authorization: None };
     let cluster = Cluster::start_prepared(1, |specs| {
@@ -27,7 +27,7 @@ fn start_tls_node(ca: &TestCa, dir: &tempfile::TempDir) -> (Cluster, CertFiles) 
 
 #[test]
 fn clients_are_served_with_tls_only() {
-    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca, dir) = (TestCa::new(), TestDir::temporary());
     let (cluster, _files) = start_tls_node(&ca, &dir);
     let spec = &cluster.nodes[0].spec;
     let document = Document::new("TLS", "i-1");
@@ -44,7 +44,7 @@ fn clients_are_served_with_tls_only() {
 
 #[test]
 fn certificate_reload_keeps_existing_connections() {
-    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca, dir) = (TestCa::new(), TestDir::temporary());
     let (cluster, files) = start_tls_node(&ca, &dir);
     let spec = &cluster.nodes[0].spec;
     let before = spec.credentials.tls.as_ref().expect("TLS");
@@ -72,7 +72,7 @@ fn certificate_reload_keeps_existing_connections() {
 
 #[test]
 fn stalled_handshake_does_not_delay_other_clients() {
-    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca, dir) = (TestCa::new(), TestDir::temporary());
     let (cluster, _files) = start_tls_node(&ca, &dir);
     let spec = &cluster.nodes[0].spec;
     let mut stalled = Connection::open(spec.http, IO_TIMEOUT).expect("connect");
@@ -85,7 +85,7 @@ fn stalled_handshake_does_not_delay_other_clients() {
 /// xDS clients with TLS and token authentication.
 #[test]
 fn grpc_stream_over_tls_closes_when_token_is_revoked() {
-    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca, dir) = (TestCa::new(), TestDir::temporary());
     let (files, users) = (CertFiles::issue(&ca, dir.path(), "node"), dir.path().join("auth.toml"));
     write_auth_file(&users, PASSWORD);
     let cluster = Cluster::start_prepared(1, |specs| {
@@ -119,7 +119,7 @@ fn grpc_stream_over_tls_closes_when_token_is_revoked() {
 /// All security features together: three nodes with peer TLS, client TLS, users and tokens.
 #[test]
 fn secured_cluster_survives_leader_failure() {
-    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca, dir) = (TestCa::new(), TestDir::temporary());
     let (ca_file, auth_file) = (dir.path().join("ca.pem"), dir.path().join("auth.toml"));
     std::fs::write(&ca_file, ca.pem()).expect("write CA certificate");
     write_auth_file(&auth_file, PASSWORD);

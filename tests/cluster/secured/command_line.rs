@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Command, Output};
 
 use rs_registry_testkit::users::{PASSWORD, start_node_with_auth};
-use rs_registry_testkit::{Document, SERVER};
+use rs_registry_testkit::{Document, SERVER, TestDir};
 
 /// A quick invocation of each subcommand that connects to a node.
 const COMMANDS: [&str; 7] = [
@@ -27,7 +27,7 @@ fn run(command: &str, url: &str, options: &[(&str, &str)], env_vars: &[(&str, &s
 
 #[test]
 fn every_command_accepts_password_and_token_credentials() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let spec = &cluster.nodes[0].spec;
     let addr = spec.http;

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
 use rs_registry_testkit::users::{PASSWORD, basic, enable_auth, start_node_with_auth, write_auth_file};
-use rs_registry_testkit::{Cluster, Credentials, Document, Request, free_addr, run_err, until};
+use rs_registry_testkit::{Cluster, Credentials, Document, Request, TestDir, free_addr, run_err, until};
 
 use crate::run::RunProcess;
 
@@ -18,7 +18,7 @@ fn replace_with_fifo(file: &Path) {
 
 #[test]
 fn every_file_has_a_size_limit() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let config = |name: &str, text: &str| {
         fs::write(dir.path().join(name), text).expect("write config file");
         format!("--config {}", dir.path().join(name).display())
@@ -59,7 +59,7 @@ fn every_file_has_a_size_limit() {
 
 #[test]
 fn hung_reload_is_reported_and_blocks_nothing_else() {
-    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca, dir) = (TestCa::new(), TestDir::temporary());
     let (files, auth_file) = (CertFiles::issue(&ca, dir.path(), "node"), dir.path().join("auth.toml"));
     write_auth_file(&auth_file, PASSWORD);
     let mut cluster = Cluster::start_prepared(1, |specs| {
@@ -86,7 +86,7 @@ fn hung_reload_is_reported_and_blocks_nothing_else() {
 
 #[test]
 fn run_reloads_its_token_and_keeps_renewing_when_the_file_hangs() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let (spec, token) = (&cluster.nodes[0].spec, dir.path().join("token"));
     fs::write(&token, "ci.stale password").expect("write token file");

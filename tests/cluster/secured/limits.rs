@@ -33,7 +33,7 @@ fn rate_limit_returns_429_and_exempts_probes() {
 
 #[test]
 fn requests_over_concurrency_limit_are_rejected_immediately() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &["--max-requests-in-flight", "1"]);
     let spec = &cluster.nodes[0].spec;
     let writer = basic("writer", PASSWORD);
@@ -65,7 +65,7 @@ const MAX_RENEWAL_LATENCY: Duration = Duration::from_secs(2);
 /// A flood of wrong passwords does not delay authenticated clients.
 #[test]
 fn renewals_stay_fast_during_password_flood() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let (document, writer) = (Document::new("FLOOD", "i-1"), basic("writer", PASSWORD));
@@ -106,7 +106,7 @@ const WRONG_CLIENTS: u64 = 160;
 /// All clients share one address, as behind a proxy. Some repeat stale credentials, and others keep guessing.
 #[test]
 fn stale_passwords_do_not_lock_out_valid_clients_after_a_reload_or_restart() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let file = dir.path().join("auth.toml");
     let mut cluster = start_node_with_auth(&file, &[]);
     let addr = cluster.addrs()[0];

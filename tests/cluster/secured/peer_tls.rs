@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
-use rs_registry_testkit::{Cluster, Connection, Document, Node, NodeSpec, Timers, free_addr, until};
+use rs_registry_testkit::{Cluster, Connection, Document, Node, NodeSpec, TestDir, Timers, free_addr, until};
 use rustls::ClientConfig;
 
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,7 +38,7 @@ fn cluster(ca: &TestCa, dir: &Path) -> Cluster {
 
 #[test]
 fn mtls_cluster_survives_certificate_rotation() {
-    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca, dir) = (TestCa::new(), TestDir::temporary());
     let mut cluster = cluster(&ca, dir.path());
     let document = Document::new("MTLS", "i-1");
     for addr in cluster.addrs() {
@@ -66,7 +66,7 @@ fn mtls_cluster_survives_certificate_rotation() {
 #[test]
 fn peers_without_trusted_certificate_are_rejected() {
     let (ca, other_ca) = (TestCa::new(), TestCa::new());
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let cluster = cluster(&ca, dir.path());
     let spec = &cluster.nodes[0].spec;
     assert_closed(&mut Connection::open(spec.peer, IO_TIMEOUT).expect("connect"), "without TLS");
@@ -85,7 +85,7 @@ fn peers_without_trusted_certificate_are_rejected() {
 #[test]
 fn node_with_wrong_ca_or_no_tls_cannot_join() {
     let (ca, other_ca) = (TestCa::new(), TestCa::new());
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let mut cluster = cluster(&ca, dir.path());
     cluster.nodes[2].kill();
     cluster.leader();

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, hash_secret, write_auth_file};
-use rs_registry_testkit::{Cluster, Document, Request, run, until, until_within};
+use rs_registry_testkit::{Cluster, Document, Request, TestDir, run, until, until_within};
 use serde_json::json;
 
 use crate::import::fake::FakeImportServer;
@@ -27,7 +27,7 @@ fn write_scoped_auth_file(file: &Path, hash: &str, applications: &str) {
 
 #[test]
 fn denied_client_registers_after_permission_is_granted() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let (file, token) = (dir.path().join("auth.toml"), dir.path().join("token"));
     let hash = hash_secret(PASSWORD);
     write_scoped_auth_file(&file, &hash, r#"["DEV-*"]"#);
@@ -63,7 +63,7 @@ fn denied_client_registers_after_permission_is_granted() {
 
 #[test]
 fn commands_report_why_access_was_denied() {
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let (file, token) = (dir.path().join("auth.toml"), dir.path().join("token"));
     write_scoped_auth_file(&file, &hash_secret(PASSWORD), "\"DEV-*\"");
     fs::write(&token, format!("dev.{PASSWORD}\n")).expect("write token file");

@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
 use rs_registry_testkit::users::{PASSWORD, enable_auth, hash_secret, write_auth_file};
-use rs_registry_testkit::{Cluster, env_value, free_addr, run, until};
+use rs_registry_testkit::{Cluster, TestDir, env_value, free_addr, run, until};
 
 const SECRET: &str = "Zq7xK2vN9pLw4RtY8mBc3HdF6gJs5TaE";
 /// This many consecutive bytes of a secret count as a leak.
@@ -58,7 +58,7 @@ fn auth_file_text(hash: &str) -> String {
 #[test]
 fn commands_never_print_a_secret() {
     let mut rng = StdRng::seed_from_u64(env_value("SEED").unwrap_or(1));
-    let dir = tempfile::tempdir().expect("create temp dir");
+    let dir = TestDir::temporary();
     let (file, tables) = (dir.path().join("file"), dir.path().join("tables.toml"));
     let files = CertFiles::issue(&TestCa::new(), dir.path(), "node");
     let (path, cert) = (file.display(), files.cert.display());
@@ -132,7 +132,7 @@ fn commands_never_print_a_secret() {
 
 #[test]
 fn failed_reloads_never_log_a_secret() {
-    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
+    let (ca, dir) = (TestCa::new(), TestDir::temporary());
     let (files, auth_file) = (CertFiles::issue(&ca, dir.path(), "node"), dir.path().join("auth.toml"));
     write_auth_file(&auth_file, PASSWORD);
     let cluster = Cluster::start_prepared(1, |specs| {
