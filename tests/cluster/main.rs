@@ -23,6 +23,7 @@ mod divergence;
 mod dns;
 mod drain;
 mod drain_faults;
+mod elections;
 mod eureka_peers;
 mod file_limit;
 mod from_eureka;
