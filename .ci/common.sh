@@ -8,7 +8,7 @@ cd "$ci_dir/.." || exit
 
 # Variables left over from a debugging session must not change what CI tests.
 unset CARGO_TARGET_DIR NODE_BINARY RUSTFLAGS TEST_PROFILE TEST_TIMERS TEST_WORKERS SOAK_SECS CLIENTS SEED FAULTS
-unset "${!SIM_@}" "${!CHAOS_@}" "${!POWER_CUT_@}" "${!EUREKA_TEST_@}"
+unset "${!SIM_@}" "${!CHAOS_@}" "${!POWER_CUT_@}" "${!EUREKA_TEST_@}" "${!PROPTEST_@}"
 # Panic messages include their line even without debug info.
 export CARGO_PROFILE_DEV_DEBUG=false CARGO_TERM_COLOR=never LONG_SEARCHES=1 PATH="$PATH:/usr/sbin"
 # A CI job compiles once. Elsewhere, share the debug build with `cargo test`.

@@ -17,6 +17,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use proptest::test_runner::RngSeed;
 use rs_registry::http::{QueryParameters, resolve_route};
 use rs_registry_testkit::search_size;
 
@@ -31,6 +32,16 @@ fn properties_hold_for_the_whole_corpus() {
             assert!(result.is_ok(), "{kind:?} {name}");
         }
     }
+}
+
+/// Without a seed, each `cargo test` would be a new search, which can fail for any user.
+#[test]
+fn property_tests_have_a_seed() {
+    let seed = ProptestConfig::default().rng_seed;
+    assert!(
+        matches!(seed, RngSeed::Fixed(_)),
+        "run Cargo in the repository, so that it reads .cargo/config.toml"
+    );
 }
 
 /// Guards against vacuous properties: they check nothing if every registration is rejected.
