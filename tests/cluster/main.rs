@@ -25,6 +25,7 @@ mod drain;
 mod drain_faults;
 mod elections;
 mod eureka_peers;
+mod failed_tests;
 mod file_limit;
 mod from_eureka;
 mod full_disk;

@@ -11,10 +11,10 @@ optimized_build=(-p rs-registry-suites --profile "${TEST_PROFILE:-quick}" --feat
 
 # run_tests PREFIX CARGO_ARG... -- [FILTER | LIBTEST_OPTION]...
 #
-# Runs the tests whose names start with PREFIX and contain one of the filters. Unlike `cargo test`, it fails if any
-# filter matches no test, so a renamed test cannot drop out of CI unnoticed.
+# Runs the tests whose names start with PREFIX and contain one of the filters, or with --exact equal one. Unlike
+# `cargo test`, it fails if any filter matches no test, so a renamed test cannot drop out of CI unnoticed.
 run_tests() {
-    local prefix=$1 cargo=(cargo test) filters=() options=() selected=() listing filter name matches
+    local prefix=$1 cargo=(cargo test) filters=() options=() selected=() exact='' listing filter name matches
     shift
     while [ "$1" != -- ]; do
         cargo+=("$1")
@@ -27,10 +27,7 @@ run_tests() {
                 options+=("$1" "$2")
                 shift
                 ;;
-            --exact)
-                echo "--exact is not supported: pass the full test name as a filter" >&2
-                return 2
-                ;;
+            --exact) exact=1 ;;
             -*) options+=("$1") ;;
             *) filters+=("$1") ;;
         esac
@@ -42,7 +39,7 @@ run_tests() {
     for filter in "${filters[@]}"; do
         matches=0
         while read -r name; do
-            if [[ $name == "$prefix"* && $name == *"$filter"* ]]; then
+            if [[ $name == "$prefix"* && $name == *"$filter"* && (-z $exact || $name == "$filter") ]]; then
                 selected+=("$name")
                 matches=$((matches + 1))
             fi

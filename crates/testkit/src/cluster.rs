@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::http::Credentials;
 use crate::node::{ClusterView, Node, NodeBinary, NodeSpec, Timers, worker_threads};
 use crate::process::{free_addr, free_addr_at, raise_file_limit, until};
+use crate::safety;
 use crate::test_dir::TestDir;
 
 pub struct Cluster {
@@ -146,6 +147,13 @@ impl Cluster {
             }
         }
         Ok(views)
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        let servers: Vec<_> = self.nodes.iter().map(Node::server_under_test).collect();
+        safety::check_servers(&servers);
     }
 }
 

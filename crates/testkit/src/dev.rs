@@ -13,6 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::liveness::Liveness;
 use crate::node::{THREADS_VARIABLE, worker_threads};
+use crate::safety::{self, ServerUnderTest};
 use crate::{Credentials, Request, SERVER, TestDir, free_addr, until};
 
 const NODES: u16 = 3;
@@ -81,6 +82,10 @@ impl DevCluster {
 
 impl Drop for DevCluster {
     fn drop(&mut self) {
+        let servers: Vec<_> =
+            self.addrs().map(|addr| ServerUnderTest { addr, credentials: Credentials::default() }).collect();
+        safety::check_servers(&servers);
+        safety::check_log(&self.dir.path().join(LOG_FILE));
         let checks: Vec<Liveness> = self
             .addrs()
             .map(|addr| Liveness::check(self.process.id(), addr, &Credentials::default()))

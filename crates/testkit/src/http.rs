@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -11,6 +11,7 @@ use flate2::write::GzEncoder;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
+use crate::acknowledged;
 use crate::process::until;
 
 /// Longer than the replication timeout that `NodeSpec::command` sets, so that the node's 503 arrives first.
@@ -126,7 +127,12 @@ impl Request {
             None => Connection::open(addr, self.read_timeout)?,
             Some(tls) => Connection::open_tls(addr, self.read_timeout, tls)?,
         };
-        exchange_on(connection, &self.bytes(addr), &self.method)
+        let sent_at = SystemTime::now();
+        let response = exchange_on(connection, &self.bytes(addr), &self.method)?;
+        if (200..300).contains(&response.status) {
+            acknowledged::record(addr, self, sent_at);
+        }
+        Ok(response)
     }
 
     /// Sends the request and panics if there is no response.

@@ -3,6 +3,7 @@
 //!
 //! The Rust items of this crate are internal and may change in any release.
 
+mod acknowledged;
 // A feature of the core crate would make Cargo compile the server a second time for its tests.
 #[path = "../../core/src/registry/arbitrary.rs"]
 pub mod arbitrary;
@@ -19,6 +20,7 @@ pub mod normalize;
 mod probes;
 mod process;
 mod registry;
+mod safety;
 pub mod test_ca;
 mod test_dir;
 pub mod test_issuer;

@@ -13,6 +13,7 @@ use std::{fs, thread};
 
 use crate::http::{Credentials, Request};
 use crate::process::target_dir;
+use crate::safety;
 
 /// Far longer than a busy machine delays a response.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(20);
@@ -40,11 +41,11 @@ impl Liveness {
     }
 
     pub(crate) fn assert(self) {
-        match self.failure {
-            None => {}
-            // A second panic would abort all tests.
-            Some(failure) if thread::panicking() => eprintln!("--- {failure}"),
-            Some(failure) => panic!("{failure}"),
+        let Some(failure) = self.failure else { return };
+        safety::report(&failure);
+        // A second panic would abort all tests.
+        if !thread::panicking() {
+            panic!("{failure}");
         }
     }
 }

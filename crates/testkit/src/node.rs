@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use rustix::io::retry_on_intr;
@@ -18,8 +18,9 @@ use crate::http::{Credentials, Request};
 use crate::liveness::Liveness;
 use crate::probes::assert_probes_are_confined;
 use crate::process::{
-    ChildProcess, env_value, print_log_tail, spawn_logged, until, until_within, wait_for_log_writer,
+    ChildProcess, POLL_INTERVAL, env_value, print_log_tail, spawn_logged, until, wait_for_log_writer,
 };
+use crate::safety::{self, ServerUnderTest};
 
 /// Path of the server binary: the one built with the tests, unless `NODE_BINARY` overrides it.
 pub static SERVER: LazyLock<String> =
@@ -324,12 +325,17 @@ impl Node {
     pub fn terminate(&mut self) -> ExitStatus {
         self.liveness().assert();
         self.signal(Signal::TERM);
-        let id = self.spec.id;
-        let status = until_within(STOP_TIMEOUT, &format!("node {id} exits after SIGTERM"), || {
-            self.exited().ok_or_else(|| "still running".to_owned())
-        });
-        self.child = None;
-        status
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        while Instant::now() < deadline {
+            if let Some(status) = self.exited() {
+                self.child = None;
+                return status;
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+        let hang = format!("node {} is still running {STOP_TIMEOUT:?} after SIGTERM", self.spec.id);
+        safety::report(&hang);
+        panic!("{hang}");
     }
 
     /// Sends SIGSTOP, which freezes the process but leaves its sockets open.
@@ -385,6 +391,10 @@ impl Node {
             .unwrap_or_else(|error| panic!("{signal:?} to node {}: {error}", self.spec.id));
     }
 
+    pub(crate) fn server_under_test(&self) -> ServerUnderTest {
+        ServerUnderTest { addr: self.spec.http, credentials: self.spec.credentials.clone() }
+    }
+
     /// Prints whether the node crashed, was stopped by the test, or is still running.
     fn print_process_state(&mut self) {
         let state = match self.child.as_mut().map(Child::try_wait) {
@@ -403,6 +413,9 @@ impl Drop for Node {
             self.print_process_state();
             print_log_tail(&self.spec.log_file);
         }
+        // For a node outside a `Cluster`, which would have taken its writes.
+        safety::check_servers(&[self.server_under_test()]);
+        safety::check_log(&self.spec.log_file);
         self.kill();
     }
 }
@@ -423,6 +436,8 @@ impl ServerProcess {
 
 impl Drop for ServerProcess {
     fn drop(&mut self) {
+        safety::check_servers(&[ServerUnderTest { addr: self.http, credentials: Credentials::default() }]);
+        safety::check_log(&self.process.log_file);
         let child = &mut self.process.child;
         if let Ok(None) = child.try_wait() {
             Liveness::check(child.id(), self.http, &Credentials::default()).assert();

@@ -144,7 +144,7 @@ pub fn is_free(addr: SocketAddr) -> bool {
     socket.set_reuseaddr(true).and_then(|()| socket.bind(addr)).is_ok()
 }
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The default timeout, generous enough for a loaded machine.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);

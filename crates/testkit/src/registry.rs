@@ -21,7 +21,7 @@ pub fn applications(addr: SocketAddr) -> Applications {
         let name = text(&app["name"]);
         let mut instances = BTreeMap::new();
         for instance in list(&app["instance"]) {
-            let id = id_of(instance);
+            let id = id_of(instance).unwrap_or_else(|| panic!("instance has no ID: {instance}"));
             assert!(instances.insert(id.clone(), instance.clone()).is_none(), "{name} lists {id} twice");
         }
         assert!(all.insert(name.clone(), instances).is_none(), "{name} is listed twice");
@@ -30,11 +30,10 @@ pub fn applications(addr: SocketAddr) -> Applications {
 }
 
 /// Returns an instance's effective ID: `instanceId`, then the Amazon instance ID, then the host name.
-fn id_of(instance: &Value) -> String {
+pub(crate) fn id_of(instance: &Value) -> Option<String> {
     let names = ["/instanceId", "/dataCenterInfo/metadata/instance-id", "/hostName"];
     let mut ids = names.iter().filter_map(|name| instance.pointer(name)?.as_str());
-    let id = ids.find(|id| !id.is_empty());
-    id.unwrap_or_else(|| panic!("instance has no ID: {instance}")).to_owned()
+    ids.find(|id| !id.is_empty()).map(str::to_owned)
 }
 
 fn list(value: &Value) -> &Vec<Value> {
@@ -125,7 +124,7 @@ impl Document {
     }
 }
 
-fn encode(segment: &str) -> String {
+pub(crate) fn encode(segment: &str) -> String {
     percent_encoding::utf8_percent_encode(segment, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
