@@ -12,6 +12,7 @@
 //! - `SIM_FIRST_SEED=5000` sets the first seed (default 1).
 //! - `SEED=7` runs one seed and prints its full trace.
 //! - `FAULTS=usual,empty_disk` selects the fault groups.
+//! - `SIM_MUTATIONS=false` runs the scripts of the mutation tests without their bugs.
 
 mod allocations;
 mod availability;

@@ -1,8 +1,10 @@
 //! Validates the invariant checks themselves: they must detect every injected bug.
 //!
-//! Each test scripts the faults that expose its bug, so that it depends on no particular seed.
+//! Each test scripts the faults that expose its bug, so that it depends on no particular seed. The scripts also
+//! test the server: `SIM_MUTATIONS=false` runs only their controls, as the gate does.
 
 use rs_registry::injected_bugs::InjectedBug;
+use rs_registry_testkit::env_value;
 
 use super::bug_injection::BugInjection;
 use super::disk::DiskBug;
@@ -41,17 +43,23 @@ impl From<DiskBug> for BugInjection {
 /// Asserts that `bug` causes the `expected` violation, and that the same run has no violation without it.
 #[track_caller]
 fn assert_detects(bug: impl Into<BugInjection>, scenario: &Scenario, expected: &str) {
+    if env_value("SIM_MUTATIONS") == Some(false) {
+        return assert_no_violations(scenario);
+    }
     let bug = bug.into();
     for seed in 1..=MAX_SEEDS {
         let violations = world::run(&Scenario { seed, bug, ..scenario.clone() }).violations;
         println!("{bug:?} with seed {seed}: {:?}", violations.first());
         if violations.iter().any(|violation| violation.contains(expected)) {
-            let control = Scenario { seed, ..scenario.clone() };
-            assert_eq!(world::run(&control).violations, Vec::<String>::new(), "{control:?}");
-            return;
+            return assert_no_violations(&Scenario { seed, ..scenario.clone() });
         }
     }
     panic!("{bug:?} did not cause {expected:?} with {:?}", scenario.script);
+}
+
+#[track_caller]
+fn assert_no_violations(scenario: &Scenario) {
+    assert_eq!(world::run(scenario).violations, Vec::<String>::new(), "{scenario:?}");
 }
 
 /// Runs a script `count` times, `interval_ms` apart.
