@@ -155,15 +155,18 @@ finish_run() {
             printf '  %-20s %s\n' "$name" "$result"
             [[ $result == ok* ]] || status=1
             [[ $result != FAILED* ]] || print_panics "$name" | sed 's/^/    /'
+            [ ! -e "$log_dir/$name.log" ] || sed -n 's/^flaky: /    &/p' "$log_dir/$name.log"
         done
     } >"$log_dir/summary.txt"
     cat "$log_dir/summary.txt"
     exit "$status"
 }
 
-# run_steps [--list | [--keep-going] [STEP...]]: runs the named steps, or all of them, in the order of declaration.
+# run_steps [--list | [--keep-going] [--except] [STEP...]]
+#
+# Runs the named steps, or all of them, in the order of declaration. With --except, runs all but the named steps.
 run_steps() {
-    local name
+    local name except=
     keep_going=
     case ${1:-} in
         --exec)
@@ -184,13 +187,22 @@ run_steps() {
             shift
             ;;
     esac
+    if [ "${1:-}" = --except ]; then
+        except=1
+        shift
+    fi
     for name in "$@"; do
         [ -n "${step_command[$name]:-}" ] || die "unknown step \"$name\"; --list shows the steps"
     done
     command -v ps >/dev/null || die "ps not found: install procps"
 
     selected_steps=("$@")
-    [ $# -gt 0 ] || selected_steps=("${step_names[@]}")
+    if [[ $# -eq 0 || -n $except ]]; then
+        selected_steps=()
+        for name in "${step_names[@]}"; do
+            [[ " $* " == *" $name "* ]] || selected_steps+=("$name")
+        done
+    fi
     mkdir -p "$log_dir"
     for name in "${selected_steps[@]}"; do
         rm -f "$log_dir/$name".{cpu,log,pid,result}

@@ -29,7 +29,9 @@ jobs:
             curl -fsSL -o "/usr/local/bin/$name" "https://dl.k8s.io/v1.34.3/bin/linux/amd64/$name"
             chmod +x "/usr/local/bin/$name"
           done
-      - run: .ci/full --keep-going
+      # The kubelets of that suite need cgroup v1. Ubuntu has used only v2 by default since 21.10, and GitHub has
+      # retired its last runner with v1, ubuntu-20.04.
+      - run: .ci/full --keep-going --except kubernetes
       - if: failure() || cancelled()
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
