@@ -18,6 +18,10 @@ export CARGO_PROFILE_DEV_DEBUG=false CARGO_TERM_COLOR=never LONG_SEARCHES=1 PATH
 # Every package and feature but the injected faults. Selecting the same ones each time lets Cargo reuse dependencies.
 whole_workspace=(--workspace --features rs-registry-api/openapi)
 
+# The tests of tests/cluster that need the machine to themselves, and have their own steps.
+# shellcheck disable=SC2034 # The scripts that source this file use it.
+separate_cluster_tests=(workers::soak_ quota::memory_limit_)
+
 # install_tools [COMMAND=PACKAGE]...: installs the Debian packages that both tiers need, and those given, if missing.
 install_tools() {
     local entry missing=() as_root=()
@@ -100,27 +104,23 @@ source_tests() {
     cargo test "${whole_workspace[@]}" --test docs --test codegen --test openapi
 }
 
-# simulate FIRST_SEED SEEDS [FILTER | LIBTEST_OPTION]...
-simulate() {
-    SIM_FIRST_SEED=$1 SIM_SEEDS=$2 tests/sim/run.sh "${@:3}"
-}
-
-# The tests in tests/system.rs that need no external tools, such as those of the linearizability checker.
+# system_unit_tests [FILTER...]: the tests in tests/system.rs that need no external tools.
 system_unit_tests() {
-    cargo test "${optimized_build[@]}" --test system
+    run_tests '' "${optimized_build[@]}" --test system -- "$@"
 }
 
 # with_optimized_server COMMAND...: runs debug builds of tests against the optimized server.
 with_optimized_server() {
     # Points target/quick/rs-registry at this tier's build; the simulation writes the same path.
-    build_system_tests
+    build_system_tests || return
     NODE_BINARY=$PWD/target/quick/rs-registry "$@"
 }
 
 # optimized_cluster_tests [LIBTEST_ARG...]: some of the ignored tests generate more load than a debug build can handle.
 optimized_cluster_tests() {
+    # A test has about three servers, and many have leases of a few seconds, so only two run at a time.
     # The two skipped functions are entry points of subprocesses, not tests.
-    with_optimized_server run_tests '' -p rs-registry-suites --test cluster -- \
+    RUST_TEST_THREADS=2 with_optimized_server run_tests '' -p rs-registry-suites --test cluster -- \
         --skip upgrade::next_version_entry_point --skip run::service_entry_point "$@"
 }
 
@@ -129,9 +129,9 @@ with_workers() {
     TEST_WORKERS=$1 "${@:2}"
 }
 
-# soak SECONDS: loads a cluster for this long with each of several numbers of worker threads.
+# soak SECONDS FILTER: each matching test loads a cluster for this long, with its own number of worker threads.
 soak() {
-    SOAK_SECS=$1 optimized_cluster_tests --ignored --nocapture --test-threads 1 workers::soak_
+    SOAK_SECS=$1 optimized_cluster_tests --ignored --nocapture --test-threads 1 "$2"
 }
 
 # power_cuts LOG_SEEDS NODE_CUTS NODE_SEED [FILTER...]
