@@ -28,7 +28,11 @@ with_reruns() {
     output=$(mktemp)
     # shellcheck disable=SC2064 # The variable is out of scope on exit.
     trap "rm -f '$output'" EXIT
-    ! "$@" 2>&1 | tee "$output" || return 0
+    # Otherwise the status would be that of tee, and every failure would pass.
+    set -o pipefail
+    if "$@" 2>&1 | tee "$output"; then
+        return 0
+    fi
 
     if grep -aF -e "$safety_report" "$output"; then
         echo "no rerun: the lines above show that a guarantee may be broken" >&2
