@@ -7,6 +7,7 @@
 //! These checks never fail a test themselves, so they err toward reporting. They also report a write that changed
 //! nothing, and one that no remaining server can confirm. They run while the thread unwinds, and must not panic.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -74,7 +75,12 @@ pub(crate) fn check_log(log_file: &Path) {
     if !thread::panicking() {
         return;
     }
-    let log = fs::read(log_file).unwrap_or_default();
+    let log = match fs::read(log_file) {
+        Ok(log) => log,
+        // The server never started, or the test redirected its output.
+        Err(error) if error.kind() == ErrorKind::NotFound => return,
+        Err(error) => return report(&format!("cannot read {}: {error}", log_file.display())),
+    };
     let log = String::from_utf8_lossy(&log);
     if let Some(line) = log.lines().find(|line| FATAL_LOG_TEXTS.iter().any(|text| line.contains(text))) {
         report(&format!("{} has: {line}", log_file.display()));
