@@ -12,8 +12,8 @@ const SUBPROCESS_VARIABLE: &str = "FAILING_SUBPROCESS";
 const SAFETY_REPORT: &str = "--- safety check failed: ";
 const FAILURE: &str = "the intended failure";
 
-/// Runs the calling test again in a subprocess, where it fails once `scenario` has returned. Returns its output, and
-/// the directory that it retained, as a child of a temporary one.
+/// Runs the calling test again in a subprocess, where it fails once `scenario` has returned. Returns its stderr, and
+/// the temporary directory that contains the files it retained.
 fn fail_after(scenario: fn() -> Cluster) -> (String, TestDir) {
     if env::var_os(SUBPROCESS_VARIABLE).is_some() {
         let _cluster = scenario();

@@ -1,8 +1,8 @@
 //! Checks the servers of a failed test for a broken guarantee.
 //!
-//! A lost write fails whichever assertion comes next, and then looks like a lease that expired on a busy machine. The
-//! gate reruns the latter, but must never rerun the former. So when a test fails, the harness looks for the cause, and
-//! prints a line that forbids the rerun; see `.ci/flaky.sh`.
+//! A lost write can fail the same assertion as a lease that expired on a busy machine. The gate reruns a test after a
+//! timing failure, but never after a lost write. When a test fails, the harness therefore checks its servers, and
+//! prints a line that prevents the rerun if it finds a violation; see `.ci/flaky.sh`.
 //!
 //! These checks never fail a test themselves, so they err toward reporting. They also report a write that changed
 //! nothing, and one that no remaining server can confirm. They run while the thread unwinds, and must not panic.
