@@ -157,7 +157,8 @@ fn wait_until_empty(addrs: &[SocketAddr]) {
 
 #[test]
 fn paced_clients_use_tls_and_fail_over() {
-    let (ca, dir) = (TestCa::new(), TestDir::temporary());
+    let ca = TestCa::new();
+    let dir = TestDir::temporary();
     let (files, ca_file) = (CertFiles::issue(&ca, dir.path(), "node"), dir.path().join("ca.pem"));
     fs::write(&ca_file, ca.pem()).expect("write the CA");
     let cluster = Cluster::start_prepared(1, |specs| {

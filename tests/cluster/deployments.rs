@@ -25,7 +25,8 @@ fn exports(recipe: &str) -> String {
 
 #[test]
 fn documented_recipes_drain_with_tls_and_auth() {
-    let (ca, temp) = (TestCa::new(), TestDir::temporary());
+    let ca = TestCa::new();
+    let temp = TestDir::temporary();
     let dir = temp.path();
     write_auth_file(&dir.join("auth.toml"), PASSWORD);
     fs::write(dir.join("ca.pem"), ca.pem()).expect("write CA");

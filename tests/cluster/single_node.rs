@@ -53,7 +53,8 @@ fn wait_exit(mut node: ServerProcess, code: i32) -> String {
 
 #[test]
 fn default_node_persists_its_registry_and_logs_where() {
-    let (dir, (http, _)) = (TestDir::temporary(), free_addr_pair());
+    let dir = TestDir::temporary();
+    let (http, _) = free_addr_pair();
     let mut node = serve_with_defaults(dir.path(), http);
     wait_ready(&mut node, http);
     let instance = Document::new("ORDERS", "orders-1");

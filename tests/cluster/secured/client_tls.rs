@@ -27,7 +27,8 @@ fn start_tls_node(ca: &TestCa, dir: &TestDir) -> (Cluster, CertFiles) {
 
 #[test]
 fn clients_are_served_with_tls_only() {
-    let (ca, dir) = (TestCa::new(), TestDir::temporary());
+    let ca = TestCa::new();
+    let dir = TestDir::temporary();
     let (cluster, _files) = start_tls_node(&ca, &dir);
     let spec = &cluster.nodes[0].spec;
     let document = Document::new("TLS", "i-1");
@@ -44,7 +45,8 @@ fn clients_are_served_with_tls_only() {
 
 #[test]
 fn certificate_reload_keeps_existing_connections() {
-    let (ca, dir) = (TestCa::new(), TestDir::temporary());
+    let ca = TestCa::new();
+    let dir = TestDir::temporary();
     let (cluster, files) = start_tls_node(&ca, &dir);
     let spec = &cluster.nodes[0].spec;
     let before = spec.credentials.tls.as_ref().expect("TLS");
@@ -72,7 +74,8 @@ fn certificate_reload_keeps_existing_connections() {
 
 #[test]
 fn stalled_handshake_does_not_delay_other_clients() {
-    let (ca, dir) = (TestCa::new(), TestDir::temporary());
+    let ca = TestCa::new();
+    let dir = TestDir::temporary();
     let (cluster, _files) = start_tls_node(&ca, &dir);
     let spec = &cluster.nodes[0].spec;
     let mut stalled = Connection::open(spec.http, IO_TIMEOUT).expect("connect");
@@ -85,7 +88,8 @@ fn stalled_handshake_does_not_delay_other_clients() {
 /// xDS clients with TLS and token authentication.
 #[test]
 fn grpc_stream_over_tls_closes_when_token_is_revoked() {
-    let (ca, dir) = (TestCa::new(), TestDir::temporary());
+    let ca = TestCa::new();
+    let dir = TestDir::temporary();
     let (files, users) = (CertFiles::issue(&ca, dir.path(), "node"), dir.path().join("auth.toml"));
     write_auth_file(&users, PASSWORD);
     let cluster = Cluster::start_prepared(1, |specs| {
@@ -119,7 +123,8 @@ fn grpc_stream_over_tls_closes_when_token_is_revoked() {
 /// All security features together: three nodes with peer TLS, client TLS, users and tokens.
 #[test]
 fn secured_cluster_survives_leader_failure() {
-    let (ca, dir) = (TestCa::new(), TestDir::temporary());
+    let ca = TestCa::new();
+    let dir = TestDir::temporary();
     let (ca_file, auth_file) = (dir.path().join("ca.pem"), dir.path().join("auth.toml"));
     std::fs::write(&ca_file, ca.pem()).expect("write CA certificate");
     write_auth_file(&auth_file, PASSWORD);

@@ -59,7 +59,8 @@ fn every_file_has_a_size_limit() {
 
 #[test]
 fn hung_reload_is_reported_and_blocks_nothing_else() {
-    let (ca, dir) = (TestCa::new(), TestDir::temporary());
+    let ca = TestCa::new();
+    let dir = TestDir::temporary();
     let (files, auth_file) = (CertFiles::issue(&ca, dir.path(), "node"), dir.path().join("auth.toml"));
     write_auth_file(&auth_file, PASSWORD);
     let mut cluster = Cluster::start_prepared(1, |specs| {

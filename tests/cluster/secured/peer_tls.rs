@@ -38,7 +38,8 @@ fn cluster(ca: &TestCa, dir: &Path) -> Cluster {
 
 #[test]
 fn mtls_cluster_survives_certificate_rotation() {
-    let (ca, dir) = (TestCa::new(), TestDir::temporary());
+    let ca = TestCa::new();
+    let dir = TestDir::temporary();
     let mut cluster = cluster(&ca, dir.path());
     let document = Document::new("MTLS", "i-1");
     for addr in cluster.addrs() {

@@ -132,7 +132,8 @@ fn commands_never_print_a_secret() {
 
 #[test]
 fn failed_reloads_never_log_a_secret() {
-    let (ca, dir) = (TestCa::new(), TestDir::temporary());
+    let ca = TestCa::new();
+    let dir = TestDir::temporary();
     let (files, auth_file) = (CertFiles::issue(&ca, dir.path(), "node"), dir.path().join("auth.toml"));
     write_auth_file(&auth_file, PASSWORD);
     let cluster = Cluster::start_prepared(1, |specs| {
