@@ -59,8 +59,8 @@ pub enum InjectedBug {
     IgnoresPathFaults,
     /// A path fault holds every lease, whatever its path.
     HoldsEveryPath,
-    /// A node's fault holds leases that were overdue before it began.
-    HoldsOverdueLeases,
+    /// A node's fault holds leases that had lapsed before it began.
+    HoldsLapsedLeases,
     /// A quorum loss is no fault of any node.
     IgnoresQuorumLoss,
     /// A follower that cannot forward writes has no fault.

@@ -341,14 +341,7 @@ mod tests {
     #[test]
     fn unreachable_node_delays_the_alert_for_other_leases_only_briefly() {
         let cause = PathFaultCause::NodeUnreachable(3);
-        let fault = PathFault {
-            cause,
-            worked_ms: 0..0,
-            later_cutoffs: Vec::new(),
-            since_ms: 0,
-            ended_ms: None,
-            max_hold_ms: 600_000,
-        };
+        let fault = PathFault { cause, worked_ms: 0..0, since_ms: 0, ended_ms: None, max_hold_ms: 600_000 };
         let faults = [TimedFault { fault, ended: None }];
         let lease = LeaseFacts {
             started: LogTime(50_000),

@@ -44,7 +44,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// A node that was paused for longer than this cannot know whether the cluster kept its quorum.
 const MAX_PAUSE_MS: i64 = 3000;
 /// A longer stall of writes interrupts the period in which an instance must renew.
-pub(crate) const MAX_TOLERATED_STALL_MS: u64 = 3000;
+const MAX_TOLERATED_STALL_MS: u64 = 3000;
 
 /// Bounds the size of a log entry.
 const MAX_MARKS_PER_ENTRY: usize = 200;

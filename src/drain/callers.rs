@@ -287,7 +287,6 @@ mod tests {
         let fault = |ended_ms| PathFault {
             cause: cause.clone(),
             worked_ms: 0..0,
-            later_cutoffs: Vec::new(),
             since_ms: 0,
             ended_ms,
             max_hold_ms: 0,

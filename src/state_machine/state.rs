@@ -71,12 +71,7 @@ impl MachineState {
     /// The hash at the applied index. Hashing the header suffices, because it includes the records' hash.
     pub(crate) fn checkpoint(&self) -> Option<Checkpoint> {
         let LogPosition { term, index } = self.applied.filter(|applied| applied.index > 0)?;
-        let mut header = self.replicated_header();
-        // Older versions drop these hints, and must still have the same hash.
-        for fault in &mut header.path_faults {
-            fault.later_cutoffs.clear();
-        }
-        Some(Checkpoint { index, term, hash: xxh3_64(&header.encode_to_vec()) })
+        Some(Checkpoint { index, term, hash: xxh3_64(&self.replicated_header().encode_to_vec()) })
     }
 
     pub(crate) fn applied_index(&self) -> u64 {
@@ -219,31 +214,7 @@ impl From<LogPosition> for message::LogId {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::registry::{LaterCutoff, PathFault, PathFaultCause};
-
     use super::*;
-
-    fn state_with_fault(since_ms: i64, later_cutoffs: Vec<LaterCutoff>) -> MachineState {
-        let mut state =
-            MachineState { applied: Some(LogPosition { term: 1, index: 1 }), ..MachineState::empty() };
-        state.registry.set_path_faults(vec![PathFault {
-            cause: PathFaultCause::NodeUnreachable(2),
-            worked_ms: 0..1000,
-            later_cutoffs,
-            since_ms,
-            ended_ms: None,
-            max_hold_ms: 600_000,
-        }]);
-        state
-    }
-
-    #[test]
-    fn later_cutoffs_are_stored_but_not_compared() {
-        let state = state_with_fault(5000, vec![LaterCutoff { shorter_than_ms: 4000, cutoff_ms: 2000 }]);
-        assert_eq!(state.header().path_faults[0].later_cutoffs.len(), 1);
-        assert_eq!(state.checkpoint(), state_with_fault(5000, Vec::new()).checkpoint());
-        assert_ne!(state.checkpoint(), state_with_fault(5001, Vec::new()).checkpoint());
-    }
 
     #[test]
     fn detects_positions_that_cannot_share_a_log() {

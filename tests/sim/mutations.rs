@@ -205,10 +205,10 @@ fn path_model_detects_a_floor_that_counts_replaced_instances() {
 }
 
 #[test]
-fn path_model_detects_holds_of_overdue_leases() {
+fn path_model_detects_holds_of_lapsed_leases() {
     for fault in [FaultKind::PauseAfterElection, FaultKind::PauseAfterStall] {
         let scenario = Scenario::scripted(LEASE_HOLDS, [(fault, 25_000..35_000)]);
-        assert_detects(InjectedBug::HoldsOverdueLeases, &scenario, "was overdue before");
+        assert_detects(InjectedBug::HoldsLapsedLeases, &scenario, "had lapsed before");
     }
 }
 

@@ -4,7 +4,7 @@
 //!
 //! - A live client that stays with its node keeps its lease, within the hold limit.
 //! - A dead process leaves one lease after its last heartbeat, or after the last time that the lease clock may have
-//!   paused or restarted. It may stay for up to the limit only if a fault began before it was overdue, and either
+//!   paused or restarted. It may stay for up to the limit only if a fault began before it had lapsed, and either
 //!   affected its path or found fewer than half of its application healthy.
 //!
 //! [`super::fault_effects`] lists what each kind of fault can justify. A stopped node and an election justify no hold.
@@ -25,12 +25,10 @@ use super::network::NodeId;
 
 /// Maximum delay between a lease's expiry and its removal.
 const EXPIRY_LAG_MS: u64 = 1000;
-/// A path that breaks this long after a lease became overdue was seen to work in between.
+/// A path that breaks this long after a lease lapsed was seen to work in between.
 const VERIFICATION_LAG_MS: u64 = 1500;
 /// The same if the leader changes, because its successor cannot know what it was about to record.
 const HANDOVER_LAG_MS: u64 = 2500;
-/// How much longer a lease must be overdue if an election or a slow write may have delayed its heartbeat.
-const DELAYED_HEARTBEAT_MS: u64 = 3000;
 /// A node is unreachable after a second without a response, and the last one can be 300 ms older than the fault.
 const MIN_UNRESPONSIVE_MS: u64 = 700;
 /// A quorum loss of 5 s counts for every node. The nodes sample their contact, so they can overestimate it.
@@ -106,11 +104,11 @@ struct PathLease {
     is_alive: bool,
     /// The client has tried another node since, which the cluster cannot know.
     has_failed_over: bool,
-    /// Before the lease was overdue, a fault may have broken its path.
+    /// Before the lease lapsed, a fault may have broken its path.
     may_be_held: bool,
-    /// Before the lease was overdue, some node may have been unreachable.
+    /// Before the lease lapsed, some node may have been unreachable.
     may_hang: bool,
-    /// The last election or slow write before the lease was overdue.
+    /// The last election or slow write before the lease lapsed.
     interrupted_ms: Option<u64>,
 }
 
@@ -119,14 +117,10 @@ impl PathLease {
         self.heartbeat.lease_ms * 2 / 3
     }
 
-    /// Only time in which the cluster accepts renewals counts, so an interruption can restart the period.
-    fn latest_overdue_ms(&self) -> u64 {
-        let heartbeat_ms = self.heartbeat.acknowledged_ms;
-        let silent_since_ms = match self.interrupted_ms {
-            Some(interrupted_ms) => interrupted_ms.max(heartbeat_ms + DELAYED_HEARTBEAT_MS),
-            None => heartbeat_ms,
-        };
-        silent_since_ms + self.overdue_after_ms()
+    /// When the lease is overdue by one more interval. An interruption restarts the time until it is overdue.
+    fn lapsed_ms(&self) -> u64 {
+        let overdue_ms = self.interrupted_ms.unwrap_or(0) + self.overdue_after_ms();
+        overdue_ms.max(self.heartbeat.acknowledged_ms + self.heartbeat.lease_ms)
     }
 
     fn is_healthy(&self, now_ms: u64) -> bool {
@@ -280,12 +274,12 @@ impl PathModel {
             let may_be_below_floor = now_ms < application.below_floor_ms + FLOOR_LAG_MS;
             return (!may_be_below_floor).then_some("is held above the floor on the healthy path");
         }
-        Some("is held although it was overdue before any fault on the healthy path")
+        Some("is held although it had lapsed before any fault on the healthy path")
     }
 }
 
 impl PathState {
-    /// Records the faults that may explain why a lease is not renewed. One that begins after the lease is overdue
+    /// Records the faults that may explain why a lease is not renewed. One that begins after the lease has lapsed
     /// explains nothing.
     fn attribute_silence(&mut self, now_ms: u64) {
         for lease in self.leases.values_mut() {
@@ -294,7 +288,7 @@ impl PathState {
             let was_disturbed = may_explain(&self.disturbed);
             // The faults of a disturbed cluster are recorded late.
             let lag_ms = if was_disturbed { HANDOVER_LAG_MS } else { VERIFICATION_LAG_MS };
-            if now_ms >= lease.latest_overdue_ms() + lag_ms {
+            if now_ms >= lease.lapsed_ms() + lag_ms {
                 continue;
             }
             if self.disturbed.last_ms >= lease.heartbeat.sent_ms {

@@ -138,7 +138,6 @@ impl Fleet {
         self.world.registry.set_path_faults(vec![PathFault {
             cause: PathFaultCause::NodeUnreachable(id),
             worked_ms: START_MS..self.now_ms(),
-            later_cutoffs: Vec::new(),
             since_ms: self.now_ms(),
             ended_ms: None,
             max_hold_ms: 600_000,

@@ -345,14 +345,7 @@ impl World {
         let since_ms = EPOCH_MS + self.now_s * 1000;
         let report = |world: &Self, ended_ms| {
             let cause = PathFaultCause::NodeOverloaded(1);
-            let fault = PathFault {
-                cause,
-                worked_ms: 0..since_ms,
-                later_cutoffs: Vec::new(),
-                since_ms,
-                ended_ms,
-                max_hold_ms: 600_000,
-            };
+            let fault = PathFault { cause, worked_ms: 0..since_ms, since_ms, ended_ms, max_hold_ms: 600_000 };
             if is_node_fault && world.leader.node.machine.format() >= StorageFormat::HEARTBEATS {
                 world.send(Command::SetPathFaults { faults: vec![fault] });
             }

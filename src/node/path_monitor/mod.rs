@@ -6,7 +6,6 @@
 //! No fault can be recorded without a quorum, and clients move between the nodes meanwhile. When it returns, the
 //! leader therefore records the whole period as a fault of every node.
 
-mod overdue;
 mod recent_loss;
 mod tracker;
 mod unrecorded_loss;
@@ -88,7 +87,6 @@ impl PathMonitor {
         let mut loss_detector = QuorumLossDetector::default();
         let mut unrecorded_loss = UnrecordedLossDetector::default();
         let mut recent_loss = RecentQuorumLoss::default();
-        let mut stall_ms = 0..0;
         let mut last_tick = Instant::now();
         let mut last_tick_ms = self.now_ms();
         loop {
@@ -102,12 +100,6 @@ impl PathMonitor {
             let is_continuous = gap < MAX_GAP && now_ms.abs_diff(last_tick_ms) < millis(MAX_GAP);
             let accepts_renewals = proposer.renewal_blocker(MAX_GAP).is_none();
             let is_stalled = !(is_continuous && accepts_renewals);
-            if is_stalled {
-                let is_same_stall = stall_ms.end == last_tick_ms;
-                // A slow write is noticed only after `MAX_GAP`.
-                let earliest_start_ms = last_tick_ms.saturating_sub_unsigned(millis(MAX_GAP));
-                stall_ms = if is_same_stall { stall_ms.start } else { earliest_start_ms }..now_ms;
-            }
             last_tick = now;
             last_tick_ms = now_ms;
 
@@ -154,10 +146,7 @@ impl PathMonitor {
                     observations.insert(Dependency::Issuer(url.as_ref().into()), observation);
                 }
                 tracker.reconcile(&observations, now_ms, |worked_until_ms| {
-                    let worked_until_ms =
-                        worked_until_ms.max(self.verified_by_predecessor_ms(&status)).min(now_ms);
-                    state_machine
-                        .with_registry(|registry| overdue::cutoffs(registry, worked_until_ms, &stall_ms))
+                    self.cutoff_ms(worked_until_ms.max(self.verified_by_predecessor_ms(&status)).min(now_ms))
                 });
                 tracker.record_responsive(self.responsive_members(&status, leads_since));
                 let faults = tracker.faults();
@@ -173,6 +162,14 @@ impl PathMonitor {
             let leases = registry.registrations().map(|(_, registration)| &registration.lease);
             leases.filter(|lease| lease.heartbeat_ms() <= since_ms).map(|lease| lease.duration_ms).min()
         })
+    }
+
+    fn cutoff_ms(&self, worked_until_ms: i64) -> i64 {
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::HoldsLapsedLeases) {
+            return 0;
+        }
+        self.node.state_machine.with_registry(|registry| registry.fault_cutoff_ms(worked_until_ms))
     }
 
     /// The previous leader has recorded every fault that began before this time.

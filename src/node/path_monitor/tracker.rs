@@ -7,7 +7,6 @@ use rs_registry_core::registry::{IssuerId, MAX_PATH_FAULTS, PathFault, PathFault
 use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
 
-use super::overdue::Cutoffs;
 use crate::config::PathHoldLimits;
 use crate::lessor::TokenNeed;
 
@@ -122,13 +121,7 @@ impl FaultTracker {
         let unmet = needs.iter().filter(|need| need.issuer == issuer && newest_token <= Some(ago(need.age)));
         let earliest = unmet.min_by_key(|need| need.overdue_at);
         if let Some(need) = earliest {
-            self.open(
-                &dependency,
-                &PathFaultCause::IssuerUnreachable(url.into()),
-                need.age,
-                now_ms,
-                Cutoffs::default,
-            );
+            self.open(&dependency, &PathFaultCause::IssuerUnreachable(url.into()), need.age, now_ms, || 0);
         }
         let open = self.faults.iter_mut().find(|tracked| is_open_fault_of(&tracked.fault, &dependency));
         let Some(TrackedFault { fault, since, .. }) = open else { return Observation::Unknown };
@@ -143,13 +136,13 @@ impl FaultTracker {
         }
     }
 
-    /// Opens and ends faults until they match the leader's observations. `cutoffs` gives a new fault its
-    /// [cutoffs](super::overdue), from the time until which this node saw its dependency work.
+    /// Opens and ends faults until they match the leader's observations. `cutoff_ms` gives the end of a new fault's
+    /// [`PathFault::worked_ms`], from the time until which this node saw its dependency work.
     pub(super) fn reconcile(
         &mut self,
         observations: &BTreeMap<Dependency, Observation>,
         now_ms: i64,
-        cutoffs: impl Fn(i64) -> Cutoffs,
+        cutoff_ms: impl Fn(i64) -> i64,
     ) {
         for TrackedFault { fault, observed_at, .. } in &mut self.faults {
             if fault.ended_ms.is_some() {
@@ -173,7 +166,7 @@ impl FaultTracker {
         for (dependency, observation) in observations {
             if let Observation::Broken { cause, age } = observation {
                 let worked_until_ms = self.worked_until_ms.get(dependency).copied().unwrap_or(0);
-                self.open(dependency, cause, *age, now_ms, || cutoffs(worked_until_ms));
+                self.open(dependency, cause, *age, now_ms, || cutoff_ms(worked_until_ms));
             }
         }
         self.prune();
@@ -192,7 +185,7 @@ impl FaultTracker {
         cause: &PathFaultCause,
         age: Duration,
         now_ms: i64,
-        cutoffs: impl FnOnce() -> Cutoffs,
+        cutoff_ms: impl FnOnce() -> i64,
     ) {
         if let Some(open) =
             self.faults.iter_mut().find(|tracked| is_open_fault_of(&tracked.fault, dependency))
@@ -201,12 +194,10 @@ impl FaultTracker {
             return;
         }
         tracing::info!(%cause, "renewal path is broken");
-        let Cutoffs { earliest_ms, later } = cutoffs();
         let since_ms = now_ms.saturating_sub_unsigned(millis(age));
         let fault = PathFault {
             cause: cause.clone(),
-            worked_ms: 0..earliest_ms,
-            later_cutoffs: later,
+            worked_ms: 0..cutoff_ms(),
             since_ms,
             ended_ms: None,
             max_hold_ms: 0,
@@ -235,6 +226,8 @@ fn is_open_fault_of(fault: &PathFault, dependency: &Dependency) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::identity;
+
     use rs_registry_core::registry::LogTime;
 
     use super::*;
@@ -243,10 +236,6 @@ mod tests {
     const FROZEN: Observation =
         Observation::Broken { cause: PathFaultCause::NodeUnreachable(2), age: Duration::ZERO };
 
-    fn one_cutoff(earliest_ms: i64) -> Cutoffs {
-        Cutoffs { earliest_ms, later: Vec::new() }
-    }
-
     fn tracker() -> FaultTracker {
         FaultTracker::new(PathHoldLimits { node: Duration::from_secs(600), issuer: Duration::ZERO })
     }
@@ -254,7 +243,7 @@ mod tests {
     fn observe(tracker: &mut FaultTracker, observation: Observation, now_ms: i64) {
         let observations = BTreeMap::from([(Dependency::Node(2), observation)]);
         tracker.record_working(&observations, now_ms);
-        tracker.reconcile(&observations, now_ms, one_cutoff);
+        tracker.reconcile(&observations, now_ms, identity);
     }
 
     #[test]
@@ -266,14 +255,8 @@ mod tests {
             observe(&mut tracker, observation, now_ms);
         }
         let cause = PathFaultCause::NodeUnreachable(2);
-        let expected = PathFault {
-            cause,
-            worked_ms: 0..2,
-            later_cutoffs: Vec::new(),
-            since_ms: 4,
-            ended_ms: Some(7),
-            max_hold_ms: 600_000,
-        };
+        let expected =
+            PathFault { cause, worked_ms: 0..2, since_ms: 4, ended_ms: Some(7), max_hold_ms: 600_000 };
         assert_eq!(tracker.faults(), [expected]);
     }
 
@@ -301,7 +284,7 @@ mod tests {
             tracker.reconcile(
                 &BTreeMap::from([(Dependency::Issuer("sso".into()), observation)]),
                 60_000,
-                one_cutoff,
+                identity,
             );
             assert_eq!(tracker.faults().pop().map(|fault| (fault.worked_ms.end, fault.ended_ms)), expected);
         }
@@ -313,7 +296,7 @@ mod tests {
             let mut tracker = tracker();
             observe(&mut tracker, FROZEN, 0);
             tracker.record_responsive(BTreeSet::from([responsive_id]));
-            tracker.reconcile(&BTreeMap::new(), 1, one_cutoff);
+            tracker.reconcile(&BTreeMap::new(), 1, identity);
             assert_eq!(tracker.faults()[0].ended_ms, ended_ms);
         }
     }
@@ -325,12 +308,12 @@ mod tests {
             observe(&mut tracker, WORKING, now_ms);
             observe(&mut tracker, FROZEN, now_ms);
         }
-        tracker.reconcile(&BTreeMap::new(), 100, one_cutoff);
+        tracker.reconcile(&BTreeMap::new(), 100, identity);
         assert_eq!(tracker.faults().len(), MAX_PATH_FAULTS);
         assert_eq!(tracker.faults().last().unwrap().ended_ms, None);
         for remaining in [1, 0] {
             tokio::time::advance(RETENTION + Duration::from_secs(1)).await;
-            tracker.reconcile(&BTreeMap::new(), 100, one_cutoff);
+            tracker.reconcile(&BTreeMap::new(), 100, identity);
             assert_eq!(tracker.faults().len(), remaining);
         }
     }

@@ -211,7 +211,7 @@ pub struct PathFault {
     pub ended_ms: ::core::option::Option<i64>,
     #[prost(uint64, tag = "8")]
     pub max_hold_ms: u64,
-    /// not hashed, and ignored by older versions
+    /// not hashed; ignored since 0.10.0
     #[prost(message, repeated, tag = "9")]
     pub later_cutoffs: ::prost::alloc::vec::Vec<LaterCutoff>,
     #[prost(oneof = "path_fault::Cause", tags = "1, 2, 3")]

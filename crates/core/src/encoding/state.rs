@@ -10,10 +10,10 @@ use crate::cluster::StorageFormat;
 use crate::registry::instance_message::{optional_status, status, status_to_message};
 use crate::registry::{
     Action, AppName, Author, ClusterOutage, DeltaEntry, EncodedInstance, Heartbeat, HeartbeatKind,
-    InitialImport, InstanceChurn, InstanceId, InstanceKey, IssuerId, LaneName, LaterCutoff, Lease,
-    LeaseOwner, LegacyAcknowledgment, LegacyAlert, LostInstance, OperatorOverride, OverdueStats,
-    OverrideLifetime, OverrideOrigin, PathFault, PathFaultCause, PeerProgress, PreservationScope,
-    Registration, Registry, RegistrySnapshot, SelfPreservation,
+    InitialImport, InstanceChurn, InstanceId, InstanceKey, IssuerId, LaneName, Lease, LeaseOwner,
+    LegacyAcknowledgment, LegacyAlert, LostInstance, OperatorOverride, OverdueStats, OverrideLifetime,
+    OverrideOrigin, PathFault, PathFaultCause, PeerProgress, PreservationScope, Registration, Registry,
+    RegistrySnapshot, SelfPreservation,
 };
 
 /// Encodes a registration without its document.
@@ -203,14 +203,7 @@ pub(super) fn encode_path_faults(faults: &[PathFault]) -> Vec<message::PathFault
         }),
         worked_from_ms: fault.worked_ms.start,
         worked_until_ms: fault.worked_ms.end,
-        later_cutoffs: fault
-            .later_cutoffs
-            .iter()
-            .map(|&LaterCutoff { shorter_than_ms, cutoff_ms }| message::LaterCutoff {
-                shorter_than_ms,
-                cutoff_ms,
-            })
-            .collect(),
+        later_cutoffs: Vec::new(),
         since_ms: fault.since_ms,
         ended_ms: fault.ended_ms,
         max_hold_ms: fault.max_hold_ms,
@@ -228,14 +221,6 @@ pub(super) fn decode_path_faults(faults: &[message::PathFault]) -> Result<Vec<Pa
                 Cause::UnreachableIssuer(url) => PathFaultCause::IssuerUnreachable(url.as_str().into()),
             },
             worked_ms: fault.worked_from_ms..fault.worked_until_ms,
-            later_cutoffs: fault
-                .later_cutoffs
-                .iter()
-                .map(|&message::LaterCutoff { shorter_than_ms, cutoff_ms }| LaterCutoff {
-                    shorter_than_ms,
-                    cutoff_ms,
-                })
-                .collect(),
             since_ms: fault.since_ms,
             ended_ms: fault.ended_ms,
             max_hold_ms: fault.max_hold_ms,

@@ -82,7 +82,7 @@ pub use overrides::{
     Author, MAX_OPERATOR_OVERRIDES, MAX_REASON_BYTES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES,
     OperatorOverride, OverrideLifetime, OverrideOrigin,
 };
-pub use path_fault::{LaterCutoff, MAX_BACKOFF_INTERVALS, MAX_PATH_FAULTS, PathFault, PathFaultCause};
+pub use path_fault::{MAX_BACKOFF_INTERVALS, MAX_PATH_FAULTS, PathFault, PathFaultCause};
 pub use preview::InstanceOverrides;
 pub use probe::{ProbeEvidence, ProbeResult, ProbeStreak, WitnessCount};
 pub use secrets::{REDACTED, redact_text, redact_value};

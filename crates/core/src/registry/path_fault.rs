@@ -6,7 +6,9 @@
 use std::fmt;
 use std::ops::Range;
 
-use super::{CommandOutcome, Heartbeat, IssuerId, LeaseFacts, LeaseTerms, LogTime, Registry, Timestamp};
+use super::{
+    CommandOutcome, Heartbeat, IssuerId, LeaseFacts, LeaseProfile, LeaseTerms, LogTime, Registry, Timestamp,
+};
 
 /// The leader drops the oldest ended faults beyond this number.
 pub const MAX_PATH_FAULTS: usize = 64;
@@ -59,42 +61,39 @@ impl fmt::Display for PathFaultCause {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PathFault {
     pub cause: PathFaultCause,
-    /// The fault does not hold a lease that was silent for long enough to become overdue within this period. It starts
-    /// at 0 unless an earlier version recorded it.
+    /// The fault does not hold a lease that had already [lapsed](LeaseTerms::lapsed_after_ms) within this period. It
+    /// starts at 0 unless an earlier version recorded it.
     pub worked_ms: Range<i64>,
-    /// Extends `worked_ms` for short leases, shortest first. This is stored but not hashed, because older versions drop
-    /// it, which only holds more leases. Applying the log must never depend on it.
-    pub later_cutoffs: Vec<LaterCutoff>,
     pub since_ms: i64,
     pub ended_ms: Option<i64>,
     /// How long a lease may be held past its expiry; 0 if holds are disabled.
     pub max_hold_ms: u64,
 }
 
-/// The end of [`PathFault::worked_ms`] for the leases that become overdue in less than `shorter_than_ms`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LaterCutoff {
-    pub shorter_than_ms: u64,
-    pub cutoff_ms: i64,
+impl LeaseTerms {
+    /// The silence after which a lease has **lapsed**, so that a later fault cannot explain it: it is overdue by one
+    /// more interval. That margin covers a heartbeat that an election or a slow write has delayed.
+    pub fn lapsed_after_ms(self) -> u64 {
+        self.overdue_after_ms().saturating_add(self.interval_ms)
+    }
 }
 
 impl PathFault {
-    fn cutoff_ms(&self, terms: LeaseTerms) -> i64 {
-        let later = self.later_cutoffs.iter().find(|later| terms.overdue_after_ms() < later.shorter_than_ms);
-        later.map_or(self.worked_ms.end, |later| later.cutoff_ms)
-    }
-
     /// Whether the timing allows this fault to be the reason why a lease has not been renewed. Its client was free to
     /// renew from `unblocked` on.
     pub(super) fn coincides_with_silence<T>(&self, lease: &LeaseFacts<T>, unblocked: LogTime) -> bool {
         let LogTime(heartbeat_ms) = lease.silent_since();
-        let overdue_ms =
-            unblocked.0.max(self.worked_ms.start).saturating_add_unsigned(lease.terms.overdue_after_ms());
-        let was_overdue_before = overdue_ms <= self.cutoff_ms(lease.terms);
+        let max_silence_ms = match self.cause {
+            // This period ends exactly before the first lease that lacked a token became overdue.
+            PathFaultCause::IssuerUnreachable(_) => lease.terms.overdue_after_ms(),
+            _ => lease.terms.lapsed_after_ms(),
+        };
+        let lapsed_ms = unblocked.0.max(self.worked_ms.start).saturating_add_unsigned(max_silence_ms);
+        let had_lapsed = lapsed_ms <= self.worked_ms.end;
         let has_returned = self.ended_ms.is_some_and(|ended_ms| {
             heartbeat_ms > ended_ms.saturating_add_unsigned(self.late_heartbeat_ms())
         });
-        !was_overdue_before && !has_returned
+        !had_lapsed && !has_returned
     }
 
     /// How long after the fault a heartbeat can arrive although its client has given up on it and is backing off.
@@ -127,6 +126,24 @@ impl Registry {
     /// The current and the recently ended faults, oldest first.
     pub fn path_faults(&self) -> &[PathFault] {
         &self.path_faults
+    }
+
+    /// The end of [`PathFault::worked_ms`] for a path that last worked at `worked_until_ms`. Log time also passes while
+    /// clients cannot renew, and can jump, so a lease has lapsed only if the log has marked it as overdue.
+    pub fn fault_cutoff_ms(&self, worked_until_ms: i64) -> i64 {
+        let mut cutoff_ms = worked_until_ms;
+        for (key, registration) in self.registrations() {
+            let lease = &registration.lease;
+            // A lower bound that needs no decoding.
+            let may_have_lapsed =
+                lease.heartbeat_ms().saturating_add_unsigned(lease.duration_ms / 2) <= cutoff_ms;
+            if may_have_lapsed && !lease.has_timed_out() {
+                let facts = LeaseFacts::new(lease, LeaseProfile::of(&key.app, registration), false, ());
+                let lapsed = facts.silent_since().plus_ms(facts.terms.lapsed_after_ms());
+                cutoff_ms = cutoff_ms.min(lapsed.0 - 1);
+            }
+        }
+        cutoff_ms
     }
 
     pub fn set_path_faults(&mut self, faults: Vec<PathFault>) -> CommandOutcome {

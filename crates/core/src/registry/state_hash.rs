@@ -176,18 +176,15 @@ pub(super) fn peer_progress_hash(progress: &PeerProgress) -> u64 {
 
 /// 0 without faults, to match the state hashes of older formats.
 pub(super) fn path_faults_hash(faults: &[PathFault]) -> u64 {
-    faults.iter().fold(
-        0,
-        |hash, PathFault { cause, worked_ms, later_cutoffs: _, since_ms, ended_ms, max_hold_ms }| {
-            let (kind, subject) = match cause {
-                PathFaultCause::NodeUnreachable(id) => (1, *id),
-                PathFaultCause::NodeOverloaded(id) => (2, *id),
-                PathFaultCause::IssuerUnreachable(url) => (3, xxh3_64(url.as_bytes())),
-            };
-            let times = [worked_ms.start, worked_ms.end, *since_ms, ended_ms.unwrap_or(i64::MAX)];
-            words_hash(words_hash(hash, [kind, subject, *max_hold_ms]), times.map(i64::cast_unsigned))
-        },
-    )
+    faults.iter().fold(0, |hash, PathFault { cause, worked_ms, since_ms, ended_ms, max_hold_ms }| {
+        let (kind, subject) = match cause {
+            PathFaultCause::NodeUnreachable(id) => (1, *id),
+            PathFaultCause::NodeOverloaded(id) => (2, *id),
+            PathFaultCause::IssuerUnreachable(url) => (3, xxh3_64(url.as_bytes())),
+        };
+        let times = [worked_ms.start, worked_ms.end, *since_ms, ended_ms.unwrap_or(i64::MAX)];
+        words_hash(words_hash(hash, [kind, subject, *max_hold_ms]), times.map(i64::cast_unsigned))
+    })
 }
 
 /// 0 without outages, to match the state hashes of older formats.

@@ -220,14 +220,7 @@ impl Simulation {
     /// Makes a node unreachable at which no lease was renewed, so that only the floor applies.
     pub(crate) fn freeze_unused_node(&mut self) {
         let cause = PathFaultCause::NodeUnreachable(3);
-        let fault = PathFault {
-            cause,
-            worked_ms: 0..0,
-            later_cutoffs: Vec::new(),
-            since_ms: 0,
-            ended_ms: None,
-            max_hold_ms: HOLD_MS,
-        };
+        let fault = PathFault { cause, worked_ms: 0..0, since_ms: 0, ended_ms: None, max_hold_ms: HOLD_MS };
         self.deadlines.set_path_faults(&[fault], LeaseTime(self.now_ms));
     }
 

@@ -37,14 +37,7 @@ fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {
 /// A fault that starts at 100 s.
 fn fault(cause: PathFaultCause, ended_secs: Option<i64>) -> [TimedFault<LogTime>; 1] {
     let ended_ms = ended_secs.map(|secs| secs * 1000);
-    let fault = PathFault {
-        cause,
-        worked_ms: 0..100_000,
-        later_cutoffs: Vec::new(),
-        since_ms: 100_000,
-        ended_ms,
-        max_hold_ms: 600_000,
-    };
+    let fault = PathFault { cause, worked_ms: 0..100_000, since_ms: 100_000, ended_ms, max_hold_ms: 600_000 };
     [TimedFault { fault, ended: ended_ms.map(LogTime) }]
 }
 
@@ -57,24 +50,11 @@ fn preserved_secs(lease: LeaseFacts<LogTime>, preservation: PreservationState<Lo
 }
 
 #[test]
-fn later_cutoff_applies_only_to_shorter_leases() {
+fn fault_holds_the_leases_on_its_path_that_had_not_lapsed() {
     let mut frozen = fault(FROZEN, None);
-    frozen[0].fault.worked_ms = 0..10_000;
-    for (shorter_than_ms, heartbeat_secs, hold_secs) in
-        [(60_001, 40, 0), (60_001, 41, 600), (60_000, 40, 600)]
-    {
-        frozen[0].fault.later_cutoffs =
-            vec![crate::registry::LaterCutoff { shorter_than_ms, cutoff_ms: 100_000 }];
-        assert_eq!(deadline_secs(lease(2, heartbeat_secs), &frozen), heartbeat_secs + 90 + hold_secs);
-    }
-}
-
-#[test]
-fn fault_holds_the_leases_on_its_path_that_were_not_overdue() {
-    let mut frozen = fault(FROZEN, None);
-    assert_eq!(deadline_secs(lease(2, 41), &frozen), 41 + 90 + 600);
+    assert_eq!(deadline_secs(lease(2, 11), &frozen), 11 + 90 + 600);
     assert_eq!(deadline_secs(lease(1, 41), &frozen), 41 + 90, "another node");
-    assert_eq!(deadline_secs(lease(2, 40), &frozen), 40 + 90, "already overdue");
+    assert_eq!(deadline_secs(lease(2, 10), &frozen), 10 + 90, "overdue by an interval");
     frozen[0].fault.worked_ms.start = 50_000;
     assert_eq!(deadline_secs(lease(2, 0), &frozen), 90 + 600, "could not renew earlier");
 
@@ -110,10 +90,10 @@ fn later_fault_continues_a_hold_until_the_client_has_had_its_chance() {
         let fault = PathFault { worked_ms: 0..since_ms, since_ms, ended_ms: None, ..first.fault.clone() };
         [first.clone(), TimedFault { fault, ended: None }]
     };
-    assert_eq!(deadline_secs(lease(2, 90), &then_at(359)), 90 + 90 + 600);
-    assert_eq!(deadline_secs(lease(2, 90), &then_at(360)), 200 + 90 + 100, "overdue after the backoff");
-    assert_eq!(deadline_secs(lease(2, 40), &then_at(210)), 40 + 90, "overdue before the first fault");
-    assert_eq!(floor_secs(lease(1, 90), &then_at(359), 0, 1), 90 + 90 + 1800);
+    assert_eq!(deadline_secs(lease(2, 90), &then_at(389)), 90 + 90 + 600);
+    assert_eq!(deadline_secs(lease(2, 90), &then_at(390)), 200 + 90 + 100, "lapsed after the backoff");
+    assert_eq!(deadline_secs(lease(2, 10), &then_at(210)), 10 + 90, "lapsed before the first fault");
+    assert_eq!(floor_secs(lease(1, 90), &then_at(389), 0, 1), 90 + 90 + 1800);
 }
 
 #[test]
@@ -157,7 +137,7 @@ fn floor_needs_an_unreachable_node_that_can_explain_the_silence() {
     let frozen = fault(FROZEN, None);
     assert_eq!(floor_secs(lease(1, 200), &[], 0, 1), 290);
     assert_eq!(floor_secs(lease(1, 200), &fault(PathFaultCause::NodeOverloaded(2), None), 0, 1), 290);
-    assert_eq!(floor_secs(lease(1, 40), &frozen, 0, 1), 130, "already overdue");
+    assert_eq!(floor_secs(lease(1, 10), &frozen, 0, 1), 100, "overdue by an interval");
     assert_eq!(floor_secs(LeaseFacts { is_up: false, ..lease(1, 200) }, &frozen, 0, 1), 290);
 }
 

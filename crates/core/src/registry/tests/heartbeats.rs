@@ -82,7 +82,6 @@ fn fault(cause: PathFaultCause) -> PathFault {
     PathFault {
         cause,
         worked_ms: 0..100_000,
-        later_cutoffs: vec![crate::registry::LaterCutoff { shorter_than_ms: 60_000, cutoff_ms: 100_500 }],
         since_ms: 101_000,
         ended_ms: Some(200_000),
         max_hold_ms: 600_000,
@@ -100,12 +99,22 @@ fn heartbeats_and_faults_are_stored_and_hashed() {
 
     assert!(registry.snapshot().verify_hash().is_ok());
     let mut snapshot = registry.snapshot();
-    snapshot.path_faults[2].later_cutoffs.clear();
-    assert!(snapshot.verify_hash().is_ok(), "older versions drop these");
     snapshot.path_faults[2].ended_ms = None;
     assert!(snapshot.verify_hash().is_err());
     let mut snapshot = registry.snapshot();
     std::sync::Arc::make_mut(&mut snapshot.registrations[0].1).lease.heartbeat.as_mut().unwrap().issuer =
         None;
     assert!(snapshot.verify_hash().is_err());
+}
+
+#[test]
+fn only_a_lease_that_is_marked_as_overdue_can_lapse_before_a_fault() {
+    let mut registry = apply(StorageFormat::HEARTBEATS, &[]);
+    let heartbeat_ms = registry.get(&key()).unwrap().lease.heartbeat_ms();
+    assert_eq!(registry.fault_cutoff_ms(heartbeat_ms + 80_000), heartbeat_ms + 80_000);
+
+    let after_clock_jump_ms = heartbeat_ms + 3_600_000;
+    assert_eq!(registry.fault_cutoff_ms(after_clock_jump_ms), heartbeat_ms + 89_999);
+    registry.mark_overdue(&[(key(), heartbeat_ms)], &mut Vec::new());
+    assert_eq!(registry.fault_cutoff_ms(after_clock_jump_ms), after_clock_jump_ms);
 }
