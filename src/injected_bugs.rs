@@ -8,8 +8,8 @@ use std::time::Duration;
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::message::StateHeader;
 use rs_registry_core::registry::{
-    ClusterOutage, InstanceKey, IssuerId, LeaseFacts, PathFaultCause, Registry, RegistryLoadError,
-    RegistrySnapshot, TimedFault,
+    InstanceKey, IssuerId, LeaseFacts, PathFaultCause, Registry, RegistryLoadError, RegistrySnapshot,
+    TimedFault,
 };
 
 use crate::state_machine::StateMachine;
@@ -37,10 +37,10 @@ pub enum InjectedBug {
     FreezesLogTime,
     /// A state copied from another node's snapshot counts as independent.
     TrustsCopies,
-    /// A leader treats its own last restart as a long stop of the whole cluster.
-    MistakesRestartForOutage,
-    /// A long stop of the whole cluster is not recorded, so dead instances are held.
-    IgnoresOutages,
+    /// A gap is not recorded.
+    IgnoresGaps,
+    /// A leader change counts as a gap that has outlasted every lease.
+    MistakesElectionForGap,
     /// Self-preservation holds leases although too few are overdue.
     HoldsBelowThreshold,
     /// Self-preservation holds the leases of an application although half of it is healthy.
@@ -61,8 +61,6 @@ pub enum InjectedBug {
     HoldsEveryPath,
     /// A node's fault holds leases that had lapsed before it began.
     HoldsLapsedLeases,
-    /// A quorum loss is no fault of any node.
-    IgnoresQuorumLoss,
     /// A follower that cannot forward writes has no fault.
     IgnoresForwardingFailures,
     /// An unreachable node holds only the leases that were last renewed there.
@@ -136,20 +134,10 @@ pub fn mutate_path<T>(mut lease: LeaseFacts<T>, faults: &[TimedFault<T>]) -> Lea
                 heartbeat.node_id = *id
             }
             PathFaultCause::IssuerUnreachable(url) => heartbeat.issuer = Some(IssuerId::of(url)),
+            PathFaultCause::Gap => {}
         }
     }
     lease
-}
-
-/// The outage to record instead of the detected one.
-pub fn mutate_outage(outage: ClusterOutage) -> Option<ClusterOutage> {
-    match ACTIVE_BUG.get() {
-        Some(InjectedBug::IgnoresOutages) => None,
-        Some(InjectedBug::MistakesRestartForOutage) => {
-            Some(ClusterOutage { duration_ms: u64::MAX, ..outage })
-        }
-        _ => Some(outage),
-    }
 }
 
 /// The state to write to a snapshot instead of the real one.

@@ -455,7 +455,7 @@ pub struct DescribeResponse {
     /// the webhooks that it has notified of a lost quorum, and not yet of its return
     #[prost(string, repeated, tag = "17")]
     pub quorum_alerts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// if it was restarted only briefly during a quorum loss, how long it was down
+    /// neither sent nor read since 0.10.0
     #[prost(uint64, optional, tag = "18")]
     pub restart_downtime_ms: ::core::option::Option<u64>,
 }

@@ -9,8 +9,7 @@
 use std::collections::BTreeMap;
 
 use rs_registry_core::registry::{
-    AppName, DeltaEntry, HealthState, LeaseOwner, PathFaultCause, Registry, Status, Vacancy,
-    replaceable_from_ms,
+    AppName, DeltaEntry, HealthState, LeaseOwner, Registry, Status, Vacancy, replaceable_from_ms,
 };
 
 use super::scan::{HealthClock, ScannedInstance, late_after_ms};
@@ -50,7 +49,7 @@ impl RecentExpiries {
             entry.deleted.as_ref().is_some_and(|last| last.lease.owner == LeaseOwner::Expired)
         });
         let faults = registry.path_faults().iter();
-        let node_outages = faults.filter(|fault| matches!(fault.cause, PathFaultCause::NodeUnreachable(_)));
+        let node_outages = faults.filter(|fault| fault.cause.traps_clients());
         Self {
             entries: entries.cloned().collect(),
             node_outage_ms: node_outages.map(|fault| fault.ended_ms.unwrap_or(i64::MAX)).max(),

@@ -295,13 +295,18 @@ impl<'s> FailureDomains<'s> {
     }
 
     fn trapping_node(&self, domain: &Domain<'_>) -> Option<u64> {
-        domain.instances.iter().find_map(|scanned| self.trapped(scanned)).map(|client| client.node_id)
+        domain.instances.iter().find_map(|scanned| self.trapped(scanned)?.node_id)
     }
 
     /// Names the node that a domain's clients may hang on, and the applications whose outage alerts that inhibits.
     fn describe_node_outage(&self, domain: &Domain<'_>) -> Option<String> {
-        let node_id = self.trapping_node(domain)?;
-        let cause = format!(" Instances have failed, or their clients hang on node {node_id}.");
+        let cause = match self.trapping_node(domain) {
+            Some(node_id) => format!(" Instances have failed, or their clients hang on node {node_id}."),
+            None if domain.instances.iter().any(|scanned| self.trapped(scanned).is_some()) => {
+                " Instances have failed, or their clients back off after an outage of the cluster.".to_owned()
+            }
+            None => return None,
+        };
         let members: BTreeSet<&str> = domain.instances.iter().map(|scanned| scanned.app.as_str()).collect();
         let mut down = Vec::new();
         for app in self.applications.iter().filter(|app| members.contains(app.name)) {

@@ -3,11 +3,12 @@
 //! Any node derives this from the replicated state. The times are estimates, because the leader's lease clock decides.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
 
 use rs_registry_api::instances::{HoldCause, LeaseHold, LeaseRemoval};
 use rs_registry_core::registry::{
-    AppName, ApplicationHealth, ClusterOutage, DeadlineReason, ExpiryPolicy, HealthContribution,
-    HealthCounter, HoldConditions, InstanceKey, LeaseFacts, LeaseProfile, Liveness, LogTime, PathFaultCause,
+    AppName, ApplicationHealth, DeadlineReason, ExpiryPolicy, HealthContribution, HealthCounter,
+    HoldConditions, InstanceKey, LeaseFacts, LeaseProfile, Liveness, LogTime, PathFaultCause,
     PreservationScope, PreservationState, Registration, Registry, TimedFault, Timestamp,
 };
 
@@ -16,10 +17,11 @@ use super::scan::{HealthClock, ScannedInstance};
 /// The time that the leader may take to remove an instance that nothing holds.
 const MAX_REMOVAL_LAG_MS: u64 = 2000;
 
-/// An overdue instance whose client may hang on an unreachable node.
+/// An overdue instance whose client may hang on an unreachable node, or back off after a gap.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TrappedClient {
-    pub node_id: u64,
+    /// `None` after a gap.
+    pub node_id: Option<u64>,
     /// One interval has passed since its expiry, so neither a retry nor the node's restart has freed it.
     pub is_lasting: bool,
 }
@@ -30,7 +32,6 @@ pub(crate) struct HoldEstimator {
     clock: HealthClock,
     faults: Vec<TimedFault<LogTime>>,
     scopes: BTreeMap<PreservationScope, PreservationState<LogTime>>,
-    outages: Vec<ClusterOutage>,
     /// Filled on demand.
     applications: BTreeMap<AppName, ApplicationSize>,
 }
@@ -56,13 +57,7 @@ impl HoldEstimator {
         scopes.extend(
             registry.self_preservation().map(|(scope, _)| (scope.clone(), PreservationState::Active)),
         );
-        Self {
-            clock,
-            faults: faults.collect(),
-            scopes,
-            outages: registry.outages().to_vec(),
-            applications: BTreeMap::new(),
-        }
+        Self { clock, faults: faults.collect(), scopes, applications: BTreeMap::new() }
     }
 
     /// All held leases, ordered by application and ID. Scans an application only if something can hold a lease.
@@ -197,7 +192,11 @@ impl HoldEstimator {
         let (DeadlineReason::BrokenPath(fault) | DeadlineReason::Floor(fault)) = deadline.reason else {
             return None;
         };
-        let PathFaultCause::NodeUnreachable(node_id) = fault.cause else { return None };
+        let node_id = match fault.cause {
+            PathFaultCause::NodeUnreachable(node_id) => Some(node_id),
+            PathFaultCause::Gap => None,
+            PathFaultCause::NodeOverloaded(_) | PathFaultCause::IssuerUnreachable(_) => return None,
+        };
         let lifetime_ms = policy.lifetime_ms(lease.terms, lease.has_renewed);
         let expiry = LogTime(registration.lease.heartbeat_ms()).plus_ms(lifetime_ms);
         let is_lasting = expiry.plus_ms(lease.terms.interval_ms) <= self.now();
@@ -206,18 +205,23 @@ impl HoldEstimator {
 
     /// Any client may hang on an unreachable node, but that explains its silence only until one interval after its
     /// expiry. A proxy has retried by then, and a real crash must not go unreported for as long as the floor holds it.
+    /// A gap has blocked every client, so it explains the whole backoff.
     fn may_be_blocked(&self, lease: LeaseFacts<LogTime>, faults: &[TimedFault<LogTime>]) -> bool {
         let policy = self.clock.policy;
         let conditions = HoldConditions { faults, ..HoldConditions::default() };
         let on_own_path = policy.deadline(&lease, conditions);
 
+        let below_floor = HoldConditions { application: Some(ApplicationHealth::DOWN), ..conditions };
         let floor_limit_ms = policy.floor_limit_ms.min(lease.terms.interval_ms);
-        let on_any_node = ExpiryPolicy { floor_limit_ms, ..policy }.deadline(
-            &LeaseFacts { started: lease.renewed, ..lease },
-            HoldConditions { application: Some(ApplicationHealth::DOWN), ..conditions },
-        );
+        let on_any_node = ExpiryPolicy { floor_limit_ms, ..policy }
+            .deadline(&LeaseFacts { started: lease.renewed, ..lease }, below_floor);
+        let gaps = faults.iter().filter(|timed| timed.fault.cause == PathFaultCause::Gap);
+        let after_gaps = gaps.map(|gap| {
+            policy.deadline(&lease, HoldConditions { faults: slice::from_ref(gap), ..below_floor })
+        });
         [on_own_path, on_any_node]
-            .iter()
+            .into_iter()
+            .chain(after_gaps)
             .any(|hold| hold.reason != DeadlineReason::Expiry && hold.at > self.now())
     }
 
@@ -240,6 +244,7 @@ impl HoldEstimator {
             faults: &self.faults,
             preservation: preservation.unwrap_or_default(),
             application: Some(health),
+            last_return: None,
             is_last_instance: routable == 1 && may_be_alive,
         };
         let mut deadline = self.clock.policy.deadline(lease, conditions);
@@ -314,8 +319,9 @@ impl HoldEstimator {
     fn facts(&self, app: &AppName, registration: &Registration) -> LeaseFacts<LogTime> {
         let lease = &registration.lease;
         let profile = LeaseProfile::of(app, registration);
-        let is_restored = profile.is_restored(lease, &self.outages);
-        LeaseFacts::new(lease, profile, is_restored, self.clock.restarted(lease.renewed_ms))
+        let mut facts = LeaseFacts::new(lease, profile, self.clock.restarted(lease.renewed_ms));
+        facts.record_gaps(&self.faults);
+        facts
     }
 
     fn now(&self) -> LogTime {
@@ -325,7 +331,7 @@ impl HoldEstimator {
 
 fn hold_cause(cause: &PathFaultCause) -> HoldCause {
     match cause {
-        PathFaultCause::NodeUnreachable(_) => HoldCause::NodeUnreachable,
+        PathFaultCause::Gap | PathFaultCause::NodeUnreachable(_) => HoldCause::NodeUnreachable,
         PathFaultCause::NodeOverloaded(_) => HoldCause::NodeOverloaded,
         PathFaultCause::IssuerUnreachable(_) => HoldCause::IssuerUnreachable,
     }
@@ -352,7 +358,7 @@ mod tests {
             is_up: true,
             has_renewed: true,
             has_returned: false,
-            is_restored: false,
+            predates_gap: false,
         };
         for (now_ms, expected) in [(119_000, true), (120_000, false)] {
             let estimator = HoldEstimator::new(&Registry::default(), HealthClock::new(now_ms, Some(0)));

@@ -27,8 +27,7 @@ use super::scan::HealthClock;
 use super::steady::DigestCache;
 use crate::raft::propose::{Proposer, Submission};
 use crate::raft::{
-    BlockerKind, Consensus, Peers, QuorumLossDetector, ReadinessBlocker, Role, StateComparison,
-    readiness_blockers,
+    BlockerKind, Consensus, GapDetector, Peers, ReadinessBlocker, Role, StateComparison, readiness_blockers,
 };
 use crate::state_machine::StateMachine;
 
@@ -345,15 +344,15 @@ impl HealthMonitor {
 
     /// If this node is the leader that ends a long period without one, writes that period to the log.
     async fn record_quorum_losses(&self, proposer: &Proposer) {
-        let mut detector = QuorumLossDetector::default();
+        let mut detector = GapDetector::default();
         let mut unrecorded_ms = None;
         loop {
             sleep(TICK).await;
-            let ended_loss_ms = detector.poll(&self.consensus, self.machine.log_clock(), &self.wall_clock);
+            let status = self.consensus.status();
+            let ended_loss_ms =
+                detector.poll(&self.consensus, &status, self.machine.log_clock(), &self.wall_clock);
             let Some(lost_ms) = unrecorded_ms.take().or(ended_loss_ms) else { continue };
-            if self.consensus.status().role != Role::Leader
-                || self.machine.format() < StorageFormat::HEARTBEATS
-            {
+            if status.role != Role::Leader || self.machine.format() < StorageFormat::HEARTBEATS {
                 continue;
             }
             let command = Command::RecordClusterEvent { event: ClusterEvent::QuorumRestored { lost_ms } };

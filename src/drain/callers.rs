@@ -78,12 +78,22 @@ impl DrainCallers {
     }
 
     /// Adds the freezes that the leader has recorded. A node that has resumed has forgotten the readers that are
-    /// still backing off. `now_ms` is the log time.
-    pub(crate) fn record_faults(&mut self, faults: &[PathFault], now_ms: i64, now: Instant) {
+    /// still backing off. A gap affects all nodes, and is listed under `local_node`. `now_ms` is the log time.
+    pub(crate) fn record_faults(
+        &mut self,
+        faults: &[PathFault],
+        local_node: NodeId,
+        now_ms: i64,
+        now: Instant,
+    ) {
         let between =
             |from_ms: i64, to_ms: i64| Duration::from_millis(u64::try_from(to_ms - from_ms).unwrap_or(0));
         for fault in faults {
-            let PathFaultCause::NodeUnreachable(node) = fault.cause else { continue };
+            let node = match fault.cause {
+                PathFaultCause::NodeUnreachable(node) => node,
+                PathFaultCause::Gap => local_node,
+                PathFaultCause::NodeOverloaded(_) | PathFaultCause::IssuerUnreachable(_) => continue,
+            };
             let seen_ms = fault.ended_ms.unwrap_or(now_ms);
             let Some(seen_at) = now.checked_sub(between(seen_ms, now_ms)) else { continue };
             let freeze = Freeze { duration: between(fault.since_ms, seen_ms), seen_at };
@@ -280,7 +290,7 @@ mod tests {
         let start = Instant::now() + Duration::from_secs(1000);
         let secs_until_done = |faults: &[PathFault], reported: fn() -> ClusterReaders| {
             let mut callers = DrainCallers::new([key_of("ORDERS", "o-1")]);
-            callers.record_faults(faults, 200_000, start);
+            callers.record_faults(faults, 1, 200_000, start);
             (0..1000).find(|secs| callers.check(reported(), start + Duration::from_secs(*secs)).is_empty())
         };
         let cause = PathFaultCause::NodeUnreachable(2);
@@ -303,6 +313,8 @@ mod tests {
             || ClusterReaders { unresponsive: vec![(2, Some(Duration::ZERO))], ..ClusterReaders::default() };
         assert_eq!(secs_until_done(&[], killed), Some(FAILOVER_TIME.as_secs()));
         assert_eq!(secs_until_done(&[fault(None)], without_readers), None, "readers may have moved there");
+        let gap = PathFault { cause: PathFaultCause::Gap, ..fault(Some(80_000)) };
+        assert_eq!(secs_until_done(&[gap], ClusterReaders::default), Some(40));
         let long_freeze = PathFault { since_ms: -3_600_000, ..fault(Some(200_000)) };
         assert_eq!(secs_until_done(&[long_freeze], ClusterReaders::default), Some(510));
         assert_eq!(secs_until_done(&[fault(Some(80_000))], ClusterReaders::default), Some(40));

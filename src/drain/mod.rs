@@ -156,7 +156,12 @@ impl Drain {
         drain.take_out_of_service().await?;
         // That write has just advanced the log time.
         context.state_machine.with_registry(|registry| {
-            drain.callers.record_faults(registry.path_faults(), registry.now_ms(), Instant::now());
+            drain.callers.record_faults(
+                registry.path_faults(),
+                context.config.node_id,
+                registry.now_ms(),
+                Instant::now(),
+            );
         });
         drain.peer_wait = PeerWait::new(&context.config.eureka_peer, timeouts.peer_wait, timeouts.timeout)
             .filter(|_| drain.has_replicated_instance());

@@ -3,7 +3,7 @@
 
 use foldhash::HashMap;
 use rs_registry_core::registry::{
-    AppName, ApplicationHealth, HealthContribution, HealthCounter, LaneApp, PreservationScope,
+    AppName, ApplicationHealth, HealthContribution, HealthCounter, LaneApp, LeaseTime, PreservationScope,
 };
 
 /// The state of a lease as tracked by the leader.
@@ -62,6 +62,7 @@ struct ApplicationCounts {
     /// Counts including replaced leases.
     all: LeaseCounts,
     health: HealthCounter,
+    last_return: Option<LeaseTime>,
 }
 
 impl CountsByScope {
@@ -82,6 +83,22 @@ impl CountsByScope {
             return ApplicationHealth { up: health.up + application.health.replaced(), ..health };
         }
         health
+    }
+
+    /// Call this when a client is back, before its lease is counted as healthy.
+    pub(crate) fn record_return(&mut self, app: &AppName, now: LeaseTime) {
+        if let Some(application) = self.applications.get_mut(app)
+            && application.health.health().is_below_floor()
+        {
+            application.last_return = Some(now);
+        }
+    }
+
+    /// When a client last returned while its application was below the floor. `None` during a deployment, because a
+    /// replaced instance will not return.
+    pub(crate) fn last_return(&self, app: &AppName) -> Option<LeaseTime> {
+        let application = self.applications.get(app)?;
+        if application.health.replaced() > 0 { None } else { application.last_return }
     }
 
     pub(crate) fn routable(&self, app: &AppName) -> u32 {
@@ -137,7 +154,7 @@ impl ApplicationCounts {
     fn new(app: &AppName, is_from_site: bool) -> Self {
         let site = is_from_site.then(|| LaneApp::from_qualified_name(app)).flatten();
         let enclosing = site.map_or(PreservationScope::Cluster, |named| PreservationScope::Site(named.lane));
-        Self { enclosing, all: LeaseCounts::default(), health: HealthCounter::default() }
+        Self { enclosing, all: LeaseCounts::default(), health: HealthCounter::default(), last_return: None }
     }
 
     fn counts(&self) -> LeaseCounts {
@@ -180,7 +197,7 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
     use proptest::sample::select;
-    use rs_registry_core::registry::{Lease, LeaseFacts, LeaseProfile, LeaseTime, Liveness};
+    use rs_registry_core::registry::{Lease, LeaseFacts, LeaseProfile, Liveness};
 
     use super::*;
 
@@ -195,7 +212,7 @@ mod tests {
         ];
         kinds.map(|(state, liveness, up_secs)| {
             let lease = Lease { service_up_ms: up_secs * 1000, ..Lease::default() };
-            let facts = LeaseFacts::new(&lease, LeaseProfile::default(), false, LeaseTime(0));
+            let facts = LeaseFacts::new(&lease, LeaseProfile::default(), LeaseTime(0));
             let health = HealthContribution::of(&facts, liveness, state.is_expiring());
             CountedLease { state: Some(state), health, is_from_site: false }
         })

@@ -110,16 +110,20 @@ impl Deadlines {
             self.faults.push(TimedFault { fault: fault.clone(), ended });
         }
         let mut changed = Vec::new();
-        for (key, lease) in self.leases.iter().filter(|(_, lease)| self.overdue_at(lease) <= now) {
-            if self.path_deadline(lease, &previous).max(now)
-                != self.path_deadline(lease, &self.faults).max(now)
-            {
-                changed.push((lease.renew_seq, key.clone(), lease.state));
+        for (key, lease) in &self.leases {
+            let mut facts = lease.facts;
+            facts.record_gaps(&self.faults);
+            let has_new_deadline = self.overdue_at(lease) <= now
+                && self.path_deadline(lease, &previous).max(now)
+                    != self.path_deadline(lease, &self.faults).max(now);
+            if has_new_deadline || facts.predates_gap != lease.facts.predates_gap {
+                changed.push((lease.renew_seq, key.clone(), lease.state, facts.predates_gap));
             }
         }
         // The order of a hash map would make the simulation nondeterministic.
         changed.sort_unstable_by_key(|(renew_seq, ..)| *renew_seq);
-        for (_, key, state) in changed {
+        for (_, key, state, predates_gap) in changed {
+            self.modify(&key, |lease| lease.facts.predates_gap = predates_gap);
             self.reschedule(&key, now, state);
         }
     }
@@ -202,6 +206,19 @@ impl Deadlines {
         let previous = self.leases.get(key).copied();
         let profile = new_profile.or(previous.as_ref().map(TrackedLease::profile)).unwrap_or_default();
         let mut renewed = TrackedLease::new(lease, profile, discovery, now);
+        let is_returning = match previous {
+            Some(previous) => previous.is_unhealthy && (previous.facts.has_renewed || lease.has_returned),
+            None => lease.has_returned,
+        };
+        match discovery {
+            LeaseDiscovery::Inherited => renewed.facts.record_gaps(&self.faults),
+            LeaseDiscovery::Renewed if is_returning => self.counts.record_return(&key.app, now),
+            LeaseDiscovery::Renewed => {}
+        }
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::MistakesElectionForGap) {
+            renewed.facts.predates_gap = discovery == LeaseDiscovery::Inherited;
+        }
         self.shortest_ms = self.shortest_ms.min(renewed.facts.terms.effective_ms());
         renewed.bucket = self.bucket(self.unhealthy_at(&renewed).min(now.plus_ms(MAX_CHECK_INTERVAL_MS)));
         match previous {
@@ -273,6 +290,7 @@ impl Deadlines {
             HoldConditions {
                 faults: &self.faults,
                 application,
+                last_return: self.counts.last_return(&key.app),
                 is_last_instance,
                 ..HoldConditions::default()
             },

@@ -23,8 +23,8 @@ use foldhash::HashSet;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    Change, ChangeCause, ClusterOutage, CommandOutcome, ExpiryPolicy, InstanceKey, Lease, LeaseProfile,
-    LeaseTime, OverdueStats, PathFault, PreservationScope, Registration, Registry, Timestamp,
+    Change, ChangeCause, CommandOutcome, ExpiryPolicy, InstanceKey, Lease, LeaseProfile, LeaseTime,
+    OverdueStats, PathFault, PreservationScope, Registration, Registry, Timestamp,
 };
 use rs_registry_support::runtime::lock;
 use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
@@ -62,10 +62,6 @@ struct LessorState {
     renewed_early: HashSet<InstanceKey>,
     /// Log time of the last entry that was on disk at startup.
     startup_log_ms: Option<i64>,
-    /// The outage that this node detected. Formats before 8 cannot replicate it.
-    detected_outage: Option<ClusterOutage>,
-    /// The detected and the replicated outages, as of the takeover.
-    outages: Vec<ClusterOutage>,
     /// When this leader last advanced log time.
     last_write: Option<LeaseTime>,
 }
@@ -92,8 +88,6 @@ impl Lessor {
             take_over: TakeoverProgress::Done,
             renewed_early: HashSet::default(),
             startup_log_ms: None,
-            detected_outage: None,
-            outages: Vec::new(),
             last_write: None,
         };
         Self { state: Mutex::new(state) }
@@ -140,13 +134,6 @@ impl Lessor {
         state.deadlines.set_path_faults(faults, now);
     }
 
-    /// Whether the whole cluster was stopped at some time after this log time. `None` until this leader knows.
-    pub fn was_cluster_stopped_after(&self, time_ms: i64) -> Option<bool> {
-        let state = self.state();
-        let is_known = state.is_leader && !matches!(state.take_over, TakeoverProgress::NotStarted);
-        is_known.then(|| state.outages.iter().any(|outage| outage.end_ms() > time_ms))
-    }
-
     /// Whether a lease has become overdue or expiring since the last call.
     pub fn take_newly_overdue(&self) -> bool {
         self.state().deadlines.take_newly_overdue()
@@ -175,7 +162,7 @@ impl Lessor {
         is_ready.then(|| self_preservation.decide(deadlines, clock.at_last_pulse()))
     }
 
-    /// Whether an entry must be written only to advance log time. An outage is measured from the last entry, so
+    /// Whether an entry must be written only to advance log time. A gap is measured from the last entry, so
     /// a log that is idle because all clients are cut off would make a brief restart look like a long stop.
     fn should_advance_log_time(&self) -> bool {
         let mut state = self.state();
@@ -218,7 +205,7 @@ impl StateObserver for Lessor {
                         && state.deadlines.is_current(key, lease) => {}
                 Change::Put { key, registration, .. } => {
                     let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
-                    let discovery = state.classify(lease, profile, state.discovery_of_write(lease));
+                    let discovery = state.discovery_of_write(lease);
                     state.deadlines.put(key, lease, profile, discovery, now);
                 }
                 Change::Renewed { key, lease, .. } => {
@@ -262,11 +249,6 @@ impl LessorState {
         if is_log_tail { LeaseDiscovery::Inherited } else { LeaseDiscovery::Renewed }
     }
 
-    /// Returns `Restored` if the whole cluster was stopped for longer than the lease since its last renewal.
-    fn classify(&self, lease: &Lease, profile: LeaseProfile, fallback: LeaseDiscovery) -> LeaseDiscovery {
-        if profile.is_restored(lease, &self.outages) { LeaseDiscovery::Restored } else { fallback }
-    }
-
     fn reset(&mut self, registry: &Registry) {
         self.deadlines.clear();
         self.deadlines.reserve(registry.instance_count());
@@ -280,10 +262,7 @@ impl LessorState {
     fn take_over(&mut self, registry: &Registry) -> bool {
         let last = match std::mem::take(&mut self.take_over) {
             TakeoverProgress::Done => None,
-            TakeoverProgress::NotStarted => {
-                self.outages = registry.outages().iter().copied().chain(self.detected_outage).collect();
-                self.inherit(registry.registrations())
-            }
+            TakeoverProgress::NotStarted => self.inherit(registry.registrations()),
             TakeoverProgress::After(key) => self.inherit(registry.registrations_after(&key)),
         };
         if let Some(last) = last {
@@ -308,7 +287,7 @@ impl LessorState {
                 LeaseDiscovery::Inherited
             };
             let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
-            self.deadlines.put(&key, lease, profile, self.classify(lease, profile, discovery), now);
+            self.deadlines.put(&key, lease, profile, discovery, now);
             count += 1;
             if count == TAKEOVER_BATCH_SIZE {
                 return Some(key);
@@ -325,18 +304,6 @@ pub async fn run(lessor: &Lessor, proposer: &Proposer) {
     loop {
         pulses.tick().await;
         lessor.pulse(proposer.renewal_blocker(SLOW_WRITE_THRESHOLD));
-    }
-}
-
-/// Records a stop of the whole cluster that this leader has detected. Must precede [`expire`].
-pub async fn record_outage(lessor: &Lessor, proposer: &Proposer, outage: ClusterOutage) {
-    #[cfg(feature = "injected-bugs")]
-    let Some(outage) = crate::injected_bugs::mutate_outage(outage) else { return };
-    lessor.state().detected_outage = Some(outage);
-    tracing::info!(downtime_ms = outage.duration_ms, "resuming after a stop of the whole cluster");
-    // Without the record, a later leader holds dead instances for longer, which is the safe direction.
-    if let Err(error) = proposer.propose(Submission::Leader(&[Command::RecordOutage { outage }])).await {
-        tracing::debug!(%error, "outage was not replicated");
     }
 }
 

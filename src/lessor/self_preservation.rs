@@ -147,7 +147,7 @@ impl SelfPreservation {
         match lease.exemption {
             _ if !self.settings.enabled => return Err("self-preservation is disabled"),
             Some(Exemption::Lane) => return Err("instances in lanes are never held"),
-            Some(Exemption::Restored) => return Err("not renewed after a stop of the whole cluster"),
+            Some(Exemption::PredatesGap) => return Err("not renewed since an outage of the cluster"),
             Some(Exemption::NotServing) => return Err("it is not UP, or has never renewed"),
             None if lease.preserved_until <= now => return Err("the maximum hold time has passed"),
             None => {}

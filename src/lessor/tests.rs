@@ -290,21 +290,6 @@ async fn no_lease_expires_while_writes_are_stalled() {
     }
 }
 
-#[test]
-fn only_an_outage_longer_than_the_lease_marks_it_as_restored() {
-    let classify = |renewed_ms, duration_ms, lease_ms| {
-        let lessor = lessor();
-        let mut state = lessor.state();
-        state.outages = vec![ClusterOutage { since_ms: 1000, duration_ms }];
-        let profile = LeaseProfile { interval_ms: 5000, ..LeaseProfile::default() };
-        state.classify(&Lease { renewed_ms, ..lease(lease_ms) }, profile, LeaseDiscovery::Inherited)
-    };
-    assert_eq!(classify(1000, 90_001, 90_000), LeaseDiscovery::Restored);
-    assert_eq!(classify(1001, 90_001, 90_000), LeaseDiscovery::Inherited);
-    assert_eq!(classify(1000, 90_000, 90_000), LeaseDiscovery::Inherited);
-    assert_eq!(classify(1000, 7000, 5000), LeaseDiscovery::Inherited, "the effective duration is 10 s");
-}
-
 #[tokio::test(start_paused = true)]
 async fn idle_log_is_advanced_three_times_per_lease() {
     let lessor = lessor_with(true);

@@ -11,15 +11,13 @@ pub(crate) enum LeaseDiscovery {
     Renewed,
     /// It already existed when this node became leader.
     Inherited,
-    /// It was inherited, and last renewed before a stop of the whole cluster that outlasted it.
-    Restored,
 }
 
 /// Why a lease is neither counted nor held by self-preservation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exemption {
     Lane,
-    Restored,
+    PredatesGap,
     /// See [`LeaseFacts::is_preservable`].
     NotServing,
 }
@@ -47,10 +45,10 @@ impl TrackedLease {
     ) -> Self {
         let state = match discovery {
             LeaseDiscovery::Renewed => LeaseState::Renewed,
-            LeaseDiscovery::Inherited | LeaseDiscovery::Restored => LeaseState::Inherited,
+            LeaseDiscovery::Inherited => LeaseState::Inherited,
         };
         Self {
-            facts: LeaseFacts::new(lease, profile, discovery == LeaseDiscovery::Restored, now),
+            facts: LeaseFacts::new(lease, profile, now),
             renew_seq: lease.renew_seq,
             bucket: 0,
             state,
@@ -78,8 +76,8 @@ impl TrackedLease {
         if self.is_in_lane && self.is_client_owned {
             return Some(Exemption::Lane);
         }
-        if self.facts.is_restored {
-            return Some(Exemption::Restored);
+        if self.facts.predates_gap {
+            return Some(Exemption::PredatesGap);
         }
         (!self.facts.is_preservable()).then_some(Exemption::NotServing)
     }

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use rs_registry_core::registry::ClusterOutage;
 use rs_registry_support::input::reload_failures;
 use rs_registry_support::metrics::{Warning, WarningKind};
-use rs_registry_support::runtime::{WallClock, blocking};
+use rs_registry_support::runtime::blocking;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -16,7 +15,6 @@ use super::format_upgrade::upgrade_format;
 use super::initial_import::InitialImporter;
 use super::initial_source::InitialSource;
 use super::node_core::bootstrap_or_join;
-use super::outage::is_cluster_outage;
 use super::supervisor::TaskSupervisor;
 use crate::alerting::HealthMonitor;
 use crate::auth::WriteAuthorizer;
@@ -31,6 +29,8 @@ use crate::raft::{
 };
 use crate::state_machine::StateMachine;
 
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// The components shared by the background tasks.
 #[derive(Clone)]
 pub(crate) struct BackgroundTasks {
@@ -40,8 +40,6 @@ pub(crate) struct BackgroundTasks {
     pub proposer: Proposer,
     pub peers: Arc<Peers>,
     pub lessor: Arc<Lessor>,
-    /// The gap between the last log entry on this node's disk and its start.
-    pub downtime: ClusterOutage,
 }
 
 impl BackgroundTasks {
@@ -174,18 +172,13 @@ let health = health.clone();
         tasks.spawn(async move { consensus.reconcile_peer_address(&peers, &address).await }.boxed());
     }
 
-    pub(super) async fn persist_quorum_losses(self, wall_clock: WallClock) {
-        self.consensus.persist_quorum_losses(&self.config.data_dir, &wall_clock).await;
-    }
-
     async fn upgrade_format(self) {
         let highest = self.config.highest_format();
         upgrade_format(&self.consensus, &self.state_machine, &self.peers, &self.proposer, highest).await;
     }
 
     async fn expire_leases(self) {
-        let Self { config, consensus, state_machine, proposer, peers, lessor, downtime } = self;
-        let started_at = Instant::now();
+        let Self { config, consensus, state_machine, proposer, lessor, .. } = self;
         let tick = Duration::from_millis(config.lease_tick_ms);
         let work = || async {
             let clock_task = lessor::run(&lessor, &proposer);
@@ -196,8 +189,9 @@ let health = health.clone();
                     state_machine.import_gate().wait_until_open().await;
                     state_machine.with_registry(|registry| lessor.promote(registry));
                 }
-                if is_cluster_outage(&consensus, &peers, downtime, started_at).await {
-                    lessor::record_outage(&lessor, &proposer, downtime).await;
+                // The takeover must follow the entries of earlier terms.
+                while !consensus.caught_up() {
+                    tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
                 }
                 lessor::expire(&lessor, &proposer, tick, take_over, || state_machine.format()).await;
             };

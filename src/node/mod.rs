@@ -13,7 +13,6 @@ mod format_upgrade;
 mod initial_import;
 mod initial_source;
 mod node_core;
-mod outage;
 mod path_monitor;
 mod peer_connections;
 mod peer_tls_reload;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, Stream, TryFutureExt, TryStreamExt};
-use rs_registry_core::registry::ClusterOutage;
 use rs_registry_support::runtime::{WallClock, blocking};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, mpsc, watch};
@@ -97,13 +96,11 @@ impl NodeCore {
         let required_log = RequiredLog::read(&config.data_dir).await?;
         restore(&mut log, &state_machine, &peers).await?;
         let last_entry_ms = last_entry_ms(&mut log, &state_machine).await?;
-        let downtime_ms = u64::try_from(wall_clock.epoch_ms().saturating_sub(last_entry_ms)).unwrap_or(0);
         lessor.set_startup_log_time(last_entry_ms);
         let consensus =
             Consensus::start(config, identity.clone(), log, state_machine.clone(), connector, addresses)
                 .await?;
         consensus.close_admission(required_log).await;
-        consensus.inherit_quorum_loss(&config.data_dir, &wall_clock).await;
         // Before any task starts, because the configuration may list other peers than the membership.
         consensus.update_peers(&peers);
         let timeouts = ProposalTimeouts {
@@ -153,7 +150,6 @@ impl NodeCore {
             proposer: proposer.clone(),
             peers: peers.clone(),
             lessor,
-            downtime: ClusterOutage { since_ms: last_entry_ms, duration_ms: downtime_ms },
         };
         let mut supervisor = TaskSupervisor::new(state_machine.metrics().clone());
         background.start_delivery_tasks(&outgoing, &app_state.health, &mut supervisor);
@@ -163,11 +159,9 @@ impl NodeCore {
             supervisor.spawn("probes", move || prober.clone().run());
         }
         let (report_join_failure, join_failure) = mpsc::channel(1);
-        let persist_losses = background.clone().persist_quorum_losses(wall_clock.clone());
         let path_monitor = PathMonitor::new(background.clone(), issuers, wall_clock);
         let mut background = background.start(comparer, initial_source, report_join_failure);
         background.spawn(path_monitor.run().boxed());
-        background.spawn(persist_losses.boxed());
         if config.provisional_changes {
             let limit = Duration::from_millis(config.provisional_limit_ms);
             background.spawn(app_state.provisional.clone().run(limit).boxed());

@@ -83,10 +83,6 @@ impl PeerConnector for TlsPeerConnector {
         let dialer = service_fn(move |peer| dial_tls(tls.clone(), resolver.clone(), peer));
         endpoint.connect_with_connector(dialer).await
     }
-
-    async fn is_listening(&self, endpoint: Endpoint) -> bool {
-        self.resolver.connector().call(endpoint.uri().clone()).await.is_ok()
-    }
 }
 
 async fn dial_tls(

@@ -11,6 +11,7 @@ mod compaction;
 mod consensus;
 mod diagnosis;
 mod election_timing;
+mod gap;
 mod identity;
 mod incoming;
 mod leadership;
@@ -22,13 +23,11 @@ pub mod peer_service;
 mod peers;
 pub mod propose;
 mod quorum_contact;
-mod quorum_loss;
 mod recovery;
 mod rpc;
 mod runtime;
 mod snapshot;
 mod state_machine;
-mod survival;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -40,6 +39,7 @@ pub use consensus::{
     CommittedBatch, Consensus, ConsensusError, Freshness, Leader, RaftStatus, RestoreError, Role, WriteError,
 };
 pub use diagnosis::{check_forwarding, log_readiness_blockers, readiness_blockers};
+pub use gap::GapDetector;
 pub use identity::{ClusterIdentity, ClusterMismatch, RECIPIENT_HEADER, SenderIdentity, new_cluster_id};
 pub use incoming::IncomingError;
 pub use leadership::watch_role_changes;
@@ -53,13 +53,11 @@ pub use peers::{
     ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ForwardError, PeerDescription, PeerPollResult,
     Peers, SharedSettings, handle_readers_request,
 };
-pub use quorum_loss::{MIN_QUORUM_LOSS_MS, QuorumLossDetector};
 pub use recovery::{
     CapturedState, Comparer, OfflineStatus, OfflineStorage, SeedError, SeededCluster, StateComparison,
     StateDeviation, compare_with_peers, last_entry_ms, restore, seed,
 };
 pub use rpc::{MAX_MESSAGE_BYTES, peer};
-pub use survival::SurvivalEvidence;
 pub use transport::{
     AddressBook, AddressChange, ForwardedBatch, HandshakeError, LateBatchDetector, MeteredConnection,
     PeerConnector, ReceivedBytes, Resolver, StreamClock, peer_server_builder,

@@ -8,7 +8,7 @@ use futures_util::stream::BoxStream;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::encoding::{EncodedCommands, encode_outcome};
 use rs_registry_support::logging::DistinctLogThrottle;
-use rs_registry_support::runtime::{blocking, lock, millis};
+use rs_registry_support::runtime::{blocking, lock};
 use rs_registry_support::trace::TraceParent;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
@@ -235,7 +235,6 @@ impl Peer for PeerService {
         let max_poll_interval = blocking(move || readers.max_interval(Instant::now())).await;
         let max_poll_interval = max_poll_interval.unwrap_or_default();
         let settings = self.peers.local_settings();
-        let survival = self.consensus.survival_evidence();
         Ok(Response::new(peer::DescribeResponse {
             max_format: Some(self.max_format.to_stored()),
             setting_digests: settings
@@ -257,8 +256,9 @@ impl Peer for PeerService {
             token_ages_ms: self.peers.local_token_ages_ms(),
             unreachable_leader: self.peers.unreachable_leader(self.consensus.current_vote().leader_id.term),
             quorum_alerts: self.peers.local_quorum_alerts(),
-            first_term: survival.first_term,
-            restart_downtime_ms: survival.restart_downtime.map(millis),
+            // Without it, a leader before 0.10.0 would mistake a quorum loss for a stop of all nodes.
+            first_term: self.consensus.first_term(),
+            restart_downtime_ms: None,
         }))
     }
 

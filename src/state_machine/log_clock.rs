@@ -17,8 +17,8 @@ use tokio::time::Instant;
 const SLEWED_RATE_PERCENT: u32 = 90;
 /// Log time may be this far ahead of a wall clock because of ordinary skew between nodes.
 const SKEW_TOLERANCE_MS: i64 = 5000;
-/// The shortest time between two entries that counts as a gap.
-const MIN_GAP_MS: i64 = 5000;
+/// The shortest time between two entries that counts as a gap. An election takes less.
+pub(crate) const MIN_GAP_MS: i64 = 5000;
 
 /// A log time, and the monotonic instant at which this node observed it.
 #[derive(Debug, Clone, Copy)]
@@ -53,7 +53,6 @@ struct ClockAnchors {
     /// restart.
     is_current: bool,
     previous_term_end_ms: i64,
-    term_start_ms: Option<i64>,
     last_gap_ms: Range<i64>,
     gap_before_term_ms: Range<i64>,
     /// The anchor for this node's timestamps in the current term. It moves only when another clock overtakes
@@ -68,7 +67,6 @@ impl ClockAnchors {
             applied: ClockAnchor::new(log_ms),
             is_current: false,
             previous_term_end_ms: log_ms,
-            term_start_ms: Some(log_ms),
             last_gap_ms: 0..0,
             gap_before_term_ms: 0..0,
             stamp_base: None,
@@ -103,7 +101,6 @@ impl LogClock {
         }
         anchors.applied = ClockAnchor::new(log_ms);
         anchors.is_current = true;
-        anchors.term_start_ms.get_or_insert(log_ms);
     }
 
     /// Records a new leader's first entry, which has no timestamp. Discards the timestamp anchor, because
@@ -113,7 +110,6 @@ impl LogClock {
         anchors.is_current = false;
         anchors.stamp_base = None;
         anchors.previous_term_end_ms = anchors.applied.log_ms;
-        anchors.term_start_ms = None;
         anchors.gap_before_term_ms = anchors.last_gap_ms.clone();
     }
 
@@ -125,11 +121,6 @@ impl LogClock {
     /// The log time of the last entry before the current leader's first, or of the loaded state if that is later.
     pub(crate) fn previous_term_end_ms(&self) -> i64 {
         lock(&self.0).previous_term_end_ms
-    }
-
-    /// The log time of the current leader's first timestamped entry, or of the loaded state if that is later.
-    pub(crate) fn term_start_ms(&self) -> Option<i64> {
-        lock(&self.0).term_start_ms
     }
 
     /// Returns the timestamp for a batch that this node appends as leader.

@@ -20,6 +20,7 @@ pub use duplicate_ids::{DuplicateId, DuplicateIds};
 use flush::DirtySet;
 pub use import_gate::ImportGate;
 pub use log_clock::LogClock;
+pub(crate) use log_clock::MIN_GAP_MS;
 use rs_registry_core::cluster::{ClusterId, ClusterIds, StorageFormat};
 use rs_registry_core::command::CommandCounter;
 use rs_registry_core::encoding::message::{DeltaMark, StateHeader, StoredMembership};

@@ -1,17 +1,16 @@
 //! A lease is held while the path that it last used is broken, and expires on time otherwise.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa};
 use rs_registry_testkit::test_issuer::TestIssuer;
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
-use rs_registry_testkit::{Cluster, Document, MetricSamples, Node, Request, TestDir, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, TestDir, run_ok, until};
 use serde_json::json;
 
-use super::data_loss::wait_until_live;
 use super::drain::{self, PollingReader};
 
 const LEASE_SECS: u32 = 6;
@@ -123,72 +122,6 @@ fn next_leader_holds_the_leases_of_a_frozen_leader_up_to_the_limit() {
     assert!(started_at.elapsed() >= Duration::from_secs(18), "expired after {:?}", started_at.elapsed());
 }
 
-#[test]
-fn quorum_loss_holds_leases_for_the_backoff_and_no_longer() {
-    const LOSS: Duration = Duration::from_secs(8);
-    let mut cluster = Cluster::start(3);
-    let survivor = cluster.follower();
-    let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
-    let addr = cluster.addrs()[survivor];
-    Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(addr, 204);
-    let backing_off = register("backing-off", cluster.addrs()[lost[0]]);
-    backing_off.read().expect_eventually(addr, 200);
-    lost.iter().for_each(|node| cluster.nodes[*node].kill());
-    // The length of the fault, not a wait for a condition.
-    thread::sleep(LOSS);
-    lost.iter().for_each(|node| cluster.nodes[*node].start());
-    let restarted_at = Instant::now();
-
-    until("the hold is explained", || {
-        let holds = Request::get("/api/holds").expect(addr).value();
-        let has_leader = Request::get("/readyz").expect(addr).status == 200;
-        let is_held = holds["holds"][0]["hold"]["cause"] == "node_unreachable";
-        if has_leader && is_held { Ok(()) } else { Err(holds.to_string()) }
-    });
-    backing_off.read().expect_eventually(addr, 404);
-    let lease = Duration::from_secs(LEASE_SECS.into());
-    assert!(restarted_at.elapsed() >= lease + LOSS, "expired after {:?}", restarted_at.elapsed());
-}
-
-const LOSS_FILE: &str = "quorum-loss";
-/// Long enough for a node to record the loss.
-const RECORDED_LOSS: Duration = Duration::from_secs(7);
-const LONG_LOSS: Duration = Duration::from_secs(21);
-const SURVIVOR_DELAY: Duration = Duration::from_secs(4);
-
-/// Restarts the only running node after `delay`, and returns when the quorum loss is to end.
-fn restart_survivor(node: &mut Node, delay: Duration, stop: fn(&mut Node)) {
-    // The length of the fault, not a wait for a condition.
-    thread::sleep(delay);
-    stop(node);
-    node.start();
-    wait_until_live(node);
-    thread::sleep(LONG_LOSS.saturating_sub(delay));
-}
-
-fn assert_held_after_quorum_loss(backing_off: &Document, survivor: &Node) {
-    // After a stop, the lease would expire one duration after this first contact.
-    register("first", survivor.spec.http);
-    thread::sleep(2 * Duration::from_secs(LEASE_SECS.into()));
-    assert_eq!(backing_off.renew().expect(survivor.spec.http).status, 200);
-    assert!(!survivor.spec.data_dir.join(LOSS_FILE).exists());
-}
-
-#[test]
-fn survivor_that_is_restarted_and_leads_remembers_the_quorum_loss() {
-    let mut cluster = Cluster::start(3);
-    let survivor = cluster.leader();
-    // This node misses the registration, so it cannot lead.
-    let returning = (survivor + 1) % 3;
-    cluster.nodes[returning].kill();
-    let backing_off = register("backing-off", cluster.addrs()[survivor]);
-    cluster.nodes[(survivor + 2) % 3].kill();
-    restart_survivor(&mut cluster.nodes[survivor], RECORDED_LOSS, |node| assert!(node.terminate().success()));
-    cluster.nodes[returning].start();
-    assert_eq!(cluster.leader(), survivor);
-    assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
-}
-
 fn start_with_peer_tls() -> Cluster {
     let ca = TestCa::new();
     let dir = TestDir::temporary();
@@ -202,198 +135,42 @@ fn start_with_peer_tls() -> Cluster {
     })
 }
 
-/// The survivor is paused until `after_election` returns, so it cannot lead. That function gets the leader.
-fn assert_follower_reports_quorum_loss(
-    mut cluster: Cluster,
-    outlast_loss: fn(&mut Node),
-    after_election: fn(&mut Node),
-) {
-    let survivor = cluster.follower();
-    let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
-    let restarted = cluster.addrs()[lost[0]];
-    // The pause is a fault too, but holds neither this path nor an application with a healthy half.
-    let alive = Document::new("ORDERS", "alive").lease_secs(3600);
-    alive.register().expect_eventually(cluster.addrs()[survivor], 204);
-    let backing_off = register_with_long_backoff("backing-off", restarted);
-    cluster.kill_together(&lost);
-    outlast_loss(&mut cluster.nodes[survivor]);
-
-    cluster.nodes[survivor].pause();
-    lost.iter().for_each(|node| cluster.nodes[*node].start());
-    lost.iter().for_each(|node| cluster.nodes[*node].wait_ready());
-    let leader = until("a restarted node leads", || {
-        let leads = |node: &usize| cluster.nodes[*node].view().is_ok_and(|view| view.is_leader());
-        lost.into_iter().find(leads).ok_or_else(|| "no leader".to_owned())
-    });
-    after_election(&mut cluster.nodes[leader]);
-    cluster.nodes[survivor].resume();
-    assert_held_after_quorum_loss(&backing_off, &cluster.nodes[survivor]);
-}
-
-#[test]
-fn survivor_that_is_killed_and_follows_remembers_the_quorum_loss() {
-    assert_follower_reports_quorum_loss(
-        Cluster::start(3),
-        |node| restart_survivor(node, Duration::from_secs(18), Node::kill),
-        |_| {},
-    );
-}
-
-#[test]
-fn leader_waits_for_a_slow_survivor() {
-    assert_follower_reports_quorum_loss(
-        Cluster::start(3),
-        |_| thread::sleep(LONG_LOSS),
-        |_| thread::sleep(SURVIVOR_DELAY),
-    );
-}
-
-#[test]
-fn leader_waits_for_a_survivor_whose_tls_handshake_times_out() {
-    assert_follower_reports_quorum_loss(
-        start_with_peer_tls(),
-        |_| thread::sleep(LONG_LOSS),
-        |_| thread::sleep(SURVIVOR_DELAY),
-    );
-}
-
-#[test]
-fn quorum_loss_outlasts_a_leader_that_dies_while_it_waits_for_the_survivor() {
-    assert_follower_reports_quorum_loss(
-        Cluster::start(3),
-        |_| thread::sleep(LONG_LOSS),
-        |leader| {
-            thread::sleep(SURVIVOR_DELAY);
-            leader.kill();
-        },
-    );
-}
-
-/// Kills the first leader after a quorum loss as soon as a follower has caught up. It records the loss within 0.2 s, so
-/// the kill does not precede that in every run.
-fn assert_quorum_loss_outlasts_a_brief_leader(mut cluster: Cluster, survivor: usize) {
-    let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
-    let restarted = cluster.addrs()[lost[0]];
-    Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(restarted, 204);
-    let backing_off = register_with_long_backoff("backing-off", restarted);
-    cluster.kill_together(&lost);
-    thread::sleep(LONG_LOSS);
-
-    lost.iter().for_each(|node| cluster.nodes[*node].start());
-    cluster.nodes[lost[0]].wait_ready();
-    let leader = until("a node leads", || {
-        let leads = |node: &Node| node.view().is_ok_and(|view| view.is_leader());
-        cluster.nodes.iter().position(leads).ok_or_else(|| "no leader".to_owned())
-    });
-    cluster.nodes[leader].kill();
-    let listening = if leader == survivor { lost[0] } else { survivor };
-    assert_held_after_quorum_loss(&backing_off, &cluster.nodes[listening]);
-}
-
-#[test]
-fn quorum_loss_outlasts_a_new_leader_that_dies_immediately() {
-    let mut cluster = Cluster::start(3);
-    let survivor = cluster.follower();
-    assert_quorum_loss_outlasts_a_brief_leader(cluster, survivor);
-}
-
-#[test]
-fn quorum_loss_outlasts_a_surviving_leader_that_dies_immediately() {
-    let mut cluster = Cluster::start(3);
-    let survivor = cluster.leader();
-    assert_quorum_loss_outlasts_a_brief_leader(cluster, survivor);
-}
-
-#[test]
-fn restarted_follower_that_takes_over_an_idle_log_sees_no_quorum_loss() {
-    let mut cluster = Cluster::start(3);
-    let follower = cluster.follower();
-    let addr = cluster.addrs()[cluster.leader()];
-    Document::new("ORDERS", "alive").lease_secs(90).register().expect_eventually(addr, 204);
-    let node = &mut cluster.nodes[follower];
-    node.kill();
-    thread::sleep(RECORDED_LOSS);
-    node.start();
-    node.wait_ready();
-    // Long enough for the node to notice the leader, but not to consider it stable.
-    thread::sleep(Duration::from_secs(1));
-    run_ok(&["cluster", "transfer-leader", &node.spec.id.to_string(), "--urls", &format!("http://{addr}")]);
-
-    outlive_leases(addr);
-    assert!(!node.log().contains("quorum restored"), "{}", node.log());
-}
-
-/// Stops all nodes for `stop`, and starts two of them. The listener stands for the third, which hangs as it starts.
-fn restart_with_a_hung_node(cluster: &mut Cluster, stop: Duration) -> TcpListener {
+/// Stops all nodes for longer than a lease. The floor must then hold a lease for its client's backoff, and no longer.
+fn assert_gap_holds_only_the_floor(mut cluster: Cluster) {
+    const GAP: Duration = Duration::from_secs(12);
+    let addr = cluster.addrs()[0];
+    Document::new("STOCK", "alive").lease_secs(3600).register().expect_eventually(addr, 204);
+    let dead = Document::new("STOCK", "dead").lease_secs(LEASE_SECS);
+    dead.register().expect_eventually(addr, 204);
+    let backing_off = register_with_long_backoff("backing-off", addr);
     cluster.kill_together(&[0, 1, 2]);
-    let hung = TcpListener::bind(cluster.nodes[2].spec.peer).unwrap();
-    thread::sleep(stop);
-    cluster.nodes[..2].iter_mut().for_each(Node::start);
-    cluster.nodes[..2].iter_mut().for_each(Node::wait_ready);
-    hung
+    // The length of the fault, not a wait for a condition.
+    thread::sleep(GAP);
+    let restarted_at = Instant::now();
+    cluster.start_nodes();
+
+    until("only the floor holds a lease", || {
+        let holds = Request::get("/api/holds").expect(addr).value();
+        let hold = &holds["holds"][0]["hold"];
+        let is_explained = hold["cause"] == "node_unreachable"
+            && hold["reason"] == "outage of the cluster, with too few healthy instances";
+        let has_dead_expired = dead.read().expect(addr).status == 404;
+        if is_explained && has_dead_expired { Ok(()) } else { Err(holds.to_string()) }
+    });
+    backing_off.read().expect_eventually(addr, 404);
+    let lease = Duration::from_secs(LEASE_SECS.into());
+    assert!(restarted_at.elapsed() >= lease + GAP, "expired after {:?}", restarted_at.elapsed());
+    cluster.assert_states_equal();
 }
 
 #[test]
-fn leader_waits_30_seconds_for_a_hung_node() {
-    let mut cluster = start_with_peer_tls();
-    register("dead", cluster.addrs()[0]);
-    let stopped_at = Instant::now();
-    let _hung = restart_with_a_hung_node(&mut cluster, RECORDED_LOSS);
-    let leader = cluster.leader();
-    cluster.nodes[leader].wait_for_log("resuming after a stop of the whole cluster");
-    let waited = stopped_at.elapsed().saturating_sub(RECORDED_LOSS);
-    assert!(waited >= Duration::from_secs(30), "waited only {waited:?}");
+fn restart_of_all_nodes_holds_only_the_floor() {
+    assert_gap_holds_only_the_floor(Cluster::start(3));
 }
 
 #[test]
-fn stop_that_was_first_recorded_as_a_quorum_loss_holds_no_lease() {
-    let mut cluster = Cluster::start(3);
-    let addr = cluster.addrs()[0];
-    Document::new("ORDERS", "alive").lease_secs(3600).register().expect_eventually(addr, 204);
-    let dead = register_with_long_backoff("dead", addr);
-    let hung = restart_with_a_hung_node(&mut cluster, LONG_LOSS);
-    let leader = cluster.leader();
-    cluster.nodes[leader].wait_for_log("quorum restored");
-    drop(hung);
-
-    let exited_at = Instant::now();
-    outlive_leases(addr);
-    assert_eq!(dead.read().expect(addr).status, 404);
-    assert!(exited_at.elapsed() < LONG_LOSS, "expired after {:?}", exited_at.elapsed());
-}
-
-#[test]
-fn stopping_and_starting_node_by_node_is_no_quorum_loss() {
-    let mut cluster = Cluster::start(3);
-    let addr = cluster.addrs()[0];
-    let dead = register("dead", addr);
-    cluster.nodes[2].terminate();
-    cluster.nodes[1].terminate();
-    let file = cluster.nodes[0].spec.data_dir.join(LOSS_FILE);
-    until("the last node has recorded a loss", || fs::metadata(&file).map_err(|error| error.to_string()));
-    cluster.nodes[0].terminate();
-    // The lengths of the stop and of the start.
-    thread::sleep(RECORDED_LOSS);
-    cluster.nodes[0].start();
-    thread::sleep(RECORDED_LOSS);
-    cluster.nodes[1].start();
-
-    outlive_leases(addr);
-    assert_eq!(dead.read().expect(addr).status, 404);
-    let logs: String = cluster.nodes.iter().map(Node::log).collect();
-    assert!(logs.contains("resuming after a stop of the whole cluster"), "{logs}");
-}
-
-#[test]
-fn unwritable_or_corrupt_quorum_loss_file_is_harmless() {
-    let mut cluster = Cluster::start(3);
-    let file = cluster.nodes[0].spec.data_dir.join(LOSS_FILE);
-    fs::create_dir(file.with_extension("tmp")).unwrap();
-    cluster.kill_together(&[1, 2]);
-    fs::write(cluster.nodes[1].spec.data_dir.join(LOSS_FILE), "{").unwrap();
-    thread::sleep(RECORDED_LOSS);
-    cluster.nodes[1].start();
-    register("new", cluster.addrs()[0]);
+fn restart_of_all_nodes_with_peer_tls_holds_only_the_floor() {
+    assert_gap_holds_only_the_floor(start_with_peer_tls());
 }
 
 #[test]

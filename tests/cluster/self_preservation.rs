@@ -223,44 +223,6 @@ fn rolling_restart_does_not_evict_cut_off_instances() {
 }
 
 #[test]
-fn long_quorum_loss_with_a_running_node_does_not_evict_cut_off_instances() {
-    let survivors = survivors_of_cut_off(&mut Cluster::start(3), |cluster| {
-        // The survivor misses the last write, so one of the restarted nodes must become the leader.
-        let survivor = cluster.follower();
-        let leader = cluster.leader();
-        cluster.nodes[survivor].pause();
-        Document::new("OTHER", "i").register().expect(cluster.nodes[leader].spec.http);
-        let others = (0..3).filter(|node| *node != survivor);
-        others.clone().for_each(|node| cluster.nodes[node].kill());
-        thread::sleep(restart_lease() + Duration::from_secs(1));
-        cluster.nodes[survivor].resume();
-        others.for_each(|node| cluster.nodes[node].start());
-    });
-    assert_eq!(survivors, 10);
-}
-
-#[test]
-fn dead_instances_expire_after_a_long_stop_despite_another_restart() {
-    let mut cluster = Cluster::start_with(1, &["--log-filter", "info,rs_registry::lessor=debug"]);
-    let survivors = survivors_of_cut_off(&mut cluster, |cluster| {
-        let node = &mut cluster.nodes[0];
-        node.kill();
-        thread::sleep(restart_lease() + Duration::from_secs(1));
-        node.start();
-        node.wait_for_log("resuming after a stop of the whole cluster");
-        node.wait_ready();
-        // That line precedes the outage's log entry, and no lease expires before that is committed.
-        let marker = Document::new("OTHER", "i").lease_secs(1);
-        assert_eq!(marker.register().expect(node.spec.http).status, 204);
-        marker.read().expect_eventually(node.spec.http, 404);
-        node.kill();
-        node.start();
-    });
-    assert_eq!(survivors, 2);
-    cluster.nodes[0].wait_for_log("not renewed after a stop of the whole cluster");
-}
-
-#[test]
 fn brief_restart_after_a_long_total_cut_off_does_not_evict() {
     let mut cluster = Cluster::start_with(1, &["--log-filter", "info,rs_registry::lessor=debug"]);
     let addrs = cluster.addrs();

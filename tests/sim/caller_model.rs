@@ -4,8 +4,7 @@
 //!   end, that bounds its staleness by its backoff and two intervals. If the node serves provisional changes, the cache
 //!   equals its full page instead. Half of the callers keep a cookie for each node, as Netflix's client does. A node
 //!   can only tell that one has been away if it had polled regularly before.
-//! - Within the hold limit, a registry fault never leaves a live application without a listed instance. The exception
-//!   is a client that is backing off after all nodes were stopped.
+//! - Within the hold limit, a registry fault never leaves a live application without a listed instance.
 //!
 //! The instances are in a lane, so that self-preservation never holds them.
 
@@ -17,7 +16,6 @@ use std::time::Duration;
 use axum::http::{HeaderValue, Method, header};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use rs_registry::raft::Consensus;
 use rs_registry_core::registry::{AppName, Registry};
 use rs_registry_support::runtime::lock;
 use serde_json::{Value, json};
@@ -28,7 +26,7 @@ use super::client::ClientContext;
 use super::fleet::LAPTOP_LANE;
 use super::host::SimHost;
 use super::invariants::InvariantChecker;
-use super::network::{NodeId, SimNetwork};
+use super::network::NodeId;
 use super::spring_client::{CallError, INTERVAL, SpringTransport};
 
 /// Each is the only instance of its application.
@@ -95,10 +93,6 @@ struct ModelState {
     /// By application, when its last acknowledged heartbeat was sent.
     heartbeats_ms: BTreeMap<AppName, u64>,
     listed: BTreeSet<AppName>,
-    /// When a host last had no power, so that clients could hang on it.
-    power_cut_ms: u64,
-    /// When no running node had last been part of the cluster since it started.
-    all_stopped_ms: u64,
 }
 
 #[derive(Clone)]
@@ -132,14 +126,8 @@ impl CallerModel {
         model
     }
 
-    pub fn check(&self, now_ms: u64, hosts: &[SimHost], network: &SimNetwork, checker: &InvariantChecker) {
+    pub fn check(&self, now_ms: u64, hosts: &[SimHost], checker: &InvariantChecker) {
         let mut state = lock(&self.state);
-        if hosts.iter().any(|host| network.is_powered_off(host.id)) {
-            state.power_cut_ms = now_ms;
-        }
-        if !hosts.iter().filter_map(SimHost::consensus).any(Consensus::was_caught_up) {
-            state.all_stopped_ms = now_ms;
-        }
         let newest = hosts.iter().filter_map(SimHost::machine).max_by_key(|machine| machine.last_applied());
         let Some(newest) = newest.filter(|machine| machine.last_applied() > state.index) else { return };
         state.index = newest.last_applied();
@@ -236,11 +224,9 @@ impl ModelState {
         checker: &InvariantChecker,
     ) {
         for (app, heartbeat_ms) in &self.heartbeats_ms {
-            let is_backing_off_after_stop = *heartbeat_ms < self.power_cut_ms.min(self.all_stopped_ms);
-            let hold_ms = if is_backing_off_after_stop { 0 } else { max_hold_ms };
             if registry.instances_of(app).next().is_some() {
                 self.listed.insert(app.clone());
-            } else if self.listed.remove(app) && now_ms < heartbeat_ms + LEASE_SECS * 1000 + hold_ms {
+            } else if self.listed.remove(app) && now_ms < heartbeat_ms + LEASE_SECS * 1000 + max_hold_ms {
                 checker
                     .record_violation(format!("{app} has no listed instance; it renewed at {heartbeat_ms}"));
             }

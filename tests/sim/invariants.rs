@@ -576,18 +576,16 @@ impl InvariantChecker {
     /// Checks that no lease is held for longer than the rules allow.
     fn check_lease_model(&self, now_ms: u64, hosts: &[SimHost]) {
         let mut observations = self.observations();
-        let is_restarting = |id: &&NodeId| {
-            let host = hosts.iter().find(|host| id_in_cluster(host.id) == **id);
-            host.and_then(SimHost::consensus).is_none_or(|consensus| !consensus.caught_up())
-        };
-        let has_restarted =
-            |voters: &BTreeSet<NodeId>| voters.iter().filter(is_restarting).count() > voters.len() / 2;
+        let consensus_of = |id: &NodeId| hosts.iter().find(|host| id_in_cluster(host.id) == *id)?.consensus();
+        let is_restarting = |id: &NodeId| consensus_of(id).is_none_or(|consensus| !consensus.caught_up());
+        let is_majority_down =
+            |voters: &BTreeSet<NodeId>| voters.iter().filter_map(consensus_of).count() <= voters.len() / 2;
         let elected_ms = observations.latest_election.map_or(now_ms, |(.., since_ms)| since_ms);
         let condition = ClusterCondition {
             now_ms,
             stable_since_ms: observations.fault_free_since_ms.map(|since_ms| since_ms.max(elected_ms)),
-            is_every_node_down: !hosts.iter().any(SimHost::is_running),
-            is_majority_restarting: observations.voters.iter().any(has_restarted),
+            is_majority_down: observations.voters.iter().any(is_majority_down),
+            is_voter_restarting: observations.voters.iter().flatten().any(is_restarting),
             had_clock_jump: hosts.iter().any(|host| host.had_clock_jump),
         };
         let late = observations.lease_model.check(condition);

@@ -6,6 +6,7 @@
 //! applies excuses it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{InstanceKey, Registry, Status};
@@ -24,7 +25,10 @@ const ID_RETENTION_MS: i64 = 180_000;
 const TOLERANCE_MS: u64 = 300;
 /// Time for the leader to commit a decision while there is no fault.
 const COMMIT_DELAY_MS: u64 = 1000;
-const MAX_ELECTION_MS: u64 = 5000;
+/// A shorter time without a quorum is an election.
+const MIN_GAP_MS: u64 = 5000;
+/// A leader that fails sooner may not have recorded a gap, so its successor counts its term as part of that gap.
+const STABLE_LEADERSHIP_MS: u64 = 3000;
 
 /// The maximum length of each kind of hold, or 0 if it is disabled.
 #[derive(Clone, Copy)]
@@ -39,9 +43,9 @@ pub struct ClusterCondition {
     pub now_ms: u64,
     /// The later of the last election and the end of the last fault, or `None` during a fault.
     pub stable_since_ms: Option<u64>,
-    pub is_every_node_down: bool,
-    /// Whether a majority has lost its processes and not caught up since.
-    pub is_majority_restarting: bool,
+    pub is_majority_down: bool,
+    /// Whether a voter has lost its process and not caught up since.
+    pub is_voter_restarting: bool,
     /// Whether a wall clock has been wrong, which makes downtime unmeasurable.
     pub had_clock_jump: bool,
 }
@@ -53,12 +57,12 @@ enum Scope {
     Application(String),
 }
 
-/// Whether a lease has been through a stop of the whole cluster that outlasted it, and not renewed since.
+/// Whether a lease has been through a gap that outlasted it, and not renewed since.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LongStop {
+enum LongGap {
     No,
     Possible,
-    /// The stop was long enough, but the next leader has not had time to record it.
+    /// The gap was long enough, but the next leader has not had time to record it.
     Unrecorded,
     Certain,
 }
@@ -88,7 +92,7 @@ struct ModelLease {
     new_since_ms: i64,
     /// The log time of the last renewal after it had become `UP`.
     served_ms: Option<i64>,
-    long_stop: LongStop,
+    long_gap: LongGap,
     /// Whether self-preservation has certainly applied without interruption since the lease ran out.
     is_protected: bool,
     /// Whether a fault may have broken its path. [`super::path_model`] checks which faults do.
@@ -107,7 +111,7 @@ impl ModelLease {
     }
 
     fn is_certainly_counted(&self) -> bool {
-        self.is_up && self.life_signs == LifeSigns::Renewal && self.long_stop == LongStop::No
+        self.is_up && self.life_signs == LifeSigns::Renewal && self.long_gap == LongGap::No
     }
 
     fn may_be_counted(&self) -> bool {
@@ -128,9 +132,11 @@ pub struct LeaseModel {
     /// The leases that were renewed after the last observed state, so that no pending expiry can apply to them.
     just_renewed: BTreeSet<InstanceKey>,
     may_be_active_until_ms: BTreeMap<Scope, u64>,
+    /// When a renewal last committed.
     committed_ms: u64,
-    stopped_ms: Option<u64>,
-    was_majority_restarting: bool,
+    /// From the last commit before a possible gap until commits have resumed for good.
+    gap_ms: Range<u64>,
+    majority_down_ms: Option<u64>,
     pub faults: FaultAftermath,
 }
 
@@ -206,8 +212,8 @@ impl LeaseModel {
             let life_signs = self.life_signs.get(&key).copied().unwrap_or(LifeSigns::Repetitions);
             // An instance that was never `UP` replaces none, but any other can replace it.
             let up_ms = lease.service_up_ms;
-            // A renewal that commits right after a stop may have been sent before it.
-            let may_predate_stop = self.was_majority_restarting;
+            // A renewal that commits right after a gap may have been sent before it.
+            let may_predate_gap = self.gap_ms.contains(&now_ms);
             let remembered = previous.filter(|previous| {
                 let is_same_lease = previous.up_ms.1 == up_ms;
                 is_same_lease || previous.served_ms.is_some_and(|ms| lease.renewed_ms - ms < ID_RETENTION_MS)
@@ -224,14 +230,14 @@ impl LeaseModel {
                 duration_ms: lease.duration_ms,
                 renewed_ms: now_ms,
                 up_ms: previous.map_or((up_ms, up_ms), |it| (it.up_ms.0.min(up_ms), it.up_ms.1.max(up_ms))),
-                long_stop: if may_predate_stop { LongStop::Possible } else { LongStop::No },
+                long_gap: if may_predate_gap { LongGap::Possible } else { LongGap::No },
                 is_protected: true,
                 may_have_broken_path: lease.heartbeat.is_some_and(|heartbeat| heartbeat.issuer.is_some()),
                 must_be_held_until_ms: 0,
                 may_be_held_until_ms: 0,
             };
             self.leases.insert(key, renewed);
-            self.committed_ms = if may_predate_stop { self.committed_ms } else { now_ms };
+            self.committed_ms = now_ms;
         }
         violations
     }
@@ -239,7 +245,7 @@ impl LeaseModel {
     /// Advances the model. Returns a violation for each lease that had to expire.
     pub fn check(&mut self, cluster: ClusterCondition) -> Vec<String> {
         let ClusterCondition { now_ms, stable_since_ms, .. } = cluster;
-        self.track_stops(cluster);
+        self.track_gaps(cluster);
         if self.max_path_hold_ms > 0 {
             self.faults.record_fault(stable_since_ms.unwrap_or(now_ms));
             for lease in self.leases.values_mut() {
@@ -265,7 +271,7 @@ impl LeaseModel {
     fn latest_expiry_ms(&self, lease: &ModelLease, stable_since_ms: u64) -> u64 {
         let expiry_ms = lease.renewed_ms.max(stable_since_ms) + lease.duration_ms;
         let held_ms = expiry_ms.max(lease.may_be_held_until_ms.min(expiry_ms + self.max_hold_ms));
-        let due_ms = if lease.long_stop == LongStop::Certain { expiry_ms } else { held_ms };
+        let due_ms = if lease.long_gap == LongGap::Certain { expiry_ms } else { held_ms };
         if lease.may_have_broken_path { due_ms.max(expiry_ms + self.max_path_hold_ms) } else { due_ms }
     }
 
@@ -330,29 +336,32 @@ impl LeaseModel {
         scopes.collect()
     }
 
-    fn track_stops(&mut self, cluster: ClusterCondition) {
+    fn track_gaps(&mut self, cluster: ClusterCondition) {
         let ClusterCondition { now_ms, stable_since_ms, had_clock_jump, .. } = cluster;
-        self.was_majority_restarting = cluster.is_majority_restarting;
-        self.stopped_ms = cluster.is_every_node_down.then(|| self.stopped_ms.unwrap_or(now_ms));
-        // A survivor remembers a quorum loss across a restart of up to a quarter of its length, including the election.
-        let may_be_restart = self.stopped_ms.is_some_and(|stopped_ms| {
-            4 * (now_ms - stopped_ms) <= stopped_ms.saturating_sub(self.committed_ms) + MAX_ELECTION_MS
-        });
+        self.majority_down_ms = cluster.is_majority_down.then(|| self.majority_down_ms.unwrap_or(now_ms));
+        // Clients renew throughout a run, so a time without renewals is a time without a quorum. A restarted node
+        // measures that time by the log alone.
+        let is_unmeasurable = had_clock_jump && cluster.is_voter_restarting;
+        if now_ms + COMMIT_DELAY_MS >= self.committed_ms + MIN_GAP_MS || is_unmeasurable {
+            let is_same_gap = self.gap_ms.contains(&self.committed_ms);
+            let since_ms = if is_same_gap { self.gap_ms.start } else { self.committed_ms };
+            self.gap_ms = since_ms..now_ms + STABLE_LEADERSHIP_MS;
+        }
         for lease in self.leases.values_mut() {
-            let is_long = |since_ms: u64| now_ms > since_ms + lease.duration_ms + TOLERANCE_MS;
-            let may_be_long = now_ms + TOLERANCE_MS > self.committed_ms + lease.duration_ms || had_clock_jump;
-            lease.long_stop = match (lease.long_stop, stable_since_ms) {
-                (LongStop::Certain, _) => LongStop::Certain,
-                _ if self.stopped_ms.is_some_and(is_long) && !had_clock_jump && !may_be_restart => {
-                    LongStop::Unrecorded
-                }
-                (LongStop::Unrecorded, None) => LongStop::Possible,
-                (LongStop::Unrecorded, Some(since_ms))
-                    if !cluster.is_majority_restarting && now_ms > since_ms + COMMIT_DELAY_MS =>
+            let min_gap_ms = lease.duration_ms.max(MIN_GAP_MS) + COMMIT_DELAY_MS;
+            let is_long = self.majority_down_ms.is_some_and(|since_ms| now_ms > since_ms + min_gap_ms);
+            let may_be_long = self.gap_ms.contains(&now_ms)
+                && (now_ms + COMMIT_DELAY_MS > self.gap_ms.start + lease.duration_ms || had_clock_jump);
+            lease.long_gap = match (lease.long_gap, stable_since_ms) {
+                (LongGap::Certain, _) => LongGap::Certain,
+                _ if is_long && !had_clock_jump => LongGap::Unrecorded,
+                (LongGap::Unrecorded, None) => LongGap::Possible,
+                (LongGap::Unrecorded, Some(since_ms))
+                    if !self.gap_ms.contains(&now_ms) && now_ms > since_ms + COMMIT_DELAY_MS =>
                 {
-                    LongStop::Certain
+                    LongGap::Certain
                 }
-                (LongStop::No, _) if cluster.is_majority_restarting && may_be_long => LongStop::Possible,
+                (LongGap::No, _) if may_be_long => LongGap::Possible,
                 (unchanged, _) => unchanged,
             };
         }

@@ -149,10 +149,10 @@ fn staleness_model_detects_a_fresh_follower_of_a_leader_without_a_quorum() {
 }
 
 #[test]
-fn lease_model_detects_a_misjudged_stop() {
+fn lease_model_detects_a_misjudged_gap() {
     for (bug, stop, expected) in [
-        (InjectedBug::MistakesRestartForOutage, 8000..8500, "expired but must be held"),
-        (InjectedBug::IgnoresOutages, 8000..16_000, "is held but must expire"),
+        (InjectedBug::MistakesElectionForGap, 8000..8500, "expired but must be held"),
+        (InjectedBug::IgnoresGaps, 8000..16_000, "is held but must expire"),
     ] {
         let script =
             [(FaultKind::CutOff(ClientGroup::Percent(100)), 7000..30_000), (FaultKind::Kill(All), stop)];
@@ -213,13 +213,15 @@ fn path_model_detects_holds_of_lapsed_leases() {
 }
 
 #[test]
-fn caller_model_detects_unheld_leases_after_a_quorum_loss() {
-    let script = repeat(2, 30_000, &[(FaultKind::CutPower(Majority), 8000..21_000)]);
-    assert_detects(
-        InjectedBug::IgnoresQuorumLoss,
-        &Scenario::scripted(LEASE_HOLDS, script),
-        "no listed instance",
-    );
+fn caller_model_detects_unheld_leases_after_a_gap() {
+    for nodes in [Majority, All] {
+        let script = repeat(2, 30_000, &[(FaultKind::CutPower(nodes), 8000..21_000)]);
+        assert_detects(
+            InjectedBug::IgnoresGaps,
+            &Scenario::scripted(LEASE_HOLDS, script),
+            "no listed instance",
+        );
+    }
 }
 
 /// When the leader's address leads elsewhere, its followers receive the log, but cannot forward heartbeats.

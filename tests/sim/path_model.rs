@@ -31,8 +31,8 @@ const VERIFICATION_LAG_MS: u64 = 1500;
 const HANDOVER_LAG_MS: u64 = 2500;
 /// A node is unreachable after a second without a response, and the last one can be 300 ms older than the fault.
 const MIN_UNRESPONSIVE_MS: u64 = 700;
-/// A quorum loss of 5 s counts for every node. The nodes sample their contact, so they can overestimate it.
-const MIN_QUORUM_LOSS_MS: u64 = 4400;
+/// A time of 5 s without a quorum is a gap. The nodes sample their contact, so they can overestimate it.
+const MIN_GAP_MS: u64 = 4400;
 /// How long after its end a fault may still explain a missing heartbeat: the leader polls its peers every 5 s, and
 /// does not trust the heartbeats of the next 3 s.
 const MIN_AFTERMATH_MS: u64 = 9000;
@@ -106,7 +106,7 @@ struct PathLease {
     has_failed_over: bool,
     /// Before the lease lapsed, a fault may have broken its path.
     may_be_held: bool,
-    /// Before the lease lapsed, some node may have been unreachable.
+    /// Before the lease lapsed, some node may have been unreachable. Or there was a gap.
     may_hang: bool,
     /// The last election or slow write before the lease lapsed.
     interrupted_ms: Option<u64>,
@@ -132,6 +132,10 @@ impl PathLease {
 struct ApplicationState {
     /// When fewer than half of the instances may last have been healthy.
     below_floor_ms: u64,
+    /// When a client may last have returned while the application was below the floor.
+    returned_ms: u64,
+    /// Includes removed ones.
+    instances: BTreeSet<InstanceId>,
     /// The leases that were removed since the last deployment, or `None` if there was none. Each may have used up a
     /// replacement.
     removals: Option<usize>,
@@ -149,6 +153,8 @@ struct PathState {
     broken: BTreeMap<Dependency, FaultAftermath>,
     /// The faults in which a node neither responded nor refused connections.
     unreachable: FaultAftermath,
+    /// The times without a quorum, which justify only the floor.
+    gaps: FaultAftermath,
     /// The nodes that were unreachable when they were last members.
     unreachable_members: BTreeSet<NodeId>,
     /// The faults in which the leader's lease clock may have paused or restarted. That alone justifies no hold.
@@ -191,8 +197,14 @@ impl PathModel {
             may_hang: false,
             interrupted_ms: None,
         };
-        state.applications.entry(key.app.clone()).or_default();
-        state.leases.insert(key.clone(), lease);
+        let now_ms = lease.heartbeat.acknowledged_ms;
+        let previous = state.leases.insert(key.clone(), lease);
+        let application = state.applications.entry(key.app.clone()).or_default();
+        let has_renewed_before = !application.instances.insert(key.id.clone());
+        let has_returned = has_renewed_before && previous.is_none_or(|previous| !previous.is_healthy(now_ms));
+        if has_returned && now_ms <= application.below_floor_ms + TOLERANCE_MS {
+            application.returned_ms = now_ms;
+        }
     }
 
     pub fn record_failover(&self, key: &InstanceKey) {
@@ -271,8 +283,10 @@ impl PathModel {
             return None;
         }
         if lease.may_hang {
-            let may_be_below_floor = now_ms < application.below_floor_ms + FLOOR_LAG_MS;
-            return (!may_be_below_floor).then_some("is held above the floor on the healthy path");
+            let interval_ms = lease.heartbeat.lease_ms / 3;
+            let floor_end_ms = application.below_floor_ms.max(application.returned_ms + interval_ms);
+            return (now_ms >= floor_end_ms + FLOOR_LAG_MS)
+                .then_some("is held above the floor on the healthy path");
         }
         Some("is held although it had lapsed before any fault on the healthy path")
     }
@@ -288,7 +302,10 @@ impl PathState {
             let was_disturbed = may_explain(&self.disturbed);
             // The faults of a disturbed cluster are recorded late.
             let lag_ms = if was_disturbed { HANDOVER_LAG_MS } else { VERIFICATION_LAG_MS };
-            if now_ms >= lease.lapsed_ms() + lag_ms {
+            // Any client backs off after a gap, and its next attempt may run into a later fault.
+            let may_back_off = may_explain(&self.gaps);
+            lease.may_hang |= may_back_off;
+            if now_ms >= lease.lapsed_ms() + lag_ms && !may_back_off {
                 continue;
             }
             if self.disturbed.last_ms >= lease.heartbeat.sent_ms {
@@ -384,7 +401,7 @@ impl PathState {
         self.observe_removals(now_ms, &unreachable, checker);
         self.observe_starts(now_ms, hosts, checker);
         self.observe_leadership(now_ms, hosts, &unreachable, checker);
-        self.observe_commits(now_ms, hosts, checker);
+        self.observe_commits(now_ms, checker);
     }
 
     /// Clients may still hang on a node that was removed while it was unreachable, so the floor applies for 30 minutes.
@@ -442,7 +459,7 @@ impl PathState {
     }
 
     /// Clients write throughout a run, so a time without commits is a time without a quorum.
-    fn observe_commits(&mut self, now_ms: u64, hosts: &[SimHost], checker: &InvariantChecker) {
+    fn observe_commits(&mut self, now_ms: u64, checker: &InvariantChecker) {
         if checker.newest_index() > self.committed_index {
             self.committed_index = checker.newest_index();
             self.committed_ms = now_ms;
@@ -450,8 +467,8 @@ impl PathState {
         if now_ms >= self.committed_ms + MIN_UNRESPONSIVE_MS {
             self.disturbed.record_fault(now_ms);
         }
-        if now_ms >= self.committed_ms + MIN_QUORUM_LOSS_MS {
-            self.record_all_unreachable(hosts, self.committed_ms, now_ms);
+        if now_ms >= self.committed_ms + MIN_GAP_MS {
+            self.gaps.record_period(self.committed_ms, now_ms);
         }
     }
 }

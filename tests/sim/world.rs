@@ -281,7 +281,7 @@ impl World {
                 }
                 staleness.check(now_ms, &self.cluster.hosts, &self.cluster.checker);
                 provisional_limit.check(now_ms, &self.cluster.hosts, &self.cluster.checker);
-                self.callers.check(now_ms, &self.cluster.hosts, &self.network, &self.cluster.checker);
+                self.callers.check(now_ms, &self.cluster.hosts, &self.cluster.checker);
                 if let Some(paths) = &self.paths {
                     paths.check(now_ms, &self.cluster.hosts, &self.faults, &self.cluster.checker);
                 }

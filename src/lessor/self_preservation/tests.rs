@@ -287,26 +287,28 @@ fn large_healthy_site_does_not_mask_a_local_network_fault() {
 }
 
 #[test]
-fn restored_leases_expire_on_time_when_other_clients_connect() {
-    let mut sim = Simulation::new(settings(), &[1; 8]);
-    sim.disconnect(0..8);
+fn after_a_gap_only_the_floor_holds_and_only_for_the_backoff() {
+    let mut sim = Simulation::new(settings(), &[1, 1, 10, 10]);
+    sim.disconnect(0..17);
     sim.restart_cluster();
     sim.start(&[1, 1]);
-    sim.advance(DURATION_MS + SLACK_MS);
-    sim.assert_expired(0..8, ON_TIME);
-    assert_eq!((sim.expired.len(), sim.activations), (8, 0));
+    let backoff_end_ms = DURATION_MS + simulation::GAP_MS;
+    sim.advance(backoff_end_ms + SLACK_MS);
+    sim.assert_expired(0..2, ON_TIME);
+    sim.assert_expired(2..12, backoff_end_ms..backoff_end_ms + SLACK_MS);
+    sim.assert_expired(12..17, ON_TIME);
+    assert_eq!((sim.expired.len(), sim.activations), (17, 0));
 }
 
 #[test]
-fn lease_that_a_stop_outlasted_gets_one_duration() {
-    for dead in [10, 20] {
-        let mut sim = Simulation::new(settings(), &[10, 10]);
-        sim.disconnect(0..dead);
-        sim.restart_cluster();
-        sim.advance(DURATION_MS + SLACK_MS);
-        sim.assert_expired(0..dead, ON_TIME);
-        assert_eq!((sim.expired.len(), sim.activations), (dead, 0));
-    }
+fn clients_that_return_first_after_a_gap_do_not_evict_the_others() {
+    let mut sim = Simulation::new(settings(), &[10]);
+    sim.disconnect(0..10);
+    sim.restart_cluster();
+    sim.advance(DURATION_MS + INTERVAL_MS);
+    sim.disconnected = [0].into();
+    sim.advance(2 * INTERVAL_MS);
+    assert_eq!(Vec::from_iter(sim.expired.keys()), [&0]);
 }
 
 #[test]

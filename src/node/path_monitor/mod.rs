@@ -3,37 +3,32 @@
 //! The leader passes their faults to its lessor immediately, and then replicates them. A follower observes only
 //! the leader, so that it knows until when that node worked if it has to replace it.
 //!
-//! No fault can be recorded without a quorum, and clients move between the nodes meanwhile. When it returns, the
-//! leader therefore records the whole period as a fault of every node.
+//! Nothing can be recorded during a gap, so the first leader after it records the whole period.
 
-mod recent_loss;
 mod tracker;
-mod unrecorded_loss;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use recent_loss::{LossAction, RecentQuorumLoss};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::{PathFault, PathFaultCause};
+use rs_registry_core::registry::{PathFault, PathFaultCause, Registry};
 use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
 use rs_registry_support::runtime::{WallClock, lock, millis};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracker::{Dependency, FaultTracker, Observation};
-use unrecorded_loss::UnrecordedLossDetector;
 
 use super::background::BackgroundTasks;
 use crate::auth::IssuerActivity;
 use crate::raft::propose::Submission;
-use crate::raft::{NodeId, QuorumLossDetector, RaftStatus, Role};
+use crate::raft::{GapDetector, NodeId, RaftStatus, Role};
 
 const TICK: Duration = Duration::from_millis(200);
-/// A longer gap between ticks, in either clock, or a longer write is a stall, during which no path is known to work.
-const MAX_GAP: Duration = Duration::from_secs(1);
+/// A longer time between ticks, in either clock, or a longer write is a stall, during which no path is known to work.
+const MAX_STALL: Duration = Duration::from_secs(1);
 /// The time that a leader needs to verify a path and replicate its fault, once it can observe that fault.
 const RECORDING_LAG: Duration = Duration::from_secs(1);
 const MIN_VERIFY_INTERVAL: Duration = Duration::from_millis(500);
@@ -84,22 +79,20 @@ impl PathMonitor {
         let mut tracker = FaultTracker::new(config.path_hold_limits());
         // The term in which this node leads, and since when.
         let mut leadership: Option<(u64, Instant)> = None;
-        let mut loss_detector = QuorumLossDetector::default();
-        let mut unrecorded_loss = UnrecordedLossDetector::default();
-        let mut recent_loss = RecentQuorumLoss::default();
+        let mut gap_detector = GapDetector::default();
         let mut last_tick = Instant::now();
         let mut last_tick_ms = self.now_ms();
         loop {
             sleep(TICK).await;
             let status = consensus.status();
-            let ended_loss_ms = loss_detector.poll(consensus, state_machine.log_clock(), &self.wall_clock);
+            let mut gap_since_ms =
+                gap_detector.poll(consensus, &status, state_machine.log_clock(), &self.wall_clock);
             // Log time jumps when a term begins after a restart, so it must be no older than those two.
             let now = Instant::now();
             let now_ms = self.now_ms();
-            let gap = now - last_tick;
-            let is_continuous = gap < MAX_GAP && now_ms.abs_diff(last_tick_ms) < millis(MAX_GAP);
-            let accepts_renewals = proposer.renewal_blocker(MAX_GAP).is_none();
-            let is_stalled = !(is_continuous && accepts_renewals);
+            let is_continuous =
+                now - last_tick < MAX_STALL && now_ms.abs_diff(last_tick_ms) < millis(MAX_STALL);
+            let accepts_renewals = proposer.renewal_blocker(MAX_STALL).is_none();
             last_tick = now;
             last_tick_ms = now_ms;
 
@@ -110,35 +103,24 @@ impl PathMonitor {
                 tracker.inherit(&recorded);
                 leadership = is_leader.then_some((status.term, now));
                 if is_leader {
-                    let lost_ms = unrecorded_loss.find(state_machine.log_clock(), now_ms, |since_ms| {
-                        self.shortest_silent_lease_ms(since_ms)
-                    });
-                    recent_loss.update(lost_ms, is_stalled);
+                    gap_since_ms = self.unrecorded_gap(&gap_detector, now_ms).or(gap_since_ms);
                 }
             }
-            unrecorded_loss.observe(gap < MAX_GAP && consensus.knows_leader());
-            recent_loss.update(ended_loss_ms, is_stalled);
             let mut observations = self.observe_nodes(&status, leadership.map(|(_, since)| since));
-            if !is_stalled {
+            if is_continuous && accepts_renewals {
                 tracker.record_working(&observations, now_ms);
             }
             let issuers = self.publish_tokens();
-            if let Some((_, leads_since)) = leadership {
-                let was_stopped = |lost_ms| lessor.was_cluster_stopped_after(lost_ms);
-                match recent_loss.next_action(status.term, was_stopped) {
-                    Some(LossAction::Record { lost_ms }) => {
-                        let age = Duration::from_millis(u64::try_from(now_ms - lost_ms).unwrap_or(0));
-                        tracing::info!(
-                            duration_ms = millis(age),
-                            "quorum restored; holding leases while clients back off"
-                        );
-                        for id in status.nodes.keys().copied() {
-                            let cause = PathFaultCause::NodeUnreachable(id);
-                            observations.insert(Dependency::Node(id), Observation::Broken { cause, age });
-                        }
-                    }
-                    Some(LossAction::Retract { lost_ms }) => tracker.retract(lost_ms),
-                    None => {}
+            if leadership.is_some() {
+                // An empty registry has no lease to hold, and no cached instance for which a drain must wait.
+                if let Some(since_ms) = gap_since_ms
+                    && state_machine.with_registry(Registry::instance_count) > 0
+                {
+                    tracing::info!(
+                        duration_ms = now_ms - since_ms,
+                        "quorum restored; holding leases while clients back off"
+                    );
+                    tracker.record_gap(since_ms, now_ms);
                 }
                 let needs = lessor.take_token_needs();
                 for url in issuers {
@@ -148,7 +130,6 @@ impl PathMonitor {
                 tracker.reconcile(&observations, now_ms, |worked_until_ms| {
                     self.cutoff_ms(worked_until_ms.max(self.verified_by_predecessor_ms(&status)).min(now_ms))
                 });
-                tracker.record_responsive(self.responsive_members(&status, leads_since));
                 let faults = tracker.faults();
                 lessor.set_path_faults(&faults);
                 self.unreplicated.send_replace((faults != recorded).then_some(faults));
@@ -156,12 +137,17 @@ impl PathMonitor {
         }
     }
 
-    /// The shortest duration among the leases without a heartbeat after `since_ms`.
-    fn shortest_silent_lease_ms(&self, since_ms: i64) -> Option<u64> {
-        self.node.state_machine.with_registry(|registry| {
-            let leases = registry.registrations().map(|(_, registration)| &registration.lease);
-            leases.filter(|lease| lease.heartbeat_ms() <= since_ms).map(|lease| lease.duration_ms).min()
-        })
+    /// Such a gap counts only if it has outlasted a lease. A working leader does not leave the log idle for that long,
+    /// and after a shorter gap, the restarted leases of a leader change outlast the clients' backoff.
+    fn unrecorded_gap(&self, detector: &GapDetector, now_ms: i64) -> Option<i64> {
+        let since_ms = detector.unrecorded_gap(self.node.state_machine.log_clock(), now_ms)?;
+        let has_outlasted_lease = self.node.state_machine.with_registry(|registry| {
+            let mut leases = registry.registrations().map(|(_, registration)| &registration.lease);
+            leases.any(|lease| {
+                lease.heartbeat_ms() <= since_ms && lease.duration_ms <= now_ms.abs_diff(since_ms)
+            })
+        });
+        has_outlasted_lease.then_some(since_ms)
     }
 
     fn cutoff_ms(&self, worked_until_ms: i64) -> i64 {
@@ -193,13 +179,6 @@ impl PathMonitor {
             observations.insert(Dependency::Node(id), observation);
         }
         observations
-    }
-
-    fn responsive_members(&self, status: &RaftStatus, leads_since: Instant) -> BTreeSet<NodeId> {
-        let members = status.nodes.keys().copied();
-        members
-            .filter(|id| matches!(self.observe_member(*id, status, leads_since), Observation::Working { .. }))
-            .collect()
     }
 
     /// Makes this node's newest tokens available to the leader. Returns the URLs of all issuers.

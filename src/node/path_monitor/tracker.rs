@@ -1,6 +1,6 @@
 //! Turns observations of nodes and issuers into the list of path faults.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rs_registry_core::registry::{IssuerId, MAX_PATH_FAULTS, PathFault, PathFaultCause};
@@ -13,9 +13,10 @@ use crate::lessor::TokenNeed;
 /// How long an ended fault is retained. Exceeds the grace period of a default client, which is 6.5 minutes.
 const RETENTION: Duration = Duration::from_secs(30 * 60);
 
-/// A node or an issuer that clients depend on.
+/// What clients depend on in order to renew.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Dependency {
+    Quorum,
     Node(u64),
     Issuer(Box<str>),
 }
@@ -23,6 +24,7 @@ pub(super) enum Dependency {
 impl Dependency {
     fn of(cause: &PathFaultCause) -> Self {
         match cause {
+            PathFaultCause::Gap => Self::Quorum,
             PathFaultCause::NodeUnreachable(id) | PathFaultCause::NodeOverloaded(id) => Self::Node(*id),
             PathFaultCause::IssuerUnreachable(url) => Self::Issuer(url.clone()),
         }
@@ -58,13 +60,11 @@ pub(super) struct FaultTracker {
     /// When this node last saw each dependency work.
     worked_until_ms: BTreeMap<Dependency, i64>,
     faults: Vec<TrackedFault>,
-    /// See [`Self::record_responsive`].
-    responsive: BTreeSet<u64>,
 }
 
 impl FaultTracker {
     pub(super) fn new(limits: PathHoldLimits) -> Self {
-        Self { limits, worked_until_ms: BTreeMap::new(), faults: Vec::new(), responsive: BTreeSet::new() }
+        Self { limits, worked_until_ms: BTreeMap::new(), faults: Vec::new() }
     }
 
     pub(super) fn faults(&self) -> Vec<PathFault> {
@@ -79,18 +79,22 @@ impl FaultTracker {
             since: Instant::now(),
         };
         self.faults = faults.iter().map(track).collect();
-        self.responsive.clear();
     }
 
-    /// Removes the faults that began at `since_ms`. The next [`Self::reconcile`] reopens those that are still observed.
-    pub(super) fn retract(&mut self, since_ms: i64) {
-        self.faults.retain(|tracked| tracked.fault.since_ms != since_ms);
-    }
-
-    /// Records the members that respond or refuse connections. After a quorum loss, even these briefly have an open
-    /// fault, which must end if the member is removed before the next [`Self::reconcile`].
-    pub(super) fn record_responsive(&mut self, members: BTreeSet<u64>) {
-        self.responsive = members;
+    /// A gap has no cutoff: a lease that had lapsed before it was held for another reason, which the gap can end.
+    pub(super) fn record_gap(&mut self, since_ms: i64, now_ms: i64) {
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresGaps) {
+            return;
+        }
+        let fault = PathFault {
+            cause: PathFaultCause::Gap,
+            worked_ms: 0..0,
+            since_ms,
+            ended_ms: Some(now_ms),
+            max_hold_ms: 0,
+        };
+        self.faults.push(TrackedFault { fault, observed_at: Instant::now(), since: Instant::now() });
     }
 
     /// Call this only while the cluster accepts renewals.
@@ -148,8 +152,7 @@ impl FaultTracker {
             if fault.ended_ms.is_some() {
                 continue;
             }
-            let may_be_frozen =
-                matches!(fault.cause, PathFaultCause::NodeUnreachable(id) if !self.responsive.contains(&id));
+            let may_be_frozen = matches!(fault.cause, PathFaultCause::NodeUnreachable(_));
             let has_ended = match observations.get(&Dependency::of(&fault.cause)) {
                 Some(Observation::Working { .. }) => true,
                 Some(Observation::Broken { .. } | Observation::Unknown) => false,
@@ -173,7 +176,7 @@ impl FaultTracker {
         // The limits of the current leader apply.
         for TrackedFault { fault, .. } in &mut self.faults {
             fault.max_hold_ms = millis(match Dependency::of(&fault.cause) {
-                Dependency::Node(_) => self.limits.node,
+                Dependency::Quorum | Dependency::Node(_) => self.limits.node,
                 Dependency::Issuer(_) => self.limits.issuer,
             });
         }
@@ -287,17 +290,6 @@ mod tests {
                 identity,
             );
             assert_eq!(tracker.faults().pop().map(|fault| (fault.worked_ms.end, fault.ended_ms)), expected);
-        }
-    }
-
-    #[test]
-    fn removal_ends_the_fault_only_of_a_responsive_member() {
-        for (responsive_id, ended_ms) in [(2, Some(1)), (3, None)] {
-            let mut tracker = tracker();
-            observe(&mut tracker, FROZEN, 0);
-            tracker.record_responsive(BTreeSet::from([responsive_id]));
-            tracker.reconcile(&BTreeMap::new(), 1, identity);
-            assert_eq!(tracker.faults()[0].ended_ms, ended_ms);
         }
     }
 

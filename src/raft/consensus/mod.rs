@@ -46,7 +46,6 @@ use super::log::NodeLog;
 use super::metrics_reader::MetricsReader;
 use super::quorum_contact::QuorumContact;
 use super::runtime::PanicMonitor;
-use super::survival::InheritedLoss;
 use super::transport::{AddressBook, LogRetention, NetworkFactory, PeerConnector};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
 use crate::config::Config;
@@ -86,7 +85,6 @@ pub struct Consensus {
     /// Whether this node had registry state at startup.
     had_state: bool,
     first_term: Arc<OnceLock<u64>>,
-    pub(super) inherited_loss: Arc<OnceLock<InheritedLoss>>,
     identity: ClusterIdentity,
     node_id: NodeId,
     /// `election_timeout_max_ms`: for this long after a heartbeat, a follower votes for no other candidate.
@@ -162,7 +160,6 @@ impl Consensus {
             founders: Arc::new(FounderLists::new(config)),
             had_state,
             first_term: Arc::default(),
-            inherited_loss: Arc::default(),
             identity,
             log_bytes: Arc::new(move || log.disk_bytes()),
             node_id: config.node_id,

@@ -16,7 +16,6 @@ use super::{Peers, lock};
 use crate::raft::identity::RECIPIENT_HEADER;
 use crate::raft::rpc::peer;
 use crate::raft::rpc::peer::DescribeRequest;
-use crate::raft::survival::SurvivalEvidence;
 use crate::raft::transport::{CONNECT_TIMEOUT, PeerConnection, root_cause, was_accepted};
 use crate::raft::types::NodeId;
 use crate::state_machine::{Checkpoint, STATE_HASH_VERSION, StateHashes};
@@ -244,8 +243,6 @@ pub struct PeerDescription {
     pub report: Option<NodeReport>,
     /// The longest poll interval among the peer's readers; `None` for older versions.
     pub max_poll_interval: Option<Duration>,
-    /// Empty for older versions.
-    pub survival: SurvivalEvidence,
     /// The newest format that the peer's binary and its `max_format` allow.
     pub max_format: StorageFormat,
     pub settings: SharedSettings,
@@ -289,23 +286,6 @@ impl Peers {
         let connection = PeerConnection::new(&self.identity, id, addr, self.connector.clone())
             .map_err(|error| error.to_string())?;
         describe(id, &connection, self.describe_request()).await.map_err(|status| status.message().to_owned())
-    }
-
-    /// Queries [`PeerDescription::survival`] of each peer. The value is `None` for one that accepts the connection but
-    /// does not respond within `timeout`. Omits those that are unreachable or reject the request.
-    pub async fn survival_evidence(&self, timeout: Duration) -> BTreeMap<NodeId, Option<SurvivalEvidence>> {
-        let queries = self.connections().into_iter().map(|(id, connection)| async move {
-            if let Err(error) = connection.client().await {
-                // A rejected certificate is final, but a handshake that timed out looks like an unreachable host.
-                let is_slow = !error.was_accepted && connection.is_listening().await;
-                return is_slow.then_some((id, None));
-            }
-            match tokio::time::timeout(timeout, describe(id, &connection, self.describe_request())).await {
-                Ok(response) => Some((id, Some(response.ok()?.survival))),
-                Err(_) => Some((id, None)),
-            }
-        });
-        join_all(queries).await.into_iter().flatten().collect()
     }
 
     /// Queries the newest storage format that each node allows; `None` for an unreachable node.
@@ -356,10 +336,6 @@ pub(crate) async fn describe(
         state_hashes,
         report: response.report.map(NodeReport::from),
         max_poll_interval: response.longest_interval_ms.map(Duration::from_millis),
-        survival: SurvivalEvidence {
-            first_term: response.first_term,
-            restart_downtime: response.restart_downtime_ms.map(Duration::from_millis),
-        },
         max_format: StorageFormat::from_stored(response.max_format.unwrap_or(response.newest_format)),
         settings: SharedSettings {
             digests: response

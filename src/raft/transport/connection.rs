@@ -127,12 +127,6 @@ impl PeerConnection {
         *self.lock() = None;
     }
 
-    /// See [`PeerConnector::is_listening`].
-    pub(crate) async fn is_listening(&self) -> bool {
-        let Ok(endpoint) = self.endpoint() else { return false };
-        self.connector.is_listening(endpoint).await
-    }
-
     /// Whether a connection attempt fails with "connection refused".
     pub(crate) async fn is_connection_refused(&self) -> bool {
         let Ok(endpoint) = self.endpoint() else { return false };
@@ -204,12 +198,6 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 pub trait PeerConnector: Debug + Send + Sync + 'static {
     /// Connects within the endpoint's connect timeout. On error, nothing has been sent.
     async fn connect(&self, endpoint: Endpoint) -> Result<Channel, tonic::transport::Error>;
-
-    /// Whether the peer's port accepts a connection. The kernel does that even for a frozen process, so a connector
-    /// that waits for a handshake must skip it here.
-    async fn is_listening(&self, endpoint: Endpoint) -> bool {
-        self.connect(endpoint).await.is_ok()
-    }
 }
 
 impl Resolver {

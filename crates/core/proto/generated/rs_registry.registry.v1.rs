@@ -221,6 +221,7 @@ pub struct PathFault {
 pub mod path_fault {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Cause {
+        /// 0 for a quorum loss or a stop of all nodes
         #[prost(uint64, tag = "1")]
         UnreachableNode(u64),
         #[prost(uint64, tag = "2")]

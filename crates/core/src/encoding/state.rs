@@ -197,6 +197,7 @@ pub(super) fn encode_path_faults(faults: &[PathFault]) -> Vec<message::PathFault
     use message::path_fault::Cause;
     let encode = |fault: &PathFault| message::PathFault {
         cause: Some(match &fault.cause {
+            PathFaultCause::Gap => Cause::UnreachableNode(PathFaultCause::GAP_NODE_ID),
             PathFaultCause::NodeUnreachable(id) => Cause::UnreachableNode(*id),
             PathFaultCause::NodeOverloaded(id) => Cause::OverloadedNode(*id),
             PathFaultCause::IssuerUnreachable(url) => Cause::UnreachableIssuer(url.to_string()),
@@ -216,6 +217,7 @@ pub(super) fn decode_path_faults(faults: &[message::PathFault]) -> Result<Vec<Pa
     let decode = |fault: &message::PathFault| {
         Ok(PathFault {
             cause: match fault.cause.as_ref().ok_or(DecodeError::Missing("the cause of a path fault"))? {
+                Cause::UnreachableNode(PathFaultCause::GAP_NODE_ID) => PathFaultCause::Gap,
                 Cause::UnreachableNode(id) => PathFaultCause::NodeUnreachable(*id),
                 Cause::OverloadedNode(id) => PathFaultCause::NodeOverloaded(*id),
                 Cause::UnreachableIssuer(url) => PathFaultCause::IssuerUnreachable(url.as_str().into()),

@@ -217,7 +217,7 @@ mod tests {
     /// A lease that became `UP` at `up_secs`, and was last renewed at 1,000 s.
     fn facts(up_secs: i64) -> LeaseFacts<LogTime> {
         let lease = Lease { service_up_ms: up_secs * 1000, renewed_ms: 1_000_000, ..Lease::default() };
-        LeaseFacts::new(&lease, LeaseProfile::default(), false, LogTime(0))
+        LeaseFacts::new(&lease, LeaseProfile::default(), LogTime(0))
     }
 
     #[test]

@@ -8,7 +8,7 @@
 //! calls it, so a rule can change without a new storage format. A new hold needs its input in [`HoldConditions`]
 //! and a [`DeadlineReason`].
 
-use super::{ApplicationHealth, LeaseFacts, LeaseTerms, PathFault, Timestamp};
+use super::{ApplicationHealth, LeaseFacts, LeaseTerms, PathFault, PathFaultCause, Timestamp};
 
 /// How long after its last renewal an application's last instance may stay: as long as any default lease in Eureka.
 const LAST_INSTANCE_LIFETIME_MS: u64 = 180_000;
@@ -49,6 +49,8 @@ pub struct HoldConditions<'f, T> {
     pub preservation: PreservationState<T>,
     /// `None` to disregard the floor.
     pub application: Option<ApplicationHealth>,
+    /// When a client last returned while the application was below the floor.
+    pub last_return: Option<T>,
     /// Its application lists no other `UP` instance, and its port has accepted a probe and does not refuse them.
     pub is_last_instance: bool,
 }
@@ -65,7 +67,7 @@ pub enum DeadlineReason<'f> {
     Expiry,
     /// The fault affects the path of its last heartbeat.
     BrokenPath(&'f PathFault),
-    /// Any client may hang on this unreachable node, and the application has too few healthy instances.
+    /// Any client may hang or back off because of this fault, and the application has too few healthy instances.
     Floor(&'f PathFault),
     /// Removing the instance could only turn a blip into an outage.
     LastInstance,
@@ -89,12 +91,13 @@ impl ExpiryPolicy {
         let expiry = lease.started.plus_ms(lifetime_ms);
         let mut deadline = Deadline { at: expiry, reason: DeadlineReason::Expiry };
 
-        let is_needed = conditions.application.is_some_and(|application| application.needs(lease));
+        let floor_limit = self.floor_limit(lease, conditions, expiry);
         let mut unblocked = lease.silent_since();
         for TimedFault { fault, ended } in conditions.faults {
             let is_on_path = fault.cause.affects(lease.heartbeat);
-            let is_floor = is_needed && fault.cause.traps_clients();
-            if !(is_on_path || is_floor) || !fault.coincides_with_silence(lease, unblocked) {
+            let is_floor = floor_limit > expiry && fault.cause.traps_clients();
+            let is_gap = fault.cause == PathFaultCause::Gap;
+            if !(is_on_path || is_floor || is_gap) || !fault.coincides_with_silence(lease, unblocked) {
                 continue;
             }
             // The client's next attempt may run into a later fault, although the lease is overdue by then.
@@ -109,7 +112,7 @@ impl ExpiryPolicy {
                 );
             }
             if is_floor {
-                deadline.extend(DeadlineReason::Floor(fault), expiry.plus_ms(self.floor_limit_ms), grace_end);
+                deadline.extend(DeadlineReason::Floor(fault), floor_limit, grace_end);
             }
         }
 
@@ -134,6 +137,24 @@ impl ExpiryPolicy {
             PreservationState::Ended(_) | PreservationState::Inactive => {}
         }
         deadline
+    }
+
+    /// Until when the floor may hold the lease, if a fault explains its silence.
+    fn floor_limit<T: Timestamp>(
+        &self,
+        lease: &LeaseFacts<T>,
+        conditions: HoldConditions<'_, T>,
+        expiry: T,
+    ) -> T {
+        let limit = expiry.plus_ms(self.floor_limit_ms);
+        if conditions.application.is_some_and(|application| application.needs(lease)) {
+            return limit;
+        }
+        match conditions.last_return {
+            // Clients return within one interval of each other, so the first half must not evict the second.
+            Some(returned) if lease.is_up => returned.plus_ms(lease.terms.heartbeat_due_ms()).min(limit),
+            _ => expiry,
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! What the expiry rules need to know about a lease. The lessor and the estimates of all nodes get it from
 //! [`LeaseFacts::new`], so they differ only in their clocks.
 
-use super::{AppName, ClusterOutage, Heartbeat, LaneApp, Lease, LeaseTerms, LogTime, Registration, Status};
+use super::{AppName, Heartbeat, LaneApp, Lease, LeaseTerms, LogTime, Registration, Status, TimedFault};
 
 /// The facts that come from an instance's document. The lessor caches them, so that a renewal decodes nothing.
 #[derive(Debug, Clone, Copy)]
@@ -26,11 +26,6 @@ impl LeaseProfile {
         }
     }
 
-    /// Whether the whole cluster has been stopped for longer than the lease since its last renewal.
-    pub fn is_restored(self, lease: &Lease, outages: &[ClusterOutage]) -> bool {
-        outages.iter().any(|outage| outage.outlasted(lease, self.terms(lease).effective_ms()))
-    }
-
     fn terms(self, lease: &Lease) -> LeaseTerms {
         LeaseTerms { interval_ms: self.interval_ms, duration_ms: lease.duration_ms }
     }
@@ -48,15 +43,15 @@ pub struct LeaseFacts<T> {
     pub is_up: bool,
     /// Whether the instance got further than its registration. Assumed for imported leases.
     pub has_renewed: bool,
-    /// See [`LeaseProfile::is_restored`].
-    pub is_restored: bool,
+    /// See [`Self::record_gaps`].
+    pub predates_gap: bool,
     /// See [`Lease::has_returned`].
     pub has_returned: bool,
 }
 
 impl<T> LeaseFacts<T> {
     #[inline]
-    pub fn new(lease: &Lease, profile: LeaseProfile, is_restored: bool, started: T) -> Self {
+    pub fn new(lease: &Lease, profile: LeaseProfile, started: T) -> Self {
         Self {
             started,
             terms: profile.terms(lease),
@@ -65,15 +60,21 @@ impl<T> LeaseFacts<T> {
             up_since: LogTime(lease.service_up_ms),
             is_up: profile.is_up,
             has_renewed: lease.has_renewed(),
-            is_restored,
+            predates_gap: false,
             has_returned: lease.has_returned,
         }
     }
 
+    /// Records whether a gap has outlasted the lease since its last renewal. A shorter gap does not count, or a brief
+    /// restart would end self-preservation for clients that are still cut off.
+    pub fn record_gaps(&mut self, faults: &[TimedFault<T>]) {
+        self.predates_gap |= faults.iter().any(|timed| timed.fault.is_gap_that_outlasted(self));
+    }
+
     /// Whether self-preservation may count and hold the lease. Callers do not use an instance that is not `UP`, and
-    /// one that never renewed, or not since a long stop of the whole cluster, is no evidence of a network fault.
+    /// one that never renewed, or not since a gap, is no evidence of a network fault.
     pub fn is_preservable(&self) -> bool {
-        self.is_up && self.has_renewed && !self.is_restored
+        self.is_up && self.has_renewed && !self.predates_gap
     }
 
     /// When the instance last showed that it is alive. The last renewal stands in for a heartbeat that an older

@@ -1,7 +1,7 @@
-//! Stops of the whole cluster. Instances may have died unobserved during a long one, so a lease that has not been
-//! renewed since is no evidence of a network fault. The record is replicated so that every later leader agrees.
+//! The stops of the whole cluster that leaders before 0.10.0 record. No rule reads them, but they are hashed, so every
+//! version must apply and store them alike.
 
-use super::{CommandOutcome, Lease, Registry};
+use super::{CommandOutcome, Registry};
 
 /// Maximum number of recorded outages. The oldest is dropped first.
 const MAX_OUTAGES: usize = 8;
@@ -15,15 +15,6 @@ pub struct ClusterOutage {
 }
 
 impl ClusterOutage {
-    /// Whether this outage began after the lease's last renewal and lasted longer than `effective_ms`.
-    pub fn outlasted(&self, lease: &Lease, effective_ms: u64) -> bool {
-        lease.renewed_ms <= self.since_ms && self.duration_ms > effective_ms
-    }
-
-    pub fn end_ms(&self) -> i64 {
-        self.since_ms.saturating_add_unsigned(self.duration_ms)
-    }
-
     /// Whether this outage outlasted every lease that `other` did.
     fn covers(&self, other: &Self) -> bool {
         self.since_ms >= other.since_ms && self.duration_ms >= other.duration_ms

@@ -21,6 +21,9 @@ const MAX_RETRANSMISSION_DELAY_MS: u64 = 120_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PathFaultCause {
+    /// The cluster had no quorum, or all of its nodes were stopped. Instances may have died unobserved meanwhile, so a
+    /// gap is on no lease's path.
+    Gap,
     /// The node neither responds to the leader nor refuses connections.
     NodeUnreachable(u64),
     /// The node rejects connections or renewals.
@@ -30,9 +33,12 @@ pub enum PathFaultCause {
 }
 
 impl PathFaultCause {
+    /// A gap is stored as an outage of this node, which cannot exist. Older versions then apply only the floor.
+    pub(crate) const GAP_NODE_ID: u64 = 0;
+
     /// Whether a client that arrives during the fault hangs instead of failing over.
-    pub(super) fn traps_clients(&self) -> bool {
-        matches!(self, Self::NodeUnreachable(_))
+    pub fn traps_clients(&self) -> bool {
+        matches!(self, Self::Gap | Self::NodeUnreachable(_))
     }
 
     pub(super) fn affects(&self, heartbeat: Option<Heartbeat>) -> bool {
@@ -41,6 +47,7 @@ impl PathFaultCause {
             return matches!(self, Self::NodeOverloaded(_));
         };
         match self {
+            Self::Gap => false,
             Self::NodeUnreachable(node_id) | Self::NodeOverloaded(node_id) => heartbeat.node_id == *node_id,
             Self::IssuerUnreachable(url) => heartbeat.issuer == Some(IssuerId::of(url)),
         }
@@ -50,6 +57,7 @@ impl PathFaultCause {
 impl fmt::Display for PathFaultCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Gap => f.write_str("outage of the cluster"),
             Self::NodeUnreachable(node_id) => write!(f, "outage of node {node_id}"),
             Self::NodeOverloaded(node_id) => write!(f, "overload of node {node_id}"),
             Self::IssuerUnreachable(url) => write!(f, "possible outage of issuer {url}"),
@@ -96,6 +104,12 @@ impl PathFault {
         !had_lapsed && !has_returned
     }
 
+    /// Whether this is a gap that has lasted for longer than the lease since its last renewal.
+    pub(super) fn is_gap_that_outlasted<T>(&self, lease: &LeaseFacts<T>) -> bool {
+        let expiry = lease.renewed.max(LogTime(self.since_ms)).plus_ms(lease.terms.effective_ms());
+        self.cause == PathFaultCause::Gap && self.ended_ms > Some(expiry.0)
+    }
+
     /// How long after the fault a heartbeat can arrive although its client has given up on it and is backing off.
     fn late_heartbeat_ms(&self) -> u64 {
         if !self.cause.traps_clients() {
@@ -138,7 +152,7 @@ impl Registry {
             let may_have_lapsed =
                 lease.heartbeat_ms().saturating_add_unsigned(lease.duration_ms / 2) <= cutoff_ms;
             if may_have_lapsed && !lease.has_timed_out() {
-                let facts = LeaseFacts::new(lease, LeaseProfile::of(&key.app, registration), false, ());
+                let facts = LeaseFacts::new(lease, LeaseProfile::of(&key.app, registration), ());
                 let lapsed = facts.silent_since().plus_ms(facts.terms.lapsed_after_ms());
                 cutoff_ms = cutoff_ms.min(lapsed.0 - 1);
             }

@@ -178,6 +178,7 @@ pub(super) fn peer_progress_hash(progress: &PeerProgress) -> u64 {
 pub(super) fn path_faults_hash(faults: &[PathFault]) -> u64 {
     faults.iter().fold(0, |hash, PathFault { cause, worked_ms, since_ms, ended_ms, max_hold_ms }| {
         let (kind, subject) = match cause {
+            PathFaultCause::Gap => (1, PathFaultCause::GAP_NODE_ID),
             PathFaultCause::NodeUnreachable(id) => (1, *id),
             PathFaultCause::NodeOverloaded(id) => (2, *id),
             PathFaultCause::IssuerUnreachable(url) => (3, xxh3_64(url.as_bytes())),

@@ -19,6 +19,7 @@ pub(crate) const TICK_MS: u64 = 250;
 pub(crate) const DURATION_MS: u64 = 90_000;
 pub(crate) const INTERVAL_MS: u64 = 30_000;
 pub(crate) const HOLD_MS: u64 = 600_000;
+pub(crate) const GAP_MS: u64 = 120_000;
 /// Maximum delay in reporting an expired lease: one tick for its bucket and one for the next check.
 pub(crate) const SLACK_MS: u64 = 2 * TICK_MS;
 /// Log time at which the lease clock reads 0.
@@ -189,14 +190,6 @@ impl Simulation {
 
     /// Replaces the leader. The new leader has only the replicated state.
     pub(crate) fn change_leader(&mut self) {
-        self.take_over(LeaseDiscovery::Inherited);
-    }
-
-    pub(crate) fn restart_cluster(&mut self) {
-        self.take_over(LeaseDiscovery::Restored);
-    }
-
-    fn take_over(&mut self, discovery: LeaseDiscovery) {
         let active_scopes = self.self_preservation.active.clone();
         self.deadlines.clear();
         let mut clients = std::mem::take(&mut self.clients);
@@ -206,7 +199,7 @@ impl Simulation {
                     &client.key,
                     &client.lease,
                     client.profile,
-                    discovery,
+                    LeaseDiscovery::Inherited,
                     LeaseTime(self.now_ms),
                 );
                 client.renewed_ms = self.now_ms;
@@ -215,6 +208,21 @@ impl Simulation {
         self.clients = clients;
         self.self_preservation = SelfPreservation::new(self.settings);
         self.self_preservation.reset(active_scopes.into_iter());
+    }
+
+    /// Stops all nodes for [`GAP_MS`].
+    pub(crate) fn restart_cluster(&mut self) {
+        let since_ms = LOG_EPOCH_MS + self.now_ms as i64;
+        self.now_ms += GAP_MS;
+        self.change_leader();
+        let gap = PathFault {
+            cause: PathFaultCause::Gap,
+            worked_ms: 0..0,
+            since_ms,
+            ended_ms: Some(since_ms + GAP_MS as i64),
+            max_hold_ms: HOLD_MS,
+        };
+        self.deadlines.set_path_faults(&[gap], LeaseTime(self.now_ms));
     }
 
     /// Makes a node unreachable at which no lease was renewed, so that only the floor applies.

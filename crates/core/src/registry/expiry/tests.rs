@@ -30,7 +30,7 @@ fn lease(node_id: u64, renewed_secs: i64) -> LeaseFacts<LogTime> {
         is_up: true,
         has_renewed: true,
         has_returned: false,
-        is_restored: false,
+        predates_gap: false,
     }
 }
 
@@ -159,5 +159,43 @@ fn double_leases_applies_after_the_first_renewal() {
         let lease =
             LeaseFacts { terms: LeaseTerms::from_secs(interval, duration), has_renewed, ..lease(1, 0) };
         assert_eq!(policy.deadline(&lease, HoldConditions::default()).at, LogTime(expected_ms));
+    }
+}
+
+#[test]
+fn gap_holds_only_an_application_below_the_floor() {
+    let gap = fault(PathFaultCause::Gap, Some(400));
+    let restarted = LeaseFacts { started: LogTime(400_000), ..lease(1, 90) };
+    assert_eq!(floor_secs(restarted, &gap, 1, 3), 400 + 90 + 300);
+    assert_eq!(floor_secs(restarted, &gap, 2, 3), 400 + 90);
+}
+
+#[test]
+fn floor_ends_one_interval_after_half_have_returned() {
+    let gap = fault(PathFaultCause::Gap, Some(400));
+    for (faults, returned_secs, expected) in
+        [(&gap[..], 600, 633), (&gap, 780, 790), (&gap, 100, 180), (&[], 600, 180)]
+    {
+        let conditions = HoldConditions {
+            faults,
+            application: Some(ApplicationHealth { up: 3, healthy: 2 }),
+            last_return: Some(LogTime(returned_secs * 1000)),
+            ..HoldConditions::default()
+        };
+        assert_eq!(POLICY.deadline(&lease(1, 90), conditions).at.0 / 1000, expected);
+    }
+}
+
+#[test]
+fn self_preservation_ignores_a_lease_that_a_gap_has_outlasted() {
+    for (case, cause, ended_secs, renewed_secs, hold_secs) in [
+        ("a long gap", PathFaultCause::Gap, 191, 90, 0),
+        ("a brief gap", PathFaultCause::Gap, 190, 90, 600),
+        ("renewed as it ended", PathFaultCause::Gap, 400, 399, 600),
+        ("the outage of one node", FROZEN, 400, 90, 600),
+    ] {
+        let mut lease = lease(1, renewed_secs);
+        lease.record_gaps(&fault(cause, Some(ended_secs)));
+        assert_eq!(preserved_secs(lease, PreservationState::Active), renewed_secs + 90 + hold_secs, "{case}");
     }
 }

@@ -91,7 +91,8 @@ fn fault(cause: PathFaultCause) -> PathFault {
 #[test]
 fn heartbeats_and_faults_are_stored_and_hashed() {
     use PathFaultCause::*;
-    let faults = [NodeUnreachable(1), NodeOverloaded(2), IssuerUnreachable("https://sso".into())].map(fault);
+    let faults =
+        [NodeUnreachable(1), NodeOverloaded(2), IssuerUnreachable("https://sso".into()), Gap].map(fault);
     let registry = apply(StorageFormat::HEARTBEATS, &[Command::SetPathFaults { faults: faults.to_vec() }]);
     assert_eq!(decode_header(&encode_header(&registry)).unwrap().path_faults, faults);
     let registration = registry.get(&key()).unwrap();
@@ -117,4 +118,14 @@ fn only_a_lease_that_is_marked_as_overdue_can_lapse_before_a_fault() {
     assert_eq!(registry.fault_cutoff_ms(after_clock_jump_ms), heartbeat_ms + 89_999);
     registry.mark_overdue(&[(key(), heartbeat_ms)], &mut Vec::new());
     assert_eq!(registry.fault_cutoff_ms(after_clock_jump_ms), after_clock_jump_ms);
+}
+
+#[test]
+fn older_versions_compute_the_same_hash_for_a_gap() {
+    let [gap, as_decoded_by_older_versions] =
+        [PathFaultCause::Gap, PathFaultCause::NodeUnreachable(0)].map(|cause| {
+            apply(StorageFormat::HEARTBEATS, &[Command::SetPathFaults { faults: vec![fault(cause)] }])
+        });
+    assert_eq!(gap.state_hash(), as_decoded_by_older_versions.state_hash());
+    assert_eq!(encode_header(&gap), encode_header(&as_decoded_by_older_versions));
 }
