@@ -8,8 +8,8 @@ use std::time::Duration;
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::message::StateHeader;
 use rs_registry_core::registry::{
-    InstanceKey, IssuerId, LeaseFacts, PathFaultCause, Registry, RegistryLoadError, RegistrySnapshot,
-    TimedFault,
+    InstanceKey, IssuerId, LeaseFacts, PathFaultCause, PortStatus, Registry, RegistryLoadError,
+    RegistrySnapshot, TimedFault, WitnessCount,
 };
 
 use crate::state_machine::StateMachine;
@@ -69,6 +69,16 @@ pub enum InjectedBug {
     CountsReplacedInstances,
     /// Failed probes end a lease although the application's other instances fail them too.
     ProbesWithoutWitnesses,
+    /// Fewer than half of an application's instances are no witnesses, even of a refusal.
+    IgnoresFewWitnesses,
+    /// One witness is enough for a timeout to end a lease early.
+    OverratesOneWitness,
+    /// Evidence overrules no hold.
+    HoldsFailedPorts,
+    /// An accepting port holds no lease.
+    IgnoresAcceptingPorts,
+    /// Timeouts overrule holds although no instance of the application accepts.
+    OverrulesWithoutWitness,
     /// The leader probes no silent instance.
     IgnoresSuspects,
     /// A client that has missed deltas is not made to fetch the full registry.
@@ -138,6 +148,26 @@ pub fn mutate_path<T>(mut lease: LeaseFacts<T>, faults: &[TimedFault<T>]) -> Lea
         }
     }
     lease
+}
+
+pub fn mutate_witnesses(count: WitnessCount) -> WitnessCount {
+    match ACTIVE_BUG.get() {
+        Some(InjectedBug::ProbesWithoutWitnesses) => WitnessCount { accepted: count.total, ..count },
+        Some(InjectedBug::IgnoresFewWitnesses) if !count.is_half() => WitnessCount { accepted: 0, ..count },
+        Some(InjectedBug::OverratesOneWitness) => WitnessCount { total: count.accepted, ..count },
+        Some(InjectedBug::OverrulesWithoutWitness) => {
+            WitnessCount { accepted: count.accepted.max(1), ..count }
+        }
+        _ => count,
+    }
+}
+
+pub fn mutate_port(port: PortStatus) -> PortStatus {
+    match (ACTIVE_BUG.get(), port) {
+        (Some(InjectedBug::HoldsFailedPorts), PortStatus::Failed(_))
+        | (Some(InjectedBug::IgnoresAcceptingPorts), PortStatus::Accepting) => PortStatus::Unresponsive,
+        _ => port,
+    }
 }
 
 /// The state to write to a snapshot instead of the real one.

@@ -4,12 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
+use std::sync::Arc;
 
 use rs_registry_api::instances::{HoldCause, LeaseHold, LeaseRemoval};
 use rs_registry_core::registry::{
     AppName, ApplicationHealth, DeadlineReason, ExpiryPolicy, HealthContribution, HealthCounter,
-    HoldConditions, InstanceKey, LeaseFacts, LeaseProfile, Liveness, LogTime, PathFaultCause,
-    PreservationScope, PreservationState, Registration, Registry, TimedFault, Timestamp,
+    HoldConditions, InstanceKey, LeaseFacts, LeaseProfile, Liveness, LogTime, PathFaultCause, PortStatus,
+    PreservationScope, PreservationState, ProbeResults, Registration, Registry, TimedFault, Timestamp,
 };
 
 use super::scan::{HealthClock, ScannedInstance};
@@ -32,6 +33,7 @@ pub(crate) struct HoldEstimator {
     clock: HealthClock,
     faults: Vec<TimedFault<LogTime>>,
     scopes: BTreeMap<PreservationScope, PreservationState<LogTime>>,
+    probes: Option<Arc<dyn ProbeResults>>,
     /// Filled on demand.
     applications: BTreeMap<AppName, ApplicationSize>,
 }
@@ -57,7 +59,12 @@ impl HoldEstimator {
         scopes.extend(
             registry.self_preservation().map(|(scope, _)| (scope.clone(), PreservationState::Active)),
         );
-        Self { clock, faults: faults.collect(), scopes, applications: BTreeMap::new() }
+        Self { clock, faults: faults.collect(), scopes, probes: None, applications: BTreeMap::new() }
+    }
+
+    /// Adds this node's probe results, which stand in for the leader's.
+    pub(crate) fn with_probes(self, probes: Option<Arc<dyn ProbeResults>>) -> Self {
+        Self { probes, ..self }
     }
 
     /// All held leases, ordered by application and ID. Scans an application only if something can hold a lease.
@@ -71,23 +78,20 @@ impl HoldEstimator {
         let instances =
             applications.flat_map(|(app, instances)| instances.map(move |instance| (app, instance)));
         instances.filter_map(move |(app, (id, registration))| {
-            let hold = self.hold(registry, app, registration)?;
-            Some((InstanceKey::new(app.clone(), id.clone()), hold))
+            let lease = self.past_expiry(app, registration)?;
+            let key = InstanceKey::new(app.clone(), id.clone());
+            let hold = self.longest_hold(registry, &key, &lease)?;
+            Some((key, hold))
         })
     }
 
     pub(crate) fn get(&mut self, registry: &Registry, key: &InstanceKey) -> Option<LeaseHold> {
-        self.hold(registry, &key.app, registry.get(key)?)
+        let lease = self.past_expiry(&key.app, registry.get(key)?)?;
+        self.longest_hold(registry, key, &lease)
     }
 
     /// When and why an instance is removed if it sends nothing more, and the conditions stay as they are.
-    /// `may_be_alive` is the result of this node's probes.
-    pub(crate) fn removal(
-        &mut self,
-        registry: &Registry,
-        key: &InstanceKey,
-        may_be_alive: bool,
-    ) -> Option<LeaseRemoval> {
+    pub(crate) fn removal(&mut self, registry: &Registry, key: &InstanceKey) -> Option<LeaseRemoval> {
         let registration = registry.get(key)?;
         if self.clock.leases_restarted_ms.is_none() {
             let reason =
@@ -95,7 +99,7 @@ impl HoldEstimator {
             return Some(LeaseRemoval { at_ms: None, reason: reason.to_owned() });
         }
         let lease = self.facts(&key.app, registration);
-        if let Some(hold) = self.longest_hold(registry, &key.app, registration, &lease, may_be_alive) {
+        if let Some(hold) = self.longest_hold(registry, key, &lease) {
             let reason = format!("its lease is held until then because of {}", hold.reason);
             return Some(LeaseRemoval { at_ms: Some(hold.until_ms), reason });
         }
@@ -225,27 +229,26 @@ impl HoldEstimator {
             .any(|hold| hold.reason != DeadlineReason::Expiry && hold.at > self.now())
     }
 
-    fn hold(&mut self, registry: &Registry, app: &AppName, registration: &Registration) -> Option<LeaseHold> {
-        let lease = self.past_expiry(app, registration)?;
-        self.longest_hold(registry, app, registration, &lease, false)
-    }
-
     fn longest_hold(
         &mut self,
         registry: &Registry,
-        app: &AppName,
-        registration: &Registration,
+        key: &InstanceKey,
         lease: &LeaseFacts<LogTime>,
-        may_be_alive: bool,
     ) -> Option<LeaseHold> {
-        let (preservation, scope) = self.preservation(app, registration).unzip();
-        let ApplicationSize { health, routable } = self.application_size(registry, app);
+        let registration = registry.get(key)?;
+        let port = match &self.probes {
+            Some(probes) if registration.lease.owner.is_client() => probes.port(key, lease.renewed),
+            _ => PortStatus::Unknown,
+        };
+        let (preservation, scope) = self.preservation(&key.app, registration).unzip();
+        let ApplicationSize { health, routable } = self.application_size(registry, &key.app);
         let conditions = HoldConditions {
             faults: &self.faults,
             preservation: preservation.unwrap_or_default(),
             application: Some(health),
             last_return: None,
-            is_last_instance: routable == 1 && may_be_alive,
+            is_last_instance: routable == 1,
+            port,
         };
         let mut deadline = self.clock.policy.deadline(lease, conditions);
         // Only the leader knows which new instances have already replaced a removed one, and what its probes have
@@ -253,7 +256,7 @@ impl HoldEstimator {
         if deadline.at.plus_ms(MAX_REMOVAL_LAG_MS) < self.now() {
             let conditions = HoldConditions {
                 application: Some(ApplicationHealth::DOWN),
-                is_last_instance: routable == 1,
+                port: if port == PortStatus::Unknown { PortStatus::Unresponsive } else { port },
                 ..conditions
             };
             deadline = self.clock.policy.deadline(lease, conditions);
@@ -263,6 +266,9 @@ impl HoldEstimator {
             DeadlineReason::BrokenPath(fault) => (hold_cause(&fault.cause), fault.cause.to_string()),
             DeadlineReason::Floor(fault) => {
                 (hold_cause(&fault.cause), format!("{}, with too few healthy instances", fault.cause))
+            }
+            DeadlineReason::AcceptingPort(fault) => {
+                (hold_cause(&fault.cause), format!("{}, while its port accepts probes", fault.cause))
             }
             DeadlineReason::LastInstance => {
                 (HoldCause::LastInstance, "lack of another UP instance".to_owned())

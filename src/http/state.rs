@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_core::registry::Registry;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::WallClock;
 use tokio::sync::{Semaphore, watch};
 
 use crate::alerting::HealthMonitor;
+use crate::alerting::holds::HoldEstimator;
+use crate::alerting::scan::HealthClock;
 use crate::auth::audit::AuditLog;
 use crate::auth::{AuditedProposer, WriteAuthorizer};
 use crate::config::Config;
@@ -186,6 +189,10 @@ impl AppState {
     pub fn stop(&self) {
         self.serving.stop();
         self.operators.dashboard_feed.close();
+    }
+
+    pub(crate) fn hold_estimator(&self, registry: &Registry, clock: HealthClock) -> HoldEstimator {
+        HoldEstimator::new(registry, clock).with_probes(self.cluster.prober.as_deref().map(Prober::results))
     }
 
     /// The URL scheme for any node, assuming that all nodes have the same TLS configuration.

@@ -4,14 +4,13 @@
 //! postpones that state along with the deadline, because the fault already explains the missing heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use foldhash::HashMap;
 use rs_registry_core::registry::{
     AppName, ExpiryPolicy, HoldConditions, InstanceKey, Lease, LeaseFacts, LeaseProfile, LeaseTime,
-    PathFault, PreservationScope, PreservationState, TimedFault, Timestamp,
+    PathFault, PortStatus, PreservationScope, PreservationState, ProbeResults, TimedFault, Timestamp,
 };
 use rs_registry_support::runtime::millis;
 
@@ -31,12 +30,6 @@ const MAX_CHECK_INTERVAL_MS: u64 = 60_000;
 const MAX_EXPIRED_PER_BATCH: usize = 200;
 /// Maximum leases checked per batch. Log entries cannot be applied while a batch runs.
 const MAX_CHECKS_PER_BATCH: usize = 2000;
-
-/// What this node's probes have found. It is queried with the lessor locked.
-pub trait ProbeResults: Debug + Send + Sync {
-    /// Whether the instance has accepted a probe, and did not refuse the last one.
-    fn may_be_alive(&self, key: &InstanceKey) -> bool;
-}
 
 #[derive(Debug)]
 pub(crate) struct Deadlines {
@@ -246,6 +239,12 @@ impl Deadlines {
     /// Returns a batch of the leases that have expired by `now`, in bucket order. Use
     /// [`Deadlines::has_backlog`] to find out whether more remain.
     pub(crate) fn take_expired(&mut self, now: LeaseTime) -> Vec<ExpiredLease> {
+        let newly_failed = self.probes.as_ref().map(|probes| probes.take_newly_failed());
+        for key in newly_failed.unwrap_or_default() {
+            if let Some(lease) = self.leases.get(&key) {
+                self.reschedule(&key, now, lease.state);
+            }
+        }
         let mut expired = Vec::new();
         let mut checks = 0;
         while expired.len() < MAX_EXPIRED_PER_BATCH
@@ -269,10 +268,10 @@ impl Deadlines {
         self.buckets.first_key_value().is_some_and(|(bucket, _)| *bucket <= now.0 / self.bucket_ms)
     }
 
-    /// Holds an expired lease if its application needs it: a node is unreachable and the application is below the
-    /// floor, or this is its last instance. `leaving` are the leases that are about to be removed. Returns whether the
+    /// Applies the holds that can end at any moment, and are therefore checked every second: the floor, an accepting
+    /// port and the last instance. `leaving` are the leases that are about to be removed. Returns whether the expired
     /// lease is held.
-    pub(crate) fn try_hold_for_floor(
+    pub(crate) fn try_hold(
         &mut self,
         key: &InstanceKey,
         leaving: &[(InstanceKey, u64)],
@@ -284,7 +283,7 @@ impl Deadlines {
         }
         let Some(lease) = self.leases.get(key) else { return false };
         let application = Some(self.counts.health(&key.app));
-        let is_last_instance = lease.is_client_owned && self.is_last_instance(key, leaving);
+        let is_last_instance = self.probes.is_some() && self.is_last_instance(key, leaving);
         let deadline = self.deadline(
             lease,
             HoldConditions {
@@ -292,6 +291,7 @@ impl Deadlines {
                 application,
                 last_return: self.counts.last_return(&key.app),
                 is_last_instance,
+                port: self.port(key, lease),
                 ..HoldConditions::default()
             },
         );
@@ -306,11 +306,20 @@ impl Deadlines {
     }
 
     fn is_last_instance(&self, key: &InstanceKey, leaving: &[(InstanceKey, u64)]) -> bool {
-        let Some(probes) = &self.probes else { return false };
         let siblings = leaving.iter().filter(|(other, _)| other.app == key.app);
         let leaving_up =
             siblings.filter_map(|(other, _)| self.leases.get(other)).filter(|lease| lease.facts.is_up);
-        self.counts.routable(&key.app) as usize == leaving_up.count() + 1 && probes.may_be_alive(key)
+        self.counts.routable(&key.app) as usize == leaving_up.count() + 1
+    }
+
+    fn port(&self, key: &InstanceKey, lease: &TrackedLease) -> PortStatus {
+        let port = match &self.probes {
+            Some(probes) if lease.is_client_owned => probes.port(key, lease.facts.renewed),
+            _ => PortStatus::Unknown,
+        };
+        #[cfg(feature = "injected-bugs")]
+        let port = crate::injected_bugs::mutate_port(port);
+        port
     }
 
     /// Holds an expired lease for self-preservation, and reports it again at `until`.
@@ -334,7 +343,8 @@ impl Deadlines {
         let released: Vec<InstanceKey> = released.flat_map(|(_, keys)| keys.iter().cloned()).collect();
         for key in released {
             if let Some(lease) = self.leases.get(&key) {
-                let deadline = self.preserved_deadline(lease, new_state);
+                let deadline = self
+                    .deadline(lease, HoldConditions { preservation: new_state, ..HoldConditions::default() });
                 self.reschedule(&key, deadline, LeaseState::Expiring);
             }
         }
@@ -353,7 +363,7 @@ impl Deadlines {
 
     fn check(&mut self, key: InstanceKey, bucket: u64, now: LeaseTime) -> Option<ExpiredLease> {
         let mut lease = *self.leases.get(&key).filter(|lease| lease.bucket == bucket)?;
-        let latest_check = now.plus_ms(MAX_CHECK_INTERVAL_MS);
+        let mut latest_check = now.plus_ms(MAX_CHECK_INTERVAL_MS);
         let unhealthy_at = self.unhealthy_at(&lease);
         if now < unhealthy_at {
             self.reschedule(&key, unhealthy_at.min(latest_check), lease.state);
@@ -371,17 +381,21 @@ impl Deadlines {
         self.token_needs.extend(TokenNeed::of(&lease.facts, now));
 
         let expiry = self.deadline(&lease, HoldConditions::default());
-        let deadline = self.path_deadline(&lease, &self.faults);
-        let expiring_at = deadline.minus_ms(self.window_ms(&lease));
+        let path_deadline = self.path_deadline(&lease, &self.faults);
+        let expiring_at = path_deadline.minus_ms(self.window_ms(&lease));
         if now < expiring_at {
-            let state = if deadline > expiry { LeaseState::Inherited } else { lease.state };
-            self.reschedule(&key, expiring_at.min(latest_check), state);
-            return None;
-        }
-        if !lease.state.is_expiring() {
+            latest_check = latest_check.min(expiring_at);
+            if path_deadline > expiry {
+                lease.state = LeaseState::Inherited;
+            }
+        } else if !lease.state.is_expiring() {
             self.has_newly_overdue = true;
             lease.state = LeaseState::Expiring;
         }
+        let probed = HoldConditions { port: self.port(&key, &lease), ..HoldConditions::default() };
+        // A probe can only shorten this wait: `try_hold` applies the hold of an accepting port.
+        let deadline =
+            path_deadline.min(self.deadline(&lease, HoldConditions { faults: &self.faults, ..probed }));
         if now < deadline {
             self.reschedule(&key, deadline.min(latest_check), lease.state);
             return None;
@@ -392,21 +406,14 @@ impl Deadlines {
             key,
             renew_seq: lease.renew_seq,
             expiry,
-            preserved_until: self.preserved_deadline(&lease, PreservationState::Active),
+            preserved_until: self
+                .deadline(&lease, HoldConditions { preservation: PreservationState::Active, ..probed }),
             exemption: lease.exemption(),
         })
     }
 
     fn path_deadline(&self, lease: &TrackedLease, faults: &[TimedFault<LeaseTime>]) -> LeaseTime {
         self.deadline(lease, HoldConditions { faults, ..HoldConditions::default() })
-    }
-
-    fn preserved_deadline(
-        &self,
-        lease: &TrackedLease,
-        preservation: PreservationState<LeaseTime>,
-    ) -> LeaseTime {
-        self.deadline(lease, HoldConditions { preservation, ..HoldConditions::default() })
     }
 
     fn deadline(&self, lease: &TrackedLease, conditions: HoldConditions<'_, LeaseTime>) -> LeaseTime {

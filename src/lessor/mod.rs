@@ -18,13 +18,12 @@ use std::time::Duration;
 
 use clock::{ExpiryPause, LeaseClock};
 use deadlines::Deadlines;
-pub use deadlines::ProbeResults;
 use foldhash::HashSet;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
     Change, ChangeCause, CommandOutcome, ExpiryPolicy, InstanceKey, Lease, LeaseProfile, LeaseTime,
-    OverdueStats, PathFault, PreservationScope, Registration, Registry, Timestamp,
+    OverdueStats, PathFault, PreservationScope, ProbeResults, Registration, Registry, Timestamp,
 };
 use rs_registry_support::runtime::lock;
 use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
@@ -98,7 +97,6 @@ impl Lessor {
         self.state().startup_log_ms = Some(last_entry_ms);
     }
 
-    /// Without these, no lease is held as its application's last.
     pub fn set_probe_results(&self, probes: Arc<dyn ProbeResults>) {
         self.state().deadlines.probes = Some(probes);
     }

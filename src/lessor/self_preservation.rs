@@ -96,8 +96,8 @@ impl SelfPreservation {
         self.deactivate_scopes(deadlines, &mut decisions, now);
         for lease in due {
             let hold = self.hold(&lease, deadlines, &mut decisions, now);
-            if hold.is_err() && deadlines.try_hold_for_floor(&lease.key, &decisions.expire, now) {
-                tracing::debug!(instance = %lease.key, reason = "too few instances are healthy", "holding lease");
+            if hold.is_err() && deadlines.try_hold(&lease.key, &decisions.expire, now) {
+                tracing::debug!(instance = %lease.key, reason = "its port accepts, or too few instances are healthy", "holding lease");
                 continue;
             }
             log_decision(&lease, &hold, deadlines, now);
@@ -149,7 +149,9 @@ impl SelfPreservation {
             Some(Exemption::Lane) => return Err("instances in lanes are never held"),
             Some(Exemption::PredatesGap) => return Err("not renewed since an outage of the cluster"),
             Some(Exemption::NotServing) => return Err("it is not UP, or has never renewed"),
-            None if lease.preserved_until <= now => return Err("the maximum hold time has passed"),
+            None if lease.preserved_until <= now => {
+                return Err("the maximum hold time has passed, or its port refuses");
+            }
             None => {}
         }
         let scopes = deadlines.counts().scopes_of(&lease.key.app);

@@ -1,7 +1,8 @@
-//! Probes the suspects of one application, and ends the leases for which it finds evidence.
+//! Probes the suspects of one application. It ends the leases for which it finds conclusive evidence, and the leader
+//! passes other evidence to its lessor.
 //!
 //! It works in rounds. Once a suspect has failed, each round first probes the application's other instances, the
-//! **witnesses**, and only then the suspects. If too few witnesses accept, the failures so far are discarded, so that
+//! **witnesses**, and only then the suspects. If no witness accepts, the failures so far are discarded, so that
 //! a partition that heals host by host removes nothing.
 
 use std::collections::BTreeMap;
@@ -12,14 +13,15 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    AppName, Author, InstanceId, InstanceKey, ProbeEvidence, ProbeResult, ProbeStreak, Registry, Status,
-    WitnessCount,
+    AppName, Author, InstanceId, InstanceKey, LogTime, ProbeEvidence, ProbeResult, ProbeStreak, Registry,
+    Status, WitnessCount,
 };
 use rs_registry_support::runtime::lock;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Prober;
 use super::closed_connections::LastRenewals;
+use super::targets::ApplicationEvidence;
 use crate::raft::propose::Submission;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
@@ -38,15 +40,17 @@ const MAX_IDLE: Duration = Duration::from_secs(1);
 /// What makes an instance a suspect.
 pub(super) enum Suspicion {
     LateHeartbeat,
-    /// These instances are not late yet, so an accepted probe ends the suspicion.
+    /// These instances are not late yet, so the suspicion lasts only while probes can end their leases.
     ClosedConnection(LastRenewals),
 }
 
-/// An instance with a baseline, as of the start of a round.
+/// A suspect or a possible witness, as of the start of a round.
 struct Candidate {
     key: InstanceKey,
     address: SocketAddr,
+    has_baseline: bool,
     renew_seq: u64,
+    renewed: LogTime,
     silent_ms: u64,
     is_suspect: bool,
 }
@@ -54,6 +58,7 @@ struct Candidate {
 struct Suspect {
     /// Any renewal ends the suspicion.
     renew_seq: u64,
+    renewed: LogTime,
     streak: ProbeStreak,
     accepts: u32,
     next_probe: Instant,
@@ -64,7 +69,7 @@ pub(super) struct Investigation<'p> {
     app: AppName,
     suspicion: Suspicion,
     suspects: BTreeMap<InstanceId, Suspect>,
-    /// Whether the witnesses were too few when they were last probed.
+    /// Whether no witness accepted when they were last probed.
     is_cut_off: bool,
 }
 
@@ -88,13 +93,26 @@ impl<'p> Investigation<'p> {
             let permits = self.prober.connections.acquire_many(connections as u32).await;
             self.run_round(connections).await;
             drop(permits);
+            self.publish_evidence();
             match self.suspicion {
                 Suspicion::ClosedConnection(_) if self.is_cut_off => break,
                 Suspicion::LateHeartbeat if self.is_cut_off => sleep(PROBE_INTERVAL).await,
                 _ => {}
             }
         }
-        self.app
+        self.app.clone()
+    }
+
+    fn publish_evidence(&self) {
+        if matches!(self.suspicion, Suspicion::ClosedConnection(_)) {
+            return;
+        }
+        let mut evidence = ApplicationEvidence::new();
+        for (id, suspect) in &self.suspects {
+            evidence
+                .extend(suspect.streak.evidence().map(|evidence| (id.clone(), (evidence, suspect.renewed))));
+        }
+        lock(&self.prober.targets).set_evidence(&self.app, evidence);
     }
 
     /// Returns the instances that may be probed, the most recently renewed first, and [`WitnessCount::total`].
@@ -107,10 +125,13 @@ impl<'p> Investigation<'p> {
         let (mut candidates, total) = self.prober.machine.with_registry(|registry| self.candidates(registry));
         candidates.sort_by_key(|candidate| candidate.silent_ms);
         let mut previous = std::mem::take(&mut self.suspects);
-        for Candidate { key, renew_seq, .. } in candidates.iter().filter(|candidate| candidate.is_suspect) {
+        for Candidate { key, renew_seq, renewed, .. } in
+            candidates.iter().filter(|candidate| candidate.is_suspect)
+        {
             let known = previous.remove(&key.id).filter(|known| known.renew_seq == *renew_seq);
             let suspect = known.unwrap_or_else(|| Suspect {
                 renew_seq: *renew_seq,
+                renewed: *renewed,
                 streak: ProbeStreak::default(),
                 accepts: 0,
                 next_probe: Instant::now(),
@@ -134,16 +155,20 @@ impl<'p> Investigation<'p> {
             let silent_ms = time.silent_ms(lease.renewed_ms);
             let is_suspect = match &self.suspicion {
                 Suspicion::LateHeartbeat => target.is_late(silent_ms),
-                Suspicion::ClosedConnection(renewals) => renewals.get(id) == Some(&lease.renew_seq),
+                Suspicion::ClosedConnection(renewals) => {
+                    target.has_baseline && renewals.get(id) == Some(&lease.renew_seq)
+                }
             };
             // The targets follow the registry with a delay.
             let has_moved = is_suspect && targets.address_of(&self.app, registration) != Ok(target.address());
-            if target.has_baseline && lease.owner.is_client() && !has_moved {
+            if (target.has_baseline || is_suspect) && lease.owner.is_client() && !has_moved {
                 let key = InstanceKey::new(self.app.clone(), id.clone());
                 candidates.push(Candidate {
                     key,
                     address: target.address(),
+                    has_baseline: target.has_baseline,
                     renew_seq: lease.renew_seq,
+                    renewed: LogTime(lease.renewed_ms),
                     silent_ms,
                     is_suspect,
                 });
@@ -155,18 +180,17 @@ impl<'p> Investigation<'p> {
     async fn run_round(&mut self, connections: usize) {
         // The wait for the connections may have been long.
         let (candidates, total) = self.update_suspects();
-        if let ([only], Suspicion::LateHeartbeat) = (candidates.as_slice(), &self.suspicion) {
-            return self.observe(only).await;
-        }
         let now = Instant::now();
         let mut due: Vec<(&Candidate, Instant)> = Vec::new();
         let mut needs_witnesses = self.is_cut_off;
+        let mut needs_half = false;
         for candidate in &candidates {
             if let Some(suspect) = self.suspects.get(&candidate.key.id)
                 && suspect.next_probe <= now
             {
                 due.push((candidate, suspect.next_probe));
                 needs_witnesses |= suspect.streak.failures() > 0;
+                needs_half |= candidate.has_baseline && !suspect.streak.is_refusing();
             }
         }
         due.sort_by_key(|(_, next_probe)| *next_probe);
@@ -175,8 +199,10 @@ impl<'p> Investigation<'p> {
 
         let mut witnesses = None;
         if needs_witnesses {
-            let count = self.count_witnesses(&candidates, total, connections).await;
-            self.is_cut_off = !count.is_sufficient();
+            let count = self.count_witnesses(&candidates, total, needs_half, connections).await;
+            #[cfg(feature = "injected-bugs")]
+            let count = crate::injected_bugs::mutate_witnesses(count);
+            self.is_cut_off = count.accepted == 0;
             if self.is_cut_off {
                 tracing::debug!(app = %self.app, accepted = count.accepted, total, "too few instances accept probes");
                 self.suspects.values_mut().for_each(|suspect| suspect.streak = ProbeStreak::default());
@@ -189,15 +215,22 @@ impl<'p> Investigation<'p> {
         let results = join_all(due.iter().map(|candidate| self.probe(candidate))).await;
         let mut dead: BTreeMap<ProbeEvidence, Vec<&Candidate>> = BTreeMap::new();
         for (candidate, result) in due.into_iter().zip(results) {
+            let may_be_conclusive = match result {
+                ProbeResult::Refused => true,
+                ProbeResult::TimedOut => !needs_half || witnesses.is_none_or(WitnessCount::is_half),
+                ProbeResult::Accepted | ProbeResult::LocalError => false,
+            };
             if let Suspicion::ClosedConnection(renewals) = &mut self.suspicion
-                && matches!(result, ProbeResult::Accepted | ProbeResult::LocalError)
+                && !may_be_conclusive
             {
                 renewals.remove(&candidate.key.id);
                 continue;
             }
             let Some(suspect) = self.suspects.get_mut(&candidate.key.id) else { continue };
-            suspect.record(result, started_at, witnesses.is_some());
-            if let Some(evidence) = suspect.streak.evidence(witnesses) {
+            suspect.record(result, started_at, witnesses);
+            if candidate.has_baseline
+                && let Some(evidence) = suspect.streak.conclusive_evidence()
+            {
                 dead.entry(evidence).or_default().push(candidate);
             }
         }
@@ -206,45 +239,35 @@ impl<'p> Investigation<'p> {
         }
     }
 
-    /// An only instance has no witness, so nothing is evidence. Its hold still ends once its port refuses.
-    async fn observe(&mut self, only: &Candidate) {
-        let started_at = Instant::now();
-        let result = self.probe(only).await;
-        if let Some(suspect) = self.suspects.get_mut(&only.key.id) {
-            suspect.record(result, started_at, false);
-            suspect.streak = ProbeStreak::default();
-            suspect.next_probe = suspect.next_probe.max(started_at + PROBE_INTERVAL);
-        }
-    }
-
-    /// Stops as soon as the outcome is certain.
+    /// Stops at the first witness, or with `needs_half`, once it is also certain whether half accept.
     async fn count_witnesses(
         &self,
         candidates: &[Candidate],
         total: usize,
+        needs_half: bool,
         connections: usize,
     ) -> WitnessCount {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::ProbesWithoutWitnesses) {
-            return WitnessCount { accepted: total, total };
-        }
         let has_failed = |candidate: &Candidate| {
             self.suspects.get(&candidate.key.id).is_some_and(|suspect| suspect.streak.failures() > 0)
         };
         let mut probes = Vec::new();
-        for candidate in candidates.iter().filter(|candidate| !has_failed(candidate)) {
+        for candidate in
+            candidates.iter().filter(|candidate| candidate.has_baseline && !has_failed(candidate))
+        {
             probes.push(self.probe(candidate));
         }
         let mut remaining = probes.len();
         let mut results = stream::iter(probes).buffer_unordered(connections);
         let mut count = WitnessCount { accepted: 0, total };
         let counting = async {
-            while !count.is_sufficient()
-                && (WitnessCount { accepted: count.accepted + remaining, total }).is_sufficient()
-                && let Some(result) = results.next().await
-            {
+            while let Some(result) = results.next().await {
                 remaining -= 1;
                 count.accepted += usize::from(result == ProbeResult::Accepted);
+                let best_case = WitnessCount { accepted: count.accepted + remaining, total };
+                let is_undecided = needs_half && !count.is_half() && best_case.is_half();
+                if count.accepted > 0 && !is_undecided {
+                    break;
+                }
             }
         };
         // After a timeout, the count is too low.
@@ -280,13 +303,21 @@ impl<'p> Investigation<'p> {
     }
 }
 
+/// Evidence that is no longer checked must not overrule a hold.
+impl Drop for Investigation<'_> {
+    fn drop(&mut self) {
+        self.suspects.clear();
+        self.publish_evidence();
+    }
+}
+
 impl Suspect {
-    fn record(&mut self, result: ProbeResult, started_at: Instant, had_witnesses: bool) {
-        self.streak.record(result);
+    fn record(&mut self, result: ProbeResult, started_at: Instant, witnesses: Option<WitnessCount>) {
+        self.streak.record(result, witnesses);
         self.accepts += u32::from(result == ProbeResult::Accepted);
         let delay = match result {
             // Only the witnesses are missing.
-            ProbeResult::Refused if !had_witnesses => Duration::ZERO,
+            ProbeResult::Refused if witnesses.is_none() => Duration::ZERO,
             ProbeResult::Accepted if self.accepts > MAX_FREQUENT_ACCEPTS => SLOW_PROBE_INTERVAL,
             _ => PROBE_INTERVAL,
         };

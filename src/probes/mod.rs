@@ -4,7 +4,7 @@
 //! Every node gets a baseline for its `targets`, so that a new leader can judge an instance that died with the old
 //! one. The leader starts an `investigation` of an application once a heartbeat is late, and any node does for its own
 //! `closed_connections`.
-//! [`rs_registry_core::registry::ProbeStreak::evidence`] makes the decision, and `connector` has the sockets.
+//! [`rs_registry_core::registry::ProbeStreak`] judges the results, and `connector` has the sockets.
 
 mod clock;
 mod closed_connections;
@@ -28,7 +28,7 @@ use investigation::{Investigation, Suspicion};
 use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_api::instances::ProbeDetail;
 use rs_registry_core::cluster::StorageFormat;
-use rs_registry_core::registry::{AppName, InstanceKey, Registry};
+use rs_registry_core::registry::{AppName, InstanceKey, ProbeResults, Registry};
 use rs_registry_support::runtime::{WallClock, lock};
 use targets::Targets;
 use tokio::sync::Semaphore;
@@ -36,7 +36,6 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::config::{CommaList, ProbeNetwork};
-use crate::lessor::ProbeResults;
 use crate::raft::Consensus;
 use crate::raft::propose::{Proposer, SLOW_WRITE_THRESHOLD};
 use crate::state_machine::StateMachine;
@@ -107,7 +106,7 @@ impl Prober {
     }
 
     pub(crate) fn results(&self) -> Arc<dyn ProbeResults> {
-        self.targets.clone()
+        Arc::new(targets::SharedTargets(self.targets.clone()))
     }
 
     pub(crate) fn coverage(&self) -> ProbeCoverage {

@@ -1,23 +1,32 @@
-//! The instances that this node may probe, and which of them have accepted its connection before.
+//! The instances that this node may probe, and what its probes have found.
 //!
-//! That **baseline** shows that a failure means something: without it, the instance may have registered the wrong
-//! port, or a firewall may be in the way. It is kept only in memory, and ends when the instance's address changes.
+//! An accepted probe is a **baseline**, which shows that a failure is a change: without one, the instance may have
+//! registered the wrong port, or a firewall may be in the way. It is kept only in memory, and ends when
+//! the instance's address changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, Weak};
 
 use rs_registry_api::cluster::ProbeCoverage;
-use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, ProbeResult, Registration, Status};
+use rs_registry_core::registry::{
+    AppName, InstanceId, InstanceKey, LogTime, PortStatus, ProbeEvidence, ProbeResult, ProbeResults,
+    Registration, Status, TIMED_OUT_AFTER_FAILURES,
+};
 use rs_registry_core::view::{AppView, View};
 use rs_registry_support::runtime::{lock, millis};
 use tokio::time::Instant;
 
 use crate::config::{CommaList, ProbeNetwork};
-use crate::lessor::ProbeResults;
 
 const MIN_RETRY_DELAY_MS: u64 = 2000;
 const MAX_RETRY_DELAY_MS: u64 = 300_000;
+
+/// An address and port, and when an instance registered them.
+type AddressClaim = (IpAddr, u16, i64);
+
+/// The evidence against each instance of an application, and the last renewal before it.
+pub(super) type ApplicationEvidence = BTreeMap<InstanceId, (ProbeEvidence, LogTime)>;
 
 /// There is one for each instance, so it avoids `SocketAddr` and `Instant`, which would double its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,13 +34,14 @@ pub(super) struct Target {
     ip_addr: IpAddr,
     port: u16,
     pub has_baseline: bool,
-    /// The attempts to get a baseline, each of which doubles the delay until the next.
+    /// The attempts since the last accepted one. Without a baseline, each doubles the delay until the next.
     attempts: u8,
     /// When the last probe was made or skipped, in [`Targets::elapsed_ms`].
     attempted_ms: u64,
     last_result: Option<ProbeResult>,
     /// When the registration last changed. Its document is decoded again only then.
     version_ms: i64,
+    registered_ms: i64,
     suspect_after_ms: u64,
 }
 
@@ -49,7 +59,11 @@ impl Target {
     }
 
     fn record(&mut self, result: Option<ProbeResult>, now_ms: u64) {
-        self.attempts = self.attempts.saturating_add(1);
+        self.attempts = match result {
+            Some(ProbeResult::Accepted) => 0,
+            Some(ProbeResult::LocalError) if self.has_baseline => self.attempts,
+            _ => self.attempts.saturating_add(1),
+        };
         self.attempted_ms = now_ms;
         self.last_result = result;
         self.has_baseline |= result == Some(ProbeResult::Accepted);
@@ -57,7 +71,23 @@ impl Target {
 
     /// Whether a heartbeat is late by enough to probe the instance.
     pub(super) fn is_late(&self, silent_ms: u64) -> bool {
-        self.has_baseline && silent_ms > self.suspect_after_ms
+        silent_ms > self.suspect_after_ms
+    }
+
+    /// The status without evidence. After a restart, a large fleet's baselines can take longer than a lease, so a port
+    /// counts as accepting until it is probed.
+    fn status(&self) -> PortStatus {
+        match self.last_result {
+            None => PortStatus::Accepting,
+            Some(ProbeResult::Refused) => PortStatus::Unknown,
+            Some(_) if !self.has_baseline => PortStatus::Unknown,
+            Some(_) if u32::from(self.attempts) < TIMED_OUT_AFTER_FAILURES => PortStatus::Accepting,
+            Some(_) => PortStatus::Unresponsive,
+        }
+    }
+
+    fn claim(&self) -> AddressClaim {
+        (self.ip_addr, self.port, self.registered_ms)
     }
 }
 
@@ -81,6 +111,16 @@ impl ApplicationTargets {
     fn get(&self, id: &InstanceId) -> Option<&Target> {
         Some(&self.targets[self.index_of(id)?].1)
     }
+
+    /// Replaces the claims of these targets with those of the `next` ones.
+    fn update_claims(&self, next: &Self, claims: &mut BTreeSet<AddressClaim>) {
+        for (_, target) in self.targets.iter().filter(|(id, target)| next.get(id) != Some(target)) {
+            claims.remove(&target.claim());
+        }
+        for (_, target) in next.targets.iter().filter(|(id, target)| self.get(id) != Some(target)) {
+            claims.insert(target.claim());
+        }
+    }
 }
 
 /// Why an instance is not probed.
@@ -96,23 +136,61 @@ pub(super) enum Exclusion {
 pub(super) struct Targets {
     networks: CommaList<ProbeNetwork>,
     applications: BTreeMap<AppName, ApplicationTargets>,
+    claims: BTreeSet<AddressClaim>,
+    /// From the leader's running investigations.
+    evidence: BTreeMap<AppName, ApplicationEvidence>,
+    newly_failed: Vec<InstanceKey>,
     created_at: Instant,
 }
 
-impl ProbeResults for Mutex<Targets> {
-    fn may_be_alive(&self, key: &InstanceKey) -> bool {
-        let target = lock(self).get(&key.app, &key.id);
-        target.is_some_and(|target| target.has_baseline && target.last_result != Some(ProbeResult::Refused))
+#[derive(Debug)]
+pub(super) struct SharedTargets(pub Arc<Mutex<Targets>>);
+
+impl ProbeResults for SharedTargets {
+    fn port(&self, key: &InstanceKey, renewed: LogTime) -> PortStatus {
+        lock(&self.0).port(key, renewed)
+    }
+
+    fn take_newly_failed(&self) -> Vec<InstanceKey> {
+        std::mem::take(&mut lock(&self.0).newly_failed)
     }
 }
 
 impl Targets {
     pub(super) fn new(networks: CommaList<ProbeNetwork>) -> Self {
-        Self { networks, applications: BTreeMap::new(), created_at: Instant::now() }
+        Self {
+            networks,
+            applications: BTreeMap::new(),
+            claims: BTreeSet::new(),
+            evidence: BTreeMap::new(),
+            newly_failed: Vec::new(),
+            created_at: Instant::now(),
+        }
     }
 
     fn elapsed_ms(&self) -> u64 {
         millis(self.created_at.elapsed())
+    }
+
+    fn port(&self, key: &InstanceKey, renewed: LogTime) -> PortStatus {
+        let Some(target) = self.get(&key.app, &key.id) else { return PortStatus::Unknown };
+        if let Some((evidence, last_renewal)) = self.evidence.get(&key.app).and_then(|app| app.get(&key.id))
+            && *last_renewal == renewed
+        {
+            return PortStatus::Failed(*evidence);
+        }
+        let Target { ip_addr, port, .. } = target;
+        let mut later_claims = self.claims.range((ip_addr, port, renewed.0 + 1)..=(ip_addr, port, i64::MAX));
+        if later_claims.next().is_some() { PortStatus::Unknown } else { target.status() }
+    }
+
+    pub(super) fn set_evidence(&mut self, app: &AppName, evidence: ApplicationEvidence) {
+        let previous = self.evidence.remove(app).unwrap_or_default();
+        let new = evidence.iter().filter(|(id, entry)| previous.get(*id) != Some(entry));
+        self.newly_failed.extend(new.map(|(id, _)| InstanceKey::new(app.clone(), id.clone())));
+        if !evidence.is_empty() {
+            self.evidence.insert(app.clone(), evidence);
+        }
     }
 
     /// The result of the last probe, and its age in milliseconds.
@@ -139,7 +217,13 @@ impl Targets {
     }
 
     pub(super) fn remove_missing_applications(&mut self, view: &View) {
-        self.applications.retain(|name, _| view.application(name).is_some());
+        self.applications.retain(|name, app| {
+            let exists = view.application(name).is_some();
+            if !exists {
+                app.update_claims(&ApplicationTargets::default(), &mut self.claims);
+            }
+            exists
+        });
     }
 
     /// Brings one application up to date. Returns whether it had changed.
@@ -172,6 +256,7 @@ impl Targets {
                 .unwrap_or(0),
             targets,
         };
+        known.unwrap_or(&ApplicationTargets::default()).update_claims(&refreshed, &mut self.claims);
         self.applications.insert(app.name().clone(), refreshed);
         true
     }
@@ -191,9 +276,10 @@ impl Targets {
         }
         let address = self.address_of(app, registration)?;
         let suspect_after_ms = registration.lease_terms().suspect_after_ms();
+        let registered_ms = registration.lease.registered_ms;
         Ok(match previous {
             Some(previous) if previous.address() == address => {
-                Target { version_ms, suspect_after_ms, ..*previous }
+                Target { version_ms, registered_ms, suspect_after_ms, ..*previous }
             }
             _ => Target {
                 ip_addr: address.ip(),
@@ -203,6 +289,7 @@ impl Targets {
                 attempted_ms: 0,
                 last_result: None,
                 version_ms,
+                registered_ms,
                 suspect_after_ms,
             },
         })
@@ -363,6 +450,50 @@ mod tests {
         }
     }
 
+    #[test]
+    fn port_counts_as_accepting_until_probes_show_otherwise() {
+        use ProbeResult::{Accepted, LocalError, Refused, TimedOut};
+        for (results, expected) in [
+            (&[][..], PortStatus::Accepting),
+            (&[TimedOut], PortStatus::Unknown),
+            (&[Accepted, Refused], PortStatus::Unknown),
+            (&[Refused, Accepted, TimedOut, TimedOut], PortStatus::Accepting),
+            (&[Accepted, TimedOut, TimedOut, TimedOut], PortStatus::Unresponsive),
+            (&[Accepted, LocalError, LocalError, LocalError], PortStatus::Accepting),
+        ] {
+            let mut registry = Registry::default();
+            let mut targets = private_targets();
+            let key = key_of("A", "a");
+            register(&mut registry, "A", |_| {});
+            due(&mut targets, &registry);
+            for result in results {
+                targets.record(&key, "10.0.0.1:8080".parse().unwrap(), *result);
+            }
+            assert_eq!(targets.port(&key, LogTime(1)), expected, "{results:?}");
+        }
+    }
+
+    #[test]
+    fn renewal_voids_evidence_and_another_claim_to_the_address() {
+        let mut registry = Registry::default();
+        let mut targets = private_targets();
+        let key = key_of("A", "a");
+        register(&mut registry, "A", |_| {});
+        register(&mut registry, "B", |_| {});
+        due(&mut targets, &registry);
+        assert_eq!(targets.port(&key, LogTime(1)), PortStatus::Unknown);
+        assert_eq!(targets.port(&key_of("B", "a"), LogTime(2)), PortStatus::Accepting);
+
+        targets.set_evidence(&key.app, [(key.id.clone(), (ProbeEvidence::TimedOut, LogTime(1)))].into());
+        assert_eq!(targets.port(&key, LogTime(1)), PortStatus::Failed(ProbeEvidence::TimedOut));
+        assert_eq!(targets.port(&key, LogTime(3)), PortStatus::Accepting);
+
+        register(&mut registry, "B", |instance| instance.port.number = 8081);
+        due(&mut targets, &registry);
+        targets.remove_missing_applications(&View::default());
+        assert_eq!(targets.claims, BTreeSet::new());
+    }
+
     #[tokio::test(start_paused = true)]
     async fn first_attempts_precede_retries() {
         let mut registry = Registry::default();
@@ -393,7 +524,7 @@ mod tests {
             assert_eq!(due(&mut targets, &registry).len(), 0);
             advance(Duration::from_secs(1)).await;
         }
-        assert!(!targets.get(&key.app, &key.id).unwrap().is_late(u64::MAX));
+        assert!(!targets.get(&key.app, &key.id).unwrap().has_baseline);
 
         targets.record(&key, address, ProbeResult::Accepted);
         register(&mut registry, "A", |instance| instance.host_name = "renamed".into());

@@ -187,7 +187,7 @@ fn instances_stay_without_full_evidence() {
 
     firewalled.document.renew().expect_eventually(addr, 200);
     firewalled.close_port();
-    cut_off[..2].iter_mut().for_each(Service::close_port);
+    cut_off.iter_mut().for_each(Service::close_port);
     // The others have been judged more than once by the time that this one dies and is removed.
     let crash_at = Instant::now() + Duration::from_secs(4);
     until("the control instance is removed", || {

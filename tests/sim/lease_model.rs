@@ -137,6 +137,8 @@ pub struct LeaseModel {
     /// From the last commit before a possible gap until commits have resumed for good.
     gap_ms: Range<u64>,
     majority_down_ms: Option<u64>,
+    /// When the probed application last had only one instance, whose hold outlasts a run.
+    last_instance_ms: u64,
     pub faults: FaultAftermath,
 }
 
@@ -259,8 +261,16 @@ impl LeaseModel {
         let Some(stable_since_ms) = stable_since_ms else {
             return Vec::new();
         };
+        let probed =
+            self.leases.values().filter(|lease| lease.is_registered && lease.app == probe_model::APP);
+        if self.max_path_hold_ms > 0 && probed.count() == 1 {
+            self.last_instance_ms = now_ms;
+        }
         let late = self.leases.iter().filter(|(_, lease)| lease.is_registered).filter_map(|(key, lease)| {
-            let due_ms = self.latest_expiry_ms(lease, stable_since_ms);
+            let mut due_ms = self.latest_expiry_ms(lease, stable_since_ms);
+            if lease.app == probe_model::APP {
+                due_ms = due_ms.max(self.last_instance_ms + COMMIT_DELAY_MS);
+            }
             (now_ms > due_ms + COMMIT_DELAY_MS).then(|| {
                 format!("{key} is held but must expire: renewed at {}, due at {due_ms}", lease.renewed_ms)
             })

@@ -12,6 +12,7 @@ use super::fault_kinds::TargetNodes::{
     All, BothFollowers, Follower, Leader, Majority, MajorityWithoutLeader,
 };
 use super::fault_kinds::{self, ClientGroup, Corruption, FaultKind};
+use super::probe_model::{PortState, ScriptedIncident};
 use super::scenario::{Features, Scenario, ScriptedFault, Topology};
 use super::world;
 
@@ -261,6 +262,26 @@ fn probe_model_detects_bugs_in_both_directions() {
     };
     assert_detects(InjectedBug::ProbesWithoutWitnesses, &scenario, "removed without evidence");
     assert_detects(InjectedBug::IgnoresSuspects, &scenario, "but is listed");
+}
+
+#[test]
+fn probe_model_detects_a_bug_in_each_rule_for_a_port_and_its_witnesses() {
+    for (victims, port, bug, expected) in [
+        (5, PortState::Refusing, InjectedBug::IgnoresFewWitnesses, "but is listed"),
+        (3, PortState::Dropping, InjectedBug::IgnoresSuspects, "but is listed"),
+        (5, PortState::Dropping, InjectedBug::OverratesOneWitness, "removed without evidence"),
+        (4, PortState::Dropping, InjectedBug::HoldsFailedPorts, "but is held"),
+        (3, PortState::Accepting, InjectedBug::IgnoresAcceptingPorts, "must hold it"),
+        (6, PortState::Dropping, InjectedBug::OverrulesWithoutWitness, "must hold it"),
+    ] {
+        let script = [(FaultKind::Pause(Follower), 9000..42_000)];
+        let scenario = Scenario {
+            probe_incident: Some(ScriptedIncident { victims, port }),
+            run_ms: 50_000,
+            ..Scenario::scripted(Features { probes: true, ..LEASE_HOLDS }, script)
+        };
+        assert_detects(bug, &scenario, expected);
+    }
 }
 
 #[test]

@@ -223,6 +223,11 @@ impl PathModel {
         lock(&self.state).rejecting.contains(&dependency)
     }
 
+    /// When the lease clock may last have paused or restarted.
+    pub fn disturbed_ms(&self) -> u64 {
+        lock(&self.state).disturbed.last_ms
+    }
+
     pub fn paused_followers(&self) -> Vec<NodeId> {
         lock(&self.state).paused_followers.clone()
     }

@@ -1,11 +1,13 @@
 //! An application whose instances crash, pause, or are cut off or firewalled, and a model of what probes may and must
 //! do about that. The model knows the state of every port, and checks both directions:
 //!
-//! - An instance leaves before its lease expires only if it was silent and its port did not accept connections, while
-//!   those of half of the application did. It need not be silent yet if it closed its connection.
-//! - Such an instance does leave within seconds, if the cluster is stable and its leader has the baselines.
+//! - An instance leaves before its lease expires only if it was silent, and its port refused while another accepted, or
+//!   dropped connections while half accepted. It need not be silent yet if it closed its connection.
+//! - Such an instance does leave within seconds, if the lease clock runs and the leader has the baselines.
+//! - While another port accepts, only self-preservation keeps an expired instance whose port drops connections.
+//! - A fault of the registry holds an instance whose port accepts. A frozen node holds all of them if none accepts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -27,9 +29,11 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::client::{ClientContext, ClientRequest, REQUEST_TIMEOUT};
+use super::fault_kinds::{FaultKind, TargetNodes};
 use super::faults::{FaultInjector, QUIET_START_MS};
 use super::host::SimHost;
 use super::invariants::InvariantChecker;
+use super::lease_model::HoldLimits;
 use super::network::NodeId;
 
 pub const APP: &str = "PROBED";
@@ -38,8 +42,16 @@ pub const NETWORK: &str = "127.2.0.0/24";
 const INSTANCES: usize = 6;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Outlasts an incident, so that only probes remove these instances.
-const LEASE_MS: u64 = 45_000;
+const LONG_LEASE_MS: u64 = 45_000;
+/// Expires during an incident, unless it is held.
+const SHORT_LEASE_MS: u64 = 15_000;
+/// The leader has certainly noticed a fault or a gap that lasts this long.
+const FAULT_DETECTION_MS: u64 = 7000;
+/// The backoff after such a fault, less the time that the leader took to notice it.
+const MIN_BACKOFF_MS: u64 = 1000;
+const EXPIRY_LAG_MS: u64 = 2000;
 const INCIDENT: Duration = Duration::from_secs(24);
+const SCRIPTED_INCIDENT_MS: u64 = 10_000;
 const CALM: Duration = Duration::from_secs(5);
 /// The interval and 3 s, less a tolerance.
 const MIN_SILENCE_MS: u64 = 4900;
@@ -54,11 +66,18 @@ const REMOVAL_RETENTION_MS: i64 = 600_000;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum PortState {
+pub enum PortState {
     #[default]
     Accepting,
     Refusing,
     Dropping,
+}
+
+/// Replaces the random incidents: at [`SCRIPTED_INCIDENT_MS`], the last `victims` instances stop renewing for good.
+#[derive(Debug, Clone, Copy)]
+pub struct ScriptedIncident {
+    pub victims: usize,
+    pub port: PortState,
 }
 
 #[derive(Default)]
@@ -81,11 +100,17 @@ struct ProbedInstance {
     closed_connection: Option<(NodeId, u64)>,
     /// That node has had enough witnesses ever since.
     is_close_witnessed: bool,
-    /// Since when its port has failed while half of the application accepts.
+    /// Since when its port has failed with enough witnesses for an early removal.
     failing_alone_ms: Option<u64>,
     may_be_removed: bool,
     /// Since when the leader has had all that it needs to remove it.
     removable_ms: Option<u64>,
+    /// Since when the leader has had all that it needs to overrule its holds.
+    witnessed_ms: Option<u64>,
+    /// When its port last failed, and when it last accepted.
+    failed_ms: u64,
+    accepted_ms: u64,
+    must_be_held_until_ms: u64,
 }
 
 /// The connection that carried an instance's last heartbeat.
@@ -104,6 +129,10 @@ struct ModelState {
     foreign_probes: Vec<SocketAddr>,
     /// The highest log index that a node has been seen to apply.
     index: u64,
+    /// When that index last grew.
+    committed_ms: u64,
+    /// Since when each follower has been frozen or overloaded.
+    faults_ms: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Clone, Default)]
@@ -120,7 +149,13 @@ impl ProbeModel {
         Arc::new(SimInstanceConnector { model: self.clone(), node })
     }
 
-    pub fn spawn(&self, runtime: &Runtime, context: &ClientContext, seed: u64) {
+    pub fn spawn(
+        &self,
+        runtime: &Runtime,
+        context: &ClientContext,
+        seed: u64,
+        incident: Option<ScriptedIncident>,
+    ) {
         let mut rng = StdRng::seed_from_u64(seed);
         for index in 0..INSTANCES {
             runtime.spawn(self.clone().run_client(
@@ -129,7 +164,17 @@ impl ProbeModel {
                 StdRng::seed_from_u64(rng.random()),
             ));
         }
-        runtime.spawn(self.clone().run_incidents(context.checker.clone(), rng));
+        match incident {
+            Some(incident) => runtime.spawn(self.clone().run_scripted_incident(incident)),
+            None => runtime.spawn(self.clone().run_incidents(context.checker.clone(), rng)),
+        };
+    }
+
+    async fn run_scripted_incident(self, incident: ScriptedIncident) {
+        sleep(Duration::from_millis(SCRIPTED_INCIDENT_MS)).await;
+        for index in INSTANCES - incident.victims..INSTANCES {
+            self.set_state(index, incident.port, true);
+        }
     }
 
     /// Each incident hits some instances immediately, and sometimes more of them halfway through. It ends for one
@@ -218,9 +263,20 @@ impl ProbeModel {
         instance.heartbeat_ms = sent_ms;
         instance.may_be_removed = false;
         instance.removable_ms = None;
+        instance.witnessed_ms = None;
+        instance.must_be_held_until_ms = 0;
     }
 
-    pub fn check(&self, now_ms: u64, hosts: &[SimHost], faults: &FaultInjector, checker: &InvariantChecker) {
+    /// `disturbed_ms` is when the lease clock may last have paused or restarted, if the path model runs.
+    pub fn check(
+        &self,
+        now_ms: u64,
+        hosts: &[SimHost],
+        faults: &FaultInjector,
+        checker: &InvariantChecker,
+        limits: HoldLimits,
+        disturbed_ms: Option<u64>,
+    ) {
         let mut state = lock(&self.0);
         for address in state.foreign_probes.drain(..) {
             checker.record_violation(format!("a node probed {address}, which is not in {NETWORK}"));
@@ -229,12 +285,13 @@ impl ProbeModel {
         state.report_connections(now_ms, hosts);
         let size = state.known_size(hosts);
         state.track_permission(now_ms, size);
+        state.track_holds(now_ms, faults, checker, limits.path_ms);
         state.observe_removals(now_ms, hosts, checker);
 
         let leader = hosts.iter().find(is_leader).map(|host| host.id);
         let stable_since_ms = faults.fault_free_since_ms().zip(checker.elected_ms());
         let stable_since_ms = stable_since_ms.map(|(healed_ms, elected_ms)| healed_ms.max(elected_ms));
-        state.check_detection(now_ms, leader.zip(stable_since_ms), checker);
+        state.check_detection(now_ms, leader.zip(stable_since_ms.or(disturbed_ms)), limits, checker);
         state.check_kill_detection(now_ms, stable_since_ms, checker);
     }
 }
@@ -275,9 +332,8 @@ impl ModelState {
     fn track_permission(&mut self, now_ms: u64, size: usize) {
         let accepting =
             self.instances.iter().filter(|instance| instance.port == PortState::Accepting).count();
-        let is_half_accepting = accepting * 2 >= size;
         for instance in &mut self.instances {
-            let is_failing_alone = instance.port != PortState::Accepting && is_half_accepting;
+            let is_failing_alone = permits_early_removal(instance.port, accepting, size);
             instance.failing_alone_ms = is_failing_alone.then(|| instance.failing_alone_ms.unwrap_or(now_ms));
             let min_failing_ms = if instance.port == PortState::Dropping { MIN_DROPPING_MS } else { 0 };
             let is_suspect =
@@ -287,17 +343,72 @@ impl ModelState {
         }
     }
 
+    /// Extends the holds that a gap, or the fault of a member, certainly requires.
+    fn track_holds(
+        &mut self,
+        now_ms: u64,
+        faults: &FaultInjector,
+        checker: &InvariantChecker,
+        max_hold_ms: u64,
+    ) {
+        let previous = std::mem::take(&mut self.faults_ms);
+        let mut frozen_ms = None;
+        for (kind, nodes) in faults.active() {
+            let is_frozen = matches!(kind, FaultKind::Pause(TargetNodes::Follower) | FaultKind::CutPower(_));
+            if is_frozen || matches!(kind, FaultKind::Overload(_)) && faults.active().count() == 1 {
+                for node in nodes.iter().filter(|node| checker.is_member(**node)) {
+                    let since_ms = previous.get(node).copied().unwrap_or(now_ms);
+                    self.faults_ms.insert(*node, since_ms);
+                    frozen_ms = frozen_ms.or(is_frozen.then_some(since_ms));
+                }
+            }
+        }
+        for instance in &mut self.instances {
+            match instance.port {
+                PortState::Accepting => instance.accepted_ms = now_ms,
+                PortState::Refusing | PortState::Dropping => instance.failed_ms = now_ms,
+            }
+        }
+        // Without a heartbeat or a witness since then, the application is below the floor, and nothing is evidence.
+        let last_sign_ms = self.instances.iter().map(|other| other.accepted_ms.max(other.heartbeat_ms)).max();
+        let short_leases = self
+            .instances
+            .iter()
+            .enumerate()
+            .filter(|(index, other)| other.is_listed && lease_ms(*index) == SHORT_LEASE_MS);
+        let is_below_floor = short_leases.count() * 2 > INSTANCES;
+        let fault_ms = self.faults_ms.values().copied().min();
+        for (index, instance) in self.instances.iter_mut().enumerate() {
+            let expiry_ms = instance.heartbeat_ms + lease_ms(index);
+            let is_noticed = |since_ms: u64| since_ms + FAULT_DETECTION_MS <= now_ms.min(expiry_ms);
+            let is_cut_off = is_below_floor && last_sign_ms <= Some(instance.heartbeat_ms + MIN_SILENCE_MS);
+            let held_until_ms = if instance.failed_ms >= instance.heartbeat_ms {
+                if is_cut_off && frozen_ms.is_some_and(is_noticed) { now_ms + 1 } else { 0 }
+            } else if fault_ms.is_some_and(is_noticed) || is_noticed(self.committed_ms) {
+                // One more lease, and the backoff.
+                now_ms + lease_ms(index) + MIN_BACKOFF_MS
+            } else {
+                instance.must_be_held_until_ms
+            };
+            instance.must_be_held_until_ms = held_until_ms.min(expiry_ms + max_hold_ms);
+        }
+    }
+
     fn observe_removals(&mut self, now_ms: u64, hosts: &[SimHost], checker: &InvariantChecker) {
         let newest = hosts.iter().filter_map(SimHost::machine).max_by_key(|machine| machine.last_applied());
         let Some(newest) = newest.filter(|machine| machine.last_applied() > self.index) else { return };
         self.index = newest.last_applied();
+        self.committed_ms = now_ms;
         for (index, instance) in self.instances.iter_mut().enumerate() {
             let is_listed = newest.with_registry(|registry| registry.get(&key(index)).is_some());
             if instance.is_listed && !is_listed {
                 checker.trace(format!("probed-{index} is removed"));
                 instance.remembered_by = std::mem::take(&mut instance.baselines);
-                if !instance.may_be_removed && now_ms < instance.heartbeat_ms + LEASE_MS {
+                if !instance.may_be_removed && now_ms < instance.heartbeat_ms + lease_ms(index) {
                     checker.record_violation(format!("probed-{index} was removed without evidence"));
+                }
+                if !instance.may_be_removed && now_ms < instance.must_be_held_until_ms {
+                    checker.record_violation(format!("probed-{index} expired, but a fault must hold it"));
                 }
             }
             if is_listed {
@@ -322,10 +433,10 @@ impl ModelState {
             let is_stable = stable_since_ms.is_some_and(|since_ms| since_ms + MAX_DETECTION_MS < closed_ms);
             let is_killed = instance.port == PortState::Refusing
                 && instance.failing_alone_ms.is_some_and(|since_ms| since_ms <= closed_ms);
-            let is_witness = |other: &&ProbedInstance| {
+            let is_witness = |other: &ProbedInstance| {
                 other.baselines.contains(&node) && other.port == PortState::Accepting
             };
-            let has_witnesses = self.instances.iter().filter(is_witness).count() * 2 >= INSTANCES;
+            let has_witnesses = self.instances.iter().any(is_witness);
             let is_known = instance.is_listed && instance.baselines.contains(&node);
             self.instances[index].is_close_witnessed &= has_witnesses;
             if is_stable
@@ -344,6 +455,7 @@ impl ModelState {
         &mut self,
         now_ms: u64,
         leadership: Option<(NodeId, u64)>,
+        limits: HoldLimits,
         checker: &InvariantChecker,
     ) {
         let is_known = |instance: &ProbedInstance| {
@@ -351,16 +463,30 @@ impl ModelState {
         };
         let is_witness =
             |instance: &&ProbedInstance| is_known(instance) && instance.port == PortState::Accepting;
-        let has_witnesses = self.instances.iter().filter(is_witness).count() * 2 >= INSTANCES;
+        let witnesses = self.instances.iter().filter(is_witness).count();
         for (index, instance) in self.instances.iter_mut().enumerate() {
             let is_dead = instance.is_silent && instance.port != PortState::Accepting;
-            let is_removable = is_dead && has_witnesses && is_known(instance);
+            let is_removable =
+                is_dead && permits_early_removal(instance.port, witnesses, INSTANCES) && is_known(instance);
             instance.removable_ms = is_removable.then(|| instance.removable_ms.unwrap_or(now_ms));
             if let Some((since_ms, (_, stable_since_ms))) = instance.removable_ms.zip(leadership)
                 && now_ms > since_ms.max(stable_since_ms) + MAX_DETECTION_MS
             {
                 checker.record_violation(format!(
                     "probed-{index} has been dead since {since_ms}, but is listed"
+                ));
+            }
+
+            let is_witnessed = is_dead && instance.is_listed && witnesses > 0;
+            instance.witnessed_ms = is_witnessed.then(|| instance.witnessed_ms.unwrap_or(now_ms));
+            let max_hold_ms =
+                if instance.port == PortState::Dropping { limits.self_preservation_ms } else { 0 };
+            let max_listed_ms = MAX_DETECTION_MS.max(lease_ms(index) + max_hold_ms + EXPIRY_LAG_MS);
+            if let Some((since_ms, (_, stable_since_ms))) = instance.witnessed_ms.zip(leadership)
+                && now_ms > since_ms.max(stable_since_ms) + max_listed_ms
+            {
+                checker.record_violation(format!(
+                    "probed-{index} has failed probes since {since_ms}, but is held"
                 ));
             }
         }
@@ -393,6 +519,18 @@ impl InstanceConnector for SimInstanceConnector {
     }
 }
 
+fn permits_early_removal(port: PortState, witnesses: usize, size: usize) -> bool {
+    match port {
+        PortState::Accepting => false,
+        PortState::Refusing => witnesses > 0,
+        PortState::Dropping => witnesses * 2 >= size,
+    }
+}
+
+fn lease_ms(index: usize) -> u64 {
+    if index < 2 { LONG_LEASE_MS } else { SHORT_LEASE_MS }
+}
+
 fn address_of(index: usize) -> SocketAddr {
     (Ipv4Addr::new(127, 2, 0, 1 + index as u8), 8080).into()
 }
@@ -418,7 +556,7 @@ async fn send_heartbeat(
             "instanceId": id.as_str(), "app": APP, "hostName": id.as_str(), "ipAddr": address.ip(), "status": "UP",
             "port": {"$": address.port(), "@enabled": "true"},
             "dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"},
-            "leaseInfo": {"durationInSecs": LEASE_MS / 1000, "renewalIntervalInSecs": INTERVAL.as_secs()},
+            "leaseInfo": {"durationInSecs": lease_ms(index) / 1000, "renewalIntervalInSecs": INTERVAL.as_secs()},
         }});
         builder.method(Method::POST).uri(format!("/eureka/apps/{APP}")).body(Body::from(document.to_string()))
     };

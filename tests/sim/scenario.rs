@@ -145,6 +145,7 @@ pub struct Scenario {
     pub script: Vec<ScriptedFault>,
     /// Random node faults begin after the script.
     pub random_faults: Vec<FaultKind>,
+    pub probe_incident: Option<probe_model::ScriptedIncident>,
     pub run_ms: u64,
 }
 
@@ -160,7 +161,16 @@ impl Scenario {
             script.push((quorum_loss, QUIET_START_MS..QUIET_START_MS + OPENING_QUORUM_LOSS_MS));
         }
         let random_faults = kinds.to_vec();
-        Self { seed, topology, features, bug: BugInjection::None, script, random_faults, run_ms: RUN_MS }
+        Self {
+            seed,
+            topology,
+            features,
+            bug: BugInjection::None,
+            script,
+            random_faults,
+            probe_incident: None,
+            run_ms: RUN_MS,
+        }
     }
 
     /// Three voters that go through exactly these faults, and then run until every hold has ended.
@@ -174,6 +184,7 @@ impl Scenario {
             run_ms: end_of(&script) + QUIET_END_MS,
             script,
             random_faults: Vec::new(),
+            probe_incident: None,
         }
     }
 }

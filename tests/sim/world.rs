@@ -20,6 +20,7 @@ use super::fault_kinds::FaultKind;
 use super::faults::{FaultInjector, REPLACEMENT_NODE};
 use super::host::{SimHost, SimResponse, SimSocket};
 use super::invariants::{InvariantChecker, LATE_DISCONNECT_PREFIX, STEADY_PREFIX};
+use super::lease_model::HoldLimits;
 use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 use super::path_model::PathModel;
 use super::probe_model::ProbeModel;
@@ -198,7 +199,7 @@ pub fn run(scenario: &Scenario) -> RunResult {
     let callers = CallerModel::spawn(&clients, &context, rng.random(), limits.path_ms);
     let probes = features.probes.then(|| network.probes());
     if let Some(model) = &probes {
-        model.spawn(&clients, &context, rng.random());
+        model.spawn(&clients, &context, rng.random(), scenario.probe_incident);
     }
     let client_network = ClientNetwork {
         outbox: received,
@@ -209,7 +210,7 @@ pub fn run(scenario: &Scenario) -> RunResult {
     };
     let mut world =
         World { now_ms, network, cluster, neighbor, clients, client_network, faults, paths, probes, callers };
-    world.run(scenario.run_ms);
+    world.run(scenario.run_ms, limits);
     let (mut violations, trace) = checker.report();
     if let Some(neighbor) = &world.neighbor {
         let (neighbor_violations, _) = neighbor.checker.report();
@@ -258,7 +259,7 @@ fn clients(context: &ClientContext, rng: &mut StdRng) -> Runtime {
 }
 
 impl World {
-    fn run(&mut self, run_ms: u64) {
+    fn run(&mut self, run_ms: u64, limits: HoldLimits) {
         for cluster in self.clusters() {
             cluster.hosts.iter_mut().for_each(SimHost::start);
         }
@@ -286,7 +287,15 @@ impl World {
                     paths.check(now_ms, &self.cluster.hosts, &self.faults, &self.cluster.checker);
                 }
                 if let Some(probes) = &self.probes {
-                    probes.check(now_ms, &self.cluster.hosts, &self.faults, &self.cluster.checker);
+                    let disturbed_ms = self.paths.as_ref().map(PathModel::disturbed_ms);
+                    probes.check(
+                        now_ms,
+                        &self.cluster.hosts,
+                        &self.faults,
+                        &self.cluster.checker,
+                        limits,
+                        disturbed_ms,
+                    );
                 }
                 if self.clusters().any(|cluster| cluster.checker.has_violations()) {
                     return;

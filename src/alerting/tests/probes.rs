@@ -42,7 +42,7 @@ impl Probes {
                 .filter(|other| !is_dead(other) && registry.get(other).unwrap().is_monitored(&key.app))
                 .count();
             let witnesses = WitnessCount { accepted, total: registry.expected_instances(&key.app, now_ms) };
-            if witnesses.is_sufficient() {
+            if witnesses.is_half() || (self == Self::Refused && accepted > 0) {
                 removals.push((key, dead.lease.renew_seq));
             }
         }

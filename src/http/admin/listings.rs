@@ -17,7 +17,6 @@ use rs_registry_support::runtime::{blocking, millis};
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
-use crate::alerting::holds::HoldEstimator;
 use crate::alerting::scan::HealthClock;
 use crate::dashboard::{InstanceQuery, application_detail, detail, list_instances, override_list};
 use crate::drain::DrainCallers;
@@ -66,7 +65,7 @@ pub(crate) async fn instances(
         let clock = state.health.clock();
         let mut list = list_instances(&view, &query, &state.health.digests, clock);
         state.state_machine.with_registry(|registry| {
-            let mut holds = HoldEstimator::new(registry, clock);
+            let mut holds = state.hold_estimator(registry, clock);
             for row in &mut list.instances {
                 row.hold = request::key(&row.app, &row.id).ok().and_then(|key| holds.get(registry, &key));
             }
@@ -85,7 +84,8 @@ pub(crate) async fn holds(
     let response = listing(&state, move |state| {
         let clock = state.health.clock();
         let list = state.state_machine.with_registry(|registry| {
-            let mut held = HoldEstimator::new(registry, clock)
+            let mut held = state
+                .hold_estimator(registry, clock)
                 .all(registry)
                 .filter(|(key, _)| app.as_ref().is_none_or(|app| key.app == *app));
             let listed = held.by_ref().take(MAX_LISTED_HOLDS);
@@ -124,11 +124,9 @@ pub(crate) async fn instance(
         let clock = state.health.clock();
         match detail(&view, &key, owner, clock, history.clone()) {
             Some(mut detail) => {
-                let may_be_alive =
-                    state.cluster.prober.as_ref().is_some_and(|prober| prober.results().may_be_alive(&key));
-                state.state_machine.with_registry(|registry| {
-                    explain_lease(&mut detail.lease, registry, &key, clock, may_be_alive)
-                });
+                state
+                    .state_machine
+                    .with_registry(|registry| explain_lease(&mut detail.lease, registry, &key, clock, state));
                 detail.probe =
                     state.cluster.prober.as_ref().and_then(|prober| prober.detail(&key, clock.now_ms));
                 let condition = if detail.is_failing_probes() {
@@ -158,11 +156,11 @@ fn explain_lease(
     registry: &Registry,
     key: &InstanceKey,
     clock: HealthClock,
-    may_be_alive: bool,
+    state: &AppState,
 ) {
-    let mut holds = HoldEstimator::new(registry, clock);
+    let mut holds = state.hold_estimator(registry, clock);
     lease.hold = holds.get(registry, key);
-    lease.removal = holds.removal(registry, key, may_be_alive);
+    lease.removal = holds.removal(registry, key);
     let heartbeat = registry.get(key).and_then(|registration| registration.lease.heartbeat);
     lease.heartbeat = heartbeat.map(|heartbeat| LastHeartbeat {
         at_ms: heartbeat.at_ms,

@@ -142,7 +142,7 @@ fn config_drift(to: &mut Scrape, state: &AppState) {
 fn held_leases(to: &mut Scrape, state: &AppState) {
     let clock = state.health.clock();
     let causes: Vec<HoldCause> = state.state_machine.with_registry(|registry| {
-        HoldEstimator::new(registry, clock).all(registry).map(|(_, hold)| hold.cause).collect()
+        state.hold_estimator(registry, clock).all(registry).map(|(_, hold)| hold.cause).collect()
     });
     let count = |cause| causes.iter().filter(|other| **other == cause).count() as u64;
     let series = [

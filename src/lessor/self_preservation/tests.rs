@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use rs_registry_core::registry::LeaseOwner;
+use rs_registry_core::registry::{LeaseOwner, LogTime, PortStatus, ProbeResults};
 use rs_registry_testkit::arbitrary::key_of;
 use rs_registry_testkit::search_size;
 use simulation::{DURATION_MS, HOLD_MS, INTERVAL_MS, SLACK_MS, Simulation, TICK_MS, settings};
@@ -341,9 +341,13 @@ fn floor_holds_only_applications_below_it_and_only_up_to_its_limit() {
 #[derive(Debug)]
 struct RefusingPort(&'static str);
 
-impl crate::lessor::ProbeResults for RefusingPort {
-    fn may_be_alive(&self, key: &InstanceKey) -> bool {
-        key.id.as_str() != self.0
+impl ProbeResults for RefusingPort {
+    fn port(&self, key: &InstanceKey, _: LogTime) -> PortStatus {
+        if key.id.as_str() == self.0 { PortStatus::Unknown } else { PortStatus::Accepting }
+    }
+
+    fn take_newly_failed(&self) -> Vec<InstanceKey> {
+        Vec::new()
     }
 }
 

@@ -1,14 +1,18 @@
 //! Decides when a lease is removed, and why.
 //!
 //! A lease's **expiry** is one lifetime after its last renewal. Its **deadline** is the expiry, or the end of its
-//! longest hold. Every hold's limit counts from the expiry, so holds never add up.
+//! longest hold. Every hold's limit counts from the expiry, so holds never add up. A hold is a guess that the
+//! instance is alive, so the evidence of probes overrules it.
 //!
 //! [`ExpiryPolicy::deadline`] is the only calculation of a deadline. The lessor calls it in [`super::LeaseTime`] and
 //! acts on the result. The API and the alerts call it in [`super::LogTime`], which gives an estimate. Applying the log never
 //! calls it, so a rule can change without a new storage format. A new hold needs its input in [`HoldConditions`]
 //! and a [`DeadlineReason`].
 
-use super::{ApplicationHealth, LeaseFacts, LeaseTerms, PathFault, PathFaultCause, Timestamp};
+use super::{
+    ApplicationHealth, LeaseFacts, LeaseTerms, PathFault, PathFaultCause, PortStatus, ProbeEvidence,
+    Timestamp,
+};
 
 /// How long after its last renewal an application's last instance may stay: as long as any default lease in Eureka.
 const LAST_INSTANCE_LIFETIME_MS: u64 = 180_000;
@@ -51,8 +55,9 @@ pub struct HoldConditions<'f, T> {
     pub application: Option<ApplicationHealth>,
     /// When a client last returned while the application was below the floor.
     pub last_return: Option<T>,
-    /// Its application lists no other `UP` instance, and its port has accepted a probe and does not refuse them.
+    /// Its application lists no other `UP` instance.
     pub is_last_instance: bool,
+    pub port: PortStatus,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,6 +74,8 @@ pub enum DeadlineReason<'f> {
     BrokenPath(&'f PathFault),
     /// Any client may hang or back off because of this fault, and the application has too few healthy instances.
     Floor(&'f PathFault),
+    /// Any client may have run into this fault, and the instance accepts probes.
+    AcceptingPort(&'f PathFault),
     /// Removing the instance could only turn a blip into an outage.
     LastInstance,
     SelfPreservation,
@@ -91,32 +98,15 @@ impl ExpiryPolicy {
         let expiry = lease.started.plus_ms(lifetime_ms);
         let mut deadline = Deadline { at: expiry, reason: DeadlineReason::Expiry };
 
-        let floor_limit = self.floor_limit(lease, conditions, expiry);
-        let mut unblocked = lease.silent_since();
-        for TimedFault { fault, ended } in conditions.faults {
-            let is_on_path = fault.cause.affects(lease.heartbeat);
-            let is_floor = floor_limit > expiry && fault.cause.traps_clients();
-            let is_gap = fault.cause == PathFaultCause::Gap;
-            if !(is_on_path || is_floor || is_gap) || !fault.coincides_with_silence(lease, unblocked) {
-                continue;
-            }
-            // The client's next attempt may run into a later fault, although the lease is overdue by then.
-            unblocked = unblocked.max(fault.backoff_end(lease.terms));
-            let grace_end =
-                ended.map(|ended| ended.plus_ms(lifetime_ms).plus_ms(fault.backoff_ms(lease.terms)));
-            if is_on_path {
-                deadline.extend(
-                    DeadlineReason::BrokenPath(fault),
-                    expiry.plus_ms(fault.max_hold_ms),
-                    grace_end,
-                );
-            }
-            if is_floor {
-                deadline.extend(DeadlineReason::Floor(fault), floor_limit, grace_end);
-            }
+        match conditions.port {
+            PortStatus::Failed(ProbeEvidence::Refused) => return deadline,
+            // A partition looks like this too, so self-preservation still applies.
+            PortStatus::Failed(ProbeEvidence::TimedOut) => {}
+            _ => deadline = self.fault_deadline(lease, conditions, expiry),
         }
 
-        if self.keeps_last_instance && conditions.is_last_instance && lease.is_up {
+        let may_be_alive = matches!(conditions.port, PortStatus::Accepting | PortStatus::Unresponsive);
+        if self.keeps_last_instance && conditions.is_last_instance && may_be_alive && lease.is_up {
             deadline.extend(
                 DeadlineReason::LastInstance,
                 lease.started.plus_ms(LAST_INSTANCE_LIFETIME_MS),
@@ -135,6 +125,45 @@ impl ExpiryPolicy {
                 deadline.extend(DeadlineReason::SelfPreservation, limit, Some(ended.plus_ms(lifetime_ms)));
             }
             PreservationState::Ended(_) | PreservationState::Inactive => {}
+        }
+        deadline
+    }
+
+    /// The longest hold that a path fault justifies.
+    fn fault_deadline<'f, T: Timestamp>(
+        &self,
+        lease: &LeaseFacts<T>,
+        conditions: HoldConditions<'f, T>,
+        expiry: T,
+    ) -> Deadline<'f, T> {
+        let lifetime_ms = self.lifetime_ms(lease.terms, lease.has_renewed);
+        let floor_limit = self.floor_limit(lease, conditions, expiry);
+        let mut deadline = Deadline { at: expiry, reason: DeadlineReason::Expiry };
+        let mut unblocked = lease.silent_since();
+        for TimedFault { fault, ended } in conditions.faults {
+            let is_on_path = fault.cause.affects(lease.heartbeat);
+            let is_floor = floor_limit > expiry && fault.cause.traps_clients();
+            let is_accepting = conditions.port == PortStatus::Accepting
+                && !matches!(fault.cause, PathFaultCause::IssuerUnreachable(_));
+            let may_block_client =
+                is_on_path || is_floor || is_accepting || fault.cause == PathFaultCause::Gap;
+            if !may_block_client || !fault.coincides_with_silence(lease, unblocked) {
+                continue;
+            }
+            // The client's next attempt may run into a later fault, although the lease has lapsed by then.
+            unblocked = unblocked.max(fault.backoff_end(lease.terms));
+            let limit = expiry.plus_ms(fault.max_hold_ms);
+            let grace_end =
+                ended.map(|ended| ended.plus_ms(lifetime_ms).plus_ms(fault.backoff_ms(lease.terms)));
+            if is_on_path {
+                deadline.extend(DeadlineReason::BrokenPath(fault), limit, grace_end);
+            }
+            if is_floor {
+                deadline.extend(DeadlineReason::Floor(fault), floor_limit, grace_end);
+            }
+            if is_accepting {
+                deadline.extend(DeadlineReason::AcceptingPort(fault), limit, grace_end);
+            }
         }
         deadline
     }

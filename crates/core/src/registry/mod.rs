@@ -84,7 +84,9 @@ pub use overrides::{
 };
 pub use path_fault::{MAX_BACKOFF_INTERVALS, MAX_PATH_FAULTS, PathFault, PathFaultCause};
 pub use preview::InstanceOverrides;
-pub use probe::{ProbeEvidence, ProbeResult, ProbeStreak, WitnessCount};
+pub use probe::{
+    PortStatus, ProbeEvidence, ProbeResult, ProbeResults, ProbeStreak, TIMED_OUT_AFTER_FAILURES, WitnessCount,
+};
 pub use secrets::{REDACTED, redact_text, redact_value};
 pub use self_preservation::{OverdueStats, PreservationScope, SelfPreservation};
 pub use state_hash::StateHash;

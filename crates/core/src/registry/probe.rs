@@ -1,20 +1,21 @@
-//! Decides when probes show that a silent instance is dead, so that its lease may end before its deadline.
+//! Decides what probes show about a silent instance.
 //!
 //! A probe is a bare TCP connection. A failed one proves little on its own, because the prober may be the one that is
-//! cut off. A failure is therefore **evidence** only if the instance had failed before, the other instances of its
-//! application then accepted the same node's probes, and it failed again. An accepted probe never extends a lease.
+//! cut off. A failure is therefore **evidence** only if the instance had failed before, another instance of its
+//! application, a **witness**, then accepted the same node's probe, and it failed again. Evidence overrules holds, and
+//! can end a lease before its expiry.
 //!
 //! Like [`super::ExpiryPolicy::deadline`], this is pure, and applying the log never calls it.
 
 use std::fmt;
 
-use super::LeaseTerms;
+use super::{InstanceKey, LeaseTerms, LogTime};
 
 /// How late a heartbeat must be before its instance is probed.
 const SUSPICION_DELAY_MS: u64 = 3000;
 /// The first refusal precedes the witnesses' probes, and the second follows them.
 const REFUSED_AFTER_FAILURES: u32 = 2;
-const TIMED_OUT_AFTER_FAILURES: u32 = 3;
+pub const TIMED_OUT_AFTER_FAILURES: u32 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProbeResult {
@@ -37,7 +38,7 @@ impl ProbeResult {
     }
 }
 
-/// Why a probe ends a lease.
+/// How an instance fails probes that a witness accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProbeEvidence {
     Refused,
@@ -53,6 +54,28 @@ impl fmt::Display for ProbeEvidence {
     }
 }
 
+/// What a node's probes show about an instance.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum PortStatus {
+    /// It is not probed, its failures prove nothing, or its address now belongs to another instance.
+    #[default]
+    Unknown,
+    /// This is assumed until a probe shows otherwise.
+    Accepting,
+    /// It has accepted a probe, and now times out without a witness.
+    Unresponsive,
+    Failed(ProbeEvidence),
+}
+
+/// A node's probe results. They are queried with the registry or the lessor locked.
+pub trait ProbeResults: fmt::Debug + Send + Sync {
+    /// `renewed` is the lease's last renewal, which voids earlier evidence.
+    fn port(&self, key: &InstanceKey, renewed: LogTime) -> PortStatus;
+
+    /// The instances whose status has become [`PortStatus::Failed`] since the last call.
+    fn take_newly_failed(&self) -> Vec<InstanceKey>;
+}
+
 /// How many instances of an application have just accepted a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WitnessCount {
@@ -62,7 +85,7 @@ pub struct WitnessCount {
 }
 
 impl WitnessCount {
-    pub fn is_sufficient(self) -> bool {
+    pub fn is_half(self) -> bool {
         self.accepted > 0 && self.accepted * 2 >= self.total
     }
 }
@@ -71,15 +94,21 @@ impl WitnessCount {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ProbeStreak {
     failures: u32,
+    /// Those since fewer than half of the application last accepted.
+    failures_with_half: u32,
+    has_witness: bool,
     last: Option<ProbeResult>,
 }
 
 impl ProbeStreak {
-    pub fn record(&mut self, result: ProbeResult) {
-        self.failures = match result {
-            ProbeResult::Refused | ProbeResult::TimedOut => self.failures.saturating_add(1),
-            ProbeResult::Accepted | ProbeResult::LocalError => 0,
-        };
+    /// `witnesses` were probed just before. A first probe needs none.
+    pub fn record(&mut self, result: ProbeResult, witnesses: Option<WitnessCount>) {
+        let has_failed = matches!(result, ProbeResult::Refused | ProbeResult::TimedOut);
+        let has_failed_with_half = has_failed && witnesses.is_none_or(WitnessCount::is_half);
+        self.failures = if has_failed { self.failures.saturating_add(1) } else { 0 };
+        self.failures_with_half =
+            if has_failed_with_half { self.failures_with_half.saturating_add(1) } else { 0 };
+        self.has_witness = witnesses.is_some_and(|witnesses| witnesses.accepted > 0);
         self.last = Some(result);
     }
 
@@ -88,18 +117,25 @@ impl ProbeStreak {
         self.failures
     }
 
-    /// The only decision that a probe ends a lease. `witnesses` were probed between the last two probes of the streak.
-    pub fn evidence(self, witnesses: Option<WitnessCount>) -> Option<ProbeEvidence> {
-        if !witnesses?.is_sufficient() {
+    pub fn is_refusing(self) -> bool {
+        self.last == Some(ProbeResult::Refused)
+    }
+
+    pub fn evidence(self) -> Option<ProbeEvidence> {
+        if !self.has_witness {
             return None;
         }
-        match self.last? {
-            ProbeResult::Refused if self.failures >= REFUSED_AFTER_FAILURES => Some(ProbeEvidence::Refused),
-            ProbeResult::TimedOut if self.failures >= TIMED_OUT_AFTER_FAILURES => {
-                Some(ProbeEvidence::TimedOut)
-            }
-            _ => None,
+        if self.is_refusing() {
+            return (self.failures >= REFUSED_AFTER_FAILURES).then_some(ProbeEvidence::Refused);
         }
+        (self.failures >= TIMED_OUT_AFTER_FAILURES).then_some(ProbeEvidence::TimedOut)
+    }
+
+    /// The only decision that a probe ends a lease early. A refusal is a response from the instance's host, but a
+    /// timeout may be a partition, so it needs half of the application to accept.
+    pub fn conclusive_evidence(self) -> Option<ProbeEvidence> {
+        let is_conclusive = self.is_refusing() || self.failures_with_half >= TIMED_OUT_AFTER_FAILURES;
+        if is_conclusive { self.evidence() } else { None }
     }
 }
 
@@ -116,10 +152,12 @@ mod tests {
 
     use super::*;
 
-    fn evidence(results: &[ProbeResult], witnesses: Option<(usize, usize)>) -> Option<ProbeEvidence> {
+    fn streak(results: &[ProbeResult], witnesses: Option<(usize, usize)>) -> ProbeStreak {
         let mut streak = ProbeStreak::default();
-        results.iter().for_each(|result| streak.record(*result));
-        streak.evidence(witnesses.map(|(accepted, total)| WitnessCount { accepted, total }))
+        for result in results {
+            streak.record(*result, witnesses.map(|(accepted, total)| WitnessCount { accepted, total }));
+        }
+        streak
     }
 
     #[test]
@@ -136,22 +174,35 @@ mod tests {
             (&[TimedOut, LocalError, TimedOut, TimedOut], None),
             (&[LocalError, LocalError, LocalError], None),
         ] {
-            assert_eq!(evidence(results, Some((1, 2))), expected, "{results:?}");
+            assert_eq!(streak(results, Some((1, 2))).conclusive_evidence(), expected, "{results:?}");
         }
     }
 
     #[test]
-    fn evidence_needs_half_of_the_application_to_accept() {
-        for (witnesses, expected) in [
-            (None, false),
-            (Some((0, 0)), false),
-            (Some((0, 1)), false),
-            (Some((1, 2)), true),
-            (Some((1, 3)), false),
-            (Some((3, 6)), true),
-            (Some((3, 7)), false),
+    fn evidence_needs_one_witness_and_a_conclusive_timeout_needs_half() {
+        for (witnesses, has_witness, has_half) in [
+            (None, false, false),
+            (Some((0, 0)), false, false),
+            (Some((0, 1)), false, false),
+            (Some((1, 2)), true, true),
+            (Some((1, 3)), true, false),
+            (Some((3, 6)), true, true),
+            (Some((3, 7)), true, false),
         ] {
-            assert_eq!(evidence(&[Refused, Refused], witnesses).is_some(), expected, "{witnesses:?}");
+            let refusing = streak(&[Refused; 2], witnesses);
+            assert_eq!(refusing.conclusive_evidence().is_some(), has_witness, "{witnesses:?}");
+            let timing_out = streak(&[TimedOut; 3], witnesses);
+            assert_eq!(timing_out.evidence().is_some(), has_witness, "{witnesses:?}");
+            assert_eq!(timing_out.conclusive_evidence().is_some(), has_half, "{witnesses:?}");
+        }
+    }
+
+    #[test]
+    fn timeouts_during_a_partition_do_not_count_when_half_has_healed() {
+        let mut streak = streak(&[TimedOut; 5], Some((1, 6)));
+        for expected in [None, None, Some(ProbeEvidence::TimedOut)] {
+            streak.record(TimedOut, Some(WitnessCount { accepted: 3, total: 6 }));
+            assert_eq!(streak.conclusive_evidence(), expected);
         }
     }
 }

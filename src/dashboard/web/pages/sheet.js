@@ -251,7 +251,7 @@ function describeRemoval({ at_ms: at, reason }, now) {
  */
 function describeProbe({ node_id: node, address, has_baseline: hasBaseline, result, at_ms: at }, now) {
   const last = result === null || at === null ? "none" : `${result.replace("_", " ")}, ${span(Math.max(0, now - at))} ago,`;
-  return `${last} from node ${node} to ${address}${hasBaseline ? "" : "; until one is accepted, probes cannot remove it"}`;
+  return `${last} from node ${node} to ${address}${hasBaseline ? "" : "; until one is accepted, probes cannot remove it early"}`;
 }
 
 /** What a link to another tool may need of an instance. */

@@ -207,10 +207,9 @@ fn describe_probe(detail: &InstanceDetail, now_ms: i64) -> String {
         None => format!("none from node {node_id} to {address}"),
     };
     if !has_baseline {
-        text += "; until one is accepted, probes cannot remove it";
+        text += "; until one is accepted, probes cannot remove it early";
     } else if detail.is_failing_probes() {
-        text +=
-            "; unconfirmed: this counts only if at least half of the application's instances accept probes";
+        text += "; unconfirmed: an early removal needs another instance that accepts probes, or half of them after a timeout";
     }
     text
 }

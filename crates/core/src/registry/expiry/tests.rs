@@ -199,3 +199,38 @@ fn self_preservation_ignores_a_lease_that_a_gap_has_outlasted() {
         assert_eq!(preserved_secs(lease, PreservationState::Active), renewed_secs + 90 + hold_secs, "{case}");
     }
 }
+
+#[test]
+fn accepting_port_holds_a_lease_on_any_node_only_during_a_fault_of_the_registry() {
+    let issuer = PathFaultCause::IssuerUnreachable("https://sso".into());
+    for (case, faults, renewed_secs, expected) in [
+        ("an outage", &fault(FROZEN, None)[..], 90, 780),
+        ("an overload", &fault(PathFaultCause::NodeOverloaded(2), None), 90, 780),
+        ("the backoff after a gap", &fault(PathFaultCause::Gap, Some(200)), 90, 390),
+        ("lapsed before the fault", &fault(FROZEN, None), 10, 100),
+        ("renewed after the fault", &fault(FROZEN, Some(110)), 200, 290),
+        ("another client's issuer", &fault(issuer, None), 90, 180),
+        ("no fault", &[], 90, 180),
+    ] {
+        let conditions = HoldConditions { faults, port: PortStatus::Accepting, ..HoldConditions::default() };
+        assert_eq!(POLICY.deadline(&lease(1, renewed_secs), conditions).at.0 / 1000, expected, "{case}");
+    }
+}
+
+#[test]
+fn evidence_overrules_holds_but_a_timeout_can_be_preserved() {
+    use PreservationState::{Active, Inactive};
+    let frozen = fault(FROZEN, None);
+    for (port, preservation, hold_secs) in [
+        (PortStatus::Failed(ProbeEvidence::Refused), Active, 0),
+        (PortStatus::Failed(ProbeEvidence::TimedOut), Active, 600),
+        (PortStatus::Failed(ProbeEvidence::TimedOut), Inactive, 0),
+        (PortStatus::Unresponsive, Inactive, 1800),
+        (PortStatus::Unknown, Inactive, 1800),
+    ] {
+        let application = Some(ApplicationHealth::DOWN);
+        let conditions =
+            HoldConditions { faults: &frozen, preservation, application, port, ..HoldConditions::default() };
+        assert_eq!(POLICY.deadline(&lease(2, 90), conditions).at.0 / 1000, 180 + hold_secs, "{port:?}");
+    }
+}
