@@ -6,7 +6,6 @@
 //! a partition that heals host by host removes nothing.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -21,7 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Prober;
 use super::closed_connections::LastRenewals;
-use super::targets::ApplicationEvidence;
+use super::targets::{ApplicationEvidence, Target};
 use crate::raft::propose::Submission;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
@@ -47,8 +46,7 @@ pub(super) enum Suspicion {
 /// A suspect or a possible witness, as of the start of a round.
 struct Candidate {
     key: InstanceKey,
-    address: SocketAddr,
-    has_baseline: bool,
+    target: Target,
     renew_seq: u64,
     renewed: LogTime,
     silent_ms: u64,
@@ -160,13 +158,12 @@ impl<'p> Investigation<'p> {
                 }
             };
             // The targets follow the registry with a delay.
-            let has_moved = is_suspect && targets.address_of(&self.app, registration) != Ok(target.address());
+            let has_moved = is_suspect && targets.address_of(&self.app, registration) != Ok(target.declared);
             if (target.has_baseline || is_suspect) && lease.owner.is_client() && !has_moved {
                 let key = InstanceKey::new(self.app.clone(), id.clone());
                 candidates.push(Candidate {
                     key,
-                    address: target.address(),
-                    has_baseline: target.has_baseline,
+                    target,
                     renew_seq: lease.renew_seq,
                     renewed: LogTime(lease.renewed_ms),
                     silent_ms,
@@ -190,7 +187,7 @@ impl<'p> Investigation<'p> {
             {
                 due.push((candidate, suspect.next_probe));
                 needs_witnesses |= suspect.streak.failures() > 0;
-                needs_half |= candidate.has_baseline && !suspect.streak.is_refusing();
+                needs_half |= candidate.target.has_baseline && !suspect.streak.is_refusing();
             }
         }
         due.sort_by_key(|(_, next_probe)| *next_probe);
@@ -228,7 +225,7 @@ impl<'p> Investigation<'p> {
             }
             let Some(suspect) = self.suspects.get_mut(&candidate.key.id) else { continue };
             suspect.record(result, started_at, witnesses);
-            if candidate.has_baseline
+            if candidate.target.has_baseline
                 && let Some(evidence) = suspect.streak.conclusive_evidence()
             {
                 dead.entry(evidence).or_default().push(candidate);
@@ -252,7 +249,7 @@ impl<'p> Investigation<'p> {
         };
         let mut probes = Vec::new();
         for candidate in
-            candidates.iter().filter(|candidate| candidate.has_baseline && !has_failed(candidate))
+            candidates.iter().filter(|candidate| candidate.target.has_baseline && !has_failed(candidate))
         {
             probes.push(self.probe(candidate));
         }
@@ -276,9 +273,7 @@ impl<'p> Investigation<'p> {
     }
 
     async fn probe(&self, candidate: &Candidate) -> ProbeResult {
-        let result = self.prober.suspicion_connector.probe(candidate.address).await;
-        lock(&self.prober.targets).record(&candidate.key, candidate.address, result);
-        result
+        self.prober.probe(&self.prober.suspicion_connector, &candidate.key, candidate.target).await
     }
 
     /// The expiry is conditional, so a renewal or registration since the start of the round wins.
@@ -294,10 +289,10 @@ impl<'p> Investigation<'p> {
             tracing::warn!(%error, app = %self.app, "failed to end leases after probes; will retry");
             return;
         }
-        for Candidate { key, address, silent_ms, .. } in candidates {
+        for Candidate { key, target, silent_ms, .. } in candidates {
             if self.prober.machine.with_registry(|registry| registry.get(key).is_none()) {
                 self.prober.machine.metrics().probes.expirations.inc();
-                tracing::info!(instance = %key, %address, reason = %evidence, silent_ms, "probe ended a lease");
+                tracing::info!(instance = %key, address = %target.address(), reason = %evidence, silent_ms, "probe ended a lease");
             }
         }
     }

@@ -13,7 +13,6 @@ mod investigation;
 mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -28,9 +27,9 @@ use investigation::{Investigation, Suspicion};
 use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_api::instances::ProbeDetail;
 use rs_registry_core::cluster::StorageFormat;
-use rs_registry_core::registry::{AppName, InstanceKey, ProbeResults, Registry};
+use rs_registry_core::registry::{AppName, InstanceKey, ProbeResult, ProbeResults, Registry};
 use rs_registry_support::runtime::{WallClock, lock};
-use targets::Targets;
+use targets::{Target, Targets};
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -160,7 +159,7 @@ impl Prober {
             if self.has_capacity().await {
                 self.refresh_targets().await;
                 let due = lock(&self.targets).due_for_baseline(BASELINE_BATCH_SIZE);
-                let attempt = |(key, address)| self.attempt_baseline(key, address);
+                let attempt = |(key, target)| self.attempt_baseline(key, target);
                 stream::iter(due).for_each_concurrent(BASELINE_CONNECTIONS, attempt).await;
             }
             next_scan.await;
@@ -183,14 +182,26 @@ impl Prober {
         gauges.excluded.set((coverage.outside_networks + coverage.without_address + coverage.jobs) as i64);
     }
 
-    async fn attempt_baseline(&self, key: InstanceKey, address: SocketAddr) {
+    async fn attempt_baseline(&self, key: InstanceKey, target: Target) {
         let owner = self.machine.with_registry(|registry| Some(registry.get(&key)?.lease.owner));
         if owner.is_some_and(|owner| owner.is_client()) {
-            let result = self.baseline_connector.probe(address).await;
-            lock(&self.targets).record(&key, address, result);
+            self.probe(&self.baseline_connector, &key, target).await;
         } else {
             lock(&self.targets).postpone(&key);
         }
+    }
+
+    async fn probe(&self, connector: &PacedConnector, key: &InstanceKey, target: Target) -> ProbeResult {
+        let (mut address, fallback) = target.addresses();
+        let mut result = connector.probe(address).await;
+        if let Some(fallback) = fallback
+            && matches!(result, ProbeResult::Refused | ProbeResult::TimedOut)
+        {
+            address = fallback;
+            result = connector.probe(address).await;
+        }
+        lock(&self.targets).record(key, address, result);
+        result
     }
 
     /// Starts an investigation of each application that `scan` returns. It is given those that already have one.

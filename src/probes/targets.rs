@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, Weak};
 
 use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_core::registry::{
-    AppName, InstanceId, InstanceKey, LogTime, PortStatus, ProbeEvidence, ProbeResult, ProbeResults,
-    Registration, Status, TIMED_OUT_AFTER_FAILURES,
+    AppName, InstanceId, InstanceKey, LogTime, PortStatus, ProbeAddress, ProbeEvidence, ProbeResult,
+    ProbeResults, Registration, Status, TIMED_OUT_AFTER_FAILURES,
 };
 use rs_registry_core::view::{AppView, View};
 use rs_registry_support::runtime::{lock, millis};
@@ -31,7 +31,8 @@ pub(super) type ApplicationEvidence = BTreeMap<InstanceId, (ProbeEvidence, LogTi
 /// There is one for each instance, so it avoids `SocketAddr` and `Instant`, which would double its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Target {
-    ip_addr: IpAddr,
+    pub declared: ProbeAddress,
+    /// The port of the last probe. It does not change once there is a baseline.
     port: u16,
     pub has_baseline: bool,
     /// The attempts since the last accepted one. Without a baseline, each doubles the delay until the next.
@@ -47,7 +48,13 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn address(&self) -> SocketAddr {
-        SocketAddr::new(self.ip_addr, self.port)
+        SocketAddr::new(self.declared.ip_addr, self.port)
+    }
+
+    /// The address to probe, and the one to try if that fails. Some clients enable a secure port that they do not use.
+    pub(super) fn addresses(&self) -> (SocketAddr, Option<SocketAddr>) {
+        let [secure, plain] = self.declared.ports.map(|port| SocketAddr::new(self.declared.ip_addr, port));
+        if self.has_baseline || secure == plain { (self.address(), None) } else { (secure, Some(plain)) }
     }
 
     fn is_due_for_baseline(&self, now_ms: u64) -> bool {
@@ -86,8 +93,8 @@ impl Target {
         }
     }
 
-    fn claim(&self) -> AddressClaim {
-        (self.ip_addr, self.port, self.registered_ms)
+    fn claims(&self) -> [AddressClaim; 2] {
+        self.declared.ports.map(|port| (self.declared.ip_addr, port, self.registered_ms))
     }
 }
 
@@ -115,10 +122,12 @@ impl ApplicationTargets {
     /// Replaces the claims of these targets with those of the `next` ones.
     fn update_claims(&self, next: &Self, claims: &mut BTreeSet<AddressClaim>) {
         for (_, target) in self.targets.iter().filter(|(id, target)| next.get(id) != Some(target)) {
-            claims.remove(&target.claim());
+            for claim in target.claims() {
+                claims.remove(&claim);
+            }
         }
         for (_, target) in next.targets.iter().filter(|(id, target)| self.get(id) != Some(target)) {
-            claims.insert(target.claim());
+            claims.extend(target.claims());
         }
     }
 }
@@ -179,7 +188,7 @@ impl Targets {
         {
             return PortStatus::Failed(*evidence);
         }
-        let Target { ip_addr, port, .. } = target;
+        let Target { declared: ProbeAddress { ip_addr, .. }, port, .. } = target;
         let mut later_claims = self.claims.range((ip_addr, port, renewed.0 + 1)..=(ip_addr, port, i64::MAX));
         if later_claims.next().is_some() { PortStatus::Unknown } else { target.status() }
     }
@@ -204,7 +213,7 @@ impl Targets {
         &self,
         app: &AppName,
         registration: &Registration,
-    ) -> Result<SocketAddr, Exclusion> {
+    ) -> Result<ProbeAddress, Exclusion> {
         if registration.status != Status::Up {
             return Err(Exclusion::NotUp);
         }
@@ -213,7 +222,7 @@ impl Targets {
             return Err(Exclusion::Job);
         }
         let address = registration.instance.probe_address().ok_or(Exclusion::NoAddress)?;
-        if self.networks.permits(address.ip()) { Ok(address) } else { Err(Exclusion::OutsideNetworks) }
+        if self.networks.permits(address.ip_addr) { Ok(address) } else { Err(Exclusion::OutsideNetworks) }
     }
 
     pub(super) fn remove_missing_applications(&mut self, view: &View) {
@@ -278,12 +287,12 @@ impl Targets {
         let suspect_after_ms = registration.lease_terms().suspect_after_ms();
         let registered_ms = registration.lease.registered_ms;
         Ok(match previous {
-            Some(previous) if previous.address() == address => {
+            Some(previous) if previous.declared == address => {
                 Target { version_ms, registered_ms, suspect_after_ms, ..*previous }
             }
             _ => Target {
-                ip_addr: address.ip(),
-                port: address.port(),
+                declared: address,
+                port: address.ports[0],
                 has_baseline: false,
                 attempts: 0,
                 attempted_ms: 0,
@@ -301,7 +310,7 @@ impl Targets {
 
     /// Up to `limit` instances whose next attempt at a baseline is due. First attempts go first, so that unreachable
     /// instances do not hold up the others.
-    pub(super) fn due_for_baseline(&self, limit: usize) -> Vec<(InstanceKey, SocketAddr)> {
+    pub(super) fn due_for_baseline(&self, limit: usize) -> Vec<(InstanceKey, Target)> {
         let now_ms = self.elapsed_ms();
         let mut due = Vec::new();
         let mut first_attempts = 0;
@@ -319,9 +328,8 @@ impl Targets {
             }
         }
         due.sort_by_key(|(.., target)| target.attempts);
-        let keyed = due
-            .into_iter()
-            .map(|(app, id, target)| (InstanceKey::new(app.clone(), id.clone()), target.address()));
+        let keyed =
+            due.into_iter().map(|(app, id, target)| (InstanceKey::new(app.clone(), id.clone()), *target));
         keyed.take(limit).collect()
     }
 
@@ -331,7 +339,9 @@ impl Targets {
         let Some(app) = self.applications.get_mut(&key.app) else { return };
         let Some(index) = app.index_of(&key.id) else { return };
         let (_, target) = &mut app.targets[index];
-        if target.address() == address {
+        let (preferred, fallback) = target.addresses();
+        if address == preferred || Some(address) == fallback {
+            target.port = address.port();
             app.baselines += usize::from(!target.has_baseline && result == ProbeResult::Accepted);
             target.record(Some(result), now_ms);
         }
@@ -405,7 +415,7 @@ mod tests {
         for app in View::from_registry(registry, 1).shared_applications() {
             targets.refresh(app);
         }
-        targets.due_for_baseline(10).iter().map(|(_, address)| address.to_string()).collect()
+        targets.due_for_baseline(10).iter().map(|(_, target)| target.address().to_string()).collect()
     }
 
     fn private_targets() -> Targets {

@@ -144,6 +144,29 @@ fn closed_heartbeat_connection_removes_only_an_instance_that_refuses() {
 }
 
 #[test]
+fn baseline_comes_from_whichever_enabled_port_accepts() {
+    let cluster = Cluster::start_with(1, &["--probe-networks", PROBED_ADDRESS]);
+    let addr = cluster.addrs()[0];
+    let _witness = Service::start("ORDERS", "witness", addr);
+    let services = [("port", "securePort"), ("securePort", "port")].map(|(used, unused)| {
+        let mut service = Service::listen("ORDERS", used, PROBED_ADDRESS);
+        let port = service.listener.as_ref().unwrap().local_addr().unwrap().port();
+        service.document = service
+            .document
+            .set(used, json!({"$": port, "@enabled": "true"}))
+            .set(unused, json!({"$": 1, "@enabled": "true"}));
+        service.document.register().expect_eventually(addr, 204);
+        service
+    });
+    wait_for_baselines(&cluster, 3);
+
+    for mut service in services {
+        service.close_port();
+        service.document.read().expect_eventually(addr, 404);
+    }
+}
+
+#[test]
 fn last_instance_is_held_until_its_port_refuses() {
     for lease_holds in ["true", "false"] {
         let cluster =

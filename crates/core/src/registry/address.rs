@@ -44,13 +44,21 @@ impl EncodedInstance {
         (addresses.ip_addr, port)
     }
 
-    /// `ipAddr` without an IPv6 zone, and the secure port or else the plain one, which is the choice of Spring's callers.
-    pub fn probe_address(&self) -> Option<SocketAddr> {
+    pub fn probe_address(&self) -> Option<ProbeAddress> {
         let addresses = message::InstanceAddresses::decode(self.bytes()).ok()?;
         let scoped = scoped_ipv6(&addresses.ip_addr).map(|address| address.to_canonical());
         let ip_addr = scoped.or_else(|| parse_address(&addresses.ip_addr))?;
-        Some(SocketAddr::new(ip_addr, usable_ports(&addresses).last()?))
+        let mut ports = usable_ports(&addresses);
+        Some(ProbeAddress { ip_addr, ports: [ports.clone().last()?, ports.next()?] })
     }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ProbeAddress {
+    /// `ipAddr` without an IPv6 zone.
+    pub ip_addr: IpAddr,
+    /// The secure port, which Spring's callers prefer, and the plain one. They are equal if only one is enabled.
+    pub ports: [u16; 2],
 }
 
 fn usable_ports(addresses: &message::InstanceAddresses) -> impl Iterator<Item = u16> + Clone + use<> {

@@ -48,7 +48,7 @@ mod vacancy;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-pub use address::parse_address;
+pub use address::{ProbeAddress, parse_address};
 pub use alert_record::{
     APPLICATION_LABEL, Acknowledgment, AlertDelivery, AlertEnding, AlertEvent, AlertRecord, AlertSilence,
     AlertTransition, AlertUpdate, Notification, Severity,
