@@ -1,5 +1,6 @@
 //! Notices when a client closes the connection that it had kept open for its heartbeats. A killed process does that
-//! long before its next heartbeat is due. So does a restarted proxy, so this is only a reason to probe.
+//! long before its next heartbeat is due. So does a restarted proxy, so this is only a reason to probe. A dead host
+//! closes nothing, so these connections use TCP keepalive, whose timeout closes them.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -34,8 +35,10 @@ enum Heartbeats {
 }
 
 impl ConnectionHeartbeats {
-    pub(super) fn record(&self, key: InstanceKey, renew_seq: u64) {
+    /// Returns whether this heartbeat is the first to show that one instance keeps the connection open.
+    pub(super) fn record(&self, key: InstanceKey, renew_seq: u64) -> bool {
         let mut heartbeats = lock(&self.0);
+        let is_first_reuse = matches!(&*heartbeats, Heartbeats::First(known) if *known == key);
         *heartbeats = match &*heartbeats {
             Heartbeats::None => Heartbeats::First(key),
             Heartbeats::First(known) | Heartbeats::Repeated { key: known, .. } if *known == key => {
@@ -43,6 +46,7 @@ impl ConnectionHeartbeats {
             }
             _ => Heartbeats::Shared,
         };
+        is_first_reuse
     }
 
     /// The last renewal, if one instance kept this connection open from one heartbeat to the next.

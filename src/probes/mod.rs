@@ -36,7 +36,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::config::{CommaList, ProbeNetwork};
 use crate::raft::Consensus;
-use crate::raft::propose::{Proposer, SLOW_WRITE_THRESHOLD};
+use crate::raft::propose::{ClientConnection, Proposer, SLOW_WRITE_THRESHOLD};
 use crate::state_machine::StateMachine;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -113,12 +113,21 @@ impl Prober {
     }
 
     /// Call this after a successful renewal.
-    pub fn record_heartbeat(&self, connection: &ConnectionHeartbeats, key: &InstanceKey) {
+    pub fn record_heartbeat(
+        &self,
+        connection: &ClientConnection,
+        heartbeats: &ConnectionHeartbeats,
+        key: &InstanceKey,
+    ) {
         let view = self.machine.view();
         let Some(app) = view.application(&key.app) else { return };
         if let Some((id, instance)) = app.instance_with_id(key.id.as_str()) {
             // The view's names, so that the connection does not retain copies.
-            connection.record(InstanceKey::new(app.name().clone(), id.clone()), instance.renew_seq());
+            let key = InstanceKey::new(app.name().clone(), id.clone());
+            let is_first_reuse = heartbeats.record(key, instance.renew_seq());
+            if is_first_reuse {
+                connection.enable_keepalive();
+            }
         }
     }
 

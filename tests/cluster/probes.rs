@@ -143,6 +143,29 @@ fn closed_heartbeat_connection_removes_only_an_instance_that_refuses() {
     assert!(removed.contains(": lease expired (probe: connection refused)"), "{removed}");
 }
 
+/// Counts the node's client connections whose keepalive timer is running.
+fn keepalive_connections(addr: SocketAddr) -> usize {
+    const KEEPALIVE_TIMER: &str = "02:";
+    let SocketAddr::V4(addr) = addr else { panic!("{addr} is not IPv4") };
+    let local = format!("{:08X}:{:04X}", u32::from_ne_bytes(addr.ip().octets()), addr.port());
+    let table = fs::read_to_string("/proc/net/tcp").expect("the socket table");
+    let sockets = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    sockets.filter(|fields| fields[1] == local && fields[5].starts_with(KEEPALIVE_TIMER)).count()
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc/net/tcp")]
+fn only_a_reused_heartbeat_connection_gets_tcp_keepalive() {
+    let cluster = Cluster::start_with(1, &["--probe-networks", PROBED_ADDRESS]);
+    let addr = cluster.addrs()[0];
+    let service = Service::start("ORDERS", "a", addr);
+    let _connections = [0, 1, 2].map(|heartbeats| service.renew_on_connection(addr, heartbeats));
+    until("one connection has keepalive", || match keepalive_connections(addr) {
+        1 => Ok(()),
+        count => Err(count.to_string()),
+    });
+}
+
 #[test]
 fn baseline_comes_from_whichever_enabled_port_accepts() {
     let cluster = Cluster::start_with(1, &["--probe-networks", PROBED_ADDRESS]);

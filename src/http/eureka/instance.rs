@@ -65,7 +65,7 @@ pub(crate) async fn renew(
             if origin == Origin::Client
                 && let Some((prober, heartbeats, key)) = probed
             {
-                prober.record_heartbeat(heartbeats, &key);
+                prober.record_heartbeat(&arrival.connection.client.connection, heartbeats, &key);
             }
             empty(StatusCode::OK)
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use rs_registry_support::runtime::lock;
 use rs_registry_support::stream::{HookedStream, PollIo, StreamHook};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -25,6 +26,11 @@ const PEER_CLOSED: PollFlags = PollFlags::HUP;
 
 /// A client that does not read its response for this long is disconnected.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// With TCP keepalive, a connection fails 3 to 6 s after its client's host has stopped responding.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(3);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+const KEEPALIVE_ATTEMPTS: u32 = 3;
 
 /// A plaintext or TLS stream. Erasing the type compiles the HTTP servers once instead of twice.
 pub(super) type ClientIo = Pin<Box<dyn Duplex>>;
@@ -76,6 +82,20 @@ impl ClientSocket for SharedSocket {
     fn has_unread_input(&self) -> bool {
         self.has_event(PollFlags::IN)
     }
+
+    fn enable_keepalive(&self) {
+        let result = set_keepalive(&self.lock());
+        if let Err(error) = result {
+            tracing::debug!(%error, "cannot enable TCP keepalive");
+        }
+    }
+}
+
+fn set_keepalive(stream: &TcpStream) -> rustix::io::Result<()> {
+    sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;
+    sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepcnt(stream, KEEPALIVE_ATTEMPTS)?;
+    sockopt::set_socket_keepalive(stream, true)
 }
 
 impl AsyncRead for ClientStream {

@@ -398,6 +398,9 @@ pub trait ClientSocket: Debug + Send + Sync {
     fn may_have_pending_reset(&self) -> bool {
         false
     }
+
+    /// Makes the connection fail within seconds if the client's host dies.
+    fn enable_keepalive(&self) {}
 }
 
 /// The connection that a write arrived on. The default value has none and is used for internal writes.
@@ -421,6 +424,12 @@ impl ClientConnection {
 
     pub fn has_unread_input(&self) -> bool {
         self.socket().is_some_and(|socket| socket.has_unread_input())
+    }
+
+    pub fn enable_keepalive(&self) {
+        if let Some(socket) = self.socket() {
+            socket.enable_keepalive();
+        }
     }
 
     /// Waits until the server has processed the client's stream resets, which drops the canceled requests.

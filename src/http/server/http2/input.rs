@@ -74,6 +74,10 @@ impl ClientSocket for TrackedSocket {
         self.socket.is_disconnected()
     }
 
+    fn enable_keepalive(&self) {
+        self.socket.enable_keepalive();
+    }
+
     fn may_have_pending_reset(&self) -> bool {
         // Holding the lock keeps a read from starting between the checks.
         let state = lock(&self.state);
