@@ -15,7 +15,6 @@ use futures_util::{FutureExt, stream};
 use openraft::alias::EntryOf;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, LogId};
-use rs_registry::config::SelfPreservationSettings;
 use rs_registry::http::{QueryParameters, resolve_route};
 use rs_registry::lessor::Lessor;
 use rs_registry::raft::TypeConfig;
@@ -32,7 +31,7 @@ use rs_registry_core::eureka::{
 };
 use rs_registry_core::registry::{
     AppName, DELTA_RETENTION_MS, ExpiryPolicy, InstanceId, InstanceKey, Origin, Registration, Registry,
-    Status,
+    SelfPreservationSettings, Status,
 };
 use rs_registry_core::view::View;
 use tempfile::TempDir;

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use rs_registry_api::instances::{HoldCause, LeaseHold, LeaseRemoval};
 use rs_registry_core::registry::{
     AppName, ApplicationHealth, DeadlineReason, ExpiryPolicy, HealthContribution, HealthCounter,
-    HoldConditions, InstanceKey, LeaseFacts, LeaseProfile, Liveness, LogTime, PathFaultCause, PortStatus,
-    PreservationScope, PreservationState, ProbeResults, Registration, Registry, TimedFault, Timestamp,
+    HoldConditions, InstanceId, InstanceKey, LeaseFacts, LeaseProfile, Liveness, LogTime, PathFaultCause,
+    PortStatus, PreservationScope, PreservationState, ProbeResults, Registration, Registry, ScopeCounts,
+    SelfPreservationSettings, Status, TimedFault, Timestamp,
 };
 
 use super::scan::{HealthClock, ScannedInstance};
@@ -42,6 +43,7 @@ pub(crate) struct HoldEstimator {
 struct ApplicationSize {
     health: ApplicationHealth,
     routable: u32,
+    replaced: u32,
 }
 
 impl HoldEstimator {
@@ -90,8 +92,13 @@ impl HoldEstimator {
         self.longest_hold(registry, key, &lease)
     }
 
-    /// When and why an instance is removed if it sends nothing more, and the conditions stay as they are.
-    pub(crate) fn removal(&mut self, registry: &Registry, key: &InstanceKey) -> Option<LeaseRemoval> {
+    /// When and why an instance is removed if it sends nothing more, and neither do those that are late.
+    pub(crate) fn removal(
+        mut self,
+        registry: &Registry,
+        key: &InstanceKey,
+        settings: SelfPreservationSettings,
+    ) -> Option<LeaseRemoval> {
         let registration = registry.get(key)?;
         if self.clock.leases_restarted_ms.is_none() {
             let reason =
@@ -99,8 +106,13 @@ impl HoldEstimator {
             return Some(LeaseRemoval { at_ms: None, reason: reason.to_owned() });
         }
         let lease = self.facts(&key.app, registration);
+        self.anticipate_holds(registry, key, registration, settings);
         if let Some(hold) = self.longest_hold(registry, key, &lease) {
-            let reason = format!("its lease is held until then because of {}", hold.reason);
+            let reason = if self.past_expiry(&key.app, registration).is_some() {
+                format!("its lease is held until then because of {}", hold.reason)
+            } else {
+                format!("its lease expires unless it is renewed, after a hold because of {}", hold.reason)
+            };
             return Some(LeaseRemoval { at_ms: Some(hold.until_ms), reason });
         }
         let expiry = self.clock.policy.deadline(&lease, HoldConditions::default()).at;
@@ -110,6 +122,70 @@ impl HoldEstimator {
             "its lease expires unless it is renewed"
         };
         Some(LeaseRemoval { at_ms: Some(expiry.0), reason: reason.to_owned() })
+    }
+
+    /// Sets the conditions that the lease will meet when it expires.
+    fn anticipate_holds(
+        &mut self,
+        registry: &Registry,
+        key: &InstanceKey,
+        registration: &Registration,
+        settings: SelfPreservationSettings,
+    ) {
+        let size = self.count_instances(registry, &key.app, |id, other| *id == key.id || self.is_late(other));
+        self.applications.insert(key.app.clone(), size);
+        let Some(enclosing) = PreservationScope::enclosing(&key.app, registration) else { return };
+        let application = PreservationScope::Application(key.app.clone());
+        if !self.is_late(registration) || self.count_late_leases(registry, &application).expiring == 0 {
+            return;
+        }
+        for scope in [enclosing, application] {
+            let is_below_floor = size.health.is_below_floor();
+            if settings
+                .activates(&scope, ScopeCounts { is_below_floor, ..self.count_late_leases(registry, &scope) })
+            {
+                self.scopes.insert(scope, PreservationState::Active);
+            }
+        }
+    }
+
+    /// The lessor's counts once the late leases are expiring.
+    fn count_late_leases(&self, registry: &Registry, scope: &PreservationScope) -> ScopeCounts {
+        let on_path = HoldConditions { faults: &self.faults, ..HoldConditions::default() };
+        let mut counts = ScopeCounts::default();
+        for (app, instances) in registry.applications() {
+            let mut instances = instances.map(|(_, registration)| registration).peekable();
+            if !instances.peek().is_some_and(|first| scope.contains(app, first)) {
+                continue;
+            }
+            let mut expiring: u32 = 0;
+            for registration in instances.filter(|registration| registration.status == Status::Up) {
+                counts.leases += u32::from(registration.lease.has_renewed());
+                if self.is_late(registration) {
+                    let lease = self.facts(app, registration);
+                    let is_unexplained =
+                        self.clock.policy.deadline(&lease, on_path).reason == DeadlineReason::Expiry;
+                    expiring += u32::from(is_unexplained && lease.is_preservable());
+                }
+            }
+            if expiring > 0 {
+                let replaced = self
+                    .count_instances(registry, app, |_, other| self.is_late(other))
+                    .replaced
+                    .min(expiring);
+                counts.leases -= replaced;
+                counts.expiring += expiring - replaced;
+                counts.expiring_applications += u32::from(expiring > replaced);
+            }
+        }
+        counts
+    }
+
+    fn is_late(&self, registration: &Registration) -> bool {
+        let started = self.clock.restarted(registration.lease.renewed_ms);
+        // The first condition needs no decoding.
+        started.plus_ms(registration.lease.duration_ms / 3) < self.now()
+            && started.plus_ms(registration.lease_terms().heartbeat_due_ms()) < self.now()
     }
 
     /// The leases that self-preservation holds in an active scope.
@@ -241,7 +317,7 @@ impl HoldEstimator {
             _ => PortStatus::Unknown,
         };
         let (preservation, scope) = self.preservation(&key.app, registration).unzip();
-        let ApplicationSize { health, routable } = self.application_size(registry, &key.app);
+        let ApplicationSize { health, routable, .. } = self.application_size(registry, &key.app);
         let conditions = HoldConditions {
             faults: &self.faults,
             preservation: preservation.unwrap_or_default(),
@@ -284,15 +360,33 @@ impl HoldEstimator {
         if let Some(size) = self.applications.get(app) {
             return *size;
         }
-        let contributions = registry.instances_of(app).map(|(_, registration)| {
-            let lease = &registration.lease;
-            let liveness = if lease.has_timed_out() { Liveness::Expiring } else { Liveness::Renewing };
-            HealthContribution::of(&self.facts(app, registration), liveness, lease.is_overdue())
-        });
-        let counter: HealthCounter = contributions.collect();
-        let size = ApplicationSize { health: counter.health(), routable: counter.routable() };
+        let size = self.count_instances(registry, app, |_, _| false);
         self.applications.insert(app.clone(), size);
         size
+    }
+
+    fn count_instances(
+        &self,
+        registry: &Registry,
+        app: &AppName,
+        will_time_out: impl Fn(&InstanceId, &Registration) -> bool,
+    ) -> ApplicationSize {
+        let contributions = registry.instances_of(app).map(|(id, registration)| {
+            let lease = &registration.lease;
+            let is_expiring = lease.has_timed_out() || will_time_out(id, registration);
+            let liveness = if is_expiring { Liveness::Expiring } else { Liveness::Renewing };
+            HealthContribution::of(
+                &self.facts(app, registration),
+                liveness,
+                is_expiring || lease.is_overdue(),
+            )
+        });
+        let counter: HealthCounter = contributions.collect();
+        ApplicationSize {
+            health: counter.health(),
+            routable: counter.routable(),
+            replaced: counter.replaced(),
+        }
     }
 
     /// The state and the scope that hold a lease for longest. Of equal ones, the wider scope is named.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rs_registry_core::cluster::StorageFormat;
-use rs_registry_core::registry::ExpiryPolicy;
+use rs_registry_core::registry::{ExpiryPolicy, SelfPreservationSettings};
 
 use super::{Config, ConfigViolation, HostPort};
 
@@ -95,18 +95,6 @@ impl Config {
             }),
         }
     }
-}
-
-/// Controls when leases are held because many are expiring at the same time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SelfPreservationSettings {
-    pub enabled: bool,
-    /// Self-preservation activates when more than this percentage of leases is expiring.
-    pub threshold_percent: u32,
-    /// Whether the threshold alone decides for one application, even if half of its instances are healthy.
-    pub above_floor: bool,
-    /// A lease counts as expiring this long before it expires. Capped at a third of the lease duration.
-    pub window: Duration,
 }
 
 /// How long a fault of a node or of a token issuer may hold a lease past its expiry.

@@ -22,7 +22,7 @@ pub(crate) mod tests;
 mod traces;
 mod webhooks;
 
-pub use cluster::{PathHoldLimits, SelfPreservationSettings, check_cluster_name};
+pub use cluster::{PathHoldLimits, check_cluster_name};
 pub(crate) use dns::missing_prefix_warning;
 pub use dns::{DnsDomain, IpNetwork, ZoneNetwork};
 pub use eureka_peers::{EurekaPeer, EurekaPeers};

@@ -23,7 +23,8 @@ use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
     Change, ChangeCause, CommandOutcome, ExpiryPolicy, InstanceKey, Lease, LeaseProfile, LeaseTime,
-    OverdueStats, PathFault, PreservationScope, ProbeResults, Registration, Registry, Timestamp,
+    OverdueStats, PathFault, PreservationScope, ProbeResults, Registration, Registry,
+    SelfPreservationSettings, Timestamp,
 };
 use rs_registry_support::runtime::lock;
 use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
@@ -31,7 +32,6 @@ pub use token_need::TokenNeed;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tracked_lease::LeaseDiscovery;
 
-use crate::config::SelfPreservationSettings;
 use crate::raft::propose::{Proposer, RenewalBlocker, SLOW_WRITE_THRESHOLD, Submission};
 use crate::state_machine::StateObserver;
 

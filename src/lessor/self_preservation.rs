@@ -10,22 +10,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rs_registry_core::registry::{
-    InstanceKey, LeaseTime, OverdueStats, PreservationScope, PreservationState, Timestamp,
+    InstanceKey, LeaseTime, OverdueStats, PreservationScope, PreservationState, ScopeCounts,
+    SelfPreservationSettings, Timestamp,
 };
 
 use super::counts::{CountsByScope, LeaseCounts};
 use super::deadlines::{Deadlines, ExpiredLease};
 use super::tracked_lease::Exemption;
-use crate::config::SelfPreservationSettings;
 
-/// Below this size the expiring ratio is not evidence of a network fault: a small application can crash
-/// entirely.
-const MIN_LEASES: u32 = 6;
-/// Minimum number of expiring leases. A single one indicates an instance failure, not a network fault.
-const MIN_EXPIRING_PER_APPLICATION: u32 = 2;
-const MIN_EXPIRING_PER_CLUSTER: u32 = 5;
-/// A network fault affects more than one application.
-const MIN_EXPIRING_APPLICATIONS: u32 = 2;
 /// Recheck delay for a lease that is held while the activation is not yet committed.
 const PROVISIONAL_HOLD_MS: u64 = 1000;
 /// Minimum interval between log entries that update the expiring counts.
@@ -206,38 +198,29 @@ impl SelfPreservation {
         if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::HoldsBelowThreshold) {
             return true;
         }
-        let counts = deadlines.counts();
-        let LeaseCounts { leases, expiring, .. } = counts.get(scope);
-        let min_expiring = match scope {
-            PreservationScope::Application(_) => MIN_EXPIRING_PER_APPLICATION,
-            _ if counts.expiring_applications(scope) < MIN_EXPIRING_APPLICATIONS => return false,
-            PreservationScope::Cluster | PreservationScope::Site(_) => MIN_EXPIRING_PER_CLUSTER,
-        };
-        leases >= MIN_LEASES
-            && expiring >= min_expiring
-            && self.exceeds_threshold(expiring, leases)
-            && !self.is_healthy_application(scope, counts)
+        self.settings.activates(scope, scope_counts(scope, deadlines.counts()))
     }
 
     /// Inherited leases count as expiring here, because a new leader does not yet know whether they are being
     /// renewed.
     fn should_stay_active(&self, scope: &PreservationScope, counts: &CountsByScope) -> bool {
-        let LeaseCounts { leases, expiring, inherited } = counts.get(scope);
-        self.exceeds_threshold(expiring + inherited, leases) && !self.is_healthy_application(scope, counts)
+        let mut unconfirmed = scope_counts(scope, counts);
+        unconfirmed.expiring += counts.get(scope).inherited;
+        self.settings.stays_active(scope, unconfirmed)
     }
+}
 
-    /// Whether the scope is an application that can do without its expiring leases.
-    fn is_healthy_application(&self, scope: &PreservationScope, counts: &CountsByScope) -> bool {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::PreservesAboveFloor) {
-            return false;
-        }
-        let Some(app) = scope.application() else { return false };
-        !self.settings.above_floor && !counts.health(app).is_below_floor()
-    }
-
-    fn exceeds_threshold(&self, expiring: u32, leases: u32) -> bool {
-        u64::from(expiring) * 100 > u64::from(leases) * u64::from(self.settings.threshold_percent)
+fn scope_counts(scope: &PreservationScope, counts: &CountsByScope) -> ScopeCounts {
+    let LeaseCounts { leases, expiring, .. } = counts.get(scope);
+    let is_below_floor = scope.application().is_some_and(|app| counts.health(app).is_below_floor());
+    #[cfg(feature = "injected-bugs")]
+    let is_below_floor = is_below_floor
+        || crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::PreservesAboveFloor);
+    ScopeCounts {
+        leases,
+        expiring,
+        expiring_applications: counts.expiring_applications(scope),
+        is_below_floor,
     }
 }
 

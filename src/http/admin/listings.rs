@@ -160,7 +160,7 @@ fn explain_lease(
 ) {
     let mut holds = state.hold_estimator(registry, clock);
     lease.hold = holds.get(registry, key);
-    lease.removal = holds.removal(registry, key);
+    lease.removal = holds.removal(registry, key, state.config.self_preservation_settings());
     let heartbeat = registry.get(key).and_then(|registration| registration.lease.heartbeat);
     lease.heartbeat = heartbeat.map(|heartbeat| LastHeartbeat {
         at_ms: heartbeat.at_ms,

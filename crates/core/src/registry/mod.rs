@@ -88,7 +88,9 @@ pub use probe::{
     PortStatus, ProbeEvidence, ProbeResult, ProbeResults, ProbeStreak, TIMED_OUT_AFTER_FAILURES, WitnessCount,
 };
 pub use secrets::{REDACTED, redact_text, redact_value};
-pub use self_preservation::{OverdueStats, PreservationScope, SelfPreservation};
+pub use self_preservation::{
+    OverdueStats, PreservationScope, ScopeCounts, SelfPreservation, SelfPreservationSettings,
+};
 pub use state_hash::StateHash;
 pub use time::{LeaseTime, LogTime, Timestamp};
 pub use vacancy::{Successor, Vacancies, Vacancy, replaceable_from_ms};

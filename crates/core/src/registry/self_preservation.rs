@@ -1,17 +1,71 @@
 //! Self-preservation: when many instances miss heartbeats at the same time, a network fault is the likelier
 //! cause, so their leases are held instead of expired.
 //!
-//! This module holds only the replicated record, which any node can report. The leader's lessor decides when
-//! to activate and deactivate it, because only the leader tracks deadlines.
+//! This module has the thresholds and the replicated record, which any node can report. The leader's lessor
+//! activates and deactivates it, because only the leader tracks deadlines.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use super::state_hash::self_preservation_hash;
 use super::{AppName, Change, CommandOutcome, LaneApp, LaneName, LogTime, Registration, Registry, Timestamp};
 
 /// No hold can be configured to last longer.
 const END_RETENTION_MS: u64 = 86_400_000;
+/// Below this size the expiring ratio is not evidence of a network fault: a small application can crash
+/// entirely.
+const MIN_LEASES: u32 = 6;
+/// Minimum number of expiring leases. A single one indicates an instance failure, not a network fault.
+const MIN_EXPIRING_PER_APPLICATION: u32 = 2;
+const MIN_EXPIRING_PER_CLUSTER: u32 = 5;
+/// A network fault affects more than one application.
+const MIN_EXPIRING_APPLICATIONS: u32 = 2;
+
+/// Controls when leases are held because many are expiring at the same time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SelfPreservationSettings {
+    pub enabled: bool,
+    /// Self-preservation activates when more than this percentage of leases is expiring.
+    pub threshold_percent: u32,
+    /// Whether the threshold alone decides for one application, even if half of its instances are healthy.
+    pub above_floor: bool,
+    /// A lease counts as expiring this long before it expires. Capped at a third of the lease duration.
+    pub window: Duration,
+}
+
+/// The leases of a scope that self-preservation counts.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ScopeCounts {
+    pub leases: u32,
+    pub expiring: u32,
+    /// Applies to the cluster or a site.
+    pub expiring_applications: u32,
+    /// Applies to an application.
+    pub is_below_floor: bool,
+}
+
+impl SelfPreservationSettings {
+    /// Whether the next expiry in the scope activates self-preservation.
+    pub fn activates(self, scope: &PreservationScope, counts: ScopeCounts) -> bool {
+        let has_enough_expiring = match scope {
+            PreservationScope::Application(_) => counts.expiring >= MIN_EXPIRING_PER_APPLICATION,
+            PreservationScope::Cluster | PreservationScope::Site(_) => {
+                counts.expiring >= MIN_EXPIRING_PER_CLUSTER
+                    && counts.expiring_applications >= MIN_EXPIRING_APPLICATIONS
+            }
+        };
+        counts.leases >= MIN_LEASES && has_enough_expiring && self.stays_active(scope, counts)
+    }
+
+    pub fn stays_active(self, scope: &PreservationScope, counts: ScopeCounts) -> bool {
+        let exceeds_threshold =
+            u64::from(counts.expiring) * 100 > u64::from(counts.leases) * u64::from(self.threshold_percent);
+        let needs_expiring_leases =
+            scope.application().is_none() || self.above_floor || counts.is_below_floor;
+        self.enabled && exceeds_threshold && needs_expiring_leases
+    }
+}
 
 /// The set of leases that self-preservation applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

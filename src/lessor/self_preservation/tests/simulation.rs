@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use rs_registry_core::registry::{
     ExpiryPolicy, Heartbeat, HeartbeatKind, InstanceKey, Lease, LeaseOwner, LeaseProfile, LeaseTime,
-    PathFault, PathFaultCause,
+    PathFault, PathFaultCause, SelfPreservationSettings,
 };
 use rs_registry_testkit::arbitrary::key_of;
 
-use crate::config::SelfPreservationSettings;
 use crate::lessor::deadlines::Deadlines;
 use crate::lessor::self_preservation::{LessorDecisions, SelfPreservation};
 use crate::lessor::tracked_lease::LeaseDiscovery;
