@@ -1,4 +1,5 @@
-//! A lease is held while the path that it last used is broken, and expires on time otherwise.
+//! The parts of lease holds that the simulation lacks: threads, TLS, real tokens, watches, drains and the CLI. The
+//! rules and their timing are tested in `tests/sim/lease_scripts.rs`.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -68,26 +69,6 @@ fn frozen_follower_holds_only_its_own_leases_and_explains_them() {
 }
 
 #[test]
-fn floor_holds_the_last_instance_on_any_node_until_it_is_replaced() {
-    let mut cluster = Cluster::start(3);
-    let frozen = cluster.follower();
-    let healthy = cluster.addrs()[(frozen + 1) % 3];
-    cluster.nodes[frozen].pause();
-    let stuck = register("stuck", healthy);
-    outlive_leases(healthy);
-
-    let reason = format!("outage of node {}, with too few healthy instances", cluster.nodes[frozen].spec.id);
-    until("the hold is explained", || {
-        let holds = Request::get("/api/holds").expect(healthy).value();
-        if holds["holds"][0]["hold"]["reason"] == reason { Ok(()) } else { Err(holds.to_string()) }
-    });
-    let replacement = Document::new("ORDERS", "new").lease_secs(3600);
-    replacement.register().expect_eventually(healthy, 204);
-    replacement.renew().expect_eventually(healthy, 200);
-    stuck.read().expect_eventually(healthy, 404);
-}
-
-#[test]
 fn double_leases_doubles_only_renewed_leases() {
     let cluster = Cluster::start_with(1, &["--double-leases", "true"]);
     let addr = cluster.addrs()[0];
@@ -106,20 +87,6 @@ fn double_leases_doubles_only_renewed_leases() {
     assert_eq!(change["events"][0]["instance"]["lease"]["effective_duration_ms"], 12_000, "{change}");
     renewed.read().expect_eventually(addr, 404);
     assert!(started_at.elapsed() >= Duration::from_secs(12), "expired after {:?}", started_at.elapsed());
-}
-
-#[test]
-fn next_leader_holds_the_leases_of_a_frozen_leader_up_to_the_limit() {
-    let mut cluster =
-        Cluster::start_with(3, &["--self-preservation-longest-hold-ms", "12000", "--floor-max-hold-ms", "0"]);
-    let frozen = cluster.leader();
-    let healthy = cluster.addrs()[(frozen + 1) % 3];
-    let started_at = Instant::now();
-    let stuck = register("stuck", cluster.addrs()[frozen]);
-    stuck.read().expect_eventually(healthy, 200);
-    cluster.nodes[frozen].pause();
-    stuck.read().expect_eventually(healthy, 404);
-    assert!(started_at.elapsed() >= Duration::from_secs(18), "expired after {:?}", started_at.elapsed());
 }
 
 fn start_with_peer_tls() -> Cluster {
@@ -171,48 +138,6 @@ fn restart_of_all_nodes_holds_only_the_floor() {
 #[test]
 fn restart_of_all_nodes_with_peer_tls_holds_only_the_floor() {
     assert_gap_holds_only_the_floor(start_with_peer_tls());
-}
-
-#[test]
-fn fault_after_a_leader_change_does_not_hold_an_overdue_lease() {
-    let mut cluster = Cluster::start(3);
-    let frozen = cluster.follower();
-    let successor = 3 - frozen - cluster.leader();
-    let healthy = cluster.addrs()[successor];
-    let dead = Document::new("ORDERS", "dead").lease_secs(15);
-    dead.register().expect_eventually(cluster.addrs()[frozen], 204);
-    until("the instance is overdue", || {
-        let application = Request::get("/api/applications/ORDERS").expect(healthy).value();
-        if application["counts"]["silent"] == 1 { Ok(()) } else { Err(application.to_string()) }
-    });
-    let successor_id = cluster.nodes[successor].spec.id.to_string();
-    run_ok(&["cluster", "transfer-leader", &successor_id, "--urls", &format!("http://{healthy}")]);
-    // The new leader verifies every path when this lease becomes overdue, after 4 s. The election may count as a stall,
-    // which gives the dead client 3 s to retry. A leader that ignored its predecessor's mark would need 10 s.
-    let marker = Document::new("MAIL", "marker").lease_secs(LEASE_SECS);
-    marker.register().expect_eventually(healthy, 204);
-    marker.read().expect_eventually(healthy, 404);
-
-    cluster.nodes[frozen].pause();
-    assert_eq!(dead.read().expect(healthy).status, 200, "it expired before the fault");
-    dead.read().expect_eventually(healthy, 404);
-}
-
-#[test]
-fn closed_port_and_disabled_holds_hold_nothing() {
-    for lease_holds in [true, false] {
-        let mut cluster = Cluster::start_with(3, &["--lease-holds", &lease_holds.to_string()]);
-        let failed = cluster.follower();
-        let healthy = cluster.addrs()[(failed + 1) % 3];
-        let dead = register("dead", cluster.addrs()[failed]);
-        dead.read().expect_eventually(healthy, 200);
-        if lease_holds {
-            cluster.nodes[failed].kill();
-        } else {
-            cluster.nodes[failed].pause();
-        }
-        dead.read().expect_eventually(healthy, 404);
-    }
 }
 
 #[test]

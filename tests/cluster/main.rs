@@ -51,7 +51,6 @@ mod replacement_advice;
 mod replication;
 mod run;
 mod secured;
-mod self_preservation;
 mod setup;
 mod single_node;
 mod sites;

@@ -6,6 +6,7 @@
 //! most one leader, and all nodes have the same state. [`lease_model`] checks self-preservation,
 //! [`path_model`] the other holds, [`probe_model`] probes, [`staleness_model`] the staleness that nodes report, and
 //! [`caller_model`] what Spring clients experience. [`fault_kinds`] lists the faults, and [`scenario`] the clusters.
+//! [`lease_scripts`] has an example of each lease rule.
 //!
 //! Run it with `tests/sim/run.sh`, which makes an optimized, deterministic build:
 //! - `SIM_SEEDS=1000` sets the number of seeds, or `SIM_HOURS=100` the total simulated time.
@@ -30,6 +31,7 @@ mod host;
 mod invariants;
 mod latest_reports;
 mod lease_model;
+mod lease_scripts;
 #[cfg(feature = "injected-bugs")]
 mod mutations;
 mod network;
@@ -37,6 +39,7 @@ mod path_model;
 mod probe_model;
 mod provisional_limit;
 mod scenario;
+mod scripted_cluster;
 mod spring_client;
 mod staleness_model;
 mod sticky_client;

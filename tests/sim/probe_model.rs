@@ -127,6 +127,8 @@ struct Connection {
 #[derive(Default)]
 struct ModelState {
     instances: [ProbedInstance; INSTANCES],
+    /// The ports of a [scripted cluster](super::scripted_cluster), which this model does not check.
+    scripted_ports: BTreeMap<SocketAddr, PortState>,
     foreign_probes: Vec<SocketAddr>,
     /// The highest log index that a node has been seen to apply.
     index: u64,
@@ -148,6 +150,10 @@ impl ProbeModel {
             instance.connection.take_if(|connection| connection.node == node);
         }
         Arc::new(SimInstanceConnector { model: self.clone(), node })
+    }
+
+    pub fn set_scripted_port(&self, address: SocketAddr, port: PortState) {
+        lock(&self.0).scripted_ports.insert(address, port);
     }
 
     pub fn spawn(
@@ -504,17 +510,26 @@ struct SimInstanceConnector {
 impl InstanceConnector for SimInstanceConnector {
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, ProbeResult> {
         let mut state = lock(&self.model.0);
+        if let Some(port) = state.scripted_ports.get(&address) {
+            return port.connect();
+        }
         let Some(index) = (0..INSTANCES).find(|index| address_of(*index) == address) else {
             state.foreign_probes.push(address);
             return Box::pin(pending());
         };
         let instance = &mut state.instances[index];
-        let result = match instance.port {
+        instance.baselines.extend((instance.port == PortState::Accepting).then_some(self.node));
+        instance.port.connect()
+    }
+}
+
+impl PortState {
+    fn connect(self) -> BoxFuture<'static, ProbeResult> {
+        let result = match self {
             PortState::Accepting => ProbeResult::Accepted,
             PortState::Refusing => ProbeResult::Refused,
             PortState::Dropping => return Box::pin(pending()),
         };
-        instance.baselines.extend((result == ProbeResult::Accepted).then_some(self.node));
         Box::pin(async move {
             sleep(Duration::from_millis(1)).await;
             result

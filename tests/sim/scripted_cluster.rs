@@ -1,0 +1,213 @@
+//! A simulated cluster without background load, which a test drives step by step. Its services renew at fixed nodes,
+//! and never register again, so that a wrong expiry stays visible.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{Method, Request, header};
+use rs_registry::raft::Role;
+use rs_registry_core::registry::Registry;
+use rs_registry_support::runtime::simulate;
+use serde_json::{Value, json};
+use tokio::sync::oneshot::{self, Receiver};
+
+use super::bug_injection::BugInjection;
+use super::host::{CpuAllocation, SimHost, SimResponse};
+use super::network::{NodeId, SimNetwork};
+use super::probe_model::{NETWORK, PortState};
+
+pub const INTERVAL_SECS: u64 = 5;
+pub const LEASE_SECS: u64 = 15;
+pub const HOLD_SECS: u64 = 60;
+pub const PROBES: (&str, &str) = ("probe_networks", NETWORK);
+const MAX_WAIT_MS: u64 = 10_000;
+
+struct Service {
+    app: &'static str,
+    /// Its index within the application.
+    id: usize,
+    address: SocketAddr,
+    /// The node that it uses, unless that one refuses connections.
+    node: NodeId,
+    is_silent: bool,
+    /// Dropping this would cancel the request.
+    last_heartbeat: Option<Receiver<SimResponse>>,
+}
+
+pub struct ScriptedCluster {
+    now_ms: u64,
+    network: SimNetwork,
+    hosts: Vec<SimHost>,
+    services: Vec<Service>,
+}
+
+impl ScriptedCluster {
+    /// Node 1 is the first leader.
+    pub fn start(size: NodeId, settings: &[(&'static str, &str)]) -> Self {
+        simulate(1);
+        let mut settings: Vec<_> = settings.iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
+        settings.push(("self_preservation_longest_hold_ms", (HOLD_SECS * 1000).to_string()));
+        let nodes = Vec::from_iter(1..=size);
+        let network = SimNetwork::new(1);
+        let hosts = nodes
+            .iter()
+            .map(|id| SimHost::new(*id, &nodes, &network, *id, BugInjection::None, &settings))
+            .collect();
+        let mut cluster = Self { now_ms: 0, network, hosts, services: Vec::new() };
+        cluster.hosts.iter_mut().for_each(SimHost::start);
+        cluster.run_secs(5);
+        assert_eq!(cluster.leader(), 1);
+        cluster
+    }
+
+    /// Adds instances to an application, and returns just after a heartbeat of every service.
+    pub fn deploy(&mut self, app: &'static str, count: usize, node: NodeId) {
+        for _ in 0..count {
+            let address = (Ipv4Addr::new(127, 2, 0, 100 + self.services.len() as u8), 8080).into();
+            self.register(app, address, node);
+        }
+        self.run_secs(2);
+        self.run_until("a heartbeat", |cluster| cluster.now_ms % (INTERVAL_SECS * 1000) == 300);
+    }
+
+    /// Adds an instance at the address of another application's first.
+    pub fn deploy_at_address_of(&mut self, app: &'static str, other_app: &str) {
+        let other = self.services.iter().find(|service| service.app == other_app).expect("a service");
+        self.register(app, other.address, other.node);
+    }
+
+    fn register(&mut self, app: &'static str, address: SocketAddr, node: NodeId) {
+        let id = self.services.iter().filter(|service| service.app == app).count();
+        self.network.probes().set_scripted_port(address, PortState::Accepting);
+        let document = json!({"instance": {
+            "instanceId": id.to_string(), "app": app, "hostName": "host", "ipAddr": address.ip(), "status": "UP",
+            "port": {"$": address.port(), "@enabled": "true"}, "dataCenterInfo": {"name": "MyOwn"},
+            "leaseInfo": {"durationInSecs": LEASE_SECS, "renewalIntervalInSecs": INTERVAL_SECS},
+        }});
+        let response = self.call(node, Method::POST, &format!("/eureka/apps/{app}"), document.to_string());
+        assert_eq!(response.status, 204);
+        self.services.push(Service { app, id, address, node, is_silent: false, last_heartbeat: None });
+    }
+
+    /// Stops the heartbeats of these instances, and sets their ports.
+    pub fn silence(&mut self, app: &str, ids: Range<usize>, port: PortState) {
+        self.set_state(app, ids, port, true);
+    }
+
+    pub fn resume(&mut self, app: &str, ids: Range<usize>) {
+        self.set_state(app, ids, PortState::Accepting, false);
+    }
+
+    fn set_state(&mut self, app: &str, ids: Range<usize>, port: PortState, is_silent: bool) {
+        for service in
+            self.services.iter_mut().filter(|service| service.app == app && ids.contains(&service.id))
+        {
+            service.is_silent = is_silent;
+            self.network.probes().set_scripted_port(service.address, port);
+        }
+    }
+
+    pub fn node(&mut self, id: NodeId) -> &mut SimHost {
+        &mut self.hosts[id as usize - 1]
+    }
+
+    pub fn freeze(&mut self, id: NodeId) {
+        self.node(id).set_cpu(CpuAllocation::Paused);
+    }
+
+    /// Kills these nodes, and starts them again after `secs`.
+    pub fn stop_for(&mut self, nodes: &[NodeId], secs: u64) {
+        nodes.iter().for_each(|id| self.node(*id).kill());
+        self.run_secs(secs);
+        nodes.iter().for_each(|id| self.node(*id).start());
+    }
+
+    /// Waits until a running leader has a quorum.
+    pub fn leader(&mut self) -> NodeId {
+        self.run_until("a leader", |cluster| cluster.hosts.iter().any(is_working_leader));
+        self.hosts.iter().find(|host| is_working_leader(host)).expect("a leader").id
+    }
+
+    pub fn with_registry<T>(&mut self, read: impl FnOnce(&Registry) -> T) -> T {
+        let leader = self.leader();
+        self.node(leader).machine().expect("a running leader").with_registry(read)
+    }
+
+    /// The number of listed instances.
+    pub fn listed(&mut self, app: &str) -> usize {
+        self.with_registry(|registry| {
+            registry.registrations().filter(|(key, _)| key.app.as_str() == app).count()
+        })
+    }
+
+    /// Queries the leader.
+    pub fn get_text(&mut self, path: &str) -> String {
+        let leader = self.leader();
+        let response = self.call(leader, Method::GET, path, String::new());
+        assert_eq!(response.status, 200, "{path}: {response:?}");
+        String::from_utf8(response.body.to_vec()).expect("text")
+    }
+
+    pub fn get(&mut self, path: &str) -> Value {
+        serde_json::from_str(&self.get_text(path)).expect("JSON")
+    }
+
+    fn call(&mut self, node: NodeId, method: Method, path: &str, body: String) -> SimResponse {
+        let mut response = send(self.node(node), method, path, body);
+        self.run_until(path, |_| !response.is_empty());
+        response.try_recv().expect("a response")
+    }
+
+    pub fn run_secs(&mut self, secs: u64) {
+        self.run_ms(secs * 1000);
+    }
+
+    pub fn run_ms(&mut self, duration_ms: u64) {
+        (0..duration_ms).for_each(|_| self.step());
+    }
+
+    fn run_until(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) {
+        let deadline_ms = self.now_ms + MAX_WAIT_MS;
+        while !is_done(self) {
+            assert!(self.now_ms < deadline_ms, "timed out waiting for {what}");
+            self.step();
+        }
+    }
+
+    fn step(&mut self) {
+        self.now_ms += 1;
+        if self.now_ms.is_multiple_of(INTERVAL_SECS * 1000) {
+            self.send_heartbeats();
+        }
+        self.network.deliver(self.now_ms);
+        self.hosts.iter_mut().for_each(|host| host.step(self.now_ms));
+    }
+
+    fn send_heartbeats(&mut self) {
+        for service in self.services.iter_mut().filter(|service| !service.is_silent) {
+            let running = self.hosts.iter().filter(|host| host.is_running());
+            let host = running.min_by_key(|host| host.id != service.node);
+            let path = format!("/eureka/apps/{}/{}", service.app, service.id);
+            service.last_heartbeat = host.map(|host| send(host, Method::PUT, &path, String::new()));
+        }
+    }
+}
+
+fn is_working_leader(host: &SimHost) -> bool {
+    host.is_healthy()
+        && host.status().is_some_and(|status| {
+            status.role == Role::Leader
+                && status.applied_term == status.term
+                && status.last_contact < status.unresponsive_after
+        })
+}
+
+fn send(host: &SimHost, method: Method, path: &str, body: String) -> Receiver<SimResponse> {
+    let request =
+        Request::builder().method(method).uri(path).header(header::CONTENT_TYPE, "application/json");
+    let (reply, response) = oneshot::channel();
+    host.serve(request.body(Body::from(body)).expect("a request"), None, Arc::default(), reply);
+    response
+}
