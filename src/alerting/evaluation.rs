@@ -16,7 +16,7 @@ use rs_registry_core::view::{AppView, View};
 use super::alert::{
     ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, application_silence_key, plural, scope,
 };
-use super::early_removals::RecentExpiries;
+use super::early_removals::{Lateness, RecentExpiries};
 use super::failure_domains::{FailureDomains, Preservation};
 use super::holds::HoldEstimator;
 use super::overview::{overview, row, with_history};
@@ -88,6 +88,8 @@ pub struct InstanceReport {
 pub(super) struct Tally {
     pub registered: usize,
     pub healthy: usize,
+    /// The instances of an application that would still be healthy if probes had not removed them.
+    pub removed_early: usize,
     pub overdue: usize,
     /// The instances that are overdue, `DOWN`, or expired and not replaced.
     pub failed: usize,
@@ -152,6 +154,10 @@ impl InstanceReport {
                 && !clock.has_missed_heartbeats(instance.instance);
         }
         for app in &applications {
+            if let Some(tally) = tallies.get_mut(&(APPLICATION_LABEL, app.name)) {
+                tally.removed_early =
+                    app.early_removals.iter().filter(|removal| removal.lateness != Lateness::Overdue).count();
+            }
             for vacancy in &app.missing {
                 for scope in scan::scopes(app.name, vacancy.zone.as_deref(), &vacancy.ip_addr) {
                     tallies.entry(scope).and_modify(|tally| tally.failed += 1);

@@ -114,10 +114,11 @@ impl Notifier {
             // Its record defers the alerts of all applications, so keeping it open would hide their outages.
             let must_end_promptly = last.kind == AlertKind::HeartbeatsLost.as_str();
             let unchanged = earlier.filter(|earlier| earlier.notified_ms == record.notified_ms);
+            let tally = scope(last).map(|scope| evaluation.instances.tally(scope)).unwrap_or_default();
             let announcement = unchanged.unwrap_or_else(|| Announcement {
                 notified_ms: record.notified_ms,
                 severity: last.severity,
-                healthy: scope(last).map_or(0, |scope| evaluation.instances.tally(scope).healthy),
+                healthy: tally.healthy + tally.removed_early,
                 is_flapping: has_recurred && !record.is_downgraded && !must_end_promptly,
             });
             self.announcements.insert(key.to_owned(), announcement);

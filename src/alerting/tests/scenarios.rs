@@ -377,8 +377,8 @@ const ENDINGS: &[Scenario] = &[
         name: "five of six die and expire",
         steps: &[
             (|w| { w.start("A", "abcdef", Up); w.kill("A", "abcde"); w.holds_leases = true; }, 3 * MINUTE, &["warning degraded A"]),
-            (|w| w.holds_leases = false, 59 * MINUTE, &["warning degraded A"]),
-            (NOTHING, 5 * MINUTE, &[]),
+            (|w| w.holds_leases = false, 56 * MINUTE, &["warning degraded A"]),
+            (NOTHING, 8 * MINUTE, &[]),
         ],
         notifications: &["Started warning: A has 1 of 6 instances healthy", "Dropped warning: A has 1 of 6 instances healthy"],
     },
