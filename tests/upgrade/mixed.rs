@@ -1,5 +1,8 @@
 //! Mixed-version clusters, with each version acting as leader and sending snapshots to the other.
 
+use std::thread;
+use std::time::Duration;
+
 use rs_registry_testkit::{Cluster, NodeBinary, Request, applications, until};
 
 use super::versions::{
@@ -67,6 +70,31 @@ fn assert_replicates(cluster: &mut Cluster, leader: usize, lagging: usize, app: 
     let registries: Vec<_> = addrs.into_iter().map(applications).collect();
     assert!(registries[0].contains_key(app));
     assert!(registries.iter().all(|other| *other == registries[0]), "{app}: {registries:?}");
+}
+
+#[test]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
+fn released_nodes_apply_a_gap_to_the_same_state() {
+    let mut cluster = start_released(&STABLE_LEADER);
+    cluster.nodes[0].restart_with(NodeBinary::Current);
+    transfer_leadership(&mut cluster, 0);
+    let addrs = cluster.addrs();
+    // This node misses the writes, so only the current version can lead after the gap.
+    cluster.nodes[1].kill();
+    run_workload(&addrs[..1], "BEFORE", ROUNDS);
+    cluster.kill_together(&[0, 2]);
+    // The length of the gap, not a wait for a condition.
+    thread::sleep(Duration::from_secs(6));
+    cluster.nodes[0].start();
+    cluster.nodes[1].start();
+    cluster.nodes[0].wait_for_log("quorum restored; holding leases");
+    cluster.nodes[2].start();
+    cluster.nodes[2].wait_ready();
+
+    transfer_leadership(&mut cluster, 1);
+    run_workload(&addrs, "AFTER", ROUNDS);
+    assert_no_divergence(&mut cluster);
+    cluster.assert_states_equal();
 }
 
 /// A setting that a release does not report must not count as a difference.
