@@ -205,18 +205,22 @@ fn path_model_detects_a_floor_that_counts_replaced_instances() {
     assert_detects(InjectedBug::CountsReplacedInstances, &scenario, "above the floor");
 }
 
+/// The election restarts the leases, so some are still listed after they have lapsed.
 #[test]
 fn path_model_detects_holds_of_lapsed_leases() {
-    for fault in [FaultKind::PauseAfterElection, FaultKind::PauseAfterStall] {
-        let scenario = Scenario::scripted(LEASE_HOLDS, [(fault, 25_000..35_000)]);
-        assert_detects(InjectedBug::HoldsLapsedLeases, &scenario, "had lapsed before");
-    }
+    let script =
+        [(FaultKind::TransferLeadership, 25_000..26_000), (FaultKind::Pause(Follower), 32_000..42_000)];
+    assert_detects(
+        InjectedBug::HoldsLapsedLeases,
+        &Scenario::scripted(LEASE_HOLDS, script),
+        "had lapsed before",
+    );
 }
 
 #[test]
 fn caller_model_detects_unheld_leases_after_a_gap() {
     for nodes in [Majority, All] {
-        let script = repeat(2, 30_000, &[(FaultKind::CutPower(nodes), 8000..21_000)]);
+        let script = repeat(2, 30_000, &[(FaultKind::CutPower(nodes), 8000..18_500)]);
         assert_detects(
             InjectedBug::IgnoresGaps,
             &Scenario::scripted(LEASE_HOLDS, script),

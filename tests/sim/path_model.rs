@@ -108,7 +108,7 @@ struct PathLease {
     may_be_held: bool,
     /// Before the lease lapsed, some node may have been unreachable. Or there was a gap.
     may_hang: bool,
-    /// The last election or slow write before the lease lapsed.
+    /// The last election or slow write before the lease was overdue.
     interrupted_ms: Option<u64>,
 }
 
@@ -117,10 +117,14 @@ impl PathLease {
         self.heartbeat.lease_ms * 2 / 3
     }
 
-    /// When the lease is overdue by one more interval. An interruption restarts the time until it is overdue.
+    /// Only time in which the cluster accepts renewals counts, so an interruption can restart the period.
+    fn latest_overdue_ms(&self) -> u64 {
+        self.heartbeat.acknowledged_ms.max(self.interrupted_ms.unwrap_or(0)) + self.overdue_after_ms()
+    }
+
+    /// When the lease is overdue, and has been silent for one interval more than that takes.
     fn lapsed_ms(&self) -> u64 {
-        let overdue_ms = self.interrupted_ms.unwrap_or(0) + self.overdue_after_ms();
-        overdue_ms.max(self.heartbeat.acknowledged_ms + self.heartbeat.lease_ms)
+        self.latest_overdue_ms().max(self.heartbeat.acknowledged_ms + self.heartbeat.lease_ms)
     }
 
     fn is_healthy(&self, now_ms: u64) -> bool {
@@ -313,7 +317,9 @@ impl PathState {
             if now_ms >= lease.lapsed_ms() + lag_ms && !may_back_off {
                 continue;
             }
-            if self.disturbed.last_ms >= lease.heartbeat.sent_ms {
+            if self.disturbed.last_ms >= lease.heartbeat.sent_ms
+                && now_ms < lease.latest_overdue_ms() + lag_ms
+            {
                 lease.interrupted_ms = Some(self.disturbed.last_ms);
             }
             let mut path_faults = lease.heartbeat.path.iter().filter_map(|part| self.broken.get(part));
