@@ -36,7 +36,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::config::{CommaList, ProbeNetwork};
 use crate::raft::Consensus;
-use crate::raft::propose::{ClientConnection, Proposer, SLOW_WRITE_THRESHOLD};
+use crate::raft::propose::{Proposer, SLOW_WRITE_THRESHOLD};
 use crate::state_machine::StateMachine;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -112,23 +112,15 @@ impl Prober {
         lock(&self.targets).coverage()
     }
 
-    /// Call this after a successful renewal.
-    pub fn record_heartbeat(
-        &self,
-        connection: &ClientConnection,
-        heartbeats: &ConnectionHeartbeats,
-        key: &InstanceKey,
-    ) {
+    /// Call this after a successful renewal. Returns true once per connection: when its end becomes a reason to probe.
+    pub fn record_heartbeat(&self, connection: &ConnectionHeartbeats, key: &InstanceKey) -> bool {
         let view = self.machine.view();
-        let Some(app) = view.application(&key.app) else { return };
-        if let Some((id, instance)) = app.instance_with_id(key.id.as_str()) {
-            // The view's names, so that the connection does not retain copies.
-            let key = InstanceKey::new(app.name().clone(), id.clone());
-            let is_first_reuse = heartbeats.record(key, instance.renew_seq());
-            if is_first_reuse {
-                connection.enable_keepalive();
-            }
-        }
+        let Some(app) = view.application(&key.app) else { return false };
+        let Some((id, instance)) = app.instance_with_id(key.id.as_str()) else { return false };
+        // The view's names, so that the connection does not retain copies.
+        let is_first_reuse =
+            connection.record(InstanceKey::new(app.name().clone(), id.clone()), instance.renew_seq());
+        is_first_reuse && lock(&self.targets).address_of(&key.app, instance.registration()).is_ok()
     }
 
     /// Call this when a connection has ended, unless this node closed it in order to stop.

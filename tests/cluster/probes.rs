@@ -155,10 +155,18 @@ fn keepalive_connections(addr: SocketAddr) -> usize {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc/net/tcp")]
-fn only_a_reused_heartbeat_connection_gets_tcp_keepalive() {
+fn tcp_keepalive_needs_a_reused_connection_of_a_probed_instance_that_tolerates_a_reset() {
     let cluster = Cluster::start_with(1, &["--probe-networks", PROBED_ADDRESS]);
     let addr = cluster.addrs()[0];
     let service = Service::start("ORDERS", "a", addr);
+    let outside = Service::listen("ORDERS", "outside", OTHER_ADDRESS);
+    outside.document.register().expect_eventually(addr, 204);
+    let _unprobed = outside.renew_on_connection(addr, 2);
+    let mut go_connection = service.renew_on_connection(addr, 1);
+    go_connection
+        .send(&service.document.renew().header("user-agent", "Go-http-client/1.1").bytes(addr))
+        .expect("send");
+    assert_eq!(go_connection.receive("PUT").expect("a response").status, 200);
     let _connections = [0, 1, 2].map(|heartbeats| service.renew_on_connection(addr, heartbeats));
     until("one connection has keepalive", || match keepalive_connections(addr) {
         1 => Ok(()),

@@ -21,7 +21,6 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rs_registry::probes::{ConnectionHeartbeats, InstanceConnector};
 use rs_registry::raft::Role;
-use rs_registry::raft::propose::ClientConnection;
 use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, ProbeResult};
 use rs_registry_support::runtime::lock;
 use serde_json::json;
@@ -311,7 +310,7 @@ impl ModelState {
             for _ in std::mem::replace(&mut connection.reported, connection.heartbeats)..connection.heartbeats
             {
                 host.with_prober(|prober| {
-                    prober.record_heartbeat(&ClientConnection::default(), &connection.at_node, &key(index))
+                    prober.record_heartbeat(&connection.at_node, &key(index));
                 });
             }
             if connection.is_closed {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
+use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, StatusCode};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
@@ -65,7 +66,10 @@ pub(crate) async fn renew(
             if origin == Origin::Client
                 && let Some((prober, heartbeats, key)) = probed
             {
-                prober.record_heartbeat(&arrival.connection.client.connection, heartbeats, &key);
+                let is_newly_watched = prober.record_heartbeat(heartbeats, &key);
+                if is_newly_watched && resends_after_reset(&request) {
+                    arrival.connection.client.connection.enable_keepalive();
+                }
             }
             empty(StatusCode::OK)
         }
@@ -77,6 +81,12 @@ pub(crate) async fn renew(
         CommandOutcome::Conflict(None) => empty(StatusCode::CONFLICT),
         _ => empty(StatusCode::NOT_FOUND),
     })
+}
+
+/// A keepalive timeout during a brief network fault resets the client's next request. Go's `net/http` does not resend a
+/// PUT, so it would lose that heartbeat.
+fn resends_after_reset(request: &Request) -> bool {
+    !request.headers().get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Go-http-client/"))
 }
 
 /// `DELETE apps/{app}/{id}`: deregisters an instance.
