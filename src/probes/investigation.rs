@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    AppName, Author, InstanceId, InstanceKey, LogTime, ProbeEvidence, ProbeResult, ProbeStreak, Registry,
-    Status, WitnessCount,
+    AppName, Author, CommandOutcome, InstanceId, InstanceKey, LogTime, ProbeEvidence, ProbeResult,
+    ProbeStreak, Registry, Status, WitnessCount,
 };
 use rs_registry_support::runtime::lock;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -285,13 +285,18 @@ impl<'p> Investigation<'p> {
             candidates.iter().map(|candidate| (candidate.key.clone(), candidate.renew_seq)).collect();
         let author = Author { reason: evidence.to_string().into(), ..Author::default() };
         let submission = Submission::Evidence(&[Command::Expire { leases }], &author);
-        if let Err(error) = self.prober.proposer.propose(submission).await {
-            tracing::warn!(%error, app = %self.app, "failed to end leases after probes; will retry");
-            return;
-        }
+        let outcomes = match self.prober.proposer.propose(submission).await {
+            Ok(batch) => batch.outcomes,
+            Err(error) => {
+                tracing::warn!(%error, app = %self.app, "failed to end leases after probes; will retry");
+                return;
+            }
+        };
+        // The leader and the node of the heartbeat connection can both find the same dead instance.
+        let [CommandOutcome::Expired(ended @ 1..)] = outcomes[..] else { return };
+        self.prober.machine.metrics().probes.expirations.inc_by(ended.into());
         for Candidate { key, target, silent_ms, .. } in candidates {
             if self.prober.machine.with_registry(|registry| registry.get(key).is_none()) {
-                self.prober.machine.metrics().probes.expirations.inc();
                 tracing::info!(instance = %key, address = %target.address(), reason = %evidence, silent_ms, "probe ended a lease");
             }
         }
