@@ -149,7 +149,12 @@ fn read(
 ) -> anyhow::Result<u8> {
     let client = args.nodes.client()?;
     let runtime = crate::cli::runtime()?;
-    let source = runtime.block_on(ReadSource::ready_node(&client));
+    let source = if args.app.as_deref() == Some("holds") {
+        // Holds depend on the leader's probes.
+        runtime.block_on(ReadSource::leader(&client))
+    } else {
+        runtime.block_on(ReadSource::ready_node(&client))
+    };
     runtime.block_on(command(&source.client, args))?;
     Ok(0)
 }

@@ -33,7 +33,7 @@ impl ReadSource {
             && !status.is_leader()
         {
             print_to_stderr(&format!(
-                "note: cannot reach the leader, so the removal time and the last probe are those of node {}",
+                "note: cannot reach the leader, so removal times and probe results are those of node {}",
                 status.node_id
             ));
         }
