@@ -137,6 +137,18 @@ class Crash(Scenario):
         await sleep(RECOVERY_SECS)
 
 
+class MajorityCrash(Scenario):
+    name = "majority-crash"
+
+    async def deploy(self) -> None:
+        await self.fleet.start_services(self.caller_host, APPLICATIONS * 2)
+        await self.fleet.start_staggered_services(self.spare_host, sorted(APPLICATIONS * 4))
+
+    async def run(self) -> None:
+        await self.fleet.kill(self.spare_host)
+        await sleep(15 * MINUTE)
+
+
 class CrashInLargeFleet(Scenario):
     """Too few of the fleet's heartbeats stop for the self-preservation of a whole registry."""
 
@@ -172,13 +184,14 @@ class MajorityPowerLoss(Scenario):
     """Only five instances register, which is too few for rs-registry's self-preservation."""
 
     name = "majority-power-loss"
+    lost_node_count = 2
 
     async def deploy(self) -> None:
         self.fleet.callers_register = False
         await self.fleet.start_services(self.caller_host, SINGLE_INSTANCE_APPLICATIONS[:5])
 
     async def run(self) -> None:
-        majority = self.registry.nodes[:2]
+        majority = self.registry.nodes[: self.lost_node_count]
         for node in majority:
             self.network.isolate(node)
             await node.kill_processes()
@@ -187,6 +200,16 @@ class MajorityPowerLoss(Scenario):
             self.network.connect(node)
             await self.registry.start_node(node)
         await sleep(RECOVERY_SECS)
+
+
+class RegistryPowerLoss(MajorityPowerLoss):
+    """All registry hosts lose power, and the services keep running."""
+
+    name = "registry-power-loss"
+    lost_node_count = 3
+
+    async def deploy(self) -> None:
+        await self.fleet.start_staggered_services(self.caller_host, SINGLE_INSTANCE_APPLICATIONS)
 
 
 class QuorumLoss(Scenario):
@@ -238,12 +261,14 @@ SCENARIOS: list[type[Scenario]] = [
     PowerLoss,
     HostLoss,
     ZoneLoss,
+    MajorityCrash,
     CrashInLargeFleet,
     CutOffCallers,
     FrozenNode,
     Pause,
     Crash,
     MajorityPowerLoss,
+    RegistryPowerLoss,
     QuorumLoss,
     PartitionWithLocalUrl,
     PartitionWithAllUrls,
