@@ -134,7 +134,7 @@ pub struct LeaseModel {
     may_be_active_until_ms: BTreeMap<Scope, u64>,
     /// When a renewal last committed.
     committed_ms: u64,
-    /// From the last commit before a possible gap until commits have resumed for good.
+    /// From the last commit before a possible gap until a leader is stable again.
     gap_ms: Range<u64>,
     majority_down_ms: Option<u64>,
     /// When the probed application last had only one instance, whose hold outlasts a run.

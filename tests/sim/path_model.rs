@@ -480,6 +480,12 @@ impl PathState {
         }
         if now_ms >= self.committed_ms + MIN_GAP_MS {
             self.gaps.record_period(self.committed_ms, now_ms);
+            // Nothing can record the end of a fault during a gap.
+            for faults in self.broken.values_mut() {
+                if faults.last_ms + DETECTION_LAG_MS >= self.committed_ms {
+                    faults.record_period(self.committed_ms, now_ms);
+                }
+            }
         }
     }
 }

@@ -73,7 +73,7 @@ pub enum PortState {
     Dropping,
 }
 
-/// Replaces the random incidents: at [`SCRIPTED_INCIDENT_MS`], the last `victims` instances stop renewing for good.
+/// Replaces the random incidents: at [`SCRIPTED_INCIDENT_MS`], the last `victims` instances stop renewing permanently.
 #[derive(Debug, Clone, Copy)]
 pub struct ScriptedIncident {
     pub victims: usize,
