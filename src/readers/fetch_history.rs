@@ -17,7 +17,9 @@ mod tests;
 
 use std::time::Duration;
 
-/// Timestamp resolution. A `u32` of ticks covers more than a year.
+use rs_registry_support::runtime::millis;
+
+/// Timestamp resolution.
 const TICK: Duration = Duration::from_millis(10);
 /// Fetches this close together count as one: a delta hash mismatch triggers an immediate full fetch.
 const BURST_WINDOW: Duration = Duration::from_millis(250);
@@ -39,9 +41,9 @@ pub(crate) const SINGLE_PROCESS_HISTORY_LEN: usize = 3;
 const MIN_HISTORY_LEN: usize = 2 * MAX_PROCESSES + 1;
 const MAX_HISTORY_LEN: usize = 100;
 
-/// Time since the tracker was created, in [`TICK`]s.
+/// Time since the tracker was created, in [`TICK`]s. A fetch from another node can be earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Tick(u32);
+pub(crate) struct Tick(i64);
 
 /// A fully delivered read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,17 +84,17 @@ pub(crate) struct FetchHistory(Vec<FetchRecord>);
 
 impl Tick {
     pub(crate) fn after(elapsed: Duration) -> Self {
-        // Wraps after more than a year; differences use wrapping arithmetic.
-        Self((elapsed.as_millis() / TICK.as_millis()) as u32)
+        Self(i64::try_from(elapsed.as_millis() / TICK.as_millis()).unwrap_or(i64::MAX))
     }
 
     pub(crate) fn before(self, duration: Duration) -> Self {
-        Self(self.0.wrapping_sub(Self::after(duration).0))
+        Self(self.0.saturating_sub(Self::after(duration).0))
     }
 
     /// Saturates at zero if `earlier` is later.
     pub(crate) fn since(self, earlier: Self) -> Duration {
-        TICK * self.0.wrapping_sub(earlier.0).cast_signed().max(0).cast_unsigned()
+        let ticks = self.0.saturating_sub(earlier.0).max(0).cast_unsigned();
+        Duration::from_millis(ticks.saturating_mul(millis(TICK)))
     }
 }
 
@@ -112,7 +114,7 @@ impl FetchRecord {
     }
 
     fn ended(&self) -> Tick {
-        Tick(self.started.0.wrapping_add(self.duration_ticks.into()))
+        Tick(self.started.0.saturating_add(self.duration_ticks.into()))
     }
 
     fn end_at(&mut self, ended: Tick) {

@@ -277,7 +277,7 @@ fn reader_size_is_small() {
     // Includes the fetch history.
     let size = size_of::<TrackedReader>()
         + fetch_history::SINGLE_PROCESS_HISTORY_LEN * size_of::<fetch_history::FetchRecord>();
-    assert!(size <= 192, "{size}");
+    assert!(size <= 264, "{size}");
 }
 
 proptest! {

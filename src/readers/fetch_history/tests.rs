@@ -151,12 +151,14 @@ fn periodic_polling_is_detected_within_three_fetches() {
 }
 
 #[test]
-fn tick_counter_may_wrap() {
-    let mut history = FetchHistory::default();
-    for started in [u32::MAX - 50, 49, 149] {
-        history.add(FetchRecord::new(Tick(started), Tick(started), false, 1), IdentifiedBy::Cookie, true);
+fn age_is_exact_after_years_of_uptime() {
+    let fetched = Tick::after(Duration::from_secs(1));
+    for days in [240, 250, 500, 3650] {
+        let age = Duration::from_secs(days * 86_400);
+        let now = Tick::after(age + Duration::from_secs(1));
+        assert_eq!(now.since(fetched), age);
+        assert_eq!(fetched.since(fetched.before(age)), age);
     }
-    assert_eq!(history.interval(IdentifiedBy::Cookie), Some(Duration::from_secs(1)));
     assert_eq!(Tick(5).since(Tick(7)), Duration::ZERO);
 }
 
