@@ -438,7 +438,7 @@ tests:
     interval: 15s
     input_series:
       - series: rs_registry_certificate_end_time_seconds{job="r", instance="a"}
-        values: 86400x60
+        values: 518400x60
     promql_expr_test:
       - expr: *firing
         eval_time: 10m

@@ -393,7 +393,7 @@ groups:
             rs-registry cluster status names the largest application. Stop a faulty client, or add memory.
 
       - alert: RsRegistryCertificateEndsSoon
-        expr: rs_registry_certificate_end_time_seconds - time() < 30 * 24 * 3600 >= 3 * 24 * 3600
+        expr: rs_registry_certificate_end_time_seconds - time() < 30 * 24 * 3600 >= 7 * 24 * 3600
         labels:
           severity: warning
         annotations:
@@ -404,7 +404,7 @@ groups:
             new CA to that file on every node.
 
       - alert: RsRegistryCertificateEnds
-        expr: rs_registry_certificate_end_time_seconds - time() < 3 * 24 * 3600
+        expr: rs_registry_certificate_end_time_seconds - time() < 7 * 24 * 3600
         labels:
           severity: critical
         annotations:

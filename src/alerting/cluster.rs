@@ -245,7 +245,7 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
         ),
         WarningKind::Certificate => (
             AlertKind::CertificateExpiry,
-            Severity::Warning,
+            Severity::Critical,
             "has an expiring certificate",
             "Renew the certificate.",
         ),

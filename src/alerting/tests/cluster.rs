@@ -60,7 +60,7 @@ fn each_condition_has_its_own_summary() {
         ),
         (
             |it| warn(it, WarningKind::Certificate, "peers", "23 h"),
-            Severity::Warning,
+            Severity::Critical,
             "Node 2 has an expiring certificate",
         ),
         (
