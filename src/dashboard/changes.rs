@@ -162,6 +162,7 @@ pub(crate) fn changes(
         now_ms,
         since_ms: history.since_ms(),
         next: page.next,
+        exact_next: page.next.map(|next| next.to_string()),
         changes: page.rows,
         gaps: api_gaps(history.gaps(page.oldest_ms, newest_ms)),
         is_disabled: false,
@@ -314,6 +315,7 @@ fn row(event: &Event) -> ChangeRow {
     let ids = repeats.map_or_else(|| Vec::from_iter(non_empty(&event.id)), |repeats| repeats.ids.clone());
     ChangeRow {
         seq: event.seq,
+        exact_seq: event.seq.to_string(),
         index: event.index(),
         at_ms: event.at_ms,
         first_ms: event.first_ms(),

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use rs_registry_testkit::{Cluster, night};
+use rs_registry_testkit::{Cluster, Document, night, run_ok};
 
 use super::{STABLE_LEADER_FLAGS, register_services, run_browser_script, script_params};
 
@@ -65,4 +65,28 @@ fn every_node_shows_the_same_night_after_a_restart() {
     }
     cluster.addrs().into_iter().for_each(night::wait_for_story);
     run_browser_script("night.js", &script_params(&cluster));
+}
+
+/// A restore raises the events' sequence numbers above 2^53. Events of one log entry then differ only in the last bits.
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn events_stay_distinct_after_a_restore() {
+    let mut cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    Document::new("OLD", "old-1").lease_secs(600).register().expect_eventually(addr, 204);
+    let backup = cluster.scratch("backup").display().to_string();
+    run_ok(&["backup", "--out", &backup, "--urls", &format!("http://{addr}")]);
+    let data_dir = cluster.scratch("restored");
+    let node = &mut cluster.nodes[0];
+    node.terminate();
+    node.spec.data_dir = data_dir;
+    run_ok(&[
+        "restore",
+        &format!("--in={backup}"),
+        &format!("--data-dir={}", node.spec.data_dir.display()),
+        "--node-id=1",
+        &format!("--initial-cluster={}", node.spec.initial_cluster),
+    ]);
+    node.restart();
+    run_browser_script("restored.js", &script_params(&cluster));
 }

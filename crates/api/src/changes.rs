@@ -15,6 +15,8 @@ pub struct ChangeList {
     pub since_ms: i64,
     /// Pass this as `before` to fetch the next page.
     pub next: Option<u64>,
+    /// `next` in decimal. After a restore, that number exceeds 2^53, which JavaScript cannot represent.
+    pub exact_next: Option<String>,
     pub changes: Vec<ChangeRow>,
     /// The periods within this page for which this node may lack events, newest first.
     pub gaps: Vec<HistoryGap>,
@@ -78,6 +80,8 @@ pub struct HistoryGap {
 pub struct ChangeRow {
     /// Identifies the row's newest event, on every node.
     pub seq: u64,
+    /// `seq` in decimal. After a restore, that number exceeds 2^53, which JavaScript cannot represent.
+    pub exact_seq: String,
     /// The log index of the newest event.
     pub index: u64,
     /// The time of the newest event.

@@ -11,7 +11,7 @@ import { EventList, sentenceLayout } from "./event_list.js";
 import { tableLayout } from "./event_table.js";
 import { FailureLine } from "./failure.js";
 import { timeZones } from "./format.js";
-import { HISTORY_DISABLED, describeHistoryStart } from "./history.js";
+import { HISTORY_DISABLED, describeHistoryStart, nextOf, seqOf } from "./history.js";
 
 /**
  * @typedef {import("./history.js").EventPage} EventPage
@@ -65,7 +65,7 @@ export class EventFeed {
   /** @type {Map<string, import("./history.js").Deployment>} Those of the older rows. */
   #olderDeployments = new Map();
   #now = 0;
-  /** @type {number | null} */
+  /** @type {bigint | null} */
   #cursor = null;
   #isStale = false;
   #probeSignature = signatureOf({});
@@ -149,14 +149,15 @@ export class EventFeed {
   /** @param {EventPage} page */
   #receiveNewest(page) {
     const previous = this.#newest;
-    const { next } = page;
+    const next = nextOf(page);
+    const newestSeq = previous?.changes[0] ? seqOf(previous.changes[0]) : 0n;
     const hasOlder = this.#olderRows.length > 0 || this.#olderRequest.isPending;
     // If more than a page of events arrived, the loaded rows no longer connect to the newest.
-    if (hasOlder && previous !== null && next !== null && next <= (previous.changes[0]?.seq ?? 0) + 1) {
-      this.#olderRows.unshift(...previous.changes.filter(({ seq }) => seq < next));
+    if (hasOlder && previous !== null && next !== null && next <= newestSeq + 1n) {
+      this.#olderRows.unshift(...previous.changes.filter((row) => seqOf(row) < next));
       this.#addOlderContext(previous);
       if (this.#olderRows.length > MAX_OLDER_ROWS && !this.#olderRequest.isPending) {
-        this.#cursor = this.#olderRows[MAX_OLDER_ROWS].seq + 1;
+        this.#cursor = seqOf(this.#olderRows[MAX_OLDER_ROWS]) + 1n;
         this.#olderRows.length = MAX_OLDER_ROWS;
       }
     } else {
@@ -170,7 +171,7 @@ export class EventFeed {
   #receiveOlder(page) {
     this.#olderRows.push(...page.changes);
     this.#addOlderContext(page);
-    this.#cursor = page.next;
+    this.#cursor = nextOf(page);
     this.#draw();
   }
 
@@ -181,7 +182,7 @@ export class EventFeed {
     this.#olderGaps = [...new Map([...this.#olderGaps, ...gaps].map((gap) => [gap.from_ms, gap])).values()];
   }
 
-  /** @param {number | null} cursor */
+  /** @param {bigint | null} cursor */
   #dropOlder(cursor) {
     this.#olderRequest.forget();
     this.#olderRows = [];

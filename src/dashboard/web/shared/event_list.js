@@ -7,7 +7,7 @@ import { create } from "./dom.js";
 import { KeyedChildren, setText } from "./elements.js";
 import { describeEvent, isAlertEnd } from "./event_text.js";
 import { count, dayAndSeconds, moment, shortId } from "./format.js";
-import { describeGap } from "./history.js";
+import { describeGap, seqOf } from "./history.js";
 
 /**
  * @typedef {import("./history.js").EventRow} EventRow
@@ -77,7 +77,7 @@ export class EventList {
     for (const event of events) {
       addGapsAfter(event.at_ms);
       const owners = deploymentsOf(event, deployments);
-      if (owners.length === 0) items.set(`${event.seq}`, event);
+      if (owners.length === 0) items.set(`${seqOf(event)}`, event);
       for (const deployment of owners) {
         const key = deploymentKey(deployment);
         const group = /** @type {DeploymentGroup} */ (items.get(key) ?? { deployment, events: [], isExpanded: this.#expanded.has(key), now });
@@ -88,7 +88,7 @@ export class EventList {
     addGapsAfter(-Infinity);
     this.#items.show([...items].slice(0, this.#maxRows).flatMap(([key, item]) => {
       const nested = "events" in item && item.isExpanded ? item.events : [];
-      return [[key, item], ...nested.map((event) => [`nested ${event.seq}`, event])];
+      return [[key, item], ...nested.map((event) => [`nested ${seqOf(event)}`, event])];
     }));
   }
 }

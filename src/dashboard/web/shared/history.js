@@ -7,7 +7,8 @@ import { moment } from "./format.js";
  * @typedef {{name: string, former: string | null, new: string | null}} FieldDiff
  *
  * @typedef {object} EventRow
- * @property {number} seq
+ * @property {number} seq Rounded after a restore: use `seqOf`.
+ * @property {string} [exact_seq] Older nodes omit it.
  * @property {number} at_ms
  * @property {number} first_ms
  * @property {string} kind
@@ -51,7 +52,8 @@ import { moment } from "./format.js";
  * @typedef {object} EventPage The response of `GET /api/changes`.
  * @property {number} now_ms
  * @property {number} since_ms
- * @property {number | null} next
+ * @property {number | null} next Rounded after a restore: use `nextOf`.
+ * @property {string | null} [exact_next] Older nodes omit it.
  * @property {EventRow[]} changes
  * @property {HistoryGap[]} [gaps] Older nodes omit it.
  * @property {boolean} [is_disabled]
@@ -83,6 +85,12 @@ import { moment } from "./format.js";
  * @property {{nodes: object}} cluster
  * @property {{quorum_lost: boolean, unavailable: object, fault_tolerance: number | null}} cluster_summary
  */
+
+/** @param {EventRow} row */
+export const seqOf = (row) => BigInt(row.exact_seq ?? row.seq);
+
+/** @param {EventPage} page */
+export const nextOf = (page) => (page.next === null ? null : BigInt(page.exact_next ?? page.next));
 
 export const HISTORY_DISABLED = "Event history is disabled on this node.";
 
