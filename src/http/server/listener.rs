@@ -2,7 +2,7 @@
 //!
 //! The kernel silently drops connection attempts while that queue is full. Their clients cannot renew, although the
 //! load shedder may have nothing to shed. No portable call returns the length of the queue, so the listener measures
-//! it by emptying it.
+//! it by emptying it. That takes slots and file descriptors, so a lasting lack of either counts as an overflow too.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use rs_registry_support::logging::LogThrottle;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::coop::unconstrained;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// The capacity of the accept queue, as in `TcpListener::bind`. Load shedding cannot see the time spent there, so with
 /// a longer queue, an overloaded node would perform handshakes for clients that have already timed out.
@@ -24,6 +24,8 @@ pub(crate) const LISTEN_BACKLOG: u32 = 128;
 const FULL_QUEUE_RECHECK_DELAY: Duration = Duration::from_secs(2);
 /// The queue overflows if it is found full twice within this time.
 const OVERFLOW_WINDOW: Duration = Duration::from_secs(8);
+/// The queue also overflows if the listener cannot empty it for this long. Clients time out after 2 s or more.
+const MAX_BLOCKED_TIME: Duration = Duration::from_secs(1);
 /// Backoff after an `accept` error, which usually means that file descriptors are exhausted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// One in N connection slots has keep-alive disabled.
@@ -48,6 +50,8 @@ pub(super) struct LimitedListener {
     /// Taken from the accept queue, and not yet returned. Oldest first.
     waiting: VecDeque<AcceptedConnection>,
     queue_full_at: Option<Instant>,
+    /// When a slot or a file descriptor was first lacking, since the queue was last empty or reported to overflow.
+    blocked_since: Option<Instant>,
     limit_warning: LogThrottle,
     accept_warning: LogThrottle,
 }
@@ -61,15 +65,16 @@ impl LimitedListener {
             max_connections,
             waiting: VecDeque::new(),
             queue_full_at: None,
+            blocked_since: None,
             limit_warning: LogThrottle::new(LOG_INTERVAL),
             accept_warning: LogThrottle::new(LOG_INTERVAL),
         }
     }
 
     /// Returns the oldest waiting connection. Calls `on_overflow` if the accept queue keeps filling up.
-    pub(super) async fn next(&mut self, on_overflow: impl FnOnce()) -> AcceptedConnection {
+    pub(super) async fn next(&mut self, mut on_overflow: impl FnMut()) -> AcceptedConnection {
         if self.waiting.is_empty() && !self.was_full_within(FULL_QUEUE_RECHECK_DELAY) {
-            let is_full = self.empty_accept_queue();
+            let is_full = self.empty_accept_queue(&mut on_overflow);
             if is_full {
                 if self.was_full_within(OVERFLOW_WINDOW) {
                     on_overflow();
@@ -79,7 +84,7 @@ impl LimitedListener {
         }
         match self.waiting.pop_front() {
             Some(connection) => connection,
-            None => self.accept().await,
+            None => self.accept(&mut on_overflow).await,
         }
     }
 
@@ -88,24 +93,29 @@ impl LimitedListener {
     }
 
     /// Returns whether it was full.
-    fn empty_accept_queue(&mut self) -> bool {
+    fn empty_accept_queue(&mut self, on_overflow: &mut impl FnMut()) -> bool {
         for _ in 0..LISTEN_BACKLOG {
             // An exhausted task budget would look like an empty queue.
-            let Some(connection) = unconstrained(self.accept()).now_or_never() else { return false };
+            let Some(connection) = unconstrained(self.accept(on_overflow)).now_or_never() else {
+                return false;
+            };
             self.waiting.push_back(connection);
         }
         true
     }
 
     /// Waits for a free slot, then accepts a connection. Until then, clients queue in the kernel's backlog.
-    async fn accept(&mut self) -> AcceptedConnection {
+    async fn accept(&mut self, on_overflow: &mut impl FnMut()) -> AcceptedConnection {
         loop {
-            // Unreachable: the semaphore is never closed.
-            let Ok(permit) = self.slots.clone().acquire_owned().await else {
-                std::future::pending::<()>().await;
-                continue;
+            let permit = self.acquire_slot(on_overflow).await;
+            let accepted = match unconstrained(self.listener.accept()).now_or_never() {
+                Some(accepted) => accepted,
+                None => {
+                    self.blocked_since = None;
+                    self.listener.accept().await
+                }
             };
-            match self.listener.accept().await {
+            match accepted {
                 Ok((stream, from)) => {
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(
@@ -128,9 +138,32 @@ impl LimitedListener {
                             "failed to accept connection; retrying"
                         );
                     }
+                    self.record_blocked(on_overflow);
                     tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
+        }
+    }
+
+    async fn acquire_slot(&mut self, on_overflow: &mut impl FnMut()) -> OwnedSemaphorePermit {
+        if let Ok(permit) = self.slots.clone().try_acquire_owned() {
+            return permit;
+        }
+        loop {
+            self.record_blocked(on_overflow);
+            // The semaphore is never closed.
+            if let Ok(Ok(permit)) = timeout(MAX_BLOCKED_TIME, self.slots.clone().acquire_owned()).await {
+                return permit;
+            }
+        }
+    }
+
+    /// Single waits add up: slots can become free often, and still too rarely for the clients in the queue.
+    fn record_blocked(&mut self, on_overflow: &mut impl FnMut()) {
+        let since = *self.blocked_since.get_or_insert_with(Instant::now);
+        if since.elapsed() >= MAX_BLOCKED_TIME {
+            self.blocked_since = Some(Instant::now());
+            on_overflow();
         }
     }
 
@@ -185,5 +218,41 @@ mod tests {
                 advance(Duration::from_secs(interval_secs)).await;
             }
         }
+    }
+
+    /// Serves `clients` through one slot, each for 300 ms. Returns the number of overflows.
+    async fn serve_slowly(listener: &mut LimitedListener, clients: u32) -> u32 {
+        let addr = listener.listener.local_addr().unwrap();
+        for _ in 0..clients {
+            std::net::TcpStream::connect(addr).unwrap();
+        }
+        let mut overflows = 0;
+        for _ in 0..clients {
+            let connection = listener.next(|| overflows += 1).await;
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_millis(300)).await;
+                drop(connection);
+            });
+        }
+        let idle = timeout(Duration::from_secs(5), listener.next(|| overflows += 1)).await;
+        assert!(idle.is_err());
+        overflows
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_lasting_lack_of_slots_overflows() {
+        let mut listener = LimitedListener::new(TcpListener::bind("127.0.0.1:0").await.unwrap(), 1);
+        for _ in 0..3 {
+            assert_eq!(serve_slowly(&mut listener, 3).await, 0);
+        }
+        assert_eq!(serve_slowly(&mut listener, 10).await, 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slots_that_never_become_free_keep_overflowing() {
+        let mut listener = LimitedListener::new(TcpListener::bind("127.0.0.1:0").await.unwrap(), 0);
+        let mut overflows = 0;
+        assert!(timeout(Duration::from_millis(5500), listener.next(|| overflows += 1)).await.is_err());
+        assert_eq!(overflows, 5);
     }
 }
