@@ -10,10 +10,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::route::BatchRouter;
 use super::{Proposal, ProposalRequest};
+use crate::raft::transport::TRANSFER_WINDOW_BYTES;
 
 const MAX_BATCH_COMMANDS: u32 = 4096;
 /// Maximum batch size in bytes. A single proposal that exceeds it forms its own batch.
 const MAX_BATCH_BYTES: usize = 1 << 20;
+/// The leader receives one window per round trip, and drops a batch that is late.
+const MAX_FORWARDED_BATCH_BYTES: usize = TRANSFER_WINDOW_BYTES as usize;
 /// A batch with this many commands is sent immediately: a larger one would barely lower the cost per command.
 pub(super) const LARGE_BATCH_COMMANDS: u32 = 256;
 /// If fewer commands than this are expected, lingering adds more latency than it saves in CPU time.
@@ -31,6 +34,7 @@ pub(crate) struct BatchQueue {
     batch: Vec<Proposal>,
     commands: u32,
     bytes: usize,
+    max_bytes: usize,
     /// Whether the batch contains a non-deferrable command.
     is_urgent: bool,
     /// Deadline for sending the batch, or `None` if it is empty.
@@ -52,6 +56,7 @@ impl BatchQueue {
             batch: Vec::new(),
             commands: 0,
             bytes: 0,
+            max_bytes: MAX_BATCH_BYTES,
             is_urgent: false,
             send_at: None,
             leftover: None,
@@ -68,15 +73,16 @@ impl BatchQueue {
     /// Waits until a batch is due and returns true, or returns false once the queue is closed and drained.
     ///
     /// Deferrable commands wait for the next flush, `until_flush` from now. Other commands are sent
-    /// immediately, unless `linger` is set and they arrive right after the previous batch. In that case the
+    /// immediately, unless this node is the leader and they arrive right after the previous batch. In that case the
     /// batch waits for most of the recent command count: those clients send again as soon as they get a
     /// response, and a small batch costs as much as a large one.
     ///
     /// This method is cancel safe.
-    pub(crate) async fn batch_due(&mut self, until_flush: impl Fn() -> Duration, linger: bool) -> bool {
+    pub(crate) async fn batch_due(&mut self, until_flush: impl Fn() -> Duration, is_leader: bool) -> bool {
+        self.max_bytes = if is_leader { MAX_BATCH_BYTES } else { MAX_FORWARDED_BATCH_BYTES };
         if self.batch.is_empty() {
-            self.linger_deadline = linger.then(|| Instant::now() + MAX_LINGER);
-            let expected = if linger { self.fill(&until_flush) + self.last_commands } else { 0 };
+            self.linger_deadline = is_leader.then(|| Instant::now() + MAX_LINGER);
+            let expected = if is_leader { self.fill(&until_flush) + self.last_commands } else { 0 };
             self.target_commands =
                 if expected < MIN_LINGER_COMMANDS { 0 } else { expected * LINGER_TARGET_PERCENT / 100 };
         }
@@ -128,7 +134,7 @@ impl BatchQueue {
     fn add(&mut self, proposal: Proposal, until_flush: impl Fn() -> Duration) {
         let ProposalRequest { commands, deferrable, .. } = &proposal.request;
         let (commands, bytes) = (self.commands + commands.count(), self.bytes + commands.len());
-        if !self.batch.is_empty() && (commands > MAX_BATCH_COMMANDS || bytes > MAX_BATCH_BYTES) {
+        if !self.batch.is_empty() && (commands > MAX_BATCH_COMMANDS || bytes > self.max_bytes) {
             self.leftover = Some(proposal);
             return;
         }

@@ -206,3 +206,16 @@ fn deregistration_retry_is_idempotent() {
         "NotFound is ambiguous"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_follower_limits_its_batches_to_a_transfer_window() {
+    let id = "i".repeat(200);
+    for (is_leader, expected) in [(true, 2000), (false, (256 << 10) / commands(&id).len())] {
+        let (sender, mut queue) = new_queue();
+        for _ in 0..2000 {
+            enqueue(&sender, &id, false);
+        }
+        assert!(queue.batch_due(full_interval, is_leader).await);
+        assert_eq!(take_batch_len(&mut queue), expected);
+    }
+}

@@ -12,7 +12,7 @@ use tonic::transport::Server;
 pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The receive window of a stream that may carry entries or a snapshot: 2.1 s of data at 1 Mbit/s.
-pub(super) const TRANSFER_WINDOW_BYTES: u32 = 256 << 10;
+pub(crate) const TRANSFER_WINDOW_BYTES: u32 = 256 << 10;
 
 /// A builder for the server that accepts peer connections.
 pub fn peer_server_builder() -> Server {

@@ -24,6 +24,7 @@ pub use connection::{AddressBook, AddressChange, HandshakeError, PeerConnector};
 pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, root_cause, was_accepted};
 pub(super) use forward_stream::{ForwardStream, NotSent};
 pub use forward_stream::{ForwardedBatch, LateBatchDetector, StreamClock};
+pub(super) use keep_alive::TRANSFER_WINDOW_BYTES;
 pub use keep_alive::peer_server_builder;
 use openraft::errors::{NetworkError, RPCError};
 pub(super) use outgoing::{NetworkFactory, snapshot_chunks};
