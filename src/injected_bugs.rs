@@ -87,6 +87,8 @@ pub enum InjectedBug {
     IgnoresProvisionalLimit,
     /// A follower counts every heartbeat as fresh, even from a leader without a quorum.
     IgnoresQuorumContactAge,
+    /// A follower counts as fresh while heartbeats arrive, even if entries do not.
+    IgnoresApplyLag,
 }
 
 thread_local! {

@@ -111,6 +111,7 @@ impl Consensus {
         let mut last_beat = None;
         loop {
             let now = ticks.tick().await;
+            self.record_leadership();
             if self.all_followers_acked_recently(last_beat, interval) || self.withholds_heartbeats() {
                 continue;
             }

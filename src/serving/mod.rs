@@ -25,7 +25,7 @@ pub enum ServingState {
     /// The node has restarted and may still list instances that deregistered while it was down.
     CatchingUp,
     Current,
-    /// The node lost contact with the leader and has not caught up since. Other nodes have newer data.
+    /// The node lost contact with the leader or fell behind, and has not caught up since. Other nodes have newer data.
     Stale,
     /// The node has had no leader for so long that other nodes probably have none either.
     Isolated,
@@ -51,6 +51,8 @@ pub struct ServingInputs {
     /// Whether the node has caught up at least once since it started.
     pub was_caught_up: bool,
     pub is_caught_up: bool,
+    /// See [`Consensus::is_behind`].
+    pub is_behind: bool,
     /// Time since the last leader contact, or since startup if there was none.
     pub since_leader_contact: Duration,
 }
@@ -76,7 +78,7 @@ impl ServingState {
     }
 
     fn next(self, freshness: ServingInputs, is_stopping: bool) -> Self {
-        let ServingInputs { has_state, was_caught_up, is_caught_up, since_leader_contact } = freshness;
+        let ServingInputs { has_state, was_caught_up, is_caught_up, is_behind, since_leader_contact } = freshness;
         if !has_state {
             Self::Empty
         } else if !was_caught_up && since_leader_contact < ISOLATED_AFTER {
@@ -85,6 +87,8 @@ impl ServingState {
             Self::Stopping
         } else if since_leader_contact >= ISOLATED_AFTER {
             Self::Isolated
+        } else if is_behind {
+            Self::Stale
         } else if since_leader_contact < STALE_AFTER && (self == Self::Current || is_caught_up) {
             // Hysteresis: a node that is already serving tolerates a small lag.
             Self::Current
@@ -110,6 +114,7 @@ impl ServingMonitor {
             has_state: consensus.has_state(),
             was_caught_up: consensus.was_caught_up(),
             is_caught_up: consensus.caught_up(),
+            is_behind: consensus.is_behind(),
             since_leader_contact: consensus.last_contact(),
         })
     }
@@ -181,6 +186,7 @@ mod tests {
         has_state: true,
         was_caught_up: true,
         is_caught_up: true,
+        is_behind: false,
         since_leader_contact: Duration::ZERO,
     };
 
@@ -197,6 +203,13 @@ mod tests {
             [Current, Stale, Stale],
             "the node must catch up before it is current again"
         );
+    }
+
+    #[test]
+    fn node_that_is_behind_is_stale_despite_its_contact() {
+        let behind = ServingInputs { is_behind: true, ..HEALTHY };
+        assert_eq!(ServingState::Current.next(behind, false), ServingState::Stale);
+        assert_eq!(ServingState::Stale.next(HEALTHY, false), ServingState::Current);
     }
 
     #[test]

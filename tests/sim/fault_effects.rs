@@ -45,6 +45,7 @@ impl FaultEffect {
             | FaultKind::DropOutbound(_)
             | FaultKind::DropInbound(_)
             | FaultKind::SlowReconnect
+            | FaultKind::LimitRate(..)
             | FaultKind::SwapMembers(_)
             | FaultKind::SwapClusters
             | FaultKind::FailLogWrites(_)

@@ -48,6 +48,9 @@ pub enum FaultKind {
         is_crash: bool,
     },
     SlowNetwork,
+    /// Each connection to the node delivers this many bytes per millisecond. Only for scripts: the other faults assume
+    /// that a connected node gets the log.
+    LimitRate(TargetNodes, usize),
     ShiftWallClock(TargetNodes, i64),
     /// Restarts the process with an empty disk.
     EmptyDisk(TargetNodes),

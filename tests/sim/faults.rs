@@ -253,6 +253,7 @@ impl FaultInjector {
             FaultKind::SlowDisks => host.disk.set_sync_latency(self.rng.random_range(20..400)),
             FaultKind::SlowSharedStorage(sync_ms) => host.disk.set_sync_latency(sync_ms),
             FaultKind::SlowNetwork => self.network.slow_down(self.rng.random_range(5..40)),
+            FaultKind::LimitRate(_, bytes_per_ms) => self.network.limit_inbound_rate(host.id, bytes_per_ms),
             FaultKind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(by_ms),
             // A copy of the only voter's disk would be a complete cluster of its own.
             FaultKind::StaleDisk(_) if self.checker.voters().iter().any(|voters| voters.len() == 1) => {}
@@ -377,6 +378,7 @@ impl FaultInjector {
             FaultKind::StallDisk(_) => host.disk.set_stalled(false),
             FaultKind::SlowDisks | FaultKind::SlowSharedStorage(_) => host.disk.set_sync_latency(0),
             FaultKind::SlowNetwork => self.network.slow_down(0),
+            FaultKind::LimitRate(..) => self.network.restore_inbound_rate(host.id),
             FaultKind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(-by_ms),
             FaultKind::StaleDisk(_)
             | FaultKind::SwapMembers(_)
@@ -590,6 +592,7 @@ fn targets(kind: FaultKind, hosts: &[SimHost], checker: &InvariantChecker) -> Ve
         | FaultKind::FailLogWrites(target)
         | FaultKind::FailBarrierWrites(target)
         | FaultKind::ShiftWallClock(target, _)
+        | FaultKind::LimitRate(target, _)
         | FaultKind::EmptyDisk(target)
         | FaultKind::StaleDisk(target)
         | FaultKind::SwapMembers(target)

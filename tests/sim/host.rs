@@ -609,7 +609,7 @@ impl SimHost {
         let process = self.process.as_ref().filter(|_| self.paused_ms == 0)?;
         self.bug.activate_for(self.id, self.wall_ms.load(Ordering::Relaxed));
         let _clock = process.runtime.enter();
-        Some(millis(process.consensus.freshness().last_contact))
+        Some(millis(process.consensus.staleness()))
     }
 
     pub fn uptime_ms(&self) -> u64 {

@@ -149,6 +149,13 @@ fn staleness_model_detects_a_fresh_follower_of_a_leader_without_a_quorum() {
     }
 }
 
+/// The rate suffices for heartbeats, but not for the log.
+#[test]
+fn staleness_model_detects_a_fresh_follower_that_lacks_entries() {
+    let scenario = Scenario::scripted(Features::PRODUCTION, [(FaultKind::LimitRate(Follower, 2), 5000..15_000)]);
+    assert_detects(InjectedBug::IgnoresApplyLag, &scenario, "understates its staleness");
+}
+
 #[test]
 fn lease_model_detects_a_misjudged_gap() {
     for (bug, stop, expected) in [

@@ -1,7 +1,7 @@
-//! The simulated network between nodes: ordered, TCP-like byte streams with latency, which stall while a link
-//! is cut.
+//! The simulated network between nodes: ordered, TCP-like byte streams with latency and optionally a limited
+//! rate, which stall while a link is cut.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -35,6 +35,8 @@ struct NetworkState {
     now_ms: u64,
     seed: u64,
     extra_latency_ms: u64,
+    /// The bytes per millisecond that each connection to these nodes delivers.
+    inbound_rates: BTreeMap<NodeId, usize>,
     cut: BTreeSet<(NodeId, NodeId)>,
     listeners: Vec<(NodeId, mpsc::UnboundedSender<SimStream>)>,
     powered_off: BTreeSet<NodeId>,
@@ -92,6 +94,7 @@ impl SimNetwork {
             now_ms: 0,
             seed,
             extra_latency_ms: 0,
+            inbound_rates: BTreeMap::new(),
             cut: BTreeSet::new(),
             listeners: Vec::new(),
             powered_off: BTreeSet::new(),
@@ -115,6 +118,15 @@ impl SimNetwork {
     /// Adds up to `by_ms` of latency to every link.
     pub fn slow_down(&self, by_ms: u64) {
         self.state().extra_latency_ms = by_ms;
+    }
+
+    /// Limits each connection to `node` separately, as if they shared a link fairly.
+    pub fn limit_inbound_rate(&self, node: NodeId, bytes_per_ms: usize) {
+        self.state().inbound_rates.insert(node, bytes_per_ms);
+    }
+
+    pub fn restore_inbound_rate(&self, node: NodeId) {
+        self.state().inbound_rates.remove(&node);
     }
 
     /// Cuts one direction of a link, for both existing and new connections.
@@ -212,13 +224,13 @@ impl SimNetwork {
     pub fn deliver(&self, now_ms: u64) {
         let mut state = self.state();
         state.now_ms = now_ms;
-        let NetworkState { pipes, cut, powered_off, .. } = &mut *state;
+        let NetworkState { pipes, cut, powered_off, inbound_rates, .. } = &mut *state;
         for pipe in pipes.iter() {
             let open = !cut.contains(&(pipe.from, pipe.to))
                 && !powered_off.contains(&pipe.from)
                 && !powered_off.contains(&pipe.to);
             if open {
-                pipe.state().deliver(now_ms);
+                pipe.state().deliver(now_ms, inbound_rates.get(&pipe.to).copied().unwrap_or(usize::MAX));
             }
         }
         pipes.retain(|pipe| Arc::strong_count(pipe) > 1);
@@ -293,10 +305,19 @@ impl Pipe {
 }
 
 impl PipeState {
-    fn deliver(&mut self, now_ms: u64) {
-        let due = self.in_transit.partition_point(|segment| segment.due_ms <= now_ms);
-        let mut progressed = due > 0;
-        self.arrived.extend(self.in_transit.drain(..due));
+    fn deliver(&mut self, now_ms: u64, max_bytes: usize) {
+        let mut remaining_bytes = max_bytes;
+        while remaining_bytes > 0
+            && let Some(mut segment) = self.in_transit.pop_front_if(|segment| segment.due_ms <= now_ms)
+        {
+            if segment.bytes.len() > remaining_bytes {
+                let bytes = segment.bytes.split_off(remaining_bytes);
+                self.in_transit.push_front(Segment { bytes, ..segment });
+            }
+            remaining_bytes -= segment.bytes.len();
+            self.arrived.push_back(segment);
+        }
+        let mut progressed = remaining_bytes < max_bytes;
         if self.in_transit.is_empty() && self.delivered_close != self.closed {
             self.delivered_close = self.closed;
             progressed = true;

@@ -5,6 +5,8 @@
 //! - A leader is at most as fresh as the last time that it had heard from a majority of the voters.
 //! - Any other node is at most as fresh as a leader was when it sent something that this node has read. The time in
 //!   transit does not count, because the receiver cannot measure it.
+//! - Once a node has read something that a leader sent after applying an entry, it gets no fresher until it has applied
+//!   that entry too.
 //! - A process cannot know how long it was down, so it may report its uptime. It must not pass that on to a follower.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +28,10 @@ struct NodeContacts {
     quorum_contacts_ms: BTreeSet<u64>,
     /// The latest contact that it may claim.
     fresh_at_ms: u64,
+    /// Its applied index while it led, by the time of each change.
+    leader_applied: BTreeMap<u64, u64>,
+    /// The indexes that it may lack, and when it first read from a leader that had applied each.
+    announced_ms: BTreeMap<u64, u64>,
 }
 
 impl NodeContacts {
@@ -55,7 +61,11 @@ impl StalenessModel {
         for Receipt { from, to, sent_ms } in network.take_receipts() {
             let sender = self.nodes.entry(from).or_default();
             let contact_ms = sender.quorum_contacts_ms.range(..=sent_ms).next_back().copied();
+            let announced = sender.leader_applied.range(..sent_ms).next_back().map(|(_, index)| *index);
             let receiver = self.nodes.entry(to).or_default();
+            if let Some(index) = announced {
+                receiver.announced_ms.entry(index).or_insert(now_ms);
+            }
             receiver.heard_ms.insert(from, now_ms);
             if let Some(contact_ms) = contact_ms {
                 let transit_ms = now_ms - sent_ms;
@@ -72,6 +82,10 @@ impl StalenessModel {
                 .or_insert_with(|| host.status().expect("a running leader").voters);
             let node = self.nodes.entry(host.id).or_default();
             node.heard_ms.insert(host.id, now_ms);
+            let applied = host.last_applied();
+            if node.leader_applied.last_key_value().is_none_or(|(_, index)| *index != applied) {
+                node.leader_applied.insert(now_ms, applied);
+            }
             let committed_voters = checker.voters();
             let voter_sets = committed_voters.iter().chain([&*own_voters]);
             if let Some(contact_ms) = voter_sets.filter_map(|voters| node.majority_heard_ms(voters)).max() {
@@ -86,7 +100,9 @@ impl StalenessModel {
         self.leaders.clear();
         for host in hosts {
             let Some(reported_ms) = host.reported_staleness_ms() else { continue };
-            let fresh_at_ms = self.nodes.get(&host.id).map_or(0, |node| node.fresh_at_ms);
+            let node = self.nodes.entry(host.id).or_default();
+            node.announced_ms = node.announced_ms.split_off(&(host.last_applied() + 1));
+            let fresh_at_ms = node.announced_ms.values().copied().fold(node.fresh_at_ms, u64::min);
             let actual_ms = host.uptime_ms().min(now_ms - fresh_at_ms);
             if reported_ms.saturating_add(TOLERANCE_MS) < actual_ms {
                 checker.record_violation(format!(

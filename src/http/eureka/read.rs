@@ -22,7 +22,6 @@ use crate::http::response::{
     not_modified, page, text,
 };
 use crate::http::state::AppState;
-use crate::raft::Freshness;
 use crate::serving::ClientKind;
 
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-registry-known-leader");
@@ -156,12 +155,11 @@ fn with_etag(mut response: HttpResponse, tag: Option<HeaderValue>) -> HttpRespon
 
 /// Adds the headers that report how stale this node's response may be.
 fn add_freshness_headers(state: &AppState, index: u64, headers: &mut HeaderMap) {
-    let Freshness { last_contact, knows_leader } = state.consensus.freshness();
-    let contact_ms = u64::try_from(last_contact.as_millis()).unwrap_or(u64::MAX);
-    let knows_leader_value = if knows_leader { "true" } else { "false" };
+    let staleness_ms = u64::try_from(state.consensus.staleness().as_millis()).unwrap_or(u64::MAX);
+    let knows_leader_value = if state.consensus.knows_leader() { "true" } else { "false" };
     headers.insert(INDEX_HEADER, HeaderValue::from(index));
     headers.insert(KNOWN_LEADER, HeaderValue::from_static(knows_leader_value));
-    headers.insert(LAST_CONTACT, HeaderValue::from(contact_ms));
+    headers.insert(LAST_CONTACT, HeaderValue::from(staleness_ms));
 }
 
 /// `GET status`: Eureka's server status document, limited to the fields that apply here.

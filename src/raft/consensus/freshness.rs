@@ -1,17 +1,19 @@
 //! How fresh this node's state is: its last contact with the cluster, and whether it has caught up.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use rs_registry_support::runtime::millis;
+use openraft::RaftMetrics;
+use rs_registry_support::runtime::{lock, millis};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::apply_lag::ApplyLag;
 use super::{Consensus, Leader};
 use crate::raft::quorum_contact::quorum_ack_age;
-use crate::raft::types::NodeId;
+use crate::raft::types::{NodeId, TypeConfig};
 use crate::state_machine::LogPosition;
 
 /// How often [`Consensus::wait_applied`] checks whether Raft has stopped.
@@ -22,7 +24,7 @@ const QUORUM_LOSS_DELAY: Duration = Duration::from_secs(4);
 /// Maximum lag, in entries, at which a follower counts as caught up.
 pub(crate) const MAX_CAUGHT_UP_LAG: u64 = 1000;
 
-/// How stale this node's state may be.
+/// This node's contact with the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Freshness {
     /// Time since the leader last reached a quorum, as far as this node knows.
@@ -51,6 +53,28 @@ impl Consensus {
         };
         self.contact.record_quorum_ack(age);
         Freshness { last_contact: age, knows_leader: has_leader && age <= contact_timeout }
+    }
+
+    /// For how long other nodes may have acknowledged writes that this node has not applied.
+    pub fn staleness(&self) -> Duration {
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresApplyLag) {
+            return self.last_contact();
+        }
+        let leader_age = self.raft_metrics.read(current_leader_age);
+        leader_age.unwrap_or_else(|| self.contact.apply_lag().current_at(self.machine.last_applied()).elapsed())
+    }
+
+    /// Whether this node has known of committed entries for seconds without applying them.
+    pub fn is_behind(&self) -> bool {
+        self.contact.apply_lag().is_behind(self.machine.last_applied())
+    }
+
+    /// Call this regularly while leading. After the node steps down, the most recent call determines its staleness.
+    pub(in crate::raft) fn record_leadership(&self) {
+        if let Some(age) = self.raft_metrics.read(current_leader_age) {
+            lock(&self.contact.apply_lag).record_leadership(self.contact.instant_before(age));
+        }
     }
 
     /// Whether this leader must skip a heartbeat. Once it has lost its quorum, it sends them only in alternate
@@ -163,6 +187,12 @@ impl Consensus {
     }
 }
 
+/// The time since a quorum acknowledged this leader, once it has applied the entries of earlier terms.
+fn current_leader_age(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> {
+    let applied_term = metrics.last_applied?.committed_leader_id().term;
+    if applied_term == metrics.current_term { quorum_ack_age(metrics) } else { None }
+}
+
 /// What an append shows about its leader.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LeaderMessage {
@@ -173,8 +203,7 @@ pub(crate) struct LeaderMessage {
     pub quorum_contact_age: Duration,
 }
 
-/// Lock-free because every request reads it and every append writes it. It is harmless if the fields
-/// come from different appends.
+/// Every request reads this, and every append writes it. It is harmless if the fields come from different appends.
 #[derive(Debug)]
 pub(crate) struct LeaderContact {
     start: Instant,
@@ -185,6 +214,7 @@ pub(crate) struct LeaderContact {
     quorum_ack_ms: AtomicU64,
     leader_commit: AtomicU64,
     caught_up: AtomicBool,
+    apply_lag: Mutex<ApplyLag>,
     /// Notified when a leader's append stream closes.
     stream_closed: Notify,
 }
@@ -202,8 +232,10 @@ const NEVER: u64 = u64::MAX;
 
 impl Default for LeaderContact {
     fn default() -> Self {
+        let start = Instant::now();
         Self {
-            start: Instant::now(),
+            start,
+            apply_lag: Mutex::new(ApplyLag::new(start)),
             leader_contact_ms: AtomicU64::new(NEVER),
             reported_age_ms: AtomicU64::new(0),
             quorum_ack_ms: AtomicU64::new(0),
@@ -224,7 +256,20 @@ impl LeaderContact {
         self.leader_contact_ms.store(self.now_ms(), Ordering::Relaxed);
         self.leader_commit.fetch_max(message.leader_commit, Ordering::Relaxed);
         self.reported_age_ms.store(millis(message.quorum_contact_age), Ordering::Relaxed);
-        self.record_quorum_ack(message.quorum_contact_age.saturating_add(message.received_at.elapsed()));
+        let age = message.quorum_contact_age.saturating_add(message.received_at.elapsed());
+        self.record_quorum_ack(age);
+        if message.leader_commit > 0 {
+            lock(&self.apply_lag).record_commit(message.leader_commit, self.instant_before(age), applied);
+        }
+    }
+
+    fn apply_lag(&self) -> ApplyLag {
+        *lock(&self.apply_lag)
+    }
+
+    /// No earlier than the start of this process.
+    fn instant_before(&self, age: Duration) -> Instant {
+        self.start + self.start.elapsed().saturating_sub(age)
     }
 
     /// Resolves once a leader's append stream has closed since the last call.

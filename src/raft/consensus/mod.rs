@@ -5,6 +5,7 @@
 //! them.
 
 mod admission;
+mod apply_lag;
 mod change_queue;
 mod failure;
 mod founders;

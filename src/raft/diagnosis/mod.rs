@@ -122,10 +122,15 @@ impl Consensus {
     }
 
     fn catch_up_pending(&self) -> Option<String> {
-        (!self.caught_up()).then(|| {
-            // The node cannot catch up without disk space for the leader's snapshot.
-            let snapshot = self.disk_failure(DiskPart::Snapshot).map(|reason| format!("; {reason}"));
-            format!("still catching up with the leader{}", snapshot.unwrap_or_default())
-        })
+        let reason = if !self.caught_up() {
+            "still catching up with the leader"
+        } else if self.is_behind() {
+            "heartbeats arrive, but entries are seconds late; check the bandwidth and MTU of the link to the leader"
+        } else {
+            return None;
+        };
+        // The node cannot catch up without disk space for the leader's snapshot.
+        let snapshot = self.disk_failure(DiskPart::Snapshot).map(|reason| format!("; {reason}"));
+        Some(format!("{reason}{}", snapshot.unwrap_or_default()))
     }
 }

@@ -35,6 +35,7 @@ async fn stream_without_requests_times_out_and_frees_its_slot() {
         has_state: true,
         was_caught_up: true,
         is_caught_up: true,
+        is_behind: false,
         since_leader_contact: silence,
     };
     let serving = Arc::new(ServingMonitor::new(move || current));
