@@ -49,6 +49,8 @@ pub enum InjectedBug {
     HeartbeatsWithoutQuorum,
     /// A leader withholds heartbeats as soon as one acknowledgment is late.
     WithholdsHeartbeatsEarly,
+    /// A heartbeat times out after one default interval.
+    AbandonsSlowHeartbeats,
     /// A vote request times out within one election timeout.
     AbandonsSlowVotes,
     /// A follower forwards a batch without checking its clients again after a wait for the connection.
@@ -123,6 +125,14 @@ pub fn mutate_command(command: Command, registry: &Registry) -> Command {
         }
         command => command,
     }
+}
+
+/// The result of a heartbeat, or `None` if it is abandoned.
+pub async fn mutate_heartbeat<F: Future>(heartbeat: F) -> Option<F::Output> {
+    if is_injected(InjectedBug::AbandonsSlowHeartbeats) {
+        return tokio::time::timeout(Duration::from_millis(100), heartbeat).await.ok();
+    }
+    Some(heartbeat.await)
 }
 
 /// How long a leader without a quorum keeps sending every heartbeat.

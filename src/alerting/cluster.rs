@@ -298,6 +298,12 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             "has a stale member list",
             "Update that node's configuration, and restart it.",
         ),
+        WarningKind::RoundTrip => (
+            AlertKind::NodeWarning,
+            Severity::Warning,
+            "is too far from another node",
+            "Raise election_timeout_max_ms on every node, or move the nodes closer together.",
+        ),
         WarningKind::Provisional => (
             AlertKind::NodeWarning,
             Severity::Info,

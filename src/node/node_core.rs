@@ -97,9 +97,16 @@ impl NodeCore {
         restore(&mut log, &state_machine, &peers).await?;
         let last_entry_ms = last_entry_ms(&mut log, &state_machine).await?;
         lessor.set_startup_log_time(last_entry_ms);
-        let consensus =
-            Consensus::start(config, identity.clone(), log, state_machine.clone(), connector, addresses)
-                .await?;
+        let consensus = Consensus::start(
+            config,
+            identity.clone(),
+            log,
+            state_machine.clone(),
+            connector,
+            addresses,
+            peers.links(),
+        )
+        .await?;
         consensus.close_admission(required_log).await;
         // Before any task starts, because the configuration may list other peers than the membership.
         consensus.update_peers(&peers);

@@ -1,12 +1,12 @@
-//! Adapts elections to slow disks, without delaying them on healthy ones.
+//! Adapts elections to slow disks and distant nodes, without delaying them otherwise.
 //!
 //! An election takes three syncs in a row: the candidate's vote, the voters' votes, and the winner's record of its
 //! victory. Raft handles no message during them, but its election timer keeps running. If a sync outlasts that
 //! timer, every election is interrupted by the next one.
 //!
 //! A node therefore measures the sync of each vote, and assumes that the next step takes the other node about as
-//! long. For that time it neither requests nor grants a pre-vote. This can only delay an election, so safety does
-//! not depend on it.
+//! long, plus the round trips. For that time it neither requests nor grants a pre-vote. This can only delay an
+//! election, so safety does not depend on it.
 
 use std::fmt::Debug;
 use std::io;
@@ -16,20 +16,26 @@ use std::time::Duration;
 
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
-use rs_registry_support::runtime::lock;
+use rs_registry_support::runtime::{lock, millis};
 use tokio::time::Instant;
 
 use super::log::NodeLog;
+use super::transport::PeerLinks;
 use super::types::{NodeId, RaftEntry, RaftLogId, RaftVote, TypeConfig};
 
 /// The other node's sync may have to wait for one that is already in flight.
 const SYNCS_PER_STEP: u32 = 2;
+/// The winner's first append arrives up to three round trips after its vote request, if it needs a new connection.
+const ROUND_TRIPS_PER_STEP: u32 = 4;
 /// A longer sync is a stall, which says nothing about the next one.
 const MAX_STEP_DURATION: Duration = Duration::from_secs(2);
 
 /// When this node last synced a vote. Clones share that record.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ElectionTiming(Arc<Mutex<Option<VoteSync>>>);
+pub(crate) struct ElectionTiming {
+    last_sync: Arc<Mutex<Option<VoteSync>>>,
+    links: PeerLinks,
+}
 
 #[derive(Debug, Clone, Copy)]
 struct VoteSync {
@@ -38,19 +44,37 @@ struct VoteSync {
 }
 
 impl ElectionTiming {
+    pub(crate) fn new(links: PeerLinks) -> Self {
+        Self { last_sync: Arc::default(), links }
+    }
+
+    /// How long the `rank`th candidate waits for the others. Random timeouts separate candidates only if they differ by
+    /// more than the transit time of a vote request.
+    pub(crate) fn campaign_delay(&self, rank: u32) -> Duration {
+        self.links.distance() * 2 * rank
+    }
+
+    /// From a pre-vote request until the vote request arrives. Whole seconds, so that jitter does not change it.
+    pub(crate) fn max_campaign_time(&self) -> Duration {
+        let last_rank = self.links.connections().len() as u32;
+        let time = self.campaign_delay(last_rank) + self.links.distance() * 2;
+        Duration::from_secs(millis(time).div_ceil(1000))
+    }
+
     fn record_vote(&self, duration: Duration) {
-        *lock(&self.0) = Some(VoteSync { finished_at: Instant::now(), duration });
+        *lock(&self.last_sync) = Some(VoteSync { finished_at: Instant::now(), duration });
     }
 
     /// Whether another node may still be syncing the step that follows this node's last vote.
     pub(crate) fn is_election_in_flight(&self) -> bool {
-        let Some(sync) = *lock(&self.0) else { return false };
-        sync.finished_at.elapsed() < MAX_STEP_DURATION.min(sync.duration * SYNCS_PER_STEP)
+        let Some(sync) = *lock(&self.last_sync) else { return false };
+        let syncs = MAX_STEP_DURATION.min(sync.duration * SYNCS_PER_STEP);
+        sync.finished_at.elapsed() < syncs + self.links.distance() * ROUND_TRIPS_PER_STEP
     }
 
     /// On a leader, this is the time since its election.
     pub(crate) fn since_last_vote(&self) -> Duration {
-        lock(&self.0).map_or(Duration::MAX, |sync| sync.finished_at.elapsed())
+        lock(&self.last_sync).map_or(Duration::MAX, |sync| sync.finished_at.elapsed())
     }
 }
 

@@ -49,7 +49,7 @@ impl Consensus {
             if !has_exited(&connection).await {
                 continue;
             }
-            tokio::time::sleep(stagger * rank).await;
+            tokio::time::sleep(stagger * rank + self.election_timing.campaign_delay(rank)).await;
             if self.current_vote() == vote {
                 tracing::info!(target: "rs_registry::raft::leadership::dead_leader", leader, "connection to leader refused; starting election");
                 // Simulate a leadership transfer, so that peers vote despite recent leader contact.
@@ -110,7 +110,11 @@ impl Consensus {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_beat = None;
         loop {
-            let now = ticks.tick().await;
+            let now = tokio::select! {
+                biased;
+                now = ticks.tick() => now,
+                () = tokio::time::sleep(interval / 5), if self.has_distant_quorum(interval) => Instant::now(),
+            };
             self.record_leadership();
             if self.all_followers_acked_recently(last_beat, interval) || self.withholds_heartbeats() {
                 continue;
@@ -121,6 +125,12 @@ impl Consensus {
                 return std::future::pending().await;
             }
         }
+    }
+
+    /// Whether heartbeats take longer than their interval. Raft then sends one whenever the previous one returns, and
+    /// counts the leader lease from its last trigger. An old trigger could leave no time in which writes are accepted.
+    fn has_distant_quorum(&self, interval: Duration) -> bool {
+        self.distance() >= interval && self.last_contact() >= interval * 3 / 2
     }
 
     /// Whether every follower has recently acknowledged a message other than the last heartbeat.

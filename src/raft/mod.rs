@@ -60,6 +60,6 @@ pub use recovery::{
 pub use rpc::{MAX_MESSAGE_BYTES, peer};
 pub use transport::{
     AddressBook, AddressChange, ForwardedBatch, HandshakeError, LateBatchDetector, MeteredConnection,
-    PeerConnector, ReceivedBytes, Resolver, StreamClock, peer_server_builder,
+    PeerConnector, PeerLinks, ReceivedBytes, Resolver, StreamClock, peer_server_builder,
 };
 pub use types::{NodeId, TypeConfig};

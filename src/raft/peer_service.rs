@@ -161,7 +161,7 @@ impl Peer for PeerService {
         request: Request<Streaming<peer::ForwardRequest>>,
     ) -> RpcResult<Self::ForwardStreamStream> {
         let (proposer, formats) = (self.proposer.clone(), self.consensus.formats());
-        let mut late_batches = LateBatchDetector::new(StreamClock::start());
+        let mut late_batches = LateBatchDetector::new(StreamClock::start(), self.peers.links());
         let responses = request.into_inner().map(move |request| {
             let proposer = proposer.clone();
             let checked_at_ms = request.as_ref().ok().and_then(|request| request.looked_at_ms);

@@ -78,7 +78,8 @@ impl ServingState {
     }
 
     fn next(self, freshness: ServingInputs, is_stopping: bool) -> Self {
-        let ServingInputs { has_state, was_caught_up, is_caught_up, is_behind, since_leader_contact } = freshness;
+        let ServingInputs { has_state, was_caught_up, is_caught_up, is_behind, since_leader_contact } =
+            freshness;
         if !has_state {
             Self::Empty
         } else if !was_caught_up && since_leader_contact < ISOLATED_AFTER {

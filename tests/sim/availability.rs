@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rs_registry::raft::Consensus;
 
-use super::faults::FaultInjector;
+use super::faults::{FaultInjector, ROUND_TRIPS_PER_FAILOVER};
 use super::host::SimHost;
 use super::invariants::InvariantChecker;
 use super::network::{NodeId, SimNetwork};
@@ -41,7 +41,9 @@ impl AvailabilityCheck {
         }
         self.max_sync_ms =
             hosts.iter().map(|host| host.disk.sync_latency_ms()).fold(self.max_sync_ms, u64::max);
-        if now_ms > self.stalled_since_ms + MAX_STALL_MS + SYNCS_PER_FAILOVER * self.max_sync_ms {
+        let failover_ms =
+            SYNCS_PER_FAILOVER * self.max_sync_ms + ROUND_TRIPS_PER_FAILOVER * network.round_trip_ms();
+        if now_ms > self.stalled_since_ms + MAX_STALL_MS + failover_ms {
             checker.record_violation(format!(
                 "a connected majority has not committed since {}",
                 self.stalled_since_ms

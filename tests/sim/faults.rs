@@ -27,6 +27,8 @@ const CATCH_UP_MS: u64 = 3000;
 /// How long each node is down during a rolling restart, and the time from one node's restart to the next's.
 const RESTART_MS: u64 = 1200;
 const RESTART_INTERVAL_MS: u64 = 2500;
+/// From the loss of a leader to the first commit, if the last of five candidates wins over new connections.
+pub const ROUND_TRIPS_PER_FAILOVER: u64 = 20;
 /// The spare node that replaces a member.
 pub const REPLACEMENT_NODE: NodeId = 7;
 /// Delays on both sides of a starting node's timeouts: 0.5 s for a probe, 1.5 s for the first founder, 3 s for a
@@ -60,8 +62,9 @@ pub struct FaultInjector {
     /// The paused node that clients should send their updates to, or 0 for none.
     paused_node: Arc<AtomicU64>,
     fault_free_since_ms: Option<u64>,
-    /// A sync that began on a slow disk takes its full time, even if the fault ends first.
-    slow_syncs_end_ms: u64,
+    /// A sync that began on a slow disk takes its full time, even if the fault ends first. Distant nodes also need
+    /// longer to reconnect and to elect a leader.
+    recovered_ms: u64,
     /// The node that most recently lost its disk, and the cluster's last applied index at that time.
     lost_disk: Option<(NodeId, u64)>,
     /// The nodes that can detect a stale disk, and the time until which they are exempt from new faults.
@@ -117,7 +120,7 @@ impl FaultInjector {
             checker,
             paused_node,
             fault_free_since_ms: Some(0),
-            slow_syncs_end_ms: 0,
+            recovered_ms: 0,
             lost_disk: None,
             detectors: (Vec::new(), 0),
             corrupter: Corrupter::default(),
@@ -172,14 +175,15 @@ impl FaultInjector {
                         continue;
                     }
                     let sync_ms = hosts.iter().map(|host| host.disk.sync_latency_ms()).max().unwrap_or(0);
-                    self.slow_syncs_end_ms = self.slow_syncs_end_ms.max(now_ms + sync_ms);
+                    let recovery_ms = sync_ms + ROUND_TRIPS_PER_FAILOVER * self.network.round_trip_ms();
+                    self.recovered_ms = self.recovered_ms.max(now_ms + recovery_ms);
                     self.heal(now_ms, index, hosts);
                 }
                 _ => continue,
             }
             self.fault_free_since_ms = None;
         }
-        if self.active().next().is_none() && now_ms >= self.slow_syncs_end_ms {
+        if self.active().next().is_none() && now_ms >= self.recovered_ms {
             self.fault_free_since_ms.get_or_insert(now_ms);
         }
     }

@@ -138,7 +138,7 @@ impl InvariantChecker {
     pub fn new(limits: HoldLimits, diverging_node: Option<NodeId>) -> Self {
         let checker = Self::default();
         let mut observations = checker.observations();
-        observations.hold_ms = limits.self_preservation_ms.max(limits.path_ms);
+        observations.hold_ms = limits.self_preservation_ms.max(limits.path_ms) + limits.distance_lag_ms;
         observations.diverging_node = diverging_node;
         observations.lease_model = LeaseModel::new(limits);
         drop(observations);

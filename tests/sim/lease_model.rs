@@ -35,6 +35,8 @@ const STABLE_LEADERSHIP_MS: u64 = 3000;
 pub struct HoldLimits {
     pub self_preservation_ms: u64,
     pub path_ms: u64,
+    /// How much later distant nodes may remove any lease.
+    pub distance_lag_ms: u64,
 }
 
 /// The condition of the cluster at one instant.
@@ -124,6 +126,7 @@ pub struct LeaseModel {
     /// The maximum hold, or 0 if self-preservation is disabled.
     max_hold_ms: u64,
     max_path_hold_ms: u64,
+    distance_lag_ms: u64,
     /// Includes removed instances.
     leases: BTreeMap<InstanceKey, ModelLease>,
     expirations: BTreeSet<(InstanceKey, u64)>,
@@ -144,7 +147,12 @@ pub struct LeaseModel {
 
 impl LeaseModel {
     pub fn new(limits: HoldLimits) -> Self {
-        Self { max_hold_ms: limits.self_preservation_ms, max_path_hold_ms: limits.path_ms, ..Self::default() }
+        Self {
+            max_hold_ms: limits.self_preservation_ms,
+            max_path_hold_ms: limits.path_ms,
+            distance_lag_ms: limits.distance_lag_ms,
+            ..Self::default()
+        }
     }
 
     /// Call this for each committed command, in order.
@@ -271,7 +279,7 @@ impl LeaseModel {
             if lease.app == probe_model::APP {
                 due_ms = due_ms.max(self.last_instance_ms + COMMIT_DELAY_MS);
             }
-            (now_ms > due_ms + COMMIT_DELAY_MS).then(|| {
+            (now_ms > due_ms + COMMIT_DELAY_MS + self.distance_lag_ms).then(|| {
                 format!("{key} is held but must expire: renewed at {}, due at {due_ms}", lease.renewed_ms)
             })
         });

@@ -6,12 +6,13 @@
 //! most one leader, and all nodes have the same state. [`lease_model`] checks self-preservation,
 //! [`path_model`] the other holds, [`probe_model`] probes, [`staleness_model`] the staleness that nodes report, and
 //! [`caller_model`] what Spring clients experience. [`fault_kinds`] lists the faults, and [`scenario`] the clusters.
-//! [`lease_scripts`] has an example of each lease rule.
+//! [`lease_scripts`] has an example of each lease rule, and [`distant_nodes`] tests long round trips.
 //!
 //! Run it with `tests/sim/run.sh`, which makes an optimized, deterministic build:
 //! - `SIM_SEEDS=1000` sets the number of seeds, or `SIM_HOURS=100` the total simulated time.
 //! - `SIM_FIRST_SEED=5000` sets the first seed (default 1).
 //! - `SEED=7` runs one seed and prints its full trace.
+//! - `SIM_ROUND_TRIP_MS=200` puts the nodes of every seed this far apart.
 //! - `FAULTS=usual,empty_disk` selects the fault groups.
 //! - `SIM_MUTATIONS=false` runs the scripts of the mutation tests without their bugs.
 
@@ -23,6 +24,7 @@ mod client;
 mod committed;
 mod corruption;
 mod disk;
+mod distant_nodes;
 mod fault_effects;
 mod fault_kinds;
 mod faults;
@@ -155,8 +157,20 @@ fn slow_storage_does_not_depose_the_leader() {
     }
 }
 
+/// The stranded leader must withhold its heartbeats for a whole election.
+#[test]
+#[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
+fn distant_majority_replaces_a_stranded_leader() {
+    let script = [(FaultKind::StrandLeader, 5000..25_000), (FaultKind::StrandLeader, 30_000..50_000)];
+    let scenario = Scenario::scripted(Features::PRODUCTION, script);
+    let run = world::run(&Scenario { topology: Topology::FiveVoters, round_trip_ms: 200, ..scenario });
+    assert_eq!(run.violations, Vec::<String>::new());
+}
+
 fn run_seed(seed: u64) -> world::RunResult {
-    world::run(&Scenario::random(seed, &fault_kinds::selected()))
+    let mut scenario = Scenario::random(seed, &fault_kinds::selected());
+    scenario.round_trip_ms = env_value("SIM_ROUND_TRIP_MS").unwrap_or(scenario.round_trip_ms);
+    world::run(&scenario)
 }
 
 #[derive(Default)]

@@ -149,10 +149,22 @@ fn staleness_model_detects_a_fresh_follower_of_a_leader_without_a_quorum() {
     }
 }
 
+/// Acknowledged entries extend the leader lease too, so only a pause in the writes exposes the bug.
+#[test]
+fn abandoned_heartbeats_depose_a_distant_leader() {
+    let script = [(FaultKind::StallDisk(All), 5000..6000)];
+    let scenario = Scenario { round_trip_ms: 200, ..Scenario::scripted(Features::PRODUCTION, script) };
+    let control = world::run(&scenario);
+    assert_eq!(control.violations, Vec::<String>::new());
+    let mutated = world::run(&Scenario { bug: InjectedBug::AbandonsSlowHeartbeats.into(), ..scenario });
+    assert!(mutated.last_term > control.last_term);
+}
+
 /// The rate suffices for heartbeats, but not for the log.
 #[test]
 fn staleness_model_detects_a_fresh_follower_that_lacks_entries() {
-    let scenario = Scenario::scripted(Features::PRODUCTION, [(FaultKind::LimitRate(Follower, 2), 5000..15_000)]);
+    let scenario =
+        Scenario::scripted(Features::PRODUCTION, [(FaultKind::LimitRate(Follower, 2), 5000..15_000)]);
     assert_detects(InjectedBug::IgnoresApplyLag, &scenario, "understates its staleness");
 }
 

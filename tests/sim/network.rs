@@ -27,6 +27,12 @@ pub type NodeId = u64;
 /// Added to the node IDs of the neighboring cluster, so 11 is its node 1.
 pub const NEIGHBOR_ID_OFFSET: NodeId = 10;
 
+/// The network ID shared by all clients.
+pub const CLIENT_NETWORK_ID: NodeId = 0;
+
+/// The server's timeout for a TCP connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// A cloneable handle to the network.
 #[derive(Clone)]
 pub struct SimNetwork(Arc<Mutex<NetworkState>>);
@@ -35,6 +41,8 @@ struct NetworkState {
     now_ms: u64,
     seed: u64,
     extra_latency_ms: u64,
+    /// Added between nodes, but not between a node and its clients.
+    round_trip_ms: u64,
     /// The bytes per millisecond that each connection to these nodes delivers.
     inbound_rates: BTreeMap<NodeId, usize>,
     cut: BTreeSet<(NodeId, NodeId)>,
@@ -94,6 +102,7 @@ impl SimNetwork {
             now_ms: 0,
             seed,
             extra_latency_ms: 0,
+            round_trip_ms: 0,
             inbound_rates: BTreeMap::new(),
             cut: BTreeSet::new(),
             listeners: Vec::new(),
@@ -113,6 +122,15 @@ impl SimNetwork {
     /// The latency of a message sent now.
     pub fn latency_ms(&self, from: NodeId, to: NodeId) -> u64 {
         self.state().latency_ms(from, to)
+    }
+
+    /// Moves all nodes this far apart.
+    pub fn set_round_trip(&self, round_trip_ms: u64) {
+        self.state().round_trip_ms = round_trip_ms;
+    }
+
+    pub fn round_trip_ms(&self) -> u64 {
+        self.state().round_trip_ms
     }
 
     /// Adds up to `by_ms` of latency to every link.
@@ -236,8 +254,18 @@ impl SimNetwork {
         pipes.retain(|pipe| Arc::strong_count(pipe) > 1);
     }
 
-    /// Connects to the node at `address_of`'s address. Fails with connection refused if it is not listening.
+    /// Connects to the node at `address_of`'s address. Between distant nodes, a TLS handshake takes another round trip.
     async fn connect(&self, from: NodeId, address_of: NodeId) -> io::Result<SimStream> {
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, self.connect_tcp(from, address_of)).await??;
+        let handshake_ms = self.round_trip_ms();
+        if handshake_ms > 0 {
+            tokio::time::sleep(Duration::from_millis(handshake_ms)).await;
+        }
+        Ok(stream)
+    }
+
+    /// Fails with connection refused if the node is not listening.
+    async fn connect_tcp(&self, from: NodeId, address_of: NodeId) -> io::Result<SimStream> {
         let to = self.state().node_at(address_of);
         let round_trip_ms = 2 * self.latency_ms(from, to);
         tokio::time::sleep(Duration::from_millis(round_trip_ms)).await;
@@ -267,7 +295,9 @@ impl NetworkState {
     /// The latency is constant within a millisecond, so it does not depend on the order of sends.
     fn latency_ms(&self, from: NodeId, to: NodeId) -> u64 {
         let link_seed = (self.now_ms << 16) ^ (from << 8) ^ to;
-        StdRng::seed_from_u64(self.seed ^ link_seed).random_range(1..=3 + self.extra_latency_ms)
+        let local_ms =
+            StdRng::seed_from_u64(self.seed ^ link_seed).random_range(1..=3 + self.extra_latency_ms);
+        if from == CLIENT_NETWORK_ID { local_ms } else { local_ms + self.round_trip_ms / 2 }
     }
 
     /// Resolves a node's address to the node that currently holds it.

@@ -21,6 +21,7 @@ use super::faults::{FaultInjector, REPLACEMENT_NODE};
 use super::fleet::LAPTOP_LANE;
 use super::host::SimHost;
 use super::invariants::InvariantChecker;
+use super::lease_model::HoldLimits;
 use super::network::NodeId;
 
 /// Maximum delay between a lease's expiry and its removal.
@@ -178,12 +179,13 @@ struct PathState {
 #[derive(Clone)]
 pub struct PathModel {
     max_hold_ms: u64,
+    distance_lag_ms: u64,
     state: Arc<Mutex<PathState>>,
 }
 
 impl PathModel {
-    pub fn new(max_hold_ms: u64) -> Self {
-        Self { max_hold_ms, state: Arc::default() }
+    pub fn new(limits: HoldLimits) -> Self {
+        Self { max_hold_ms: limits.path_ms, distance_lag_ms: limits.distance_lag_ms, state: Arc::default() }
     }
 
     pub fn record_heartbeat(&self, key: &InstanceKey, mut heartbeat: SentHeartbeat) {
@@ -256,7 +258,7 @@ impl PathModel {
             let application = applications.get_mut(&key.app).expect("a known application");
             let is_listed = newest.with_registry(|registry| registry.get(key).is_some());
             let violation = if is_listed {
-                self.check_listed(lease, application, disturbed, now_ms)
+                self.check_listed(lease, application, disturbed, now_ms.saturating_sub(self.distance_lag_ms))
             } else {
                 application.removals = application.removals.map(|removals| removals + 1);
                 self.check_removed(lease, now_ms)

@@ -19,6 +19,11 @@ pub const MAX_HOLD_MS: u64 = 15_000;
 /// Long enough for the survivors to serve provisional changes.
 const OPENING_QUORUM_LOSS_MS: u64 = 10_000;
 
+/// A new leader needs up to four to start the leases. A removal may wait for another, and each for a batch of renewals.
+const ROUND_TRIPS_PER_REMOVAL: u64 = 8;
+/// Every seventh seed puts its nodes this far apart, in turn.
+const DISTANT_ROUND_TRIPS_MS: [u64; 3] = [60, 200, 120];
+
 /// Seed 1 gets the first. The length is odd, so that each topology meets both even and odd seeds.
 const TOPOLOGIES: [Topology; 13] = [
     Topology::ThreeVoters,
@@ -103,10 +108,11 @@ impl Features {
         }
     }
 
-    pub fn hold_limits(self) -> HoldLimits {
+    pub fn hold_limits(self, round_trip_ms: u64) -> HoldLimits {
         HoldLimits {
             self_preservation_ms: if self.self_preservation { MAX_HOLD_MS } else { 0 },
             path_ms: if self.lease_holds { MAX_HOLD_MS } else { 0 },
+            distance_lag_ms: ROUND_TRIPS_PER_REMOVAL * round_trip_ms,
         }
     }
 
@@ -146,6 +152,8 @@ pub struct Scenario {
     /// Random node faults begin after the script.
     pub random_faults: Vec<FaultKind>,
     pub probe_incident: Option<probe_model::ScriptedIncident>,
+    /// The distance between all nodes.
+    pub round_trip_ms: u64,
     pub run_ms: u64,
 }
 
@@ -161,6 +169,8 @@ impl Scenario {
             script.push((quorum_loss, QUIET_START_MS..QUIET_START_MS + OPENING_QUORUM_LOSS_MS));
         }
         let random_faults = kinds.to_vec();
+        let round_trip_ms =
+            if seed.is_multiple_of(7) { DISTANT_ROUND_TRIPS_MS[(seed / 7 % 3) as usize] } else { 0 };
         Self {
             seed,
             topology,
@@ -169,6 +179,7 @@ impl Scenario {
             script,
             random_faults,
             probe_incident: None,
+            round_trip_ms,
             run_ms: RUN_MS,
         }
     }
@@ -185,6 +196,7 @@ impl Scenario {
             script,
             random_faults: Vec::new(),
             probe_incident: None,
+            round_trip_ms: 0,
         }
     }
 }

@@ -46,19 +46,31 @@ pub struct ScriptedCluster {
 impl ScriptedCluster {
     /// Node 1 is the first leader.
     pub fn start(size: NodeId, settings: &[(&'static str, &str)]) -> Self {
-        simulate(1);
+        let mut cluster = Self::start_apart(size, 0, 1, settings);
+        assert_eq!(cluster.leader(), 1);
+        cluster
+    }
+
+    /// Starts nodes with this round trip between them.
+    pub fn start_apart(
+        size: NodeId,
+        round_trip_ms: u64,
+        seed: u64,
+        settings: &[(&'static str, &str)],
+    ) -> Self {
+        simulate(seed);
         let mut settings: Vec<_> = settings.iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
         settings.push(("self_preservation_longest_hold_ms", (HOLD_SECS * 1000).to_string()));
         let nodes = Vec::from_iter(1..=size);
-        let network = SimNetwork::new(1);
+        let network = SimNetwork::new(seed);
+        network.set_round_trip(round_trip_ms);
         let hosts = nodes
             .iter()
-            .map(|id| SimHost::new(*id, &nodes, &network, *id, BugInjection::None, &settings))
+            .map(|id| SimHost::new(*id, &nodes, &network, *id * seed, BugInjection::None, &settings))
             .collect();
         let mut cluster = Self { now_ms: 0, network, hosts, services: Vec::new() };
         cluster.hosts.iter_mut().for_each(SimHost::start);
         cluster.run_secs(5);
-        assert_eq!(cluster.leader(), 1);
         cluster
     }
 
@@ -154,7 +166,7 @@ impl ScriptedCluster {
         serde_json::from_str(&self.get_text(path)).expect("JSON")
     }
 
-    fn call(&mut self, node: NodeId, method: Method, path: &str, body: String) -> SimResponse {
+    pub fn call(&mut self, node: NodeId, method: Method, path: &str, body: String) -> SimResponse {
         let mut response = send(self.node(node), method, path, body);
         self.run_until(path, |_| !response.is_empty());
         response.try_recv().expect("a response")
@@ -204,7 +216,7 @@ fn is_working_leader(host: &SimHost) -> bool {
         })
 }
 
-fn send(host: &SimHost, method: Method, path: &str, body: String) -> Receiver<SimResponse> {
+pub fn send(host: &SimHost, method: Method, path: &str, body: String) -> Receiver<SimResponse> {
     let request =
         Request::builder().method(method).uri(path).header(header::CONTENT_TYPE, "application/json");
     let (reply, response) = oneshot::channel();

@@ -21,11 +21,11 @@ use super::faults::{FaultInjector, REPLACEMENT_NODE};
 use super::host::{SimHost, SimResponse, SimSocket};
 use super::invariants::{InvariantChecker, LATE_DISCONNECT_PREFIX, STEADY_PREFIX};
 use super::lease_model::HoldLimits;
-use super::network::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
+use super::network::{CLIENT_NETWORK_ID, NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 use super::path_model::PathModel;
 use super::probe_model::ProbeModel;
 use super::provisional_limit::ProvisionalLimitCheck;
-use super::scenario::{MAX_HOLD_MS, Scenario, Topology};
+use super::scenario::{Scenario, Topology};
 use super::staleness_model::StalenessModel;
 use super::{fleet, paused_runtime, sticky_client};
 
@@ -37,8 +37,6 @@ const JOINING_NODE: NodeId = 6;
 const LAST_CHANGE_MS: u64 = 80_000;
 /// The number of clients that fill the log, so that it is purged every second or two.
 const WRITERS: usize = 2;
-/// The network ID shared by all clients.
-const CLIENT_NETWORK_ID: NodeId = 0;
 /// Time allowed for all nodes to converge at the end of a run.
 const CONVERGENCE_TIMEOUT_MS: u64 = 1000;
 /// Interval between invariant checks.
@@ -114,10 +112,11 @@ pub fn run(scenario: &Scenario) -> RunResult {
     let mut rng = StdRng::seed_from_u64(seed);
     let nodes = topology.nodes();
     let may_change_members = topology.founders() > 1;
-    let limits = features.hold_limits();
+    let limits = features.hold_limits(scenario.round_trip_ms);
     let checker = InvariantChecker::new(limits, bug.diverging_node());
     checker.trace(format!("{topology:?} with {features:?}"));
     let network = SimNetwork::new(rng.random());
+    network.set_round_trip(scenario.round_trip_ms);
     let (outbox, received) = mpsc::unbounded_channel();
     let now_ms = Arc::new(AtomicU64::new(0));
     let paused_node = Arc::new(AtomicU64::new(0));
@@ -192,7 +191,7 @@ pub fn run(scenario: &Scenario) -> RunResult {
         clients.spawn(SimClient::new("impatient", &context, rng.random()).update_impatiently());
     }
     fleet::spawn(&clients, &context, rng.random(), scenario);
-    let paths = features.lease_holds.then(|| PathModel::new(MAX_HOLD_MS));
+    let paths = features.lease_holds.then(|| PathModel::new(limits));
     if let Some(model) = &paths {
         sticky_client::spawn(&clients, &context, model, rng.random());
     }

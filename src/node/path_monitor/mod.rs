@@ -233,15 +233,20 @@ impl PathMonitor {
     async fn probe_unresponsive_nodes(&self) {
         loop {
             let status = self.node.consensus.status();
-            let interval = status.unresponsive_after / 4;
+            let interval = Duration::from_millis(self.node.config.heartbeat_interval_ms) * 5 / 2;
+            let distance = self.node.consensus.distance();
+            // An acknowledgment dates from its request, and the next heartbeat waits for it.
+            let max_age = interval + distance * 2;
             let is_late =
-                |id: &&NodeId| status.last_ack.get(*id).copied().flatten().is_none_or(|age| age > interval);
+                |id: &&NodeId| status.last_ack.get(*id).copied().flatten().is_none_or(|age| age > max_age);
             let probes = status.nodes.keys().filter(is_late).map(|id| async move {
-                if self.node.peers.refuses_connections(*id, interval).await {
+                if self.node.peers.refuses_connections(*id, max_age).await {
                     lock(&self.refused_at).insert(*id, Instant::now());
                 }
             });
-            tokio::join!(join_all(probes), sleep(interval));
+            // A distant node is late only after a while, and must be probed before it has restarted.
+            let delay = if distance.is_zero() { interval } else { interval / 5 };
+            tokio::join!(join_all(probes), sleep(delay));
         }
     }
 

@@ -14,12 +14,13 @@ use crate::raft::consensus::{Consensus, Leader};
 use crate::raft::incoming::{IncomingError, stopped};
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
-use crate::raft::transport::{ForwardedBatch, PeerConnection};
+use crate::raft::transport::{ForwardedBatch, PeerConnection, PeerRpcClient};
 use crate::raft::types::{
     NodeId, TypeConfig, log_id_to_message, stored_membership_to_message, vote_to_message,
 };
 use crate::state_machine::LogPosition;
 
+/// Connecting has its own timeout.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -29,9 +30,7 @@ pub(super) async fn probe(
     peer_id: NodeId,
     connection: &PeerConnection,
 ) -> Option<PeerLogState> {
-    let response =
-        tokio::time::timeout(PROBE_TIMEOUT, request_log_state(consensus, peer_id, connection)).await;
-    match response.unwrap_or_else(|_| Err(Status::deadline_exceeded("request timed out"))) {
+    match connect_and_request(consensus, peer_id, connection).await {
         Ok(state) => Some(state),
         Err(status) => {
             tracing::debug!(peer = peer_id, reason = status.message(), "admission probe failed");
@@ -41,12 +40,21 @@ pub(super) async fn probe(
     }
 }
 
-async fn request_log_state(
+async fn connect_and_request(
     consensus: &Consensus,
     peer_id: NodeId,
     connection: &PeerConnection,
 ) -> Result<PeerLogState, Status> {
-    let mut client = connection.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    let client = connection.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    let response = tokio::time::timeout(PROBE_TIMEOUT, request_log_state(consensus, peer_id, client)).await;
+    response.unwrap_or_else(|_| Err(Status::deadline_exceeded("request timed out")))
+}
+
+async fn request_log_state(
+    consensus: &Consensus,
+    peer_id: NodeId,
+    mut client: PeerRpcClient,
+) -> Result<PeerLogState, Status> {
     let local_id = consensus.node_id();
     let request = peer::DescribeLogRequest { node_id: local_id, founder_list: consensus.founder_list() };
     match client.describe_log(request).await {

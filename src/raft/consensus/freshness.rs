@@ -46,7 +46,7 @@ impl Consensus {
         let (leader, quorum_ack_age) =
             self.raft_metrics.read(|metrics| (Leader::from_metrics(metrics), quorum_ack_age(metrics)));
         let has_leader = self.unless_log_failed(leader) != Leader::Unknown;
-        let contact_timeout = self.leader_lease * 3 / 2;
+        let contact_timeout = self.leader_lease * 3 / 2 + self.distance();
         let Some(age) = quorum_ack_age else {
             let knows_leader = has_leader && self.contact.follows_working_leader(contact_timeout);
             return Freshness { last_contact: self.contact.since_last_contact(), knows_leader };
@@ -62,7 +62,8 @@ impl Consensus {
             return self.last_contact();
         }
         let leader_age = self.raft_metrics.read(current_leader_age);
-        leader_age.unwrap_or_else(|| self.contact.apply_lag().current_at(self.machine.last_applied()).elapsed())
+        leader_age
+            .unwrap_or_else(|| self.contact.apply_lag().current_at(self.machine.last_applied()).elapsed())
     }
 
     /// Whether this node has known of committed entries for seconds without applying them.
@@ -80,8 +81,8 @@ impl Consensus {
     /// Whether this leader must skip a heartbeat. Once it has lost its quorum, it sends them only in alternate
     /// periods. Otherwise, a follower that it still reaches would never vote for another candidate.
     pub(in crate::raft) fn withholds_heartbeats(&self) -> bool {
-        // One leader lease, plus the longest election timeout.
-        let period = self.leader_lease * 2;
+        // One leader lease, plus the longest election timeout, plus the time until a vote request arrives.
+        let period = self.leader_lease * 2 + self.election_timing.max_campaign_time();
         let delay = QUORUM_LOSS_DELAY.max(period);
         #[cfg(feature = "injected-bugs")]
         let delay = crate::injected_bugs::mutate_quorum_loss_delay(delay, self.leader_lease);

@@ -30,6 +30,7 @@ pub use freshness::Freshness;
 use freshness::LeaderContact;
 pub(super) use freshness::{AppendStreamGuard, LeaderMessage, MAX_CAUGHT_UP_LAG};
 use openraft::errors::{ClientWriteError, InitializeError, RaftError};
+use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::storage::RaftLogReader;
 use openraft::{Raft, ReadPolicy, SnapshotPolicy};
 use pending_writes::PendingWrites;
@@ -47,7 +48,7 @@ use super::log::NodeLog;
 use super::metrics_reader::MetricsReader;
 use super::quorum_contact::QuorumContact;
 use super::runtime::PanicMonitor;
-use super::transport::{AddressBook, LogRetention, NetworkFactory, PeerConnector};
+use super::transport::{AddressBook, LogRetention, NetworkFactory, PeerConnector, PeerLinks};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
 use crate::config::Config;
 use crate::raft::types::position;
@@ -55,9 +56,6 @@ use crate::state_machine::{LogPosition, StateMachine};
 use crate::storage::{DiskFailures, DiskPart, RequiredLogError, fix_hint};
 
 pub(super) type RaftHandle = Raft<TypeConfig, StateMachine>;
-
-/// Consecutive missed heartbeats after which a node counts as unresponsive (one second by default).
-const MAX_MISSED_HEARTBEATS: u32 = 10;
 
 /// Shared handle to the local Raft node.
 #[derive(Clone)]
@@ -71,6 +69,7 @@ pub struct Consensus {
     /// Serializes membership changes.
     pub(super) change_queue: Arc<ChangeQueue<Self>>,
     pub(super) addresses: AddressBook,
+    pub(super) links: PeerLinks,
     machine: StateMachine,
     pub(super) log_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
     pub(super) log_retention: LogRetention,
@@ -89,9 +88,8 @@ pub struct Consensus {
     identity: ClusterIdentity,
     node_id: NodeId,
     /// `election_timeout_max_ms`: for this long after a heartbeat, a follower votes for no other candidate.
-    leader_lease: Duration,
-    /// See [`RaftStatus::unresponsive_after`].
-    unresponsive_after: Duration,
+    pub(super) leader_lease: Duration,
+    pub(super) heartbeat_interval: Duration,
 }
 
 impl Consensus {
@@ -104,6 +102,7 @@ impl Consensus {
         machine: StateMachine,
         connector: Arc<dyn PeerConnector>,
         addresses: AddressBook,
+        links: PeerLinks,
     ) -> Result<Self, ConsensusError> {
         let settings =
             openraft_config(config).map_err(|error| ConsensusError::InvalidConfig(error.to_string()))?;
@@ -119,11 +118,13 @@ impl Consensus {
         let had_state = machine.last_applied() > 0;
         let metrics = machine.metrics().clone();
         let log_retention = LogRetention::default();
-        let election_timing = ElectionTiming::default();
+        let election_timing = ElectionTiming::new(links.clone());
         let quorum_contact = QuorumContact::default();
         let network = NetworkFactory {
             identity: identity.clone(),
+            node_id: config.node_id,
             addresses: addresses.clone(),
+            links: links.clone(),
             connector,
             metrics,
             retention: log_retention.clone(),
@@ -149,6 +150,7 @@ impl Consensus {
             write_timeout: Duration::from_millis(config.write_timeout_ms),
             change_queue: Arc::default(),
             addresses,
+            links,
             machine,
             log_retention,
             log_failures: log.failures(),
@@ -165,7 +167,7 @@ impl Consensus {
             log_bytes: Arc::new(move || log.disk_bytes()),
             node_id: config.node_id,
             leader_lease: Duration::from_millis(config.election_timeout_max_ms),
-            unresponsive_after: Duration::from_millis(config.heartbeat_interval_ms) * MAX_MISSED_HEARTBEATS,
+            heartbeat_interval: Duration::from_millis(config.heartbeat_interval_ms),
         })
     }
 
@@ -262,7 +264,7 @@ pub enum RestoreError {
 pub(crate) fn openraft_config(config: &Config) -> Result<openraft::Config, openraft::ConfigError> {
     let settings = openraft::Config {
         cluster_name: config.cluster_name.clone(),
-        // The timeout of a heartbeat. `Consensus::run_heartbeats` sends them.
+        // `Consensus::run_heartbeats` sends the heartbeats.
         heartbeat_interval: config.heartbeat_interval_ms,
         enable_heartbeat: false,
         election_timeout_min: config.election_timeout_min_ms,
@@ -338,7 +340,10 @@ impl Consensus {
         if self.withholds_heartbeats() {
             return None;
         }
-        let linearizer = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
+        // It can only start once the previous round has returned.
+        let timeout = self.leader_lease + self.links.distance();
+        let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
+        let linearizer = self.raft.get_read_linearizer(option).await;
         Some(linearizer.ok()?.read_log_id().index())
     }
 }

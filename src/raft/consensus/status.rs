@@ -11,6 +11,11 @@ use super::Consensus;
 use crate::raft::types::{Node, NodeId, RaftVote, TypeConfig};
 use crate::storage::DiskPart;
 
+/// Consecutive missed heartbeats after which a node counts as unresponsive (one second by default).
+const MAX_MISSED_HEARTBEATS: u32 = 10;
+/// A restarted node needs these to acknowledge a heartbeat again. More would let short leases on a frozen node expire.
+const ROUND_TRIPS_PER_RESTART: u32 = 4;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     Leader,
@@ -73,6 +78,11 @@ impl RaftStatus {
 }
 
 impl Consensus {
+    /// The round trip to the farthest peer, or zero in a local network.
+    pub fn distance(&self) -> Duration {
+        self.links.distance()
+    }
+
     pub fn status(&self) -> RaftStatus {
         let last_contact = self.last_contact();
         let metrics = self.raft_metrics.snapshot();
@@ -101,7 +111,8 @@ impl Consensus {
             matched: matched.map(|(id, log_id)| (*id, log_id.index().unwrap_or(0))).collect(),
             last_ack: last_ack.map(|(id, at)| (*id, at.as_ref().map(|at| at.elapsed()))).collect(),
             since_last_vote: self.election_timing.since_last_vote(),
-            unresponsive_after: self.unresponsive_after,
+            unresponsive_after: self.heartbeat_interval * MAX_MISSED_HEARTBEATS
+                + self.distance() * ROUND_TRIPS_PER_RESTART,
             last_contact,
         }
     }

@@ -52,7 +52,24 @@ impl Consensus {
                 text: self.disk_failure(*part)?,
             })
         });
-        disks.chain(self.machine().metrics().warnings.all()).collect()
+        disks.chain(self.long_round_trip()).chain(self.machine().metrics().warnings.all()).collect()
+    }
+
+    /// A leader accepts writes only within its lease, which an acknowledgment extends from the time of its request.
+    fn long_round_trip(&self) -> Option<Warning> {
+        let round_trips = self.links.round_trips();
+        let (peer, round_trip) = round_trips.into_iter().max_by_key(|(_, round_trip)| *round_trip)?;
+        let limit = self.leader_lease.saturating_sub(self.heartbeat_interval / 2);
+        if round_trip <= limit {
+            return None;
+        }
+        let text = format!(
+            "a round trip is too long for the Raft timeouts: node {peer} responds after {} ms, and they allow {} ms; \
+             unless that node is overloaded, see \"Distant nodes\" in install.md",
+            round_trip.as_millis(),
+            limit.as_millis()
+        );
+        Some(Warning { kind: WarningKind::RoundTrip, subject: String::new(), text })
     }
 
     /// The reason this node is not ready or is still recovering lost state, if any. No other member should be

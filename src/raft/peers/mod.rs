@@ -24,7 +24,7 @@ use tonic::Request;
 
 use super::identity::ClusterIdentity;
 use super::rpc::peer::DescribeRequest;
-use super::transport::{ForwardStream, PeerConnection, PeerConnector};
+use super::transport::{ForwardStream, PeerConnection, PeerConnector, PeerLinks};
 use super::types::NodeId;
 use crate::raft::consensus::CommittedBatch;
 use crate::raft::rpc::peer;
@@ -33,7 +33,7 @@ use crate::raft::transport::{ForwardedBatch, NotSent};
 pub struct Peers {
     identity: ClusterIdentity,
     connector: Arc<dyn PeerConnector>,
-    connections: Mutex<BTreeMap<NodeId, PeerConnection>>,
+    links: PeerLinks,
     forward_streams: Mutex<BTreeMap<NodeId, ForwardStream>>,
     descriptions: Mutex<BTreeMap<NodeId, PeerDescription>>,
     max_poll_intervals: Mutex<BTreeMap<NodeId, MaxPollInterval>>,
@@ -65,7 +65,7 @@ impl Peers {
         let peers = Self {
             identity: identity.clone(),
             connector: connector.clone(),
-            connections: Mutex::default(),
+            links: PeerLinks::default(),
             forward_streams: Mutex::default(),
             descriptions: Mutex::default(),
             max_poll_intervals: Mutex::default(),
@@ -86,12 +86,13 @@ impl Peers {
 
     /// Replaces the peer set, reusing connections whose address is unchanged.
     pub fn set(&self, addresses: impl IntoIterator<Item = (NodeId, String)>) {
-        self.replace(&mut lock(&self.connections), addresses);
+        self.replace(&mut self.links.connections(), addresses);
+        self.links.refresh();
     }
 
     /// Adds these peers or changes their addresses. Keeps all others, even one that [`Self::set`] adds concurrently.
     pub(in crate::raft) fn merge(&self, mut addresses: BTreeMap<NodeId, String>) {
-        let mut connections = lock(&self.connections);
+        let mut connections = self.links.connections();
         for (id, connection) in connections.iter() {
             addresses.entry(*id).or_insert_with(|| connection.addr().to_owned());
         }
@@ -119,16 +120,20 @@ impl Peers {
         lock(&self.forward_streams).retain(|id, _| connections.contains_key(id));
     }
 
+    pub fn links(&self) -> PeerLinks {
+        self.links.clone()
+    }
+
     pub fn peer_addrs(&self) -> Vec<String> {
-        lock(&self.connections).values().map(|connection| connection.addr().to_owned()).collect()
+        self.links.connections().values().map(|connection| connection.addr().to_owned()).collect()
     }
 
     pub(in crate::raft) fn connections(&self) -> BTreeMap<NodeId, PeerConnection> {
-        lock(&self.connections).clone()
+        self.links.connections().clone()
     }
 
     pub(in crate::raft) fn connection(&self, id: NodeId) -> Option<PeerConnection> {
-        lock(&self.connections).get(&id).cloned()
+        self.links.connections().get(&id).cloned()
     }
 }
 

@@ -161,6 +161,7 @@ impl Peers {
                 if let Some(interval) = description.max_poll_interval {
                     self.record_interval(id, interval);
                 }
+                self.links.record_round_trip(id, description.round_trip);
                 lock(&self.descriptions).insert(id, description);
             }
             // The peer's name may resolve to a different address by now.
@@ -252,6 +253,8 @@ pub struct PeerDescription {
     pub unreachable_leader: Option<NodeId>,
     /// The webhooks that the peer has notified of a lost quorum, and not yet of its return.
     pub quorum_alerts: Vec<String>,
+    /// How long the response took, not counting a new connection.
+    pub round_trip: Duration,
 }
 
 /// Empty for older versions.
@@ -330,6 +333,7 @@ pub(crate) async fn describe(
         newest_tokens: newest_tokens.collect(),
         unreachable_leader: response.unreachable_leader,
         quorum_alerts: response.quorum_alerts,
+        round_trip: sent_at.elapsed(),
         http_addr: response.http_addr,
         version: response.version,
         formats: StorageFormatRange::from_stored(response.oldest_format, response.newest_format),

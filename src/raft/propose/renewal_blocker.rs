@@ -28,7 +28,9 @@ impl Proposer {
     /// `None` if renewals are possible. A caller that only pauses a clock can afford a shorter `max_stall` than one
     /// that starts its measurement again.
     pub fn renewal_blocker(&self, max_stall: Duration) -> Option<RenewalBlocker> {
-        RenewalBlocker::detect(self.consensus.knows_leader(), self.stalled_for(), max_stall)
+        // A write may wait for a heartbeat, be forwarded, and must be replicated.
+        let stalled_for = self.stalled_for().saturating_sub(self.consensus.distance() * 3);
+        RenewalBlocker::detect(self.consensus.knows_leader(), stalled_for, max_stall)
     }
 }
 

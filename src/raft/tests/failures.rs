@@ -28,7 +28,9 @@ pub(super) async fn leader(dir: &Path) -> Consensus {
     let (machine, log) = (machine(dir), log(dir));
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
     let consensus =
-        Consensus::start(&config, identity, log, machine, connector, Default::default()).await.unwrap();
+        Consensus::start(&config, identity, log, machine, connector, Default::default(), Default::default())
+            .await
+            .unwrap();
     consensus.initialize(&config).await.unwrap();
     let elected = consensus.wait_until_leader(|leader| leader == Leader::ThisNode);
     timeout(TEST_TIMEOUT, elected).await.expect("node should become leader");
@@ -126,9 +128,17 @@ async fn entry_is_applied_once_leader_reports_commit() {
     append(&mut log, &[RaftEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(members) }]).await;
     let (machine, connector) = (machine(dir.path()), Arc::new(TcpConnector(Resolver::system())));
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
-    let consensus = Consensus::start(&config, identity, log, machine.clone(), connector, Default::default())
-        .await
-        .unwrap();
+    let consensus = Consensus::start(
+        &config,
+        identity,
+        log,
+        machine.clone(),
+        connector,
+        Default::default(),
+        Default::default(),
+    )
+    .await
+    .unwrap();
     let request = AppendEntriesRequest {
         vote: Vote::new_committed(1, 2),
         prev_log_id: Some(log_id(0, 0)),

@@ -47,7 +47,9 @@ async fn next_leader_completes_joint_change() {
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
     let peers = Arc::new(Peers::new(&identity, [], &connector));
     let consensus =
-        Consensus::start(&config, identity, log, machine, connector, Default::default()).await.unwrap();
+        Consensus::start(&config, identity, log, machine, connector, Default::default(), Default::default())
+            .await
+            .unwrap();
     consensus.raft.runtime_config().elect(true);
     wait_for_voter_change(&consensus, |change| {
         change == Some(VoterChange { from: voters.clone(), to: voters.clone() })

@@ -138,6 +138,8 @@ impl Fixture {
         let (transfers_tx, transfers) = mpsc::unbounded_channel();
         let has_lost_disk = Arc::new(AtomicBool::new(false));
         let network = NetworkFactory {
+            node_id: 1,
+            links: Default::default(),
             identity: ClusterIdentity::named("test"),
             addresses: AddressBook::default(),
             connector: Arc::new(ScriptedFollower {

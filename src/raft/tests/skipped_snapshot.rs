@@ -108,7 +108,9 @@ async fn skipped_snapshot_is_acknowledged_only_after_its_entries_are_synced() {
     let (unsynced, mut callbacks) = mpsc::unbounded_channel();
     let log = SlowDiskLog { log: log(dir.path()), unsynced };
     let follower =
-        Consensus::start(&config, identity, log, machine, connector, Default::default()).await.unwrap();
+        Consensus::start(&config, identity, log, machine, connector, Default::default(), Default::default())
+            .await
+            .unwrap();
 
     // The other nodes have committed the entries, so the follower applies them before its own sync.
     let request = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: Some(last) };

@@ -83,7 +83,9 @@ async fn node_does_not_campaign_before_its_admission() {
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
     let connector = Arc::new(TcpConnector(Resolver::system()));
     let consensus =
-        Consensus::start(&config, identity, log, machine, connector, Default::default()).await.unwrap();
+        Consensus::start(&config, identity, log, machine, connector, Default::default(), Default::default())
+            .await
+            .unwrap();
 
     tokio::time::sleep(Duration::from_millis(config.election_timeout_max_ms)).await;
     assert_eq!(consensus.status().term, 0);

@@ -143,8 +143,8 @@ impl PeerConnection {
         false
     }
 
-    /// The attempt outlives the request that started it. openraft abandons a heartbeat after one interval, so a
-    /// slower handshake would otherwise never complete.
+    /// The attempt outlives the request that started it. A handshake that is slower than that request's timeout would
+    /// otherwise never complete.
     async fn connect_in_background(&self) -> Result<Channel, ConnectError> {
         let connection = self.clone();
         let attempt = tokio::spawn(async move {
@@ -169,7 +169,7 @@ impl PeerConnection {
     fn endpoint(&self) -> Result<Endpoint, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.addr))?;
         Ok(endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
+            .connect_timeout(HANDSHAKE_TIMEOUT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_INTERVAL)
@@ -190,8 +190,10 @@ pub(crate) fn root_cause(error: &dyn Error) -> String {
     cause.to_string()
 }
 
-/// Includes DNS resolution and the TLS handshake.
+/// For the TCP connection, which takes one round trip.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Also includes DNS resolution and the TLS handshake, which takes another.
+const HANDSHAKE_TIMEOUT: Duration = CONNECT_TIMEOUT.saturating_mul(2);
 
 /// Establishes peer connections: over TCP, with or without TLS, or over a simulated network in tests.
 #[tonic::async_trait]

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tonic::{Request, Streaming};
 
 use super::connection::PeerConnection;
+use super::links::PeerLinks;
 use crate::raft::rpc::peer;
 
 /// Exceeds the number of batches that a node ever has in flight.
@@ -124,7 +125,9 @@ async fn dispatch_responses(mut responses: Streaming<peer::ForwardResponse>, pen
 }
 
 /// Shorter than client timeouts. A false positive is harmless: the batch is sent again.
-const MAX_TRANSIT_MS: i64 = 500;
+const MAX_TRANSIT: Duration = Duration::from_millis(500);
+/// Between distant nodes, the measurement itself includes one round trip, and TCP's slow start takes several.
+const TRANSIT_ROUND_TRIPS: u32 = 3;
 
 /// Time since a stream was opened. Each end measures it separately, because the nodes' clocks differ.
 #[derive(Debug, Clone, Copy)]
@@ -155,11 +158,12 @@ pub struct LateBatchDetector {
     clock: StreamClock,
     /// The smallest observed difference between this clock and the follower's: offset plus minimum latency.
     min_offset_ms: i64,
+    links: PeerLinks,
 }
 
 impl LateBatchDetector {
-    pub fn new(clock: StreamClock) -> Self {
-        Self { clock, min_offset_ms: 0 }
+    pub fn new(clock: StreamClock, links: PeerLinks) -> Self {
+        Self { clock, min_offset_ms: 0, links }
     }
 
     /// Whether a batch arriving now is late. `checked_at_ms` is when, by the follower's clock, its clients
@@ -169,7 +173,8 @@ impl LateBatchDetector {
     pub fn is_late(&mut self, checked_at_ms: i64) -> bool {
         let offset_ms = self.clock.millis_at(Instant::now()).saturating_sub(checked_at_ms);
         self.min_offset_ms = self.min_offset_ms.min(offset_ms);
-        offset_ms.saturating_sub(self.min_offset_ms) > MAX_TRANSIT_MS
+        let transit = Duration::from_millis(offset_ms.abs_diff(self.min_offset_ms));
+        transit > MAX_TRANSIT + self.links.distance() * TRANSIT_ROUND_TRIPS
     }
 }
 
@@ -186,7 +191,7 @@ mod tests {
         let leader = StreamClock::start();
         sleep(2 * MS).await;
         let follower = StreamClock::start();
-        let mut detector = LateBatchDetector::new(leader);
+        let mut detector = LateBatchDetector::new(leader, PeerLinks::default());
         for (transit_ms, is_late) in [(1, false), (400, false), (600, true), (30_000, true), (1, false)] {
             let checked_at_ms = follower.millis_at(Instant::now());
             sleep(transit_ms * MS).await;
@@ -200,12 +205,12 @@ mod tests {
         let checked_at = Instant::now();
         sleep(900 * MS).await;
         let clock = StreamClock::start();
-        assert!(LateBatchDetector::new(clock).is_late(clock.millis_at(checked_at)));
+        assert!(LateBatchDetector::new(clock, PeerLinks::default()).is_late(clock.millis_at(checked_at)));
     }
 
     #[tokio::test(start_paused = true)]
     async fn fast_follower_clock_does_not_mask_late_batch() {
-        let mut detector = LateBatchDetector::new(StreamClock::start());
+        let mut detector = LateBatchDetector::new(StreamClock::start(), PeerLinks::default());
         assert!(!detector.is_late(5000), "the follower's clock runs faster");
         assert!(detector.is_late(4000));
     }

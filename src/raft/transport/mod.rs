@@ -2,7 +2,7 @@
 //!
 //! `outgoing` implements openraft's network: appends, votes and snapshots. `append_stream` pipelines appends,
 //! dropping `superseded` ones. `forward_stream` carries batches to the leader. Both use a `connection`, whose
-//! host name the `resolver` resolves.
+//! host name the `resolver` resolves. `links` has the connections that stay open, and their round trips.
 //!
 //! Transfers time out on lack of `progress`, not on total time, and `keep_alive` pings do not interrupt them.
 //! `retention` keeps the log that a slow follower still needs.
@@ -11,6 +11,7 @@ mod append_stream;
 mod connection;
 mod forward_stream;
 mod keep_alive;
+mod links;
 mod outgoing;
 mod progress;
 mod resolver;
@@ -21,11 +22,12 @@ mod superseded;
 #[cfg(test)]
 pub(super) use connection::TcpConnector;
 pub use connection::{AddressBook, AddressChange, HandshakeError, PeerConnector};
-pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, root_cause, was_accepted};
+pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, PeerRpcClient, root_cause, was_accepted};
 pub(super) use forward_stream::{ForwardStream, NotSent};
 pub use forward_stream::{ForwardedBatch, LateBatchDetector, StreamClock};
 pub(super) use keep_alive::TRANSFER_WINDOW_BYTES;
 pub use keep_alive::peer_server_builder;
+pub use links::PeerLinks;
 use openraft::errors::{NetworkError, RPCError};
 pub(super) use outgoing::{NetworkFactory, snapshot_chunks};
 pub(super) use progress::download_snapshot;

@@ -21,12 +21,14 @@ use openraft::raft::{
 };
 use rs_registry_support::metrics::{Histogram, Metrics};
 use rs_registry_support::runtime::blocking;
+use tokio::task::JoinHandle;
 use tonic::{Code, Request, Response, Status};
 
 use super::append_stream::{StreamKind, append_stream};
 use super::connection::{
     AddressBook, CONNECT_TIMEOUT, ConnectError, PeerConnection, PeerConnector, PeerRpcClient,
 };
+use super::links::PeerLinks;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
 use super::{RpcError, malformed, network_error};
@@ -60,8 +62,10 @@ const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Creates this node's network clients.
 #[derive(Debug, Clone)]
 pub(crate) struct NetworkFactory {
+    pub node_id: NodeId,
     pub identity: ClusterIdentity,
     pub addresses: AddressBook,
+    pub links: PeerLinks,
     pub connector: Arc<dyn PeerConnector>,
     pub metrics: Arc<Metrics>,
     pub retention: LogRetention,
@@ -95,6 +99,8 @@ pub(crate) struct Network {
     /// Set only for heartbeats. Other appends wait for the peer's disk, so they do not measure reachability.
     reachability: Option<Arc<Reachability>>,
     round_trip_seconds: Histogram,
+    /// The first attempt to connect for heartbeats to a distant peer.
+    first_connect: Option<JoinHandle<()>>,
     /// Raft retries a snapshot indefinitely, so a repeated reason is logged once.
     last_snapshot_failure: String,
 }
@@ -129,6 +135,7 @@ impl Network {
             connection,
             reachability,
             round_trip_seconds,
+            first_connect: None,
             last_snapshot_failure: String::new(),
         }
     }
@@ -144,6 +151,33 @@ impl Network {
         self.connection.as_ref().map_err(Unreachable::new)
     }
 
+    /// For a single small request, which should not wait for a handshake.
+    fn shared_connection(&mut self) -> Result<PeerConnection, Unreachable<TypeConfig>> {
+        let own = self.connection()?.clone();
+        match self.factory.links.connections().get(&self.target) {
+            Some(shared) if shared.addr() == own.addr() => Ok(shared.clone()),
+            _ => Ok(own),
+        }
+    }
+
+    /// Distant followers cannot forward writes until they know their new leader, so its first heartbeats do not wait
+    /// for a handshake either.
+    fn heartbeat_connection(&mut self) -> Result<PeerConnection, Unreachable<TypeConfig>> {
+        let own = self.connection()?.clone();
+        if self.factory.links.distance().is_zero() {
+            return Ok(own);
+        }
+        let connecting = own.clone();
+        let connect = async move { drop(connecting.client().await) };
+        let first_connect = self.first_connect.get_or_insert_with(|| tokio::spawn(connect));
+        if first_connect.is_finished() { Ok(own) } else { self.shared_connection() }
+    }
+
+    /// The request may have to connect first.
+    fn timeout_with_connect(&self, option: &RPCOption) -> Duration {
+        CONNECT_TIMEOUT + option.soft_ttl() + self.factory.links.distance() * 2
+    }
+
     async fn call<M, A, F>(
         &mut self,
         message: M,
@@ -153,7 +187,7 @@ impl Network {
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let connection = self.connection()?;
+        let connection = self.shared_connection()?;
         let mut request = Request::new(message);
         // Give the peer a longer deadline, so that only this node decides when the call has timed out.
         request.set_timeout(timeout * 2);
@@ -177,8 +211,12 @@ impl Network {
         requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
         kind: StreamKind,
     ) -> Result<AppendResults<'static>, RpcError> {
+        let connection = match kind {
+            StreamKind::Heartbeat(_) => self.heartbeat_connection()?,
+            StreamKind::Replication(_) => self.connection()?.clone(),
+        };
         let quorum_contact = self.factory.quorum_contact.clone();
-        append_stream(self.connection()?, requests, APPEND_TIMEOUT, kind, quorum_contact).await
+        append_stream(&connection, requests, APPEND_TIMEOUT, kind, quorum_contact).await
     }
 
     /// Sends the one heartbeat in `requests`, and returns once its response has arrived.
@@ -245,7 +283,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Result<AppendResults<'s>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -255,10 +293,15 @@ impl RaftNetworkV2<TypeConfig> for Network {
                 let kind = StreamKind::Replication(self.factory.retention.clone());
                 return self.open_stream(requests, kind).await;
             };
-            // Raft sends no further heartbeat until this one ends, so a late response must not delay the next.
-            // The hard limit is the heartbeat interval; the soft one would exclude links that keep up with that.
-            let heartbeat = tokio::time::timeout(option.hard_ttl(), self.send_heartbeat(requests));
-            let response = heartbeat.await.map_err(|_| network_error("request timed out"))?;
+            // A late response still counts, so only `APPEND_TIMEOUT` ends a heartbeat.
+            let heartbeat = self.send_heartbeat(requests);
+            #[cfg(feature = "injected-bugs")]
+            let heartbeat = async {
+                crate::injected_bugs::mutate_heartbeat(heartbeat)
+                    .await
+                    .ok_or_else(|| network_error("abandoned"))?
+            };
+            let response = heartbeat.await;
             reachability.record(response.as_ref().err());
             response
         })
@@ -286,10 +329,18 @@ impl RaftNetworkV2<TypeConfig> for Network {
             return Err(network_error("the previous election is still in flight"));
         }
         let message = rpc::vote_request_to_message(&request);
-        let response = self.call(message, timeout_with_connect(&option), |mut client, request| async move {
-            client.pre_vote(request).await
-        });
-        rpc::vote_response_from_message(response.await?).map_err(malformed)
+        let response =
+            self.call(message, self.timeout_with_connect(&option), |mut client, request| async move {
+                client.pre_vote(request).await
+            });
+        let response = rpc::vote_response_from_message(response.await?).map_err(malformed)?;
+        // Raft ignores the response if another candidate's vote request arrives meanwhile.
+        let rank = self.factory.links.connections().range(..self.factory.node_id).count();
+        let delay = self.factory.election_timing.campaign_delay(rank as u32);
+        if response.vote_granted && !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+        Ok(response)
     }
 
     async fn full_snapshot(
@@ -327,20 +378,16 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let message = rpc::transfer_to_message(&request);
-        let response = self.call(message, timeout_with_connect(&option), |mut client, request| async move {
-            client.transfer_leader(request).await
-        });
+        let response =
+            self.call(message, self.timeout_with_connect(&option), |mut client, request| async move {
+                client.transfer_leader(request).await
+            });
         rpc::transfer_response_from_message(response.await?).map_err(malformed)
     }
 
     fn backoff(&self) -> Option<Backoff> {
         Some(Backoff::new(std::iter::repeat(RETRY_DELAY)))
     }
-}
-
-/// openraft creates a client for each pre-vote and each leadership transfer, so the request must connect first.
-fn timeout_with_connect(option: &RPCOption) -> Duration {
-    CONNECT_TIMEOUT + option.soft_ttl()
 }
 
 fn vote_timeout(option: &RPCOption) -> Duration {
@@ -420,6 +467,8 @@ mod tests {
 
     fn factory(connector: Arc<dyn PeerConnector>) -> NetworkFactory {
         NetworkFactory {
+            node_id: 1,
+            links: PeerLinks::default(),
             identity: ClusterIdentity::named("test"),
             addresses: AddressBook::default(),
             connector,
@@ -450,15 +499,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn heartbeat_to_an_unresponsive_peer_ends_after_one_interval() {
+    async fn heartbeat_to_an_unresponsive_peer_outlasts_its_interval_but_ends() {
         const INTERVAL: Duration = Duration::from_millis(100);
         let connector = Arc::new(SlowConnector::default());
         let node = Node { peer_addr: "peer.test:1".to_owned() };
         let mut network = factory(connector).new_heartbeat_client(2, &node).await;
-        for _ in 0..10 {
+        for _ in 0..3 {
             let start = Instant::now();
             assert!(network.stream_append(stream::pending(), RPCOption::new(INTERVAL)).await.is_err());
-            assert_eq!(start.elapsed(), INTERVAL);
+            assert_eq!(start.elapsed(), HANDSHAKE_DURATION + APPEND_TIMEOUT);
         }
     }
 }

@@ -26,6 +26,8 @@ pub enum WarningKind {
     UnusableCertificate,
     /// The configuration would not lead this node back to its cluster after a disk loss.
     MemberList,
+    /// A peer is too far away for the Raft timeouts.
+    RoundTrip,
     /// Callers of this node see changes that are not committed.
     Provisional,
     /// A setting differs from that of other nodes, which may be a rolling change.
@@ -56,6 +58,7 @@ impl WarningKind {
             Self::Reload => "reload",
             Self::UnusableCertificate => "unusable_certificate",
             Self::MemberList => "member_list",
+            Self::RoundTrip => "round_trip",
             Self::Provisional => "provisional",
             Self::RecentDrift => "recent_drift",
             Self::LastingDrift => "lasting_drift",
@@ -78,6 +81,7 @@ impl WarningKind {
             Self::Reload,
             Self::UnusableCertificate,
             Self::MemberList,
+            Self::RoundTrip,
             Self::Provisional,
         ];
         known.into_iter().chain(Self::DRIFT).find(|kind| kind.as_str() == name).unwrap_or(Self::Other)
