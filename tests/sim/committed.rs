@@ -58,6 +58,7 @@ impl CommittedLog {
             }
         }
         let newest = self.entries.last_key_value().map_or(0, |(index, _)| *index);
+        checker.record_committed_index(newest);
         for host in hosts {
             if let Some(applied) =
                 host.machine().map(|machine| machine.last_applied()).filter(|at| *at > newest)

@@ -51,6 +51,7 @@ struct Observations {
     /// State hashes, keyed by log index and by whether the state has the injected corruption.
     hashes: BTreeMap<(u64, bool), u64>,
     newest_index: u64,
+    committed_index: u64,
     /// The start of the current fault-free window, and the log time at that point.
     log_time_window: Option<(u64, i64)>,
     present: BTreeSet<String>,
@@ -229,6 +230,15 @@ impl InvariantChecker {
     /// The highest log index that any node had applied at a check.
     pub fn newest_index(&self) -> u64 {
         self.observations().newest_index
+    }
+
+    /// Unlike [`Self::newest_index`], this includes what a node applied just before it stopped.
+    pub fn committed_index(&self) -> u64 {
+        self.observations().committed_index
+    }
+
+    pub fn record_committed_index(&self, index: u64) {
+        self.observations().committed_index = index;
     }
 
     pub fn record_rollback(&self, node: NodeId) {

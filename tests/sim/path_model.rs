@@ -109,7 +109,8 @@ struct PathLease {
     may_be_held: bool,
     /// Before the lease lapsed, some node may have been unreachable. Or there was a gap.
     may_hang: bool,
-    /// The last election or slow write before the lease was overdue.
+    /// The last election or slow write before the lease had lapsed. A fault has one cutoff for all leases, so it also
+    /// holds this one if the interruption has kept a shorter lease from becoming overdue.
     interrupted_ms: Option<u64>,
 }
 
@@ -252,7 +253,7 @@ impl PathModel {
         let PathState { leases, applications, disturbed, .. } = &mut *state;
         leases.retain(|key, lease| {
             // After a restart, no running node may have the heartbeat yet.
-            if newest.last_applied() < *lease.index.get_or_insert(checker.newest_index()) {
+            if newest.last_applied() < *lease.index.get_or_insert(checker.committed_index()) {
                 return true;
             }
             let application = applications.get_mut(&key.app).expect("a known application");
@@ -319,9 +320,7 @@ impl PathState {
             if now_ms >= lease.lapsed_ms() + lag_ms && !may_back_off {
                 continue;
             }
-            if self.disturbed.last_ms >= lease.heartbeat.sent_ms
-                && now_ms < lease.latest_overdue_ms() + lag_ms
-            {
+            if self.disturbed.last_ms >= lease.heartbeat.sent_ms && now_ms < lease.lapsed_ms() + lag_ms {
                 lease.interrupted_ms = Some(self.disturbed.last_ms);
             }
             let mut path_faults = lease.heartbeat.path.iter().filter_map(|part| self.broken.get(part));

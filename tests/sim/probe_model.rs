@@ -362,6 +362,12 @@ impl ModelState {
         let previous = std::mem::take(&mut self.faults_ms);
         let mut frozen_ms = None;
         for (kind, nodes) in faults.active() {
+            // A sole voter keeps its quorum. It rejects writes and pauses the lease clock, which is no gap.
+            if matches!(kind, FaultKind::StallDisk(_))
+                && checker.voters().iter().all(|voters| voters.len() == 1)
+            {
+                self.committed_ms = now_ms;
+            }
             let is_frozen = matches!(kind, FaultKind::Pause(TargetNodes::Follower) | FaultKind::CutPower(_));
             if is_frozen || matches!(kind, FaultKind::Overload(_)) && faults.active().count() == 1 {
                 for node in nodes.iter().filter(|node| checker.is_member(**node)) {
