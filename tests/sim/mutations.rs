@@ -228,7 +228,7 @@ fn path_model_detects_a_floor_that_counts_replaced_instances() {
 #[test]
 fn path_model_detects_holds_of_lapsed_leases() {
     let script =
-        [(FaultKind::TransferLeadership, 25_000..26_000), (FaultKind::Pause(Follower), 32_000..42_000)];
+        [(FaultKind::TransferLeadership, 25_000..26_000), (FaultKind::Pause(Follower), 36_000..46_000)];
     assert_detects(
         InjectedBug::HoldsLapsedLeases,
         &Scenario::scripted(LEASE_HOLDS, script),

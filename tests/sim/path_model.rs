@@ -30,6 +30,8 @@ const EXPIRY_LAG_MS: u64 = 1000;
 const VERIFICATION_LAG_MS: u64 = 1500;
 /// The same if the leader changes, because its successor cannot know what it was about to record.
 const HANDOVER_LAG_MS: u64 = 2500;
+/// The short leases of a run last up to 10 s, and are overdue within this time.
+const SHORT_OVERDUE_MS: u64 = 6700;
 /// A node is unreachable after a second without a response, and the last one can be 300 ms older than the fault.
 const MIN_UNRESPONSIVE_MS: u64 = 700;
 /// A time of 5 s without a quorum is a gap. The nodes sample their contact, so they can overestimate it.
@@ -109,9 +111,11 @@ struct PathLease {
     may_be_held: bool,
     /// Before the lease lapsed, some node may have been unreachable. Or there was a gap.
     may_hang: bool,
-    /// The last election or slow write before the lease had lapsed. A fault has one cutoff for all leases, so it also
-    /// holds this one if the interruption has kept a shorter lease from becoming overdue.
+    /// The last election or slow write before the lease was overdue.
     interrupted_ms: Option<u64>,
+    /// A fault has one cutoff for all leases. Until this time, it also holds this one, because an interruption before
+    /// its lapse has kept a shorter lease from becoming overdue.
+    shares_cutoff_until_ms: u64,
 }
 
 impl PathLease {
@@ -126,7 +130,8 @@ impl PathLease {
 
     /// When the lease is overdue, and has been silent for one interval more than that takes.
     fn lapsed_ms(&self) -> u64 {
-        self.latest_overdue_ms().max(self.heartbeat.acknowledged_ms + self.heartbeat.lease_ms)
+        let own_ms = self.latest_overdue_ms().max(self.heartbeat.acknowledged_ms + self.heartbeat.lease_ms);
+        own_ms.max(self.shares_cutoff_until_ms)
     }
 
     fn is_healthy(&self, now_ms: u64) -> bool {
@@ -203,6 +208,7 @@ impl PathModel {
             has_failed_over: false,
             may_hang: false,
             interrupted_ms: None,
+            shares_cutoff_until_ms: 0,
         };
         let now_ms = lease.heartbeat.acknowledged_ms;
         let previous = state.leases.insert(key.clone(), lease);
@@ -321,7 +327,11 @@ impl PathState {
                 continue;
             }
             if self.disturbed.last_ms >= lease.heartbeat.sent_ms && now_ms < lease.lapsed_ms() + lag_ms {
-                lease.interrupted_ms = Some(self.disturbed.last_ms);
+                if now_ms < lease.latest_overdue_ms() + lag_ms {
+                    lease.interrupted_ms = Some(self.disturbed.last_ms);
+                } else if lease.overdue_after_ms() > SHORT_OVERDUE_MS {
+                    lease.shares_cutoff_until_ms = self.disturbed.last_ms + SHORT_OVERDUE_MS;
+                }
             }
             let mut path_faults = lease.heartbeat.path.iter().filter_map(|part| self.broken.get(part));
             lease.may_be_held |= path_faults.any(may_explain);
