@@ -352,8 +352,10 @@ impl PathState {
     }
 
     fn record_unreachable(&mut self, node: NodeId, since_ms: u64, now_ms: u64) {
-        self.broken.entry(Dependency::Node(node)).or_default().record_period(since_ms, now_ms);
-        self.unreachable.record_period(since_ms, now_ms);
+        let faults = self.broken.entry(Dependency::Node(node)).or_default();
+        faults.record_period(since_ms, now_ms);
+        // An overload that turns into an outage is one fault, and clients back off for all of it.
+        self.unreachable.record_period(faults.since_ms, now_ms);
     }
 
     fn record_all_unreachable(&mut self, hosts: &[SimHost], since_ms: u64, now_ms: u64) {
