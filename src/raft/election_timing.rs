@@ -25,8 +25,6 @@ use super::types::{NodeId, RaftEntry, RaftLogId, RaftVote, TypeConfig};
 
 /// The other node's sync may have to wait for one that is already in flight.
 const SYNCS_PER_STEP: u32 = 2;
-/// The winner's first append arrives up to three round trips after its vote request, if it needs a new connection.
-const ROUND_TRIPS_PER_STEP: u32 = 4;
 /// A longer sync is a stall, which says nothing about the next one.
 const MAX_STEP_DURATION: Duration = Duration::from_secs(2);
 
@@ -48,16 +46,10 @@ impl ElectionTiming {
         Self { last_sync: Arc::default(), links }
     }
 
-    /// How long the `rank`th candidate waits for the others. Random timeouts separate candidates only if they differ by
-    /// more than the transit time of a vote request.
-    pub(crate) fn campaign_delay(&self, rank: u32) -> Duration {
-        self.links.distance() * 2 * rank
-    }
-
     /// From a pre-vote request until the vote request arrives. Whole seconds, so that jitter does not change it.
     pub(crate) fn max_campaign_time(&self) -> Duration {
-        let last_rank = self.links.connections().len() as u32;
-        let time = self.campaign_delay(last_rank) + self.links.distance() * 2;
+        let turns = self.links.connections().len() as u32 + 1;
+        let time = self.links.farthest().campaign_allowance() * turns;
         Duration::from_secs(millis(time).div_ceil(1000))
     }
 
@@ -69,7 +61,7 @@ impl ElectionTiming {
     pub(crate) fn is_election_in_flight(&self) -> bool {
         let Some(sync) = *lock(&self.last_sync) else { return false };
         let syncs = MAX_STEP_DURATION.min(sync.duration * SYNCS_PER_STEP);
-        sync.finished_at.elapsed() < syncs + self.links.distance() * ROUND_TRIPS_PER_STEP
+        sync.finished_at.elapsed() < syncs + self.links.farthest().election_allowance()
     }
 
     /// On a leader, this is the time since its election.

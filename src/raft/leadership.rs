@@ -41,15 +41,15 @@ impl Consensus {
             self.contact.stream_closed().await;
             let (vote, leader) = (self.current_vote(), self.leader());
             let Leader::Other(leader) = leader else { continue };
-            let Some(rank) = self.campaign_rank(leader).filter(|_| self.admission.state().may_campaign())
-            else {
+            let Some(delay) = self.campaign_delay(leader, stagger) else { continue };
+            if !self.admission.state().may_campaign() {
                 continue;
-            };
+            }
             let Some(connection) = peers.connection(leader) else { continue };
             if !has_exited(&connection).await {
                 continue;
             }
-            tokio::time::sleep(stagger * rank + self.election_timing.campaign_delay(rank)).await;
+            tokio::time::sleep(delay).await;
             if self.current_vote() == vote {
                 tracing::info!(target: "rs_registry::raft::leadership::dead_leader", leader, "connection to leader refused; starting election");
                 // Simulate a leadership transfer, so that peers vote despite recent leader contact.
@@ -59,13 +59,14 @@ impl Consensus {
         }
     }
 
-    /// This node's position among the voters other than `leader`; `None` if it is not a voter.
-    fn campaign_rank(&self, leader: NodeId) -> Option<u32> {
-        let metrics = self.raft_metrics.snapshot();
-        let voters = metrics.membership_config.membership().voter_ids();
-        let mut others: Vec<NodeId> = voters.filter(|id| *id != leader).collect();
-        others.sort_unstable();
-        others.iter().position(|id| *id == self.node_id()).map(|rank| rank as u32)
+    /// One turn for each voter with a lower ID, other than `leader`. `None` if this node is not a voter.
+    fn campaign_delay(&self, leader: NodeId, stagger: Duration) -> Option<Duration> {
+        let voters = self.status().voters;
+        if !voters.contains(&self.node_id()) {
+            return None;
+        }
+        let earlier = voters.range(..self.node_id()).filter(|id| **id != leader);
+        Some(earlier.map(|id| stagger + self.links.distance_to(*id).campaign_allowance()).sum())
     }
 
     /// Campaigns a few times before Raft's own timer takes over. The delays are randomized to avoid split votes.
@@ -130,7 +131,7 @@ impl Consensus {
     /// Whether heartbeats take longer than their interval. Raft then sends one whenever the previous one returns, and
     /// counts the leader lease from its last trigger. An old trigger could leave no time in which writes are accepted.
     fn has_distant_quorum(&self, interval: Duration) -> bool {
-        self.distance() >= interval && self.last_contact() >= interval * 3 / 2
+        self.links.farthest().round_trip() >= interval && self.last_contact() >= interval * 3 / 2
     }
 
     /// Whether every follower has recently acknowledged a message other than the last heartbeat.

@@ -59,7 +59,7 @@ pub use recovery::{
 };
 pub use rpc::{MAX_MESSAGE_BYTES, peer};
 pub use transport::{
-    AddressBook, AddressChange, ForwardedBatch, HandshakeError, LateBatchDetector, MeteredConnection,
-    PeerConnector, PeerLinks, ReceivedBytes, Resolver, StreamClock, peer_server_builder,
+    AddressBook, AddressChange, Distance, ForwardedBatch, HandshakeError, LateBatchDetector,
+    MeteredConnection, PeerConnector, PeerLinks, ReceivedBytes, Resolver, StreamClock, peer_server_builder,
 };
 pub use types::{NodeId, TypeConfig};

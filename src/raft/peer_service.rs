@@ -15,6 +15,7 @@ use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::raft::identity::SENDER_HEADER;
 use crate::raft::peer::forward_response::Result as ForwardResult;
 use crate::raft::peer::peer_server::{Peer, PeerServer};
 use crate::raft::peer::{self};
@@ -161,11 +162,16 @@ impl Peer for PeerService {
         request: Request<Streaming<peer::ForwardRequest>>,
     ) -> RpcResult<Self::ForwardStreamStream> {
         let (proposer, formats) = (self.proposer.clone(), self.consensus.formats());
-        let mut late_batches = LateBatchDetector::new(StreamClock::start(), self.peers.links());
+        let mut late_batches = LateBatchDetector::new(StreamClock::start());
+        let links = self.peers.links();
+        let sender: Option<NodeId> =
+            request.metadata().get(SENDER_HEADER).and_then(|id| id.to_str().ok()?.parse().ok());
         let responses = request.into_inner().map(move |request| {
             let proposer = proposer.clone();
             let checked_at_ms = request.as_ref().ok().and_then(|request| request.looked_at_ms);
-            let is_late = checked_at_ms.is_some_and(|checked_at_ms| late_batches.is_late(checked_at_ms));
+            let distance = sender.map(|id| links.distance_to(id)).unwrap_or_default();
+            let is_late =
+                checked_at_ms.is_some_and(|checked_at_ms| late_batches.is_late(checked_at_ms, distance));
             async move {
                 let peer::ForwardRequest { commands, count, id, format, deferrable, trace_parent, .. } =
                     request?;

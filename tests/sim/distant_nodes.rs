@@ -1,6 +1,7 @@
 //! Clusters whose nodes are far apart, with the settings that `docs/install.md` gives for that distance.
 
 use axum::http::Method;
+use rs_registry_core::registry::PathFaultCause;
 use tokio::sync::oneshot::Receiver;
 
 use super::host::SimResponse;
@@ -36,6 +37,22 @@ fn renew(
             responses.push(send(cluster.node(*id), Method::PUT, RENEWAL, String::new()));
         }
         cluster.run_ms(interval_ms);
+    }
+    responses
+}
+
+/// Renews at the other two nodes meanwhile.
+fn restart_each_node(cluster: &mut ScriptedCluster) -> Vec<Receiver<SimResponse>> {
+    let mut responses = Vec::new();
+    for restarted in [1, 2, 3] {
+        let others: Vec<NodeId> = (1..=3).filter(|id| *id != restarted).collect();
+        cluster.node(restarted).terminate();
+        responses.extend(renew(cluster, &others, 250, 4));
+        assert!(!cluster.node(restarted).is_running());
+        cluster.node(restarted).start();
+        responses.extend(renew(cluster, &others, 250, 6));
+        // Unlike a real node, a simulated one does not drain its requests when it stops.
+        cluster.run_secs(3);
     }
     responses
 }
@@ -83,17 +100,7 @@ fn steady_cluster_accepts_every_request_and_expires_on_time() {
 fn rolling_restart_fails_no_renewal() {
     for (round_trip_ms, seed) in [(115, 1), (200, 2), (200, 3), (400, 4)] {
         let mut cluster = start(3, round_trip_ms, seed);
-        let mut responses = Vec::new();
-        for restarted in [1, 2, 3] {
-            let others: Vec<NodeId> = (1..=3).filter(|id| *id != restarted).collect();
-            cluster.node(restarted).terminate();
-            responses.extend(renew(&mut cluster, &others, 250, 4));
-            assert!(!cluster.node(restarted).is_running());
-            cluster.node(restarted).start();
-            responses.extend(renew(&mut cluster, &others, 250, 6));
-            // Unlike a real node, a simulated one does not drain its requests when it stops.
-            cluster.run_secs(3);
-        }
+        let responses = restart_each_node(&mut cluster);
         assert_undisturbed(&mut cluster, responses, &format!("{round_trip_ms} ms, seed {seed}"));
     }
 }
@@ -121,6 +128,45 @@ fn frozen_node_is_detected_before_a_three_second_lease_expires() {
         cluster.run_ms(2400);
         assert_eq!(cluster.with_registry(|registry| registry.path_faults().len()), 1, "seed {seed}");
     }
+}
+
+/// To the leader, an overloaded node looks the same as a distant one.
+#[test]
+fn slow_node_does_not_delay_the_detection_of_another() {
+    let mut cluster = ScriptedCluster::start(5, &[]);
+    cluster.deploy("ORDERS", 1, 1);
+    cluster.move_away(5, 240);
+    cluster.freeze(2);
+    cluster.run_ms(1400);
+    let causes = cluster.with_registry(|registry| {
+        Vec::from_iter(registry.path_faults().iter().map(|fault| fault.cause.clone()))
+    });
+    assert_eq!(causes, [PathFaultCause::NodeUnreachable(2)]);
+}
+
+#[test]
+fn one_distant_voter_completes_the_quorum_while_the_others_restart() {
+    for distant in [2, 3] {
+        let mut cluster = ScriptedCluster::start(3, &[]);
+        cluster.deploy("ORDERS", 1, 1);
+        cluster.move_away(distant, 200);
+        let responses = restart_each_node(&mut cluster);
+        assert_undisturbed(&mut cluster, responses, &format!("node {distant} is distant"));
+    }
+}
+
+#[test]
+fn leases_expire_while_only_a_distant_voter_completes_the_quorum() {
+    let mut cluster = ScriptedCluster::start(3, &[]);
+    cluster.move_away(3, 200);
+    cluster.node(2).kill();
+    cluster.deploy("ORDERS", 1, 1);
+    cluster.deploy("BILLING", 1, 1);
+    cluster.silence("BILLING", 0..1, PortState::Refusing);
+    renew(&mut cluster, &[1], 100, LEASE_SECS - 1);
+    assert_eq!(cluster.listed("BILLING"), 1);
+    renew(&mut cluster, &[1], 100, 2);
+    assert_eq!(cluster.listed("BILLING"), 0);
 }
 
 #[test]

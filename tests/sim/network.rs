@@ -43,6 +43,8 @@ struct NetworkState {
     extra_latency_ms: u64,
     /// Added between nodes, but not between a node and its clients.
     round_trip_ms: u64,
+    /// If set, only the links of this node are that long.
+    distant_node: Option<NodeId>,
     /// The bytes per millisecond that each connection to these nodes delivers.
     inbound_rates: BTreeMap<NodeId, usize>,
     cut: BTreeSet<(NodeId, NodeId)>,
@@ -103,6 +105,7 @@ impl SimNetwork {
             seed,
             extra_latency_ms: 0,
             round_trip_ms: 0,
+            distant_node: None,
             inbound_rates: BTreeMap::new(),
             cut: BTreeSet::new(),
             listeners: Vec::new(),
@@ -127,6 +130,12 @@ impl SimNetwork {
     /// Moves all nodes this far apart.
     pub fn set_round_trip(&self, round_trip_ms: u64) {
         self.state().round_trip_ms = round_trip_ms;
+    }
+
+    /// Moves one node this far from all others.
+    pub fn move_away(&self, node: NodeId, round_trip_ms: u64) {
+        self.set_round_trip(round_trip_ms);
+        self.state().distant_node = Some(node);
     }
 
     pub fn round_trip_ms(&self) -> u64 {
@@ -257,7 +266,7 @@ impl SimNetwork {
     /// Connects to the node at `address_of`'s address. Between distant nodes, a TLS handshake takes another round trip.
     async fn connect(&self, from: NodeId, address_of: NodeId) -> io::Result<SimStream> {
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, self.connect_tcp(from, address_of)).await??;
-        let handshake_ms = self.round_trip_ms();
+        let handshake_ms = self.state().added_round_trip_ms(from, address_of);
         if handshake_ms > 0 {
             tokio::time::sleep(Duration::from_millis(handshake_ms)).await;
         }
@@ -297,7 +306,12 @@ impl NetworkState {
         let link_seed = (self.now_ms << 16) ^ (from << 8) ^ to;
         let local_ms =
             StdRng::seed_from_u64(self.seed ^ link_seed).random_range(1..=3 + self.extra_latency_ms);
-        if from == CLIENT_NETWORK_ID { local_ms } else { local_ms + self.round_trip_ms / 2 }
+        local_ms + self.added_round_trip_ms(from, to) / 2
+    }
+
+    fn added_round_trip_ms(&self, from: NodeId, to: NodeId) -> u64 {
+        let is_long = self.distant_node.is_none_or(|node| node == from || node == to);
+        if is_long && from != CLIENT_NETWORK_ID { self.round_trip_ms } else { 0 }
     }
 
     /// Resolves a node's address to the node that currently holds it.

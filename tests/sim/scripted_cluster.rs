@@ -125,6 +125,12 @@ impl ScriptedCluster {
         &mut self.hosts[id as usize - 1]
     }
 
+    /// Moves one node this far from the others, and waits until they have measured that.
+    pub fn move_away(&mut self, id: NodeId, round_trip_ms: u64) {
+        self.network.move_away(id, round_trip_ms);
+        self.run_secs(20);
+    }
+
     pub fn freeze(&mut self, id: NodeId) {
         self.node(id).set_cpu(CpuAllocation::Paused);
     }
@@ -212,7 +218,7 @@ fn is_working_leader(host: &SimHost) -> bool {
         && host.status().is_some_and(|status| {
             status.role == Role::Leader
                 && status.applied_term == status.term
-                && status.last_contact < status.unresponsive_after
+                && status.last_contact < status.response_timeout
         })
 }
 

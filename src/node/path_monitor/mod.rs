@@ -161,7 +161,9 @@ impl PathMonitor {
     /// The previous leader has recorded every fault that began before this time.
     fn verified_by_predecessor_ms(&self, status: &RaftStatus) -> i64 {
         let last_entry_ms = self.node.state_machine.log_clock().previous_term_end_ms();
-        last_entry_ms.saturating_sub_unsigned(millis(status.unresponsive_after + RECORDING_LAG))
+        let timeouts = status.nodes.keys().map(|id| status.unresponsive_after(*id));
+        let detection_lag = timeouts.max().unwrap_or_default();
+        last_entry_ms.saturating_sub_unsigned(millis(detection_lag + RECORDING_LAG))
     }
 
     fn observe_nodes(
@@ -205,7 +207,8 @@ impl PathMonitor {
         let refusal_age = lock(&self.refused_at).get(&id).map(Instant::elapsed);
         let ack_age = status.last_ack.get(&id).copied().flatten();
         let age = [ack_age, refusal_age].into_iter().flatten().min().unwrap_or(Duration::MAX);
-        if age < status.unresponsive_after {
+        let unresponsive_after = status.unresponsive_after(id);
+        if age < unresponsive_after {
             // Such a node keeps each write waiting until it times out, so its clients hang as on a frozen one.
             if self.cannot_forward(id, status) {
                 return Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age };
@@ -216,10 +219,10 @@ impl PathMonitor {
             return Observation::Working { age: age.max(lock(&self.polled_at).elapsed()) };
         }
         // A new leader needs time to collect its first responses.
-        if leads_since.elapsed() < status.unresponsive_after {
+        if leads_since.elapsed() < unresponsive_after {
             return Observation::Unknown;
         }
-        Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age: status.unresponsive_after }
+        Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age: unresponsive_after }
     }
 
     fn cannot_forward(&self, id: NodeId, status: &RaftStatus) -> bool {
@@ -234,19 +237,18 @@ impl PathMonitor {
         loop {
             let status = self.node.consensus.status();
             let interval = Duration::from_millis(self.node.config.heartbeat_interval_ms) * 5 / 2;
-            let distance = self.node.consensus.distance();
-            // An acknowledgment dates from its request, and the next heartbeat waits for it.
-            let max_age = interval + distance * 2;
-            let is_late =
-                |id: &&NodeId| status.last_ack.get(*id).copied().flatten().is_none_or(|age| age > max_age);
-            let probes = status.nodes.keys().filter(is_late).map(|id| async move {
-                if self.node.peers.refuses_connections(*id, max_age).await {
-                    lock(&self.refused_at).insert(*id, Instant::now());
-                }
-            });
+            let probes = status.nodes.keys().map(|id| self.probe_if_late(*id, &status, interval));
             // A distant node is late only after a while, and must be probed before it has restarted.
-            let delay = if distance.is_zero() { interval } else { interval / 5 };
+            let delay = if status.distances.is_empty() { interval } else { interval / 5 };
             tokio::join!(join_all(probes), sleep(delay));
+        }
+    }
+
+    async fn probe_if_late(&self, id: NodeId, status: &RaftStatus, interval: Duration) {
+        let max_age = interval + status.distance_to(id).ack_allowance();
+        let is_late = status.last_ack.get(&id).copied().flatten().is_none_or(|age| age > max_age);
+        if is_late && self.node.peers.refuses_connections(id, max_age).await {
+            lock(&self.refused_at).insert(id, Instant::now());
         }
     }
 

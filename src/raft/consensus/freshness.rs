@@ -46,7 +46,8 @@ impl Consensus {
         let (leader, quorum_ack_age) =
             self.raft_metrics.read(|metrics| (Leader::from_metrics(metrics), quorum_ack_age(metrics)));
         let has_leader = self.unless_log_failed(leader) != Leader::Unknown;
-        let contact_timeout = self.leader_lease * 3 / 2 + self.distance();
+        // The quorum can change to a more distant one at any time.
+        let contact_timeout = self.leader_lease * 3 / 2 + self.links.farthest().round_trip();
         let Some(age) = quorum_ack_age else {
             let knows_leader = has_leader && self.contact.follows_working_leader(contact_timeout);
             return Freshness { last_contact: self.contact.since_last_contact(), knows_leader };

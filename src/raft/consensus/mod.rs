@@ -118,6 +118,10 @@ impl Consensus {
         let had_state = machine.last_applied() > 0;
         let metrics = machine.metrics().clone();
         let log_retention = LogRetention::default();
+        // A leader accepts writes only within its lease, which an acknowledgment extends from the time of its request.
+        let max_round_trip_ms =
+            config.election_timeout_max_ms.saturating_sub(config.heartbeat_interval_ms / 2);
+        links.set_max_round_trip(Duration::from_millis(max_round_trip_ms));
         let election_timing = ElectionTiming::new(links.clone());
         let quorum_contact = QuorumContact::default();
         let network = NetworkFactory {
@@ -341,7 +345,7 @@ impl Consensus {
             return None;
         }
         // It can only start once the previous round has returned.
-        let timeout = self.leader_lease + self.links.distance();
+        let timeout = self.leader_lease + self.links.farthest().round_trip();
         let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
         let linearizer = self.raft.get_read_linearizer(option).await;
         Some(linearizer.ok()?.read_log_id().index())

@@ -8,13 +8,12 @@ use openraft::{Instant as _, LogIdOptionExt, RaftMetrics, ServerState};
 use tokio::time::timeout;
 
 use super::Consensus;
+use crate::raft::transport::Distance;
 use crate::raft::types::{Node, NodeId, RaftVote, TypeConfig};
 use crate::storage::DiskPart;
 
 /// Consecutive missed heartbeats after which a node counts as unresponsive (one second by default).
 const MAX_MISSED_HEARTBEATS: u32 = 10;
-/// A restarted node needs these to acknowledge a heartbeat again. More would let short leases on a frozen node expire.
-const ROUND_TRIPS_PER_RESTART: u32 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
@@ -63,24 +62,52 @@ pub struct RaftStatus {
     pub last_ack: BTreeMap<NodeId, Option<Duration>>,
     /// On the leader, the time since its election. It has no acknowledgments from before that.
     pub since_last_vote: Duration,
-    /// A node that has not responded to the leader for this long counts as unresponsive.
-    pub unresponsive_after: Duration,
+    /// [`Self::unresponsive_after`] in a local network.
+    pub response_timeout: Duration,
+    /// Omits local nodes.
+    pub distances: BTreeMap<NodeId, Distance>,
     pub last_contact: Duration,
 }
 
 impl RaftStatus {
+    pub fn distance_to(&self, id: NodeId) -> Distance {
+        self.distances.get(&id).copied().unwrap_or_default()
+    }
+
+    /// A node that has not responded to the leader for this long counts as unresponsive.
+    pub fn unresponsive_after(&self, id: NodeId) -> Duration {
+        self.response_timeout + self.distance_to(id).restart_allowance()
+    }
+
     /// Whether the node is the leader or has recently responded to it. Always false on a non-leader.
     pub fn is_responsive(&self, id: NodeId) -> bool {
         let ago = self.last_ack.get(&id).copied().flatten();
         self.role == Role::Leader
-            && (id == self.node_id || ago.is_some_and(|ago| ago < self.unresponsive_after))
+            && (id == self.node_id || ago.is_some_and(|ago| ago < self.unresponsive_after(id)))
+    }
+
+    /// On the leader, the distance to the quorum that has responded most recently.
+    fn quorum_distance(&self) -> Distance {
+        let mut followers: Vec<NodeId> =
+            self.voters.iter().copied().filter(|id| *id != self.node_id).collect();
+        followers.sort_by_key(|id| self.last_ack.get(id).copied().flatten().unwrap_or(Duration::MAX));
+        followers.truncate(self.voters.len() / 2);
+        followers.into_iter().map(|id| self.distance_to(id)).max().unwrap_or_default()
     }
 }
 
 impl Consensus {
-    /// The round trip to the farthest peer, or zero in a local network.
-    pub fn distance(&self) -> Duration {
-        self.links.distance()
+    /// The distance that this node's writes must cover: to its leader, or to the voters that commit them.
+    pub(in crate::raft) fn write_distance(&self) -> Distance {
+        if self.links.farthest().is_local() {
+            return Distance::default();
+        }
+        let status = self.status();
+        match status.leader_id {
+            Some(id) if id == self.node_id => status.quorum_distance(),
+            Some(id) => status.distance_to(id),
+            None => Distance::default(),
+        }
     }
 
     pub fn status(&self) -> RaftStatus {
@@ -89,6 +116,7 @@ impl Consensus {
         let membership = metrics.membership_config.membership();
         let matched = metrics.replication.iter().flatten();
         let last_ack = metrics.heartbeat.iter().flatten();
+        let distances = membership.nodes().map(|(id, _)| (*id, self.links.distance_to(*id)));
         RaftStatus {
             node_id: self.node_id,
             role: if self.log_failures.reason(DiskPart::Log).is_some() {
@@ -111,8 +139,8 @@ impl Consensus {
             matched: matched.map(|(id, log_id)| (*id, log_id.index().unwrap_or(0))).collect(),
             last_ack: last_ack.map(|(id, at)| (*id, at.as_ref().map(|at| at.elapsed()))).collect(),
             since_last_vote: self.election_timing.since_last_vote(),
-            unresponsive_after: self.heartbeat_interval * MAX_MISSED_HEARTBEATS
-                + self.distance() * ROUND_TRIPS_PER_RESTART,
+            response_timeout: self.heartbeat_interval * MAX_MISSED_HEARTBEATS,
+            distances: distances.filter(|(_, distance)| !distance.is_local()).collect(),
             last_contact,
         }
     }

@@ -55,11 +55,10 @@ impl Consensus {
         disks.chain(self.long_round_trip()).chain(self.machine().metrics().warnings.all()).collect()
     }
 
-    /// A leader accepts writes only within its lease, which an acknowledgment extends from the time of its request.
     fn long_round_trip(&self) -> Option<Warning> {
         let round_trips = self.links.round_trips();
         let (peer, round_trip) = round_trips.into_iter().max_by_key(|(_, round_trip)| *round_trip)?;
-        let limit = self.leader_lease.saturating_sub(self.heartbeat_interval / 2);
+        let limit = self.links.max_round_trip();
         if round_trip <= limit {
             return None;
         }

@@ -220,7 +220,8 @@ mod tests {
                 (2, Some(Duration::from_millis(20))),
                 (3, Some(Duration::from_secs(60))),
             ]),
-            unresponsive_after: Duration::from_secs(1),
+            response_timeout: Duration::from_secs(1),
+            distances: BTreeMap::new(),
             last_contact: Duration::ZERO,
             ..crate::raft::membership::rules::tests::status()
         }

@@ -234,7 +234,8 @@ impl Peers {
         if let Some(open) = open {
             return Ok(open);
         }
-        let opened = ForwardStream::open(&self.connection(leader).ok_or(NotSent)?).await?;
+        let connection = self.connection(leader).ok_or(NotSent)?;
+        let opened = ForwardStream::open(&connection, self.describe_request().node_id).await?;
         lock(&self.forward_streams).insert(leader, opened.clone());
         Ok(opened)
     }

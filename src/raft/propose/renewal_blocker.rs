@@ -28,8 +28,8 @@ impl Proposer {
     /// `None` if renewals are possible. A caller that only pauses a clock can afford a shorter `max_stall` than one
     /// that starts its measurement again.
     pub fn renewal_blocker(&self, max_stall: Duration) -> Option<RenewalBlocker> {
-        // A write may wait for a heartbeat, be forwarded, and must be replicated.
-        let stalled_for = self.stalled_for().saturating_sub(self.consensus.distance() * 3);
+        let stalled_for =
+            self.stalled_for().saturating_sub(self.consensus.write_distance().write_allowance());
         RenewalBlocker::detect(self.consensus.knows_leader(), stalled_for, max_stall)
     }
 }

@@ -17,8 +17,10 @@ use tokio::time::Instant;
 use tonic::{Request, Streaming};
 
 use super::connection::PeerConnection;
-use super::links::PeerLinks;
+use super::distance::Distance;
+use crate::raft::identity::SENDER_HEADER;
 use crate::raft::rpc::peer;
+use crate::raft::types::NodeId;
 
 /// Exceeds the number of batches that a node ever has in flight.
 const SEND_QUEUE_CAPACITY: usize = 64;
@@ -57,11 +59,13 @@ type ResponseSenders = HashMap<u64, oneshot::Sender<peer::ForwardResponse>>;
 
 impl ForwardStream {
     /// Fails if the peer is unreachable or rejects the stream.
-    pub(crate) async fn open(connection: &PeerConnection) -> Result<Self, NotSent> {
+    pub(crate) async fn open(connection: &PeerConnection, local_id: NodeId) -> Result<Self, NotSent> {
         let (requests, mut request_rx) = mpsc::channel(SEND_QUEUE_CAPACITY);
         let outgoing = stream::poll_fn(move |context| request_rx.poll_recv(context));
         let mut client = connection.client().await.map_err(|_| NotSent)?;
-        let Ok(opened) = client.forward_stream(Request::new(outgoing)).await else {
+        let mut request = Request::new(outgoing);
+        request.metadata_mut().insert(SENDER_HEADER, local_id.into());
+        let Ok(opened) = client.forward_stream(request).await else {
             connection.reset();
             return Err(NotSent);
         };
@@ -126,8 +130,6 @@ async fn dispatch_responses(mut responses: Streaming<peer::ForwardResponse>, pen
 
 /// Shorter than client timeouts. A false positive is harmless: the batch is sent again.
 const MAX_TRANSIT: Duration = Duration::from_millis(500);
-/// Between distant nodes, the measurement itself includes one round trip, and TCP's slow start takes several.
-const TRANSIT_ROUND_TRIPS: u32 = 3;
 
 /// Time since a stream was opened. Each end measures it separately, because the nodes' clocks differ.
 #[derive(Debug, Clone, Copy)]
@@ -158,23 +160,22 @@ pub struct LateBatchDetector {
     clock: StreamClock,
     /// The smallest observed difference between this clock and the follower's: offset plus minimum latency.
     min_offset_ms: i64,
-    links: PeerLinks,
 }
 
 impl LateBatchDetector {
-    pub fn new(clock: StreamClock, links: PeerLinks) -> Self {
-        Self { clock, min_offset_ms: 0, links }
+    pub fn new(clock: StreamClock) -> Self {
+        Self { clock, min_offset_ms: 0 }
     }
 
     /// Whether a batch arriving now is late. `checked_at_ms` is when, by the follower's clock, its clients
     /// were last known to be connected.
     ///
     /// Clock drift can cause a false positive, after which the follower opens a new stream.
-    pub fn is_late(&mut self, checked_at_ms: i64) -> bool {
+    pub fn is_late(&mut self, checked_at_ms: i64, distance: Distance) -> bool {
         let offset_ms = self.clock.millis_at(Instant::now()).saturating_sub(checked_at_ms);
         self.min_offset_ms = self.min_offset_ms.min(offset_ms);
         let transit = Duration::from_millis(offset_ms.abs_diff(self.min_offset_ms));
-        transit > MAX_TRANSIT + self.links.distance() * TRANSIT_ROUND_TRIPS
+        transit > MAX_TRANSIT + distance.transit_allowance()
     }
 }
 
@@ -191,11 +192,15 @@ mod tests {
         let leader = StreamClock::start();
         sleep(2 * MS).await;
         let follower = StreamClock::start();
-        let mut detector = LateBatchDetector::new(leader, PeerLinks::default());
+        let mut detector = LateBatchDetector::new(leader);
         for (transit_ms, is_late) in [(1, false), (400, false), (600, true), (30_000, true), (1, false)] {
             let checked_at_ms = follower.millis_at(Instant::now());
             sleep(transit_ms * MS).await;
-            assert_eq!(detector.is_late(checked_at_ms), is_late, "after {transit_ms} ms");
+            assert_eq!(
+                detector.is_late(checked_at_ms, Distance::default()),
+                is_late,
+                "after {transit_ms} ms"
+            );
             sleep(1000 * MS).await;
         }
     }
@@ -205,13 +210,13 @@ mod tests {
         let checked_at = Instant::now();
         sleep(900 * MS).await;
         let clock = StreamClock::start();
-        assert!(LateBatchDetector::new(clock, PeerLinks::default()).is_late(clock.millis_at(checked_at)));
+        assert!(LateBatchDetector::new(clock).is_late(clock.millis_at(checked_at), Distance::default()));
     }
 
     #[tokio::test(start_paused = true)]
     async fn fast_follower_clock_does_not_mask_late_batch() {
-        let mut detector = LateBatchDetector::new(StreamClock::start(), PeerLinks::default());
-        assert!(!detector.is_late(5000), "the follower's clock runs faster");
-        assert!(detector.is_late(4000));
+        let mut detector = LateBatchDetector::new(StreamClock::start());
+        assert!(!detector.is_late(5000, Distance::default()), "the follower's clock runs faster");
+        assert!(detector.is_late(4000, Distance::default()));
     }
 }

@@ -2,13 +2,15 @@
 //!
 //! `outgoing` implements openraft's network: appends, votes and snapshots. `append_stream` pipelines appends,
 //! dropping `superseded` ones. `forward_stream` carries batches to the leader. Both use a `connection`, whose
-//! host name the `resolver` resolves. `links` has the connections that stay open, and their round trips.
+//! host name the `resolver` resolves. `links` has the connections that stay open, and their round trips,
+//! from which `distance` derives longer timeouts.
 //!
 //! Transfers time out on lack of `progress`, not on total time, and `keep_alive` pings do not interrupt them.
 //! `retention` keeps the log that a slow follower still needs.
 
 mod append_stream;
 mod connection;
+mod distance;
 mod forward_stream;
 mod keep_alive;
 mod links;
@@ -23,6 +25,7 @@ mod superseded;
 pub(super) use connection::TcpConnector;
 pub use connection::{AddressBook, AddressChange, HandshakeError, PeerConnector};
 pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, PeerRpcClient, root_cause, was_accepted};
+pub use distance::Distance;
 pub(super) use forward_stream::{ForwardStream, NotSent};
 pub use forward_stream::{ForwardedBatch, LateBatchDetector, StreamClock};
 pub(super) use keep_alive::TRANSFER_WINDOW_BYTES;

@@ -31,7 +31,7 @@ use super::connection::{
 use super::links::PeerLinks;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
-use super::{RpcError, malformed, network_error};
+use super::{Distance, RpcError, malformed, network_error};
 use crate::raft::election_timing::ElectionTiming;
 use crate::raft::identity::ClusterIdentity;
 use crate::raft::quorum_contact::QuorumContact;
@@ -164,7 +164,7 @@ impl Network {
     /// for a handshake either.
     fn heartbeat_connection(&mut self) -> Result<PeerConnection, Unreachable<TypeConfig>> {
         let own = self.connection()?.clone();
-        if self.factory.links.distance().is_zero() {
+        if self.distance().is_local() {
             return Ok(own);
         }
         let connecting = own.clone();
@@ -175,7 +175,11 @@ impl Network {
 
     /// The request may have to connect first.
     fn timeout_with_connect(&self, option: &RPCOption) -> Duration {
-        CONNECT_TIMEOUT + option.soft_ttl() + self.factory.links.distance() * 2
+        CONNECT_TIMEOUT + option.soft_ttl() + self.distance().handshake_allowance()
+    }
+
+    fn distance(&self) -> Distance {
+        self.factory.links.distance_to(self.target)
     }
 
     async fn call<M, A, F>(
@@ -334,9 +338,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
                 client.pre_vote(request).await
             });
         let response = rpc::vote_response_from_message(response.await?).map_err(malformed)?;
-        // Raft ignores the response if another candidate's vote request arrives meanwhile.
+        // Random timeouts separate candidates only if they differ by more than the transit time of a vote request, so
+        // distant ones take turns. Raft ignores the response if another candidate's vote request arrives meanwhile.
         let rank = self.factory.links.connections().range(..self.factory.node_id).count();
-        let delay = self.factory.election_timing.campaign_delay(rank as u32);
+        let delay = self.distance().campaign_allowance() * rank as u32;
         if response.vote_granted && !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }

@@ -29,7 +29,8 @@ pub(in crate::raft::membership) fn status() -> RaftStatus {
         matched: BTreeMap::from([(2, 5000), (3, 4990), (4, 5000)]),
         last_ack: BTreeMap::from([(2, RECENT_ACK), (3, RECENT_ACK), (4, RECENT_ACK)]),
         since_last_vote: Duration::from_secs(600),
-        unresponsive_after: Duration::from_secs(1),
+        response_timeout: Duration::from_secs(1),
+        distances: BTreeMap::new(),
         last_contact: Duration::ZERO,
     }
 }
