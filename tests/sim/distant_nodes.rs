@@ -10,7 +10,12 @@ use super::probe_model::PortState;
 use super::scripted_cluster::{LEASE_SECS, ScriptedCluster, send};
 
 const RENEWAL: &str = "/eureka/apps/ORDERS/0";
-const LONG_TIMEOUTS: [(&str, &str); 2] = [("election_timeout_max_ms", "800"), ("write_timeout_ms", "5000")];
+const LONG_TIMEOUTS: [(&str, &str); 4] = [
+    ("heartbeat_interval_ms", "200"),
+    ("election_timeout_min_ms", "400"),
+    ("election_timeout_max_ms", "800"),
+    ("write_timeout_ms", "5000"),
+];
 
 fn start(size: NodeId, round_trip_ms: u64, seed: u64) -> ScriptedCluster {
     let settings: &[_] = if round_trip_ms > 200 { &LONG_TIMEOUTS } else { &[] };
@@ -108,13 +113,19 @@ fn rolling_restart_fails_no_renewal() {
 /// A quick restart can fall between two checks for a refused connection.
 #[test]
 fn restart_of_any_length_is_no_outage() {
-    let mut cluster = start(3, 200, 1);
-    let follower = cluster.leader() % 3 + 1;
-    for downtime_ms in (100..2000).step_by(130) {
-        cluster.node(follower).kill();
-        cluster.run_ms(downtime_ms);
-        cluster.node(follower).start();
-        assert_undisturbed(&mut cluster, Vec::new(), &format!("down for {downtime_ms} ms"));
+    for round_trip_ms in [200, 400] {
+        let mut cluster = start(3, round_trip_ms, 1);
+        let follower = cluster.leader() % 3 + 1;
+        for downtime_ms in (100..2000).step_by(130) {
+            cluster.node(follower).kill();
+            cluster.run_ms(downtime_ms);
+            cluster.node(follower).start();
+            assert_undisturbed(
+                &mut cluster,
+                Vec::new(),
+                &format!("{round_trip_ms} ms, down for {downtime_ms} ms"),
+            );
+        }
     }
 }
 
