@@ -267,7 +267,7 @@ pub(crate) fn scan(view: &View, clock: HealthClock) -> impl Iterator<Item = Scan
 
 /// Like [`scan`] for one application, with only the metadata that alerts use, so that all instances fit in memory
 /// together.
-pub(super) fn scan_application(
+pub(crate) fn scan_application(
     app: &AppView,
     clock: HealthClock,
 ) -> impl Iterator<Item = ScannedInstance<'_>> {

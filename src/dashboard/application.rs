@@ -10,8 +10,9 @@ use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{AppName, ExpiredInstance, HealthState};
 use rs_registry_core::view::{AppView, View};
 
+use super::metadata_counts::count_metadata;
 use crate::alerting::reachability::{LookupNameCounter, is_local, warnings};
-use crate::alerting::scan::{HealthClock, ScannedApplication, ScannedInstance, scan};
+use crate::alerting::scan::{HealthClock, ScannedApplication, ScannedInstance, scan, scan_application};
 
 /// Response size limits: metadata can differ on every instance.
 const MAX_METADATA_KEYS: usize = 100;
@@ -30,9 +31,9 @@ pub(crate) fn application_detail(
     clock: HealthClock,
     is_registry_local: bool,
 ) -> Option<ApplicationDetail> {
-    let app_instances = view.application(app).into_iter().flat_map(AppView::named_instances);
+    let app_view = view.application(app);
     let scanned: Vec<ScannedInstance<'_>> =
-        app_instances.map(|named| ScannedInstance::new(named, clock)).collect();
+        app_view.into_iter().flat_map(|app_view| scan_application(app_view, clock)).collect();
     let group = ScannedApplication::new(app, &scanned, health, clock.now_ms)?;
     let app = app.as_str();
     let mut names = LookupNameCounter::of(app, &scanned);
@@ -45,7 +46,8 @@ pub(crate) fn application_detail(
     let is_distributed = !is_registry_local && scan(view, clock).any(|other| !is_local(&other.summary));
     let (served, more_served) = names.finish();
     let (cells, more_cells) = truncate_with_count(cells(group.instances), MAX_CELLS);
-    let (metadata, more_metadata) = truncate_with_count(compared(group.instances), MAX_METADATA_KEYS);
+    let (metadata, more_metadata) =
+        truncate_with_count(app_view.map(compared).unwrap_or_default(), MAX_METADATA_KEYS);
     Some(ApplicationDetail {
         app: app.to_owned(),
         // The caller fills this in from the registry, because the view does not track a change of the owner.
@@ -93,28 +95,29 @@ fn cells(scanned: &[ScannedInstance<'_>]) -> Vec<VersionZoneCell> {
 
 /// Returns the metadata keys whose values differ across instances. Keys with a unique value per instance,
 /// such as IDs and ports, are skipped as noise.
-fn compared(scanned: &[ScannedInstance<'_>]) -> Vec<MetadataDistribution> {
-    let mut names: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
-    for (name, value) in scanned.iter().flat_map(|scanned| &scanned.summary.metadata) {
-        *names.entry(name).or_default().entry(value).or_default() += 1;
-    }
-    let differing = names.into_iter().filter_map(|(name, values)| {
-        let with_key: usize = values.values().sum();
-        let without_key = scanned.len() - with_key.min(scanned.len());
-        let is_unique_per_instance = values.len() == with_key && with_key > 2;
-        if is_unique_per_instance || (values.len() == 1 && without_key == 0) {
-            return None;
+fn compared(app: &AppView) -> Vec<MetadataDistribution> {
+    let mut differing = Vec::new();
+    for (name, counts) in count_metadata(app) {
+        let without_key = app.instance_count().saturating_sub(counts.instances);
+        let is_unique_per_instance =
+            counts.instances > 2 && counts.by_value.values().all(|count| *count == 1);
+        if is_unique_per_instance || (counts.by_value.len() == 1 && without_key == 0) {
+            continue;
         }
-        let mut values: Vec<(Option<String>, usize)> =
-            values.into_iter().map(|(value, count)| (Some(value.to_owned()), count)).collect();
+        let mut values: Vec<(Option<&str>, usize)> =
+            counts.by_value.iter().map(|(value, count)| (Some(&**value), *count)).collect();
         if without_key > 0 {
             values.push((None, without_key));
         }
         values.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
         let (values, more_values) = truncate_with_count(values, MAX_VALUES_PER_KEY);
-        Some(MetadataDistribution { name: name.to_owned(), values, more_values })
-    });
-    differing.collect()
+        differing.push(MetadataDistribution {
+            name: name.to_owned(),
+            values: values.into_iter().map(|(value, count)| (value.map(str::to_owned), count)).collect(),
+            more_values: more_values + counts.uncounted_instances(),
+        });
+    }
+    differing
 }
 
 #[cfg(test)]

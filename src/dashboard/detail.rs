@@ -11,6 +11,7 @@ use rs_registry_core::registry::{Instance, InstanceKey, InstanceSummary, LeaseOw
 use rs_registry_core::view::{AppView, View};
 
 use super::changes::{api_diff, api_gaps, author_and_reason, non_empty};
+use super::metadata_counts::count_metadata;
 use crate::alerting::scan::HealthClock;
 use crate::history::message::{Event, EventKind};
 use crate::history::{EventRange, HistoryReader};
@@ -89,18 +90,13 @@ fn base_detail(
 /// Returns the majority value of each metadata key on which `instance` differs from the majority. `None`
 /// means that most instances lack the key.
 fn usual(app: &AppView, instance: &Instance) -> BTreeMap<String, Option<String>> {
-    let summaries: Vec<InstanceSummary> =
-        app.instances().map(|(_, other)| other.registration().instance.summary().redacted()).collect();
-    let mut names: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
-    for (name, value) in summaries.iter().flat_map(|summary| &summary.metadata) {
-        *names.entry(name).or_default().entry(value).or_default() += 1;
-    }
-    let is_majority = |count: usize| count * 2 > summaries.len();
+    let is_majority = |count: usize| count * 2 > app.instance_count();
     let mut usual = BTreeMap::new();
-    for (name, values) in names {
+    for (name, counts) in count_metadata(app) {
         let instance_value = instance.metadata.get(name);
-        let majority_value = values.iter().find(|(_, count)| is_majority(**count)).map(|(value, _)| *value);
-        let without_key = summaries.len().saturating_sub(values.values().sum());
+        let majority_value =
+            counts.by_value.iter().find(|(_, count)| is_majority(**count)).map(|(value, _)| &**value);
+        let without_key = app.instance_count().saturating_sub(counts.instances);
         if majority_value.is_some_and(|majority_value| instance_value != Some(majority_value)) {
             usual.insert(name.to_owned(), majority_value.map(str::to_owned));
         } else if instance_value.is_some() && is_majority(without_key) {

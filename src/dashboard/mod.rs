@@ -7,6 +7,7 @@ mod changes;
 mod deployments;
 mod detail;
 mod instance_list;
+mod metadata_counts;
 mod override_list;
 mod rates;
 mod timeline;

@@ -165,6 +165,11 @@ impl EncodedInstance {
         value(self.pairs(METADATA_FIELD), VERSION_KEY)
     }
 
+    /// The metadata entries, without decoding. Secrets are not redacted.
+    pub fn metadata(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.pairs(METADATA_FIELD)
+    }
+
     fn pairs(&self, number: u32) -> impl Iterator<Item = (&str, &str)> {
         let fields = raw_fields(self.bytes()).flatten().filter(move |field| field.number == number);
         let pairs = fields.filter_map(|field| field.payload).map(|pair| text_fields(pair, PAIR_FIELDS));
