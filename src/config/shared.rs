@@ -52,8 +52,9 @@ impl Config {
             replaces: _,
             join: _,
             auto_join: _,
-            // Local: one node's value is enough to pin the cluster's format.
+            // Local: the lowest value of any node applies to the cluster.
             max_format: _,
+            max_registry_bytes: _,
             // Local: listeners and their files. Nodes can serve different networks, or be behind different proxies.
             http_addr: _,
             peer_addr: _,
@@ -80,7 +81,6 @@ impl Config {
             short_deltas: _,
             max_xds_streams: _,
             max_connections: _,
-            max_registry_bytes: _,
             max_body_bytes: _,
             request_header_timeout_ms: _,
             write_timeout_ms: _,

@@ -16,7 +16,6 @@ use super::initial_import::InitialImporter;
 use super::initial_source::InitialSource;
 use super::node_core::bootstrap_or_join;
 use super::supervisor::TaskSupervisor;
-use crate::alerting::HealthMonitor;
 use crate::auth::WriteAuthorizer;
 use crate::config::Config;
 use crate::http::AppState;
@@ -119,24 +118,27 @@ impl BackgroundTasks {
     pub(crate) fn start_delivery_tasks(
         &self,
         outgoing: &Outgoing,
-        health: &Arc<HealthMonitor>,
+        state: &Arc<AppState>,
         parts: &mut TaskSupervisor,
     ) {
         let receivers: Arc<[_]> = outgoing.sinks().into();
         for receiver in &*receivers {
-            let (node, receiver, health) = (self.clone(), receiver.clone(), health.clone());
+            let receiver = receiver.clone();
+            let state = state.clone();
             parts.spawn(receiver.kind(), move || {
-                let (node, receiver, health) = (node.clone(), receiver.clone(), health.clone());
+                let receiver = receiver.clone();
+                let state = state.clone();
                 async move {
-                    let send = || receiver.run(&node.state_machine, &node.proposer, &health);
-                    node.consensus.while_leading(send).await;
+                    let send =
+                        || receiver.run(&state.state_machine, &state.proposer, &state.health, &state.quota);
+                    state.consensus.while_leading(send).await;
                 }
             });
         }
         for webhook in outgoing.webhooks.iter() {
             let node = self.clone();
             let webhook = webhook.clone();
-            let health = health.clone();
+            let health = state.health.clone();
             parts.spawn(webhook.kind(), move || {
 let node = node.clone();
 let webhook = webhook.clone();

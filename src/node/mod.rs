@@ -153,7 +153,7 @@ impl Node {
         let lessor = Arc::new(Lessor::new(tick, config.expiry_policy(), config.self_preservation_settings()));
         let dashboard_url = guard.access_control.authenticator().map(security::dashboard_url_source);
         let outgoing = Outgoing {
-            eureka_peers: Arc::new(EurekaPeers::new(&config.eureka_peer, config.max_registry_bytes)?),
+            eureka_peers: Arc::new(EurekaPeers::new(&config.eureka_peer)?),
             webhooks: Webhooks::new(
                 &config.webhook,
                 &config.cluster_name,

@@ -150,6 +150,7 @@ impl NodeCore {
             config,
             has_run_before,
         );
+        let app_state = Arc::new(app_state);
         let background = BackgroundTasks {
             config: config.clone(),
             consensus: consensus.clone(),
@@ -159,7 +160,7 @@ impl NodeCore {
             lessor,
         };
         let mut supervisor = TaskSupervisor::new(state_machine.metrics().clone());
-        background.start_delivery_tasks(&outgoing, &app_state.health, &mut supervisor);
+        background.start_delivery_tasks(&outgoing, &app_state, &mut supervisor);
         let health = app_state.health.clone();
         supervisor.spawn("overdue", move || health.clone().run_overdue_marking());
         if let Some(prober) = prober {
@@ -179,7 +180,7 @@ impl NodeCore {
             join_failure: Arc::new(Mutex::new(join_failure)),
             recipient_check: RecipientCheck::new(identity, config.node_id),
             batcher: tokio::spawn(Batcher::run(batcher).boxed()),
-            app_state: Arc::new(app_state),
+            app_state,
             peers,
             consensus,
             state_machine,
@@ -261,8 +262,7 @@ impl NodeCore {
             self.proposer.clone(),
             self.peers.clone(),
             self.app_state.readers.clone(),
-            self.app_state.config.advertised_http_addr().to_string(),
-            self.app_state.config.highest_format(),
+            &self.app_state.config,
         );
         let server: PeerServer<PeerService> = service.into_server();
         let service =

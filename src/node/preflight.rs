@@ -47,9 +47,7 @@ pub fn check_files(config: &Config) -> Vec<anyhow::Error> {
         problems.extend(metrics.warnings.all().into_iter().map(|warning| anyhow::Error::msg(warning.text)));
     }
     problems.extend(expired.into_iter().map(anyhow::Error::msg));
-    problems.extend(
-        EurekaPeers::new(&config.eureka_peer, config.max_registry_bytes).err().map(anyhow::Error::from),
-    );
+    problems.extend(EurekaPeers::new(&config.eureka_peer).err().map(anyhow::Error::from));
     let webhooks =
         Webhooks::new(&config.webhook, &config.cluster_name, config.expiry_policy(), None, &metrics);
     problems.extend(webhooks.err().map(anyhow::Error::from));

@@ -1,4 +1,4 @@
-//! Warns before the registry reaches its quota, and frees the space of removed instances while the log is idle.
+//! Adopts the cluster's smallest quota, warns before the registry reaches it, and frees the space of removed instances while the log is idle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +16,7 @@ const MAX_IDLE_MS: i64 = 5000;
 
 pub(super) async fn monitor_quota(state: Arc<AppState>) {
     loop {
+        state.quota.set_peer_quotas(state.cluster.peers.quotas());
         publish_warning(&state);
         expire_idle_delta(&state).await;
         tokio::time::sleep(INTERVAL).await;
@@ -34,7 +35,7 @@ fn publish_warning(state: &AppState) {
 /// Only a log entry trims the delta, and a registry that rejects every write would never get one.
 async fn expire_idle_delta(state: &AppState) {
     let machine = &state.state_machine;
-    if state.consensus.leader() != Leader::ThisNode || machine.view().removed_usage() == 0 {
+    if state.consensus.leader() != Leader::ThisNode || machine.view().usage().removed == 0 {
         return;
     }
     let now_ms = state.health.now_ms();

@@ -18,6 +18,7 @@ use rs_registry_support::runtime::blocking;
 use webhooks::Webhooks;
 
 use crate::alerting::HealthMonitor;
+use crate::quota::RegistryQuota;
 use crate::raft::propose::{Proposer, Submission};
 use crate::state_machine::StateMachine;
 
@@ -41,6 +42,7 @@ pub trait ChangeSink: Send + Sync + 'static {
         machine: &'s StateMachine,
         proposer: &'s Proposer,
         health: &'s Arc<HealthMonitor>,
+        quota: &'s RegistryQuota,
     ) -> BoxFuture<'s, ()>;
 }
 
@@ -131,6 +133,7 @@ mod tests {
             _: &'s StateMachine,
             _: &'s Proposer,
             _: &'s Arc<HealthMonitor>,
+            _: &'s RegistryQuota,
         ) -> BoxFuture<'s, ()> {
             Box::pin(std::future::pending())
         }

@@ -1,8 +1,10 @@
 //! Enforces `max_registry_bytes`.
 //!
 //! The node that receives a write checks it before proposing it, so applying the log never depends on the setting, and
-//! stored data of any size opens. A write that does not grow [`View::usage`] always passes. A node also counts the writes
+//! stored data of any size opens. A write that does not grow [`Usage::total`] always passes. A node also counts the writes
 //! that it has in flight, but not those of other nodes, so the quota can be exceeded by that much.
+//!
+//! Every node stores every write, so each enforces the smallest quota that it knows of in its cluster.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +16,7 @@ use std::time::Duration;
 
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{AppName, EncodedInstance, InstanceKey};
-use rs_registry_core::view::View;
+use rs_registry_core::view::{Usage, View};
 use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 
@@ -32,9 +34,17 @@ const MAX_REPORT_AGE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct RegistryQuota {
-    max_bytes: u64,
+    own_max_bytes: u64,
+    limit: Mutex<QuotaLimit>,
     in_flight: Mutex<ReservedBytes>,
     last_report: Mutex<Option<(Instant, UsageReport)>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct QuotaLimit {
+    max_bytes: u64,
+    /// The node that has this setting, unless it is this one.
+    peer: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -60,10 +70,9 @@ pub struct QuotaExceeded(UsageReport);
 
 #[derive(Debug, Clone)]
 pub(crate) struct UsageReport {
-    used_bytes: u64,
-    removed_bytes: u64,
-    max_bytes: u64,
-    largest: Option<(AppName, u64)>,
+    usage: Usage,
+    limit: QuotaLimit,
+    largest: Option<(AppName, Usage)>,
 }
 
 /// What a write adds, which determines how much room it must leave.
@@ -76,9 +85,44 @@ enum GrowthKind {
     Reregistration,
 }
 
+impl GrowthKind {
+    /// Both usages include the write.
+    fn fits(self, total_usage: Usage, app_usage: Usage, max_bytes: u64) -> bool {
+        let margin = max_bytes / MARGIN_DIVISOR;
+        let used = total_usage.charged();
+        let for_others = app_usage.charged() / MAX_SHARE_OF_FREE;
+        match self {
+            Self::NewApplication => used + for_others.max(margin) <= max_bytes,
+            Self::KnownApplication => used + for_others <= max_bytes,
+            Self::Reregistration => used + for_others <= max_bytes + margin,
+        }
+    }
+}
+
 impl RegistryQuota {
     pub(crate) fn new(max_bytes: u64) -> Self {
-        Self { max_bytes, in_flight: Mutex::default(), last_report: Mutex::default() }
+        Self {
+            own_max_bytes: max_bytes,
+            limit: Mutex::new(QuotaLimit { max_bytes, peer: None }),
+            in_flight: Mutex::default(),
+            last_report: Mutex::default(),
+        }
+    }
+
+    /// Replaces what this node knows of the other members' quotas, by node ID.
+    pub(crate) fn set_peer_quotas(&self, quotas: impl IntoIterator<Item = (u64, u64)>) {
+        let mut limit = QuotaLimit { max_bytes: self.own_max_bytes, peer: None };
+        for (peer, max_bytes) in quotas {
+            if max_bytes < limit.max_bytes {
+                limit = QuotaLimit { max_bytes, peer: Some(peer) };
+            }
+        }
+        *lock(&self.limit) = limit;
+    }
+
+    /// The quota that this node enforces.
+    pub(crate) fn max_bytes(&self) -> u64 {
+        lock(&self.limit).max_bytes
     }
 
     /// Reserves the space that a command needs, if any.
@@ -121,7 +165,7 @@ impl RegistryQuota {
         let kind = match current {
             Some(current) if current == instance => return Ok(None),
             Some(_) => GrowthKind::Reregistration,
-            None if view.application_usage(app) > 0 => GrowthKind::KnownApplication,
+            None if view.application_usage(app).total() > 0 => GrowthKind::KnownApplication,
             None => GrowthKind::NewApplication,
         };
         let result = self.reserve_bytes(view, app, view.usage_growth(app, instance, current), kind);
@@ -144,28 +188,19 @@ impl RegistryQuota {
         if bytes == 0 {
             return Ok(None);
         }
-        let app_usage = view.application_usage(app);
+        let max_bytes = self.max_bytes();
+        let mut total_usage = view.usage();
+        let mut app_usage = view.application_usage(app);
         let mut in_flight = lock(&self.in_flight);
-        let total_bytes = view.usage() + in_flight.total + bytes;
-        let app_bytes = app_usage + in_flight.by_app.get(app).unwrap_or(&0) + bytes;
-        if !self.fits(total_bytes, app_bytes, kind) {
+        total_usage.registered += in_flight.total + bytes;
+        app_usage.registered += in_flight.by_app.get(app).unwrap_or(&0) + bytes;
+        if !kind.fits(total_usage, app_usage, max_bytes) {
             drop(in_flight);
             return Err(QuotaExceeded(self.recent_report(view)));
         }
         in_flight.total += bytes;
         *in_flight.by_app.entry(app.clone()).or_default() += bytes;
         Ok(Some(Reservation { quota: self, app: app.clone(), bytes }))
-    }
-
-    /// Both sizes include the write.
-    fn fits(&self, total_bytes: u64, app_bytes: u64, kind: GrowthKind) -> bool {
-        let margin = self.max_bytes / MARGIN_DIVISOR;
-        let for_others = app_bytes / MAX_SHARE_OF_FREE;
-        match kind {
-            GrowthKind::NewApplication => total_bytes + for_others.max(margin) <= self.max_bytes,
-            GrowthKind::KnownApplication => total_bytes + for_others <= self.max_bytes,
-            GrowthKind::Reregistration => total_bytes + for_others <= self.max_bytes + margin,
-        }
     }
 
     fn recent_report(&self, view: &View) -> UsageReport {
@@ -181,24 +216,22 @@ impl RegistryQuota {
     }
 
     fn report(&self, view: &View) -> UsageReport {
-        UsageReport {
-            used_bytes: view.usage(),
-            removed_bytes: view.removed_usage(),
-            max_bytes: self.max_bytes,
-            largest: view.largest_application().map(|(app, bytes)| (app.clone(), bytes)),
-        }
+        let limit = *lock(&self.limit);
+        let largest = view.largest_application().map(|(app, usage)| (app.clone(), usage));
+        UsageReport { usage: view.usage(), limit, largest }
     }
 
     /// Describes the usage once the largest application is near the point at which its writes are rejected.
     pub(crate) fn warning(&self, view: &View) -> Option<UsageReport> {
-        let threshold = self.max_bytes / 100 * WARNING_PERCENT;
+        let threshold = self.max_bytes() / 100 * WARNING_PERCENT;
+        let used = view.usage().charged();
         // Skips the scan if no application can be that large.
-        if view.usage() + view.usage() / MAX_SHARE_OF_FREE < threshold {
+        if used + used / MAX_SHARE_OF_FREE < threshold {
             return None;
         }
         let report = self.report(view);
-        let largest_bytes = report.largest.as_ref().map_or(0, |(_, bytes)| *bytes);
-        (report.used_bytes + largest_bytes / MAX_SHARE_OF_FREE >= threshold).then_some(report)
+        let largest_bytes = report.largest.as_ref().map_or(0, |(_, usage)| usage.charged());
+        (used + largest_bytes / MAX_SHARE_OF_FREE >= threshold).then_some(report)
     }
 }
 
@@ -219,13 +252,14 @@ impl Drop for Reservation<'_> {
 
 impl fmt::Display for UsageReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let used = mebibytes(self.used_bytes);
-        let max = mebibytes(self.max_bytes);
-        write!(f, "the registry uses {used:.1} of {max:.1} MiB (max_registry_bytes)")?;
-        if let Some((app, bytes)) = &self.largest {
-            write!(f, "; the largest application is {app}, with {:.1} MiB", mebibytes(*bytes))?;
+        let used = mebibytes(self.usage.charged());
+        let max = mebibytes(self.limit.max_bytes);
+        let owner = self.limit.peer.map(|peer| format!(" of node {peer}")).unwrap_or_default();
+        write!(f, "the registry uses {used:.1} of {max:.1} MiB (max_registry_bytes{owner})")?;
+        if let Some((app, usage)) = &self.largest {
+            write!(f, "; the largest application is {app}, with {:.1} MiB", mebibytes(usage.charged()))?;
         }
-        let removed = mebibytes(self.removed_bytes);
+        let removed = mebibytes(self.usage.charged() - self.usage.registered);
         if removed >= 0.1 {
             write!(f, "; removed instances will free {removed:.1} MiB within 3 minutes")?;
         }

@@ -1,5 +1,5 @@
 use rs_registry_core::registry::{Change, DELTA_RETENTION_MS, Metadata, Origin, Registry};
-use rs_registry_testkit::arbitrary::{key_of, plain_instance};
+use rs_registry_testkit::arbitrary::{key_of, noise, plain_instance};
 
 use super::*;
 
@@ -31,10 +31,10 @@ impl Fixture {
     fn put(&mut self, key: InstanceKey, instance: EncodedInstance) -> Result<(), QuotaExceeded> {
         let removed = self.registry.delta().deleted(&key).map(|removed| removed.instance.clone());
         let reservation = self.quota.reserve_registration(&self.view, &key, &instance, || removed)?;
-        let max_usage = self.view.usage() + reservation.map_or(0, |reservation| reservation.bytes);
+        let max_usage = self.view.usage().total() + reservation.map_or(0, |reservation| reservation.bytes);
         self.apply(|registry, changes| registry.register(key, instance, None, Origin::Client, changes));
-        assert!(self.view.usage() <= max_usage, "the write took more than it had reserved");
-        assert!(self.view.usage() <= MAX_BYTES / 100 * 105, "the quota has no effect");
+        assert!(self.view.usage().total() <= max_usage, "the write took more than it had reserved");
+        assert!(self.view.usage().charged() <= MAX_BYTES / 100 * 105, "the quota has no effect");
         Ok(())
     }
 
@@ -54,7 +54,7 @@ impl Fixture {
     }
 
     fn used_percent(&self) -> u64 {
-        (self.view.usage() * 100).div_ceil(MAX_BYTES)
+        (self.view.usage().charged() * 100).div_ceil(MAX_BYTES)
     }
 }
 
@@ -121,14 +121,67 @@ fn known_instances_register_again_but_cannot_take_the_reserve() {
 }
 
 #[test]
-fn removed_instances_count_while_the_delta_retains_them() {
+fn fleet_that_fits_can_be_replaced_one_instance_at_a_time() {
+    for applications in [1, 4, 50] {
+        let mut fixture = Fixture::new();
+        let app = |id: usize| format!("APP-{}", id % applications);
+        // IDs of equal length, so that all instances cost the same.
+        let first_id = 10_000;
+        let end_id = (first_id..).find(|id| fixture.register(&app(*id), *id, 1000).is_err()).unwrap();
+        for id in first_id..end_id {
+            fixture.deregister(&app(id), id);
+            fixture.register(&app(id), id + first_id, 1000).unwrap();
+        }
+        assert_eq!(fixture.view.instance_count(), end_id - first_id);
+    }
+}
+
+#[test]
+fn removed_instances_count_beyond_their_allowance_until_they_leave_the_delta() {
     let mut fixture = Fixture::new();
-    let accepted = fixture.fill("FAULTY");
-    (0..accepted).for_each(|id| fixture.deregister("FAULTY", id));
-    fixture.register("FAULTY", accepted, 5000).unwrap_err();
+    let mut accepted = 0;
+    while fixture.register("FAULTY", accepted, 1000).is_ok() {
+        fixture.deregister("FAULTY", accepted);
+        accepted += 1;
+    }
+    assert_eq!(fixture.view.usage().total() * 100 / MAX_BYTES, 159);
+    let warning = fixture.quota.warning(&fixture.view).unwrap().to_string();
+    assert!(warning.contains("removed instances will free 3.2 MiB"), "{warning}");
+    fixture.register("ORDERS", 0, 0).unwrap();
+
     fixture.apply(|registry, changes| registry.advance_time(DELTA_RETENTION_MS + 1, changes));
-    assert_eq!(fixture.view.usage(), 0);
-    assert_eq!(fixture.fill("FAULTY"), accepted);
+    assert_eq!(fixture.view.usage().removed, 0);
+    fixture.register("FAULTY", accepted, 1000).unwrap();
+}
+
+#[test]
+fn smallest_quota_of_the_cluster_applies() {
+    let mut fixture = Fixture::new();
+    fixture.quota.set_peer_quotas([(2, MAX_BYTES / 2), (3, MAX_BYTES * 2)]);
+    let accepted = fixture.fill("FAULTY");
+    let error = fixture.register("FAULTY", accepted, 1000).unwrap_err().to_string();
+    assert!(error.contains("1.6 of 2.0 MiB (max_registry_bytes of node 2)"), "{error}");
+
+    fixture.quota.set_peer_quotas([(3, MAX_BYTES * 2)]);
+    fixture.fill("FAULTY");
+    assert_eq!(fixture.used_percent(), 80);
+}
+
+#[test]
+fn only_long_incompressible_metadata_costs_extra() {
+    let key = key_of("A", "1");
+    for (text, cost_per_byte) in
+        [(noise(1, 700), 4), ("/api/v1/items,".repeat(2000), 4), (noise(1, 28_000), 7)]
+    {
+        let mut instance = plain_instance(&key);
+        instance.metadata = Metadata::from_pairs([("padding", text)]);
+        let instance = EncodedInstance::from(instance);
+        let view = View::default();
+        let cost = view.usage_growth(&key.app, &instance, None)
+            - view.usage_growth(&key.app, &document(&key, 0), None);
+        let ordinary_cost = 2 << 10;
+        assert_eq!((cost + ordinary_cost).div_ceil(instance.bytes().len() as u64), cost_per_byte);
+    }
 }
 
 #[test]

@@ -15,6 +15,7 @@ use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::config::Config;
 use crate::raft::identity::SENDER_HEADER;
 use crate::raft::peer::forward_response::Result as ForwardResult;
 use crate::raft::peer::peer_server::{Peer, PeerServer};
@@ -39,6 +40,7 @@ pub struct PeerService {
     readers: Arc<ReaderTracker>,
     http_addr: String,
     max_format: StorageFormat,
+    max_registry_bytes: u64,
 }
 
 impl PeerService {
@@ -48,10 +50,18 @@ impl PeerService {
         proposer: Proposer,
         peers: Arc<Peers>,
         readers: Arc<ReaderTracker>,
-        http_addr: String,
-        max_format: StorageFormat,
+        config: &Config,
     ) -> Self {
-        Self { consensus, machine, proposer, peers, readers, http_addr, max_format }
+        Self {
+            consensus,
+            machine,
+            proposer,
+            peers,
+            readers,
+            http_addr: config.advertised_http_addr().to_string(),
+            max_format: config.highest_format(),
+            max_registry_bytes: config.max_registry_bytes,
+        }
     }
 
     /// Rejects senders without the cluster ID. Guards RPCs that change the log or elect a leader.
@@ -265,6 +275,7 @@ impl Peer for PeerService {
             // Without it, a leader before 0.10.0 would mistake a quorum loss for a stop of all nodes.
             first_term: self.consensus.first_term(),
             restart_downtime_ms: None,
+            max_registry_bytes: Some(self.max_registry_bytes),
         }))
     }
 

@@ -49,7 +49,7 @@ pub struct ClusterStatus {
     pub instances: usize,
     /// The size of the registry as its quota counts it.
     pub registry_bytes: u64,
-    /// This node's quota. Older versions have none.
+    /// The smallest quota of any member, which this node enforces. Older versions have none.
     pub max_registry_bytes: u64,
     /// Equal on all nodes with the same `applied_index`.
     pub state_hash: Option<String>,

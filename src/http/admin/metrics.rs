@@ -90,8 +90,8 @@ fn registry(to: &mut Scrape, state: &AppState) {
     let view = state.state_machine.view();
     let by_status = Status::ALL.map(|status| (status.as_str(), view.statuses().count(status)));
     to.gauges("instances", "Registered instances, by status", "status", by_status);
-    to.gauge("quota_used_bytes", "Size of the registry as its quota counts it", view.usage());
-    to.gauge("quota_bytes", "This node's max_registry_bytes", state.config.max_registry_bytes);
+    to.gauge("quota_used_bytes", "Size of the registry as its quota counts it", view.usage().charged());
+    to.gauge("quota_bytes", "Smallest max_registry_bytes in the cluster", state.quota.max_bytes());
     to.gauge("delta_entries", "Changes in the delta", view.delta_count() as u64);
     let help = "Uncommitted registrations and deregistrations that this node shows its callers";
     to.gauge("provisional_changes", help, state.provisional.active_entries() as u64);

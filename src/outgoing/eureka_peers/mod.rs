@@ -26,7 +26,6 @@ use rs_registry_support::tls::CertKeyFiles;
 use tokio::time::Instant;
 
 use crate::config;
-use crate::quota::RegistryQuota;
 
 /// A Eureka peer is misconfigured. Messages include its URL, without credentials.
 #[derive(Debug, thiserror::Error)]
@@ -55,18 +54,14 @@ pub struct EurekaPeer {
     /// Another cluster that stores the instances in a lane, where none of its own clients can succeed them.
     is_site: bool,
     client: HttpClient,
-    /// Limits the documents that are adopted from the peer.
-    quota: RegistryQuota,
     /// `None` unless this node is the leader.
     queue: Mutex<Option<QueueStatus>>,
     health: Mutex<EurekaPeerHealth>,
 }
 
 impl EurekaPeers {
-    pub fn new(configured: &[config::EurekaPeer], max_registry_bytes: u64) -> Result<Self, EurekaPeersError> {
-        let peers = configured
-            .iter()
-            .map(|peer| EurekaPeer::new(peer, RegistryQuota::new(max_registry_bytes)).map(Arc::new));
+    pub fn new(configured: &[config::EurekaPeer]) -> Result<Self, EurekaPeersError> {
+        let peers = configured.iter().map(|peer| EurekaPeer::new(peer).map(Arc::new));
         Ok(Self(peers.collect::<Result<_, _>>()?))
     }
 
@@ -84,7 +79,7 @@ impl EurekaPeers {
 }
 
 impl EurekaPeer {
-    fn new(configured: &config::EurekaPeer, quota: RegistryQuota) -> Result<Self, EurekaPeersError> {
+    fn new(configured: &config::EurekaPeer) -> Result<Self, EurekaPeersError> {
         let mut urls = configured.urls.clone();
         let name: Box<str> = urls.first().map(ToString::to_string).unwrap_or_default().into();
         let peer = || name.clone();
@@ -117,7 +112,7 @@ impl EurekaPeer {
             .map_err(|source| EurekaPeersError::Token { peer: peer(), source })?;
         let is_site =
             configured.urls.iter().all(|url| url.path().split('/').any(|segment| segment.starts_with(LANE)));
-        Ok(Self { name, is_site, urls, client, quota, queue: Mutex::default(), health: Mutex::default() })
+        Ok(Self { name, is_site, urls, client, queue: Mutex::default(), health: Mutex::default() })
     }
 
     fn queue(&self) -> MutexGuard<'_, Option<QueueStatus>> {

@@ -28,6 +28,7 @@ use super::{EurekaPeer, QueueStatus};
 use crate::alerting::HealthMonitor;
 use crate::changes::{ChangeKind, FeedPosition};
 use crate::outgoing::{ChangeSink, run_blocking};
+use crate::quota::RegistryQuota;
 use crate::raft::propose::{ClientConnection, Proposer, Submission, WriteMode};
 use crate::state_machine::StateMachine;
 
@@ -60,6 +61,8 @@ struct PeerSender<'s> {
     peer: &'s EurekaPeer,
     machine: &'s StateMachine,
     proposer: &'s Proposer,
+    /// Limits the documents that are adopted from the peer.
+    quota: &'s RegistryQuota,
     /// Changes up to this feed position have been added to the outbox.
     position: FeedPosition,
     outbox: Outbox,
@@ -135,15 +138,16 @@ impl ChangeSink for EurekaPeer {
         machine: &'s StateMachine,
         proposer: &'s Proposer,
         _: &'s Arc<HealthMonitor>,
+        quota: &'s RegistryQuota,
     ) -> BoxFuture<'s, ()> {
         Box::pin(async move {
             let _guard = QueueStatusGuard(self);
             let checkpoint = self.checkpoint(machine);
-            let mut sender = PeerSender::start(self, machine, proposer).await;
+            let mut sender = PeerSender::start(self, machine, proposer, quota).await;
             // The rest of the previous leader's log may show that it has sent more.
             proposer.wait_for_inherited_log().await;
             if self.checkpoint(machine) != checkpoint {
-                sender = PeerSender::start(self, machine, proposer).await;
+                sender = PeerSender::start(self, machine, proposer, quota).await;
             }
             sender.resumed_ms = machine.with_registry(|registry| registry.now_ms());
             sender.run().await;
@@ -159,7 +163,12 @@ impl EurekaPeer {
 
 impl<'s> PeerSender<'s> {
     /// Starts from the progress that the previous leader stored, or with a full sync if there is none.
-    async fn start(peer: &'s EurekaPeer, machine: &'s StateMachine, proposer: &'s Proposer) -> Self {
+    async fn start(
+        peer: &'s EurekaPeer,
+        machine: &'s StateMachine,
+        proposer: &'s Proposer,
+        quota: &'s RegistryQuota,
+    ) -> Self {
         let (position, snapshot, view, sequence) = machine.with_registry(|registry| {
             let received_ms = registry.peer_progress().get(&peer.name).copied();
             let view = machine.view();
@@ -178,6 +187,7 @@ impl<'s> PeerSender<'s> {
             peer,
             machine,
             proposer,
+            quota,
             position,
             outbox,
             renewals,
@@ -237,7 +247,7 @@ impl<'s> PeerSender<'s> {
         loop {
             let Ok(page) = self.machine.changes().after(self.position, &[]) else {
                 // The change feed has been truncated past our position.
-                *self = Self::start(self.peer, self.machine, self.proposer).await;
+                *self = Self::start(self.peer, self.machine, self.proposer, self.quota).await;
                 return;
             };
             self.position = page.position;
@@ -563,7 +573,7 @@ impl<'s> PeerSender<'s> {
         let mut commands = Vec::new();
         let mut reservations = Vec::new();
         for command in adopted.iter().flat_map(|(key, response)| self.adoption_commands(key, response)) {
-            if let Ok(reservation) = self.peer.quota.reserve(self.machine, &command) {
+            if let Ok(reservation) = self.quota.reserve(self.machine, &command) {
                 reservations.push(reservation);
                 commands.push(command);
             }

@@ -24,6 +24,7 @@ use super::{CHECKPOINT_INTERVAL, Webhook};
 use crate::alerting::HealthMonitor;
 use crate::changes::PositionOutOfRange;
 use crate::outgoing::{ChangeSink, run_blocking};
+use crate::quota::RegistryQuota;
 use crate::raft::propose::Proposer;
 use crate::state_machine::StateMachine;
 
@@ -58,6 +59,7 @@ impl ChangeSink for Webhook {
         machine: &'s StateMachine,
         proposer: &'s Proposer,
         health: &'s Arc<HealthMonitor>,
+        _: &'s RegistryQuota,
     ) -> BoxFuture<'s, ()> {
         Box::pin(async move {
             let _guard = ClearWarningOnDrop(self);

@@ -253,6 +253,8 @@ pub struct PeerDescription {
     pub unreachable_leader: Option<NodeId>,
     /// The webhooks that the peer has notified of a lost quorum, and not yet of its return.
     pub quorum_alerts: Vec<String>,
+    /// `None` for older versions.
+    pub max_registry_bytes: Option<u64>,
     /// How long the response took, not counting a new connection.
     pub round_trip: Duration,
 }
@@ -282,6 +284,12 @@ impl Peers {
     /// The latest description of each peer.
     pub fn descriptions(&self) -> BTreeMap<NodeId, PeerDescription> {
         lock(&self.descriptions).clone()
+    }
+
+    /// The `max_registry_bytes` that each peer reported last, even if it is down now.
+    pub fn quotas(&self) -> Vec<(NodeId, u64)> {
+        let descriptions = lock(&self.descriptions);
+        descriptions.iter().filter_map(|(id, peer)| Some((*id, peer.max_registry_bytes?))).collect()
     }
 
     /// Fetches the description of node `id` at `addr`, which need not be a peer yet.
@@ -333,6 +341,7 @@ pub(crate) async fn describe(
         newest_tokens: newest_tokens.collect(),
         unreachable_leader: response.unreachable_leader,
         quorum_alerts: response.quorum_alerts,
+        max_registry_bytes: response.max_registry_bytes,
         round_trip: sent_at.elapsed(),
         http_addr: response.http_addr,
         version: response.version,

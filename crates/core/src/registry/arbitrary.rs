@@ -293,3 +293,14 @@ fn metadata() -> impl Strategy<Value = Metadata> {
         .prop_map(|name| Metadata::from_pairs([(name.to_string(), "v".repeat(LARGE_VALUE_BYTES))]));
     prop_oneof![12 => small, 1 => large]
 }
+
+/// Text that compresses as poorly as a key or a token.
+pub fn noise(seed: u64, bytes: usize) -> String {
+    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    let mut state = seed;
+    let characters = (0..bytes).map(|_| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        char::from(ALPHABET[(state >> 58) as usize])
+    });
+    characters.collect()
+}

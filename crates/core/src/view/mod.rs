@@ -58,7 +58,7 @@ pub use page::{Page, PageChunks};
 use pieces::Piece;
 pub use query::{PageQuery, Resource};
 use selection::AppChangeIndexes;
-pub use usage::usage_of;
+pub use usage::{Usage, usage_of};
 use vip::VipIndex;
 
 use crate::eureka::{StatusCounts, WireFormat};
@@ -257,6 +257,10 @@ impl View {
 
     pub fn application(&self, app: &(impl Borrow<str> + ?Sized)) -> Option<&AppView> {
         self.apps.get(app.borrow()).map(|app| &**app)
+    }
+
+    pub fn shared_application(&self, app: &AppName) -> Option<&Arc<AppView>> {
+        self.apps.get(app)
     }
 
     pub fn application_count(&self) -> usize {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use super::usage::MIN_INSTANCE_COST;
+use super::vip::VipIndex;
 use super::{FetchKind, LaneLayers, LaneSelection, Page, View};
 use crate::eureka::WireFormat;
 use crate::registry::AppName;
@@ -129,11 +130,18 @@ impl View {
                 self.application(app.to_uppercase().as_str())
                     .map_or(0, |app| (app.costs / MIN_INSTANCE_COST) as usize),
             ),
+            (Resource::Vip { name }, None) => Some(self.vip_size(&self.vips, name)),
+            (Resource::SecureVip { name }, None) => Some(self.vip_size(&self.secure_vips, name)),
             (Resource::Instance { .. }, None) => Some(1),
             (Resource::Bulk { kind: FetchKind::Delta, .. }, _) if query.lanes.is_none() => {
                 Some((self.delta.entry_costs() / MIN_INSTANCE_COST) as usize)
             }
             _ => None,
         }
+    }
+
+    fn vip_size(&self, index: &VipIndex, name: &str) -> usize {
+        let costs: u64 = index.apps(name).filter_map(|app| self.apps.get(app)).map(|app| app.costs).sum();
+        (costs / MIN_INSTANCE_COST) as usize
     }
 }

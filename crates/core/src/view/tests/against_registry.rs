@@ -6,6 +6,7 @@ use super::*;
 use crate::registry::Registry;
 use crate::registry::arbitrary::{APPS, IDS, TestEntry, entries, search_size};
 use crate::view::FetchKind;
+use crate::view::Usage;
 
 /// Applies `entries` to a registry and a view. Occasional reads fill the caches to exercise invalidation.
 fn apply_entries(entries: &[TestEntry], reads: &[bool]) -> (Registry, View) {
@@ -70,7 +71,11 @@ proptest! {
         prop_assert_eq!(instances(&updated), instances(&rebuilt));
         prop_assert_eq!(updated.usage(), rebuilt.usage());
         let by_application = APPS.iter().map(|app| updated.application_usage(&key(app, "a").app));
-        prop_assert_eq!(by_application.sum::<u64>(), rebuilt.usage());
+        let sum = by_application.fold(Usage::default(), |sum, usage| Usage {
+            registered: sum.registered + usage.registered,
+            removed: sum.removed + usage.removed,
+        });
+        prop_assert_eq!(sum, rebuilt.usage());
         prop_assert_eq!(updated.statuses(), rebuilt.statuses());
         prop_assert_eq!(updated.delta_count(), registry.delta().entries().len());
         prop_assert_eq!(updated.instance_count(), registry.instance_count());

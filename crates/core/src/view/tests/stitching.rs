@@ -8,7 +8,7 @@ fn assert_gzip_matches_plain(view: &View) {
         for bulk in [FetchKind::Full, FetchKind::Delta] {
             let plain = view.bulk(bulk, format, false);
             let compressed = view.bulk(bulk, format, true);
-            assert_eq!(plain.len(), plain.chunks().iter().map(|chunk| chunk.len()).sum::<usize>());
+            assert_eq!(plain.len(), plain.clone().into_bytes().len());
             assert_eq!(compressed.len(), compressed.clone().into_bytes().len());
             assert_eq!(compressed.media_type(), format.media_type());
             assert_eq!(gunzip(compressed), text(plain), "{bulk:?} {format:?}");
