@@ -39,6 +39,7 @@ pub mod storage;
 pub mod auth;
 pub mod cli;
 pub mod config;
+pub mod memory_budget;
 pub mod node;
 mod quota;
 mod serving;

@@ -87,6 +87,11 @@ impl ChangeFeed {
         }
     }
 
+    /// Takes effect with the next entry.
+    pub fn set_max_bytes(&self, max_bytes: usize) {
+        self.history().max_bytes = max_bytes;
+    }
+
     fn history(&self) -> MutexGuard<'_, ChangeHistory> {
         lock(&self.history)
     }
@@ -139,8 +144,9 @@ impl ChangeFeed {
     /// Clears the history after a snapshot has replaced the state. All subscribers must resync. See
     /// [`Self::record_and_publish`] for `publish_view`.
     pub fn reset(&self, index: u64, registry: &Registry, publish_view: impl FnOnce()) {
-        let empty = ChangeHistory::after_entry(index, registry);
+        let mut empty = ChangeHistory::after_entry(index, registry);
         let mut history = self.history();
+        empty.max_bytes = history.max_bytes;
         *history = empty;
         publish_view();
         drop(history);

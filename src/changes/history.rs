@@ -1,7 +1,7 @@
 //! Recent instance changes in log order. Each includes the previous registration, so a reconnecting
 //! subscriber can detect that an instance no longer matches its filter.
 //!
-//! The history is a pure function of the log: nodes that applied the same entries have the same history.
+//! The history is a pure function of the log, except that a node with less memory retains fewer changes.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -17,13 +17,12 @@ use rs_registry_core::registry::{
 use super::filter::{ChangeTopic, zone_of};
 use super::position::{FeedPosition, QualifiedPosition};
 use super::{InstanceCounts, OutageDetector};
+use crate::memory_budget::MemoryBudget;
 
 /// How long changes are retained, in log time.
 pub(crate) const RETENTION_MS: i64 = 180_000;
 /// Maximum number of retained changes.
 pub(crate) const MAX_CHANGES: usize = 20_000;
-/// Memory limit for the retained documents and their serialized forms.
-const MAX_HISTORY_BYTES: usize = 96 * 1024 * 1024;
 /// A serialized instance is about four times the size of its stored document.
 const SERIALIZED_SIZE_FACTOR: usize = 4;
 /// Approximate memory per topic of a change, including its entry in the topic index.
@@ -93,6 +92,8 @@ pub(crate) struct ChangeHistory {
     by_topic: HashMap<ChangeTopic, VecDeque<Arc<ChangeRecord>>, RandomState>,
     counts: OutageDetector,
     bytes: usize,
+    /// Memory limit for the retained documents and their serialized forms.
+    pub(super) max_bytes: usize,
     /// All changes after this position are retained.
     start: FeedPosition,
     /// All changes after this log time are retained.
@@ -149,6 +150,7 @@ impl ChangeHistory {
             by_topic: HashMap::default(),
             counts: OutageDetector::from_registry(registry),
             bytes: 0,
+            max_bytes: MemoryBudget::default().change_feed,
             start: FeedPosition::end_of(index),
             since_ms: registry.now_ms(),
             end: index,
@@ -236,7 +238,7 @@ impl ChangeHistory {
     fn trim(&mut self, now_ms: i64) {
         let is_old = |oldest: &ChangeRecord| oldest.at_ms < now_ms - RETENTION_MS;
         while self.changes.len() > MAX_CHANGES
-            || self.bytes > MAX_HISTORY_BYTES
+            || self.bytes > self.max_bytes
             || self.changes.front().is_some_and(|oldest| is_old(oldest))
         {
             let Some(oldest) = self.changes.pop_front() else { break };

@@ -383,8 +383,8 @@ pub struct Config {
     #[arg(long, help_heading = LIMITS, value_name = "N", default_value_t = 10_000)]
     pub max_connections: usize,
 
-    /// Reject writes that would grow the registry beyond this size; defaults to half of the node's memory or container
-    /// limit, up to 4GiB
+    /// Reject writes that would grow the registry beyond this size; defaults to half of what the node's memory or
+    /// container limit leaves after 64MiB, up to 4GiB. The smallest value in a cluster applies
     #[arg(long, help_heading = LIMITS, value_name = "BYTES", default_value_t = default_max_registry_bytes())]
     pub max_registry_bytes: u64,
 

@@ -49,6 +49,8 @@ pub struct HistorySettings {
     pub dir: PathBuf,
     pub retention: Duration,
     pub max_bytes: u64,
+    /// Memory for the events that wait for the disk. One MiB holds about 1,500.
+    pub max_queued_bytes: usize,
 }
 
 impl HistorySettings {

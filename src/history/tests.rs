@@ -25,7 +25,12 @@ pub(crate) const EPOCH_MS: i64 = 20_000 * DAY_MS;
 const MIB: u64 = 1024 * 1024;
 
 fn settings(dir: &Path, max_bytes: u64) -> HistorySettings {
-    HistorySettings { dir: dir.join("history"), retention: Duration::from_secs(30 * 86_400), max_bytes }
+    HistorySettings {
+        dir: dir.join("history"),
+        retention: Duration::from_secs(30 * 86_400),
+        max_bytes,
+        max_queued_bytes: 32 << 20,
+    }
 }
 
 struct NoObserver;

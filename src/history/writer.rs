@@ -17,8 +17,6 @@ use super::store::{RESERVED_BYTES, Store};
 use super::{AppliedPosition, GapCause, HistorySettings, derive};
 use crate::storage::fix_hint;
 
-/// About 50,000 events. The thread holds up to as much again.
-const MAX_QUEUED_BYTES: usize = 32 * 1024 * 1024;
 /// How long a sync or a query waits for the thread.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Entries accumulate for this long unless a caller is waiting, so that each does not cost a wakeup and a write.
@@ -75,7 +73,7 @@ impl Writer {
 
     pub(super) fn push_entry(&self, position: AppliedPosition, capture: Capture) {
         let mut queue = lock(&self.0.queue);
-        if queue.bytes >= MAX_QUEUED_BYTES {
+        if queue.bytes >= self.0.settings.max_queued_bytes {
             drop(queue);
             return self.push_gap(position.at_ms, position, GapCause::Disk);
         }

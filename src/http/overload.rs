@@ -156,6 +156,12 @@ impl LoadShedder {
         lock(&self.congested_at).is_some_and(|at| at.elapsed() < OVERLOAD_HOLD)
     }
 
+    /// Records that a fetch was rejected for lack of memory.
+    pub(crate) fn record_shed_fetch(&self) {
+        self.metrics.overload.shed.fetch.inc();
+        self.shed_fetches.extend(&self.metrics);
+    }
+
     /// Records that a renewal was rejected for lack of capacity.
     pub(crate) fn record_shed_renewal(&self) {
         self.metrics.overload.shed.renewal.inc();

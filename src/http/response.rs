@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use crate::http::rejection::with_reason;
 use crate::http::request::joined_header;
+use crate::http::unsent_pages::PagePermit;
 
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"rs-registry\", charset=\"UTF-8\"");
 
@@ -96,12 +97,12 @@ pub(crate) fn with_header(mut response: HttpResponse, name: HeaderName, value: H
     response
 }
 
-pub(crate) fn page(page: Page) -> HttpResponse {
+pub(crate) fn page(page: Page, permit: Option<PagePermit>) -> HttpResponse {
     let media_type = page.media_type();
     let gzip = page.gzip();
     let remaining = page.len() as u64;
     let is_streamed = page.is_streamed();
-    let body = PageBody { chunks: page.into_iter(), remaining, is_streamed, must_yield: false };
+    let body = PageBody { chunks: page.into_iter(), remaining, is_streamed, must_yield: false, permit };
     let mut response = Response::new(Body::new(body));
     let headers = response.headers_mut();
     if is_streamed {
@@ -121,6 +122,19 @@ struct PageBody {
     /// See [`Page::is_streamed`]. Such a body yields after each chunk, so that it cannot delay heartbeats.
     is_streamed: bool,
     must_yield: bool,
+    permit: Option<PagePermit>,
+}
+
+/// The server takes chunks before it has sent them, and sends them in order. The last one therefore carries the permit.
+struct LastChunk {
+    bytes: Bytes,
+    _permit: PagePermit,
+}
+
+impl AsRef<[u8]> for LastChunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl http_body::Body for PageBody {
@@ -136,9 +150,14 @@ impl http_body::Body for PageBody {
             return Poll::Pending;
         }
         self.must_yield = self.is_streamed;
-        let next = self.chunks.next();
-        self.remaining -= next.as_ref().map_or(0, |chunk| chunk.len() as u64);
-        Poll::Ready(next.map(|chunk| Ok(Frame::data(chunk))))
+        let Some(mut chunk) = self.chunks.next() else { return Poll::Ready(None) };
+        self.remaining -= chunk.len() as u64;
+        if self.remaining == 0
+            && let Some(permit) = self.permit.take()
+        {
+            chunk = Bytes::from_owner(LastChunk { bytes: chunk, _permit: permit });
+        }
+        Poll::Ready(Some(Ok(Frame::data(chunk))))
     }
 
     fn is_end_stream(&self) -> bool {

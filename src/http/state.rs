@@ -20,6 +20,7 @@ use crate::http::eureka::rejection_log::MisconfigurationLog;
 use crate::http::eureka::reregistrations::ReregistrationTracker;
 use crate::http::eureka::start_burst::StartBurstDetector;
 use crate::http::overload::LoadShedder;
+use crate::http::unsent_pages::UnsentPages;
 use crate::http::watch::long_poll::LongPolls;
 use crate::http::watch::watchers::snapshot::WatchSnapshots;
 use crate::outgoing::eureka_peers::EurekaPeers;
@@ -35,6 +36,9 @@ use crate::xds::XdsService;
 
 /// A listing scans all instances and can occupy a CPU core for several hundred milliseconds.
 const MAX_CONCURRENT_LISTINGS: usize = 2;
+/// Each takes a thread, and memory in proportion to its page.
+const MAX_CONCURRENT_PAGE_BUILDS: usize = 2;
+const MAX_CONCURRENT_SCRAPES: usize = 2;
 const MAX_CONCURRENT_HISTORY_READS: usize = 4;
 /// A longer time without a leader is a quorum loss, during which reads must continue.
 const MAX_ELECTION_DURATION: Duration = Duration::from_secs(3);
@@ -59,6 +63,8 @@ pub struct AppState {
     pub readers: Arc<ReaderTracker>,
     pub health: Arc<HealthMonitor>,
     pub load_shedder: LoadShedder,
+    pub(super) page_builds: Arc<Semaphore>,
+    pub(super) unsent_pages: Arc<UnsentPages>,
     pub misconfigurations: MisconfigurationLog,
     pub reregistrations: ReregistrationTracker,
     pub start_bursts: StartBurstDetector,
@@ -93,6 +99,8 @@ pub struct OperatorState {
     pub listings: Semaphore,
     /// Limits concurrent reads of the history. They have their own permits, because they wait for the disk.
     pub history_reads: Arc<Semaphore>,
+    /// Limits concurrent requests for metrics, which must not wait for listings.
+    pub scrapes: Semaphore,
     /// Allows one backup at a time.
     pub backups: Arc<Semaphore>,
 }
@@ -109,11 +117,13 @@ impl AppState {
     ) -> Self {
         let shared_config = Arc::new(config.clone());
         let read_timeout = Duration::from_millis(config.write_timeout_ms);
+        let budget = config.memory_budget();
         let view_source = state_machine.clone();
         let provisional = Arc::new(ProvisionalChanges::new(
             consensus.clone(),
             cluster.peers.clone(),
             state_machine.clone(),
+            budget.provisional_changes,
         ));
         let changes = provisional.clone();
         let readers = ReaderTracker::new(move || view_source.view(), has_run_before);
@@ -123,12 +133,13 @@ impl AppState {
         let client_writes = AuditedProposer::new(proposer.clone(), audit);
         let subscriptions = SubscriptionState {
             long_polls: LongPolls::new(config.max_held_requests),
-            snapshots: WatchSnapshots::new(config.expiry_policy()),
+            snapshots: WatchSnapshots::new(config.expiry_policy(), budget.watch_chunks),
             xds: XdsService::new(
                 state_machine.clone(),
                 readers.clone(),
                 serving.clone(),
                 config.max_xds_streams,
+                budget.xds_cache,
             ),
             drains: Arc::new(DrainContext {
                 config: shared_config.clone(),
@@ -144,6 +155,7 @@ impl AppState {
             dashboard_feed: DashboardFeed::default(),
             listings: Semaphore::new(MAX_CONCURRENT_LISTINGS),
             history_reads: Arc::new(Semaphore::new(MAX_CONCURRENT_HISTORY_READS)),
+            scrapes: Semaphore::new(MAX_CONCURRENT_SCRAPES),
             backups: Arc::new(Semaphore::new(1)),
         };
         let health = HealthMonitor::new(
@@ -174,6 +186,8 @@ impl AppState {
             serving,
             readers,
             load_shedder: LoadShedder::new(config.threads, is_electing, metrics),
+            page_builds: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGE_BUILDS)),
+            unsent_pages: Arc::new(UnsentPages::new(budget.responses)),
             misconfigurations: MisconfigurationLog::default(),
             reregistrations: ReregistrationTracker::default(),
             start_bursts: StartBurstDetector::default(),

@@ -59,6 +59,7 @@ pub(crate) fn open(
         dir: config.data_dir.join("history"),
         retention: Duration::from_millis(config.history_retention_ms),
         max_bytes: config.history_max_bytes,
+        max_queued_bytes: config.memory_budget().history_queue,
     };
     opened
         .state_machine
@@ -107,6 +108,7 @@ pub(super) fn load(
     if config.uses_single_node_defaults {
         check_single_member(config, OfflineStorage::new(log.clone(), machine.clone()))?;
     }
+    let log = log.with_buffer_limit(config.memory_budget().log_buffer);
     Ok(DataDir { lock, log, state_machine: machine })
 }
 

@@ -13,9 +13,8 @@ use tokio::time::Instant;
 
 use super::entry::UncommittedWrite;
 
-/// Both limits include the ended entries that are still in the delta.
+/// Includes the ended entries that are still in the delta, as does the limit on their bytes.
 pub(super) const MAX_ENTRIES: usize = 10_000;
-pub(super) const MAX_DOCUMENT_BYTES: usize = 32 << 20;
 const DELTA_RETENTION: Duration = Duration::from_millis(DELTA_RETENTION_MS.unsigned_abs());
 
 /// The committed registry plus the map.
@@ -68,6 +67,7 @@ pub(super) struct ProvisionalMap {
     entries: usize,
     active_entries: usize,
     document_bytes: usize,
+    max_document_bytes: usize,
     has_overflowed: bool,
     /// The last view that was built, and the applications whose entries have changed since.
     latest: Option<Arc<ProvisionalView>>,
@@ -77,8 +77,13 @@ pub(super) struct ProvisionalMap {
 }
 
 impl ProvisionalMap {
-    pub(super) fn new(first_version: u64) -> Self {
-        Self { next_version: first_version, oldest_covered_version: first_version, ..Self::default() }
+    pub(super) fn new(first_version: u64, max_document_bytes: usize) -> Self {
+        Self {
+            next_version: first_version,
+            oldest_covered_version: first_version,
+            max_document_bytes,
+            ..Self::default()
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -144,7 +149,7 @@ impl ProvisionalMap {
         }
         let entries = self.entries + usize::from(previous.is_none());
         let document_bytes = self.document_bytes + entry.bytes() - previous.map_or(0, MapEntry::bytes);
-        if entries > MAX_ENTRIES || document_bytes > MAX_DOCUMENT_BYTES {
+        if entries > MAX_ENTRIES || document_bytes > self.max_document_bytes {
             self.has_overflowed = true;
             return self.supersede(key, entry.write.received_at);
         }
@@ -194,7 +199,7 @@ impl ProvisionalMap {
             self.forget_ended_entries(app, now);
         }
         if self.is_empty() {
-            *self = Self::new(self.next_version);
+            *self = Self::new(self.next_version, self.max_document_bytes);
         }
     }
 

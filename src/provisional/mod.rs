@@ -62,8 +62,8 @@ pub struct ProvisionalChanges {
 }
 
 impl ProvisionalChanges {
-    pub fn new(consensus: Consensus, peers: Arc<Peers>, machine: StateMachine) -> Self {
-        let map = ProvisionalMap::new(rand::random_range(FIRST_VERSIONS));
+    pub fn new(consensus: Consensus, peers: Arc<Peers>, machine: StateMachine, max_bytes: usize) -> Self {
+        let map = ProvisionalMap::new(rand::random_range(FIRST_VERSIONS), max_bytes);
         Self {
             consensus,
             peers,

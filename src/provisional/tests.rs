@@ -2,9 +2,10 @@ use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{Instance, InstanceKey, Metadata, Registry, Status};
 use rs_registry_testkit::arbitrary::{START_MS, key_of, plain_instance};
 
-use super::map::{MAX_DOCUMENT_BYTES, MAX_ENTRIES};
+use super::map::MAX_ENTRIES;
 use super::*;
 
+const MAX_DOCUMENT_BYTES: usize = 32 << 20;
 /// Ten intervals of backoff, plus the lease.
 const MAX_RETRY_GAP_SECS: u64 = 390;
 
@@ -20,8 +21,12 @@ impl TestNode {
     fn new() -> Self {
         let mut registry = Registry::default();
         registry.raise_format(StorageFormat::HEARTBEATS);
-        let mut node =
-            Self { registry, committed: Arc::default(), map: ProvisionalMap::new(1000), now: Instant::now() };
+        let mut node = Self {
+            registry,
+            committed: Arc::default(),
+            map: ProvisionalMap::new(1000, MAX_DOCUMENT_BYTES),
+            now: Instant::now(),
+        };
         node.commit(register("old", Status::Up, 10));
         node
     }

@@ -18,9 +18,6 @@ use super::endpoints::load_assignment;
 use super::protocol::{ResourceType, XdsClient};
 use super::scope;
 
-/// Size limit of the resource cache, including keys. The cache is cleared when it is exceeded.
-const MAX_CACHE_BYTES: usize = 64 * 1024 * 1024;
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EncodedResource {
     /// A content hash, so that all nodes agree on it. For endpoints it also covers the cluster's content.
@@ -31,9 +28,11 @@ pub struct EncodedResource {
 }
 
 /// Cache of encoded resources. An entry is valid while the stamp of its instances is unchanged.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ResourceCatalog {
     cache: Mutex<ResourceCache>,
+    /// Includes the keys. The cache is cleared when it would exceed this.
+    max_bytes: usize,
     metrics: Arc<XdsMetrics>,
 }
 
@@ -73,19 +72,26 @@ pub struct ResourceSource<'s> {
 pub(crate) type ChangedSince<'s> = &'s dyn Fn(u64) -> Option<BTreeSet<AppName>>;
 
 impl ResourceCatalog {
-    pub fn new(metrics: Arc<XdsMetrics>) -> Self {
-        Self { cache: Mutex::default(), metrics }
+    pub fn new(metrics: Arc<XdsMetrics>, max_bytes: usize) -> Self {
+        Self { cache: Mutex::default(), max_bytes, metrics }
+    }
+}
+
+#[cfg(test)]
+impl Default for ResourceCatalog {
+    fn default() -> Self {
+        Self::new(Arc::default(), crate::memory_budget::MemoryBudget::default().xds_cache)
     }
 }
 
 impl ResourceCache {
-    fn insert(&mut self, key: CacheKey, entry: CacheEntry) {
+    fn insert(&mut self, key: CacheKey, entry: CacheEntry, max_bytes: usize) {
         let size = |entry: &CacheEntry| {
             let payload = entry.zones.iter().map(String::len).sum::<usize>() + entry.resource.value.len();
             size_of::<(CacheKey, CacheEntry)>() + key.name.len() + key.client.zone.len() + payload
         };
         let entry_size = size(&entry);
-        if self.bytes + entry_size > MAX_CACHE_BYTES {
+        if self.bytes + entry_size > max_bytes {
             *self = Self::default();
         }
         self.bytes += entry_size;
@@ -192,7 +198,7 @@ impl ResourceSource<'_> {
             return Some(get_or_encode.clone());
         }
         let get_or_encode = self.encode(resource_type, name, client, members);
-        lock().insert(key, get_or_encode.clone());
+        lock().insert(key, get_or_encode.clone(), self.catalog.max_bytes);
         Some(get_or_encode)
     }
 
@@ -218,9 +224,8 @@ impl ResourceSource<'_> {
                 // the cluster version forces a resend, even if Envoy reconnects between the two responses.
                 seed =
                     self.resource(&ResourceType::Clusters, name, true).map_or(0, |cluster| cluster.version);
-                let localities = assignment.endpoints.iter().filter_map(|it| it.locality.as_ref());
-                zones.extend(localities.map(|locality| locality.zone.clone()));
-                assignment.encode_to_vec()
+                zones = assignment.zones;
+                assignment.encoded
             }
             ResourceType::Listeners => listener(name).encode_to_vec(),
             ResourceType::Other(_) => Vec::new(),

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 
-use rs_registry_core::registry::{Endpoint, Host, InstanceSummary, Registration, Status};
+use prost::Message;
+use rs_registry_core::registry::{EncodedInstance, Endpoint, Host, Registration, Status};
 
 use super::clusters::{TLS_KEY, VERSION_KEY, string_struct};
 use super::message::lb_endpoint::HealthStatus;
@@ -41,18 +42,36 @@ pub(crate) struct SkippedInstances {
 }
 
 /// An instance that is included in the load assignment.
-struct EligibleInstance {
+struct EligibleInstance<'r> {
+    document: &'r EncodedInstance,
     /// Region and zone. Both may be empty.
     locality: (String, String),
     /// Whether it receives new requests.
     is_up: bool,
     weight: f64,
     registered_ms: i64,
-    /// Only set for Envoy.
-    metadata: Option<Metadata>,
+    has_tls: bool,
     /// The name expected in its certificate, if it uses TLS.
     host_name: String,
 }
+
+/// A [`ClusterLoadAssignment`].
+pub(crate) struct EncodedAssignment {
+    pub encoded: Vec<u8>,
+    /// The zones in which it has endpoints.
+    pub zones: Vec<String>,
+}
+
+/// The endpoints of one locality. Each is encoded immediately, because its decoded metadata is ten times as large.
+#[derive(Default)]
+struct LocalityEndpoints {
+    up: u32,
+    /// Protobuf merges concatenated messages, so this is a [`LocalityLbEndpoints`] with only its endpoints.
+    encoded: Vec<u8>,
+}
+
+/// The number of [`ClusterLoadAssignment::endpoints`].
+const LOCALITIES_FIELD: u32 = 2;
 
 /// Builds the load assignment for `name`. `UP` instances in the client's zone get the highest priority.
 ///
@@ -62,41 +81,59 @@ pub(crate) fn load_assignment<'r>(
     name: &str,
     registrations: impl Iterator<Item = &'r Registration>,
     client: &XdsClient,
-) -> (ClusterLoadAssignment, SkippedInstances) {
+) -> (EncodedAssignment, SkippedInstances) {
     let (eligible_instances, skipped) =
         eligible_instances(registrations, client, scope::has_grpc_suffix(name));
     let max_weight = f64::from(u32::MAX) / eligible_instances.len().max(1) as f64;
     let are_weighted = eligible_instances.values().any(|instance| instance.is_up && instance.weight != 1.0);
-    let mut localities: BTreeMap<(String, String), (u32, Vec<LbEndpoint>)> = BTreeMap::new();
+    let mut localities: BTreeMap<(String, String), LocalityEndpoints> = BTreeMap::new();
     for (addr, instance) in eligible_instances {
-        let (up, endpoints) = localities.entry(instance.locality).or_default();
-        *up += u32::from(instance.is_up);
         // The sum of all weights must fit in 32 bits.
         let weight = (instance.weight * WEIGHT_SCALE).round().clamp(1.0, max_weight.floor()) as u32;
-        endpoints.push(LbEndpoint {
+        let endpoint = LbEndpoint {
+            metadata: (!client.is_grpc).then(|| metadata(&instance)),
             endpoint: Some(message::Endpoint { address: Some(address(addr)), hostname: instance.host_name }),
             health_status: if instance.is_up { HealthStatus::Healthy } else { HealthStatus::Draining }.into(),
             load_balancing_weight: are_weighted.then_some(UInt32Value { value: weight }),
-            metadata: instance.metadata,
-        });
+        };
+        let locality = localities.entry(instance.locality).or_default();
+        locality.up += u32::from(instance.is_up);
+        let part = LocalityLbEndpoints { lb_endpoints: vec![endpoint], ..LocalityLbEndpoints::default() };
+        locality.encoded.extend(part.encode_to_vec());
     }
-    localities.retain(|_, (up, _)| *up > 0);
-    let has_local_zone = localities.keys().any(|(_, zone)| client.is_in_zone(zone));
-    let endpoints = localities.into_iter().map(|((region, zone), (up, lb_endpoints))| LocalityLbEndpoints {
-        priority: u32::from(has_local_zone && !client.is_in_zone(&zone)),
-        locality: Some(Locality { region, zone }),
-        lb_endpoints,
-        // Exclude draining endpoints, or the rest of the locality would absorb their share.
-        load_balancing_weight: Some(UInt32Value { value: up }),
-    });
-    (ClusterLoadAssignment { cluster_name: name.to_owned(), endpoints: endpoints.collect() }, skipped)
+    localities.retain(|_, locality| locality.up > 0);
+    (encode_assignment(name, localities, client), skipped)
+}
+
+fn encode_assignment(
+    name: &str,
+    localities: BTreeMap<(String, String), LocalityEndpoints>,
+    client: &XdsClient,
+) -> EncodedAssignment {
+    let zones: Vec<String> = localities.keys().map(|(_, zone)| zone.clone()).collect();
+    let has_local_zone = zones.iter().any(|zone| client.is_in_zone(zone));
+    let mut encoded =
+        ClusterLoadAssignment { cluster_name: name.to_owned(), endpoints: Vec::new() }.encode_to_vec();
+    for ((region, zone), mut locality) in localities {
+        let other_fields = LocalityLbEndpoints {
+            priority: u32::from(has_local_zone && !client.is_in_zone(&zone)),
+            locality: Some(Locality { region, zone }),
+            lb_endpoints: Vec::new(),
+            // Exclude draining endpoints, or the rest of the locality would absorb their share.
+            load_balancing_weight: Some(UInt32Value { value: locality.up }),
+        };
+        locality.encoded.extend(other_fields.encode_to_vec());
+        prost::encoding::bytes::encode(LOCALITIES_FIELD, &locality.encoded, &mut encoded);
+    }
+    encoded.shrink_to_fit();
+    EncodedAssignment { encoded, zones }
 }
 
 fn eligible_instances<'r>(
     registrations: impl Iterator<Item = &'r Registration>,
     client: &XdsClient,
     is_for_grpc: bool,
-) -> (BTreeMap<SocketAddr, EligibleInstance>, SkippedInstances) {
+) -> (BTreeMap<SocketAddr, EligibleInstance<'r>>, SkippedInstances) {
     let (mut eligible_instances, mut skipped) = (BTreeMap::new(), SkippedInstances::default());
     for registration in registrations {
         let is_up = match registration.status {
@@ -117,7 +154,6 @@ fn eligible_instances<'r>(
             (false, false) => endpoint.port,
         };
         let has_tls = endpoint.is_secure && !is_for_grpc;
-        let metadata = (!client.is_grpc).then(|| metadata(&summary, &endpoint, has_tls));
         let Endpoint { host, region, zone, weight, .. } = endpoint;
         let Host::Address(ip) = host else {
             skipped.without_address += 1;
@@ -134,7 +170,9 @@ fn eligible_instances<'r>(
         let registered_ms = registration.lease.registered_ms;
         let locality = (region.unwrap_or_default().into(), zone.unwrap_or_default().into());
         let host_name = if has_tls && !client.is_grpc { summary.host_name } else { String::new() };
-        let candidate = EligibleInstance { locality, is_up, weight, registered_ms, metadata, host_name };
+        let document = &registration.instance;
+        let candidate =
+            EligibleInstance { document, locality, is_up, weight, registered_ms, has_tls, host_name };
         match eligible_instances.entry(SocketAddr::new(ip, port)) {
             Entry::Vacant(slot) => {
                 slot.insert(candidate);
@@ -154,13 +192,14 @@ fn eligible_instances<'r>(
 /// Returns the endpoint metadata for subset routing: the instance's metadata and zone. Keys that contain a
 /// dot are skipped, because they are application settings and may be secret, like Spring Boot Admin's
 /// `user.password`.
-fn metadata(summary: &InstanceSummary, endpoint: &Endpoint, has_tls: bool) -> Metadata {
+fn metadata(instance: &EligibleInstance<'_>) -> Metadata {
+    let EligibleInstance { document, has_tls, .. } = *instance;
     let is_subset_key = |(name, value): &(&str, &str)| {
         !name.contains('.') && !value.is_empty() && name.len().max(value.len()) <= MAX_METADATA_BYTES
     };
-    let pairs = summary.metadata.iter().map(|(name, value)| (name.as_str(), value.trim()));
-    let zone = endpoint.zone.as_deref().map(|zone| ("zone", zone));
-    let version = summary.version().map(|version| (VERSION_KEY, version));
+    let pairs = document.metadata().map(|(name, value)| (name, value.trim()));
+    let zone = document.zone().map(|zone| ("zone", zone));
+    let version = document.version().map(|version| (VERSION_KEY, version));
     let lb_metadata =
         string_struct(pairs.filter(is_subset_key).take(MAX_METADATA_ENTRIES).chain(zone).chain(version));
     let in_namespace = |filter: &str, metadata| (filter.to_owned(), metadata);

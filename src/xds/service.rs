@@ -90,11 +90,12 @@ impl XdsService {
         readers: Arc<ReaderTracker>,
         serving: Arc<ServingMonitor>,
         max_streams: usize,
+        max_cache_bytes: usize,
     ) -> Self {
         let metrics = state_machine.metrics().xds.clone();
         Self(Arc::new(XdsShared {
             state_machine,
-            catalog: ResourceCatalog::new(metrics.clone()),
+            catalog: ResourceCatalog::new(metrics.clone(), max_cache_bytes),
             readers,
             metrics,
             expensive_permits: Arc::new(Semaphore::new(MAX_EXPENSIVE_RESPONSES)),

@@ -32,6 +32,8 @@ pub(crate) async fn metrics(State(state): State<Arc<AppState>>, headers: HeaderM
     } else {
         ExpositionFormat::Prometheus
     };
+    // The semaphore is never closed.
+    let _permit = state.operators.scrapes.acquire().await;
     let process = blocking(ProcessStats::read).await.ok().flatten();
     let readers = state.readers.clone();
     let readers = blocking(move || readers.count(Instant::now())).await.unwrap_or_default();

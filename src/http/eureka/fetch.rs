@@ -131,7 +131,7 @@ impl Fetch {
         let names = if client.reads_all() { options.registered_names() } else { None };
         let query = PageQuery { resource, lanes: options.lanes().map(Cow::Owned), format, gzip };
         let selected = client.take_view(state, head);
-        let mut response = read::read(state, &selected, &query, names.as_deref(), &head.headers).await;
+        let mut response = read::read(state, &selected, &query, names.as_deref(), &head.headers).await?;
         client.finish(state, &head.headers, &selected, &mut response);
         if options.hold.is_some()
             && let Some(last_sent) = &arrival.connection.last_sent

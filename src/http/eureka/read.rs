@@ -85,22 +85,22 @@ pub(crate) async fn read(
     query: &PageQuery<'_>,
     registered_names: Option<&[AppName]>,
     headers: &HeaderMap,
-) -> HttpResponse {
+) -> Result<HttpResponse, HttpError> {
     let SelectedView { index, view, provisional, .. } = selected;
     let mut response = match load_page(state, view, query).await {
         None => empty(StatusCode::NOT_FOUND),
         // An ETag would let the client validate its incomplete cache.
-        Some(found) if selected.forces_full_fetch() => page(found),
+        Some(found) if selected.forces_full_fetch() => page_response(state, found)?,
         // This ETag is never validated. It replaces the client's previous one, and positions its next long poll.
         Some(found) if provisional.is_some() => {
             let tag = format!("W/\"{}-provisional-{}\"", selected.committed_index(), view.index());
-            with_etag(page(found), HeaderValue::try_from(tag).ok())
+            with_etag(page_response(state, found)?, HeaderValue::try_from(tag).ok())
         }
         Some(found) => {
             let last_change = view.last_modified_index(registered_names);
             let tag = entity_tag(last_change, &found, query.format, query.lanes.as_deref());
             let is_unchanged = tag.as_ref().is_some_and(|tag| matches_if_none_match(headers, tag));
-            with_etag(if is_unchanged { not_modified() } else { page(found) }, tag)
+            with_etag(if is_unchanged { not_modified() } else { page_response(state, found)? }, tag)
         }
     };
     add_freshness_headers(state, *index, response.headers_mut());
@@ -109,7 +109,15 @@ pub(crate) async fn read(
     {
         response.headers_mut().insert(PROVISIONAL_HEADER, provisional.active_entries.into());
     }
-    response
+    Ok(response)
+}
+
+fn page_response(state: &AppState, found: Page) -> Result<HttpResponse, HttpError> {
+    let Ok(permit) = state.unsent_pages.admit(&found) else {
+        state.load_shedder.record_shed_fetch();
+        return Err(HttpError::Overloaded);
+    };
+    Ok(page(found, permit))
 }
 
 async fn load_page(state: &AppState, view: &Arc<View>, query: &PageQuery<'_>) -> Option<Page> {
@@ -129,8 +137,15 @@ async fn load_page(state: &AppState, view: &Arc<View>, query: &PageQuery<'_>) ->
         return cached.or_else(|| view.page(query));
     }
     // Encoding can be slow, and the async worker also handles other requests and Raft heartbeats.
-    let (shared, owned) = (view.clone(), Box::new(query.to_static()));
-    blocking(move || shared.page(&owned)).await.unwrap_or_else(|_| view.page(query))
+    let shared_view = view.clone();
+    let owned_query = Box::new(query.to_static());
+    // The semaphore is never closed.
+    let permit = Box::pin(state.page_builds.clone().acquire_owned()).await;
+    let build = move || {
+        let _permit = permit;
+        shared_view.page(&owned_query)
+    };
+    blocking(build).await.unwrap_or_else(|_| view.page(query))
 }
 
 /// The ETag is weak because renewal timestamps can change without changing it.

@@ -22,6 +22,7 @@ use super::files::{LogFile, OpenSegments, io_error, log_files};
 use super::record::{LogRecord, StoredVote};
 use super::writer::{LogWriter, PendingWrites, SyncReply};
 use super::{LogError, torn_tail};
+use crate::memory_budget::MemoryBudget;
 use crate::raft::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig, entry_from_message, log_id_to_message};
 use crate::storage::{DiskFailures, DiskPart};
 
@@ -52,6 +53,8 @@ pub struct LogStore {
     shared: Arc<LogStoreInner>,
     formats: StorageFormatRange,
     traces: Traces,
+    /// Appends block while this many bytes are waiting to be written.
+    max_pending_bytes: usize,
 }
 
 struct LogStoreInner {
@@ -97,9 +100,19 @@ impl LogStore {
         let writer =
             LogWriter::start(dir, OpenSegments::open(&files)?, log.end, failures.clone(), sync_seconds)?;
         let shared = LogStoreInner { log: Mutex::new(log), writer, dir: dir.to_owned(), failures };
-        let opened = Self { shared: Arc::new(shared), formats, traces: metrics.traces.clone() };
+        let opened = Self {
+            shared: Arc::new(shared),
+            formats,
+            traces: metrics.traces.clone(),
+            max_pending_bytes: MemoryBudget::default().log_buffer,
+        };
         opened.check_format(dir)?;
         Ok(opened)
+    }
+
+    #[must_use]
+    pub fn with_buffer_limit(self, max_pending_bytes: usize) -> Self {
+        Self { max_pending_bytes, ..self }
     }
 
     fn check_format(&self, dir: &Path) -> Result<(), LogError> {
@@ -365,7 +378,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let writer = &self.shared.writer;
-        writer.wait_for_capacity().await;
+        writer.wait_for_capacity(self.max_pending_bytes).await;
         let mut spans = Vec::new();
         self.add(|log, pending| {
             for entry in entries {

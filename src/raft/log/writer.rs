@@ -24,8 +24,6 @@ use super::{LogError, files};
 use crate::raft::types::TypeConfig;
 use crate::storage::{DiskFailures, DiskPart, FdExhaustion, close_with_timeout};
 
-/// Appends block while this many bytes are waiting to be written.
-const MAX_PENDING_BYTES: usize = 32 << 20;
 /// Buffer capacity retained between writes.
 const RETAINED_BUFFER_BYTES: usize = 64 << 10;
 
@@ -119,11 +117,11 @@ impl LogWriter {
     }
 
     /// Applies backpressure: the disk may stall while the leader keeps sending.
-    pub(crate) async fn wait_for_capacity(&self) {
+    pub(crate) async fn wait_for_capacity(&self, max_pending_bytes: usize) {
         loop {
             // Register before checking, so that no wakeup is lost.
             let taken = self.queue.taken.notified();
-            if self.add(|pending| pending.bytes.len()) < MAX_PENDING_BYTES {
+            if self.add(|pending| pending.bytes.len()) < max_pending_bytes {
                 return;
             }
             taken.await;

@@ -169,7 +169,7 @@ fn skipped_instances_are_counted() {
         XdsTestInstance::new("4", "10.0.0.3"),
     ];
     let metrics = Arc::new(XdsMetrics::default());
-    let catalog = ResourceCatalog::new(metrics.clone());
+    let catalog = ResourceCatalog::new(metrics.clone(), usize::MAX);
     let (view, client) = (view(&samples), XdsClient::default());
     let source = ResourceSource { catalog: &catalog, view: &view, client: &client, changed_since: &|_| None };
     for _ in 0..2 {

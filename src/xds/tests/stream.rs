@@ -39,7 +39,7 @@ async fn stream_without_requests_times_out_and_frees_its_slot() {
         since_leader_contact: silence,
     };
     let serving = Arc::new(ServingMonitor::new(move || current));
-    let service = XdsService::new(machine, Arc::new(readers), serving, 1);
+    let service = XdsService::new(machine, Arc::new(readers), serving, 1, usize::MAX);
 
     let silence = StreamBody::new(stream::pending::<Result<http_body::Frame<bytes::Bytes>, Status>>());
     let method = "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";

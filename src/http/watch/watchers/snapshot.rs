@@ -18,10 +18,8 @@ use crate::state_machine::StateMachine;
 
 /// A chunk is closed once it reaches this size, so it can exceed it by one instance.
 const CHUNK_BYTES: usize = 32 * 1024;
-/// Chunk cache limits, per snapshot and in total. LRU eviction lets watchers at nearby offsets share chunks
-/// anywhere in the snapshot.
+/// LRU eviction lets watchers at nearby offsets share chunks anywhere in the snapshot.
 const MAX_CHUNKS_PER_SNAPSHOT: usize = 256;
-const MAX_CACHED_CHUNKS: usize = 2048;
 /// How long a snapshot is reused. A watcher replays the changes since then from the history.
 const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(10);
 /// Maximum instances scanned per chunk, so that a selective filter cannot monopolize the thread.
@@ -30,13 +28,15 @@ const MAX_SCANNED_PER_CHUNK: usize = 5000;
 /// The snapshots currently being sent, by filter.
 pub struct WatchSnapshots {
     by_filter: Mutex<HashMap<InstanceFilter, Weak<WatchSnapshot>>>,
+    /// One for each byte that the chunks of all snapshots may take.
     permits: Arc<Semaphore>,
     policy: ExpiryPolicy,
 }
 
 pub(crate) struct WatchSnapshot {
     filter: InstanceFilter,
-    view: Arc<View>,
+    /// Sorted by name. A view would also retain its cached responses, for as long as the slowest watcher takes.
+    applications: Vec<Arc<AppView>>,
     /// The position from which the watch continues after the snapshot.
     position: FeedPosition,
     /// The cluster ID prefix, or 0 if there is no ID yet.
@@ -59,7 +59,7 @@ struct CachedChunk {
     chunk: SnapshotChunk,
     last_use: u64,
     /// Counts the chunk against the total cache limit.
-    permit: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// An instance with its JSON encoding for watchers.
@@ -84,8 +84,8 @@ pub struct SnapshotCursor {
 }
 
 impl WatchSnapshots {
-    pub fn new(policy: ExpiryPolicy) -> Self {
-        Self { by_filter: Mutex::default(), permits: Arc::new(Semaphore::new(MAX_CACHED_CHUNKS)), policy }
+    pub fn new(policy: ExpiryPolicy, max_cached_bytes: usize) -> Self {
+        Self { by_filter: Mutex::default(), permits: Arc::new(Semaphore::new(max_cached_bytes)), policy }
     }
 
     /// Returns a snapshot of the current state, or reuses one that is a few seconds old.
@@ -108,7 +108,10 @@ impl WatchSnapshots {
             filter: filter.clone(),
             position: FeedPosition::end_of(applied.max(view.index())),
             cluster,
-            view,
+            applications: candidate_applications(&view, filter)
+                .into_iter()
+                .map(AppView::for_slow_reader)
+                .collect(),
             created_at: Instant::now(),
             chunks: Mutex::default(),
             permits: self.permits.clone(),
@@ -135,7 +138,9 @@ impl WatchSnapshot {
 
     fn encode_chunk(&self, after: Option<&InstanceKey>) -> SnapshotChunk {
         let (mut instances, mut bytes) = (Vec::new(), 0);
-        for (scanned, (app, id, instance)) in candidates(&self.view, &self.filter, after).enumerate() {
+        let first = self.applications.partition_point(|app| after.is_some_and(|key| *app.name() < key.app));
+        let candidates = self.applications[first..].iter().flat_map(|app| app.named_instances_after(after));
+        for (scanned, (app, id, instance)) in candidates.enumerate() {
             let key = || InstanceKey::new(app.clone(), id.clone());
             if self.filter.matches(app, instance.registration()) {
                 let registration = instance.registration();
@@ -160,21 +165,28 @@ impl ChunkCache {
         Some(cached.chunk.clone())
     }
 
-    /// Caches a chunk. Does nothing if the shared `permits` are exhausted and this cache is empty.
+    /// Caches a chunk, unless other snapshots have taken too many of the shared `permits`.
     fn insert(&mut self, index: usize, chunk: SnapshotChunk, permits: &Arc<Semaphore>) {
-        let free = if self.chunks.len() < MAX_CHUNKS_PER_SNAPSHOT {
-            permits.clone().try_acquire_owned().ok()
-        } else {
-            None
-        };
-        if let Some(permit) = free.or_else(|| self.evict_lru()) {
-            self.chunks.insert(index, CachedChunk { chunk, last_use: self.uses, permit });
+        let bytes: usize = chunk.instances.iter().map(|instance| instance.text.len()).sum();
+        let Ok(bytes) = u32::try_from(bytes) else { return };
+        if self.chunks.len() == MAX_CHUNKS_PER_SNAPSHOT {
+            self.evict_lru();
         }
+        let permit = loop {
+            match permits.clone().try_acquire_many_owned(bytes) {
+                Ok(permit) => break permit,
+                Err(_) if self.chunks.is_empty() => return,
+                Err(_) => self.evict_lru(),
+            }
+        };
+        self.chunks.insert(index, CachedChunk { chunk, last_use: self.uses, _permit: permit });
     }
 
-    fn evict_lru(&mut self) -> Option<OwnedSemaphorePermit> {
-        let oldest = self.chunks.iter().min_by_key(|(_, cached)| cached.last_use).map(|(index, _)| *index)?;
-        self.chunks.remove(&oldest).map(|cached| cached.permit)
+    fn evict_lru(&mut self) {
+        let oldest = self.chunks.iter().min_by_key(|(_, cached)| cached.last_use).map(|(index, _)| *index);
+        if let Some(oldest) = oldest {
+            self.chunks.remove(&oldest);
+        }
     }
 }
 
@@ -204,18 +216,26 @@ impl Iterator for SnapshotCursor {
     }
 }
 
+/// The applications that may have instances that match `filter`, sorted by name.
+fn candidate_applications<'v>(view: &'v View, filter: &InstanceFilter) -> Vec<&'v Arc<AppView>> {
+    let names: BTreeSet<&AppName> = match (filter.apps(), filter.vips()) {
+        ([], []) => return view.shared_applications().collect(),
+        ([], vips) => vips.iter().flat_map(|vip| view.applications_with_vip(vip)).collect(),
+        (apps, _) => apps.iter().collect(),
+    };
+    names.into_iter().filter_map(|name| view.shared_application(name)).collect()
+}
+
 /// Iterates in key order, starting after `after`, over a superset of the instances that match `filter`.
 pub(crate) fn candidates<'v>(
     view: &'v View,
     filter: &InstanceFilter,
     after: Option<&InstanceKey>,
 ) -> Box<dyn Iterator<Item = NamedInstance<'v>> + 'v> {
-    let names: BTreeSet<&AppName> = match (filter.apps(), filter.vips()) {
-        ([], []) => return Box::new(view.instances_after(after)),
-        ([], vips) => vips.iter().flat_map(|vip| view.applications_with_vip(vip)).collect(),
-        (apps, _) => apps.iter().collect(),
-    };
-    let applications: Vec<&AppView> = names.into_iter().filter_map(|name| view.application(name)).collect();
+    if filter.apps().is_empty() && filter.vips().is_empty() {
+        return Box::new(view.instances_after(after));
+    }
+    let applications = candidate_applications(view, filter);
     let after = after.cloned();
     Box::new(
         applications
@@ -248,7 +268,7 @@ mod tests {
         Arc::new(WatchSnapshot {
             policy: ExpiryPolicy::default(),
             filter: InstanceFilter::default(),
-            view: Arc::new(View::default().update(&changes, 1)),
+            applications: View::default().update(&changes, 1).shared_applications().cloned().collect(),
             position: FeedPosition::end_of(1),
             cluster: 0,
             created_at: Instant::now(),
@@ -259,7 +279,7 @@ mod tests {
 
     #[test]
     fn lagging_watchers_share_cached_chunks() {
-        for (permits, expected_cached) in [(MAX_CACHED_CHUNKS, MAX_CHUNKS_PER_SNAPSHOT), (2, 2)] {
+        for (permits, expected_cached) in [(64 << 20, MAX_CHUNKS_PER_SNAPSHOT), (CHUNK_BYTES * 5, 2)] {
             let snapshot = snapshot(MAX_CHUNKS_PER_SNAPSHOT + 10, permits);
             let count = SnapshotCursor::new(snapshot.clone()).filter(|chunk| !chunk.is_empty()).count();
             assert_eq!(count, MAX_CHUNKS_PER_SNAPSHOT + 10);

@@ -4,6 +4,8 @@ use futures_util::FutureExt;
 
 use super::*;
 
+const MAX_PENDING_BYTES: usize = 32 << 20;
+
 const RECORDS: [u8; 100] = [7; 100];
 
 /// A writer whose only segment is read-only and durable up to `end`.
@@ -43,9 +45,9 @@ async fn full_buffer_applies_backpressure() {
     files.add(0, Arc::new(tempfile::tempfile().unwrap()));
     let writer =
         LogWriter::start(dir.path(), files, 0, DiskFailures::default(), Histogram::for_durations()).unwrap();
-    writer.wait_for_capacity().await;
+    writer.wait_for_capacity(MAX_PENDING_BYTES).await;
     writer.add(|pending| pending.bytes.resize(MAX_PENDING_BYTES, 7));
-    let mut capacity = Box::pin(writer.wait_for_capacity());
+    let mut capacity = Box::pin(writer.wait_for_capacity(MAX_PENDING_BYTES));
     assert!((&mut capacity).now_or_never().is_none());
     write(&writer).await.unwrap();
     capacity.await;
