@@ -20,7 +20,7 @@ whole_workspace=(--workspace --features rs-registry-api/openapi)
 
 # The tests of tests/cluster that need the machine to themselves, and have their own steps.
 # shellcheck disable=SC2034 # The scripts that source this file use it.
-separate_cluster_tests=(workers::soak_ quota::memory_limit_)
+separate_cluster_tests=(workers::soak_ quota::memory_limit_ quota::every_route::)
 
 # install_tools [COMMAND=PACKAGE]...: installs the Debian packages that both tiers need, and those given, if missing.
 install_tools() {

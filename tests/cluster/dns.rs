@@ -30,7 +30,7 @@ pub fn send_udp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     Ok(response)
 }
 
-fn send_tcp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
+pub fn send_tcp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server)?;
     stream.set_read_timeout(READ_TIMEOUT)?;
     let length = u16::try_from(query.len()).expect("query length fits in u16");

@@ -46,9 +46,19 @@ pub struct XdsConnectOptions {
 
 impl XdsClient {
     pub fn open(addr: SocketAddr, name: &'static str, options: &XdsConnectOptions) -> Result<Self, Status> {
+        Self::open_as("gRPC", addr, name, options)
+    }
+
+    pub fn open_as(
+        user_agent: &str,
+        addr: SocketAddr,
+        name: &'static str,
+        options: &XdsConnectOptions,
+    ) -> Result<Self, Status> {
         let runtime = Runtime::new().expect("build runtime");
         let (requests, received) = mpsc::unbounded_channel();
-        let node = Node { id: "billing-1".to_owned(), user_agent_name: "gRPC".to_owned(), ..Node::default() };
+        let node =
+            Node { id: "billing-1".to_owned(), user_agent_name: user_agent.to_owned(), ..Node::default() };
         let first = DiscoveryRequest { node: Some(node), ..request(name, "") };
         requests.send(first).expect("receiver is alive");
         let received = stream::unfold(received, |mut received: mpsc::UnboundedReceiver<_>| async {

@@ -38,7 +38,7 @@ pub use node::{
 pub use probes::unconfined_probe_networks;
 pub use process::{
     ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, is_free, peak_resident_kib,
-    repository_root, resident_kib, run, run_err, run_ok, until, until_within, wait_for_loopback,
+    repository_root, resident_kib, run, run_err, run_ok, status_kib, until, until_within, wait_for_loopback,
 };
 pub use registry::{Applications, Document, MetricSamples, applications};
 pub use test_dir::{TestDir, copy_dir};

@@ -40,7 +40,8 @@ pub fn peak_resident_kib(pid: u32) -> u64 {
     status_kib(pid, "VmHWM:")
 }
 
-fn status_kib(pid: u32, label: &str) -> u64 {
+/// A size in `/proc/PID/status`.
+pub fn status_kib(pid: u32, label: &str) -> u64 {
     let path = format!("/proc/{pid}/status");
     let status = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
     let value = status.lines().find_map(|line| line.strip_prefix(label));

@@ -1,10 +1,13 @@
 //! `max_registry_bytes`: a faulty client can neither exhaust a node's memory nor lock other clients out.
 
+mod every_route;
+
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::arbitrary::noise;
 use rs_registry_testkit::{
     Cluster, Document, MetricSamples, Request, Response, StopOnDrop, TestDir, Timers, applications, run,
     run_err, run_ok, until,
@@ -13,20 +16,11 @@ use serde_json::{Value, json};
 
 const LEASE_SECS: u32 = 3600;
 
-/// Text that compresses as poorly as a key or a token.
-fn noise(seed: usize, bytes: usize) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let mut state = seed as u64;
-    let characters = (0..bytes).map(|_| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        char::from(ALPHABET[(state >> 58) as usize])
-    });
-    characters.collect()
-}
-
 fn large(app: &str, number: usize) -> Document {
     let document = Document::new(app, &format!("job-{number}")).lease_secs(LEASE_SECS);
-    document.set("vipAddress", "runaway".into()).set("metadata", json!({"routes": noise(number, 30_000)}))
+    document
+        .set("vipAddress", "runaway".into())
+        .set("metadata", json!({"routes": noise(number as u64, 30_000)}))
 }
 
 /// Repeats a write until the quota rejects it. Returns the number of accepted ones.
@@ -60,7 +54,7 @@ fn full_application_is_rejected_on_every_path_and_can_be_removed() {
     let status = |request: Request| request.expect_available(addr).status;
     assert!(!run_ok(&["cluster", "status", "--urls", &url]).contains("max_registry_bytes"));
     let accepted = fill(|number| large("RUNAWAY", number).register().expect_available(addr));
-    assert_eq!(accepted, 27);
+    assert_eq!(accepted, 16);
 
     let known = large("RUNAWAY", 0);
     let extra = large("RUNAWAY", accepted);
@@ -84,7 +78,7 @@ fn full_application_is_rejected_on_every_path_and_can_be_removed() {
     let lane = "/eureka/lane-dev/apps/RUNAWAY";
     assert_eq!(
         fill(|number| Request::post(lane).json(large("RUNAWAY", number).json()).expect_available(addr)),
-        6
+        3
     );
 
     for command in [["cluster", "status"], ["get", "alerts"]] {
@@ -106,10 +100,35 @@ fn full_application_is_rejected_on_every_path_and_can_be_removed() {
     assert_eq!(run(&["delete", "runaway", "--urls", &url]).status.code(), Some(2));
     assert_eq!(
         run_ok(&["delete", "runaway", "--all", "--urls", &url]),
-        "deregistered 27 instances of runaway\n"
+        "deregistered 16 instances of runaway\n"
     );
     assert_eq!(applications(addr).into_keys().collect::<Vec<_>>(), ["ORDERS"]);
     assert!(run_err(&["delete", "runaway", "--all", "--urls", &url]).contains("not found"));
+}
+
+#[test]
+fn largest_node_enforces_the_smallest_quota_even_while_that_node_is_down() {
+    let mut cluster = Cluster::start_prepared(3, |specs| {
+        specs[2].extra_flags = vec!["--max-registry-bytes=2MiB".to_owned()];
+    });
+    let addr = cluster.addrs()[0];
+    let wait_for_quota = |is_expected: fn(f64) -> bool| {
+        until("the quota is adopted", || {
+            let quota = MetricSamples::scrape(addr).value("rs_registry_quota_bytes");
+            if is_expected(quota) { Ok(()) } else { Err(format!("it is {quota}")) }
+        });
+    };
+    wait_for_quota(|quota| quota == f64::from(2 << 20));
+    cluster.nodes[2].kill();
+    let accepted = fill(|number| large("RUNAWAY", number).register().expect_available(addr));
+    let rejected = large("RUNAWAY", accepted).register();
+    let error = rejected.expect_available(addr).text();
+    assert!(error.contains("of 2.0 MiB (max_registry_bytes of node 3)"), "{error}");
+
+    cluster.nodes[2].spec.extra_flags.clear();
+    cluster.nodes[2].start();
+    wait_for_quota(|quota| quota > f64::from(2 << 20));
+    assert_eq!(rejected.expect_available(addr).status, 204);
 }
 
 #[test]
@@ -130,16 +149,16 @@ fn initial_registry_must_fit() {
     run_ok(&check("4MiB"));
 }
 
-/// Runs a faulty client against nodes that may allocate 320 MiB each, with the default quota.
+/// Runs a faulty client against nodes that may allocate 320 MiB each, with twice the default quota.
 fn survives(faulty_client: impl FnOnce(&[SocketAddr])) {
     let mut cluster = Cluster::start_prepared(3, |specs| {
         for spec in specs {
             spec.timers = Timers::Production;
+            spec.extra_flags = vec!["--max-registry-bytes=128MiB".to_owned()];
             spec.wrapper = vec!["prlimit".to_owned(), "--core=0".to_owned(), format!("--data={}", 320 << 20)];
         }
     });
     let addrs = cluster.addrs();
-    assert_eq!(MetricSamples::scrape(addrs[0]).value("rs_registry_quota_bytes"), f64::from(128 << 20));
     let orders = Document::new("ORDERS", "orders-1").lease_secs(LEASE_SECS);
     assert_eq!(orders.register().expect_available(addrs[0]).status, 204);
     let is_done = AtomicBool::new(false);
@@ -187,7 +206,7 @@ fn read_everything(addr: SocketAddr) {
 fn memory_limit_holds_with_new_ids() {
     survives(|addrs| {
         let accepted = fill(|number| large("RUNAWAY", number).register().expect_available(addrs[number % 3]));
-        assert!(accepted > 800, "{accepted}");
+        assert!(accepted > 450, "{accepted}");
     });
 }
 
