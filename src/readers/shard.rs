@@ -1,6 +1,6 @@
 //! One independently locked shard of the reader table.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BinaryHeap, HashMap, HashSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 const MIN_POLL_TOLERANCE: Duration = Duration::from_millis(1500);
 /// No eviction runs below this number of interests.
 const MIN_EVICTION_THRESHOLD: usize = 16;
+/// A full shard exceeds its capacity by this fraction between evictions, each of which scans it.
+const EVICTION_BATCH_DIVISOR: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct ReaderShard {
@@ -213,8 +215,7 @@ impl ReaderShard {
         self.readers.iter().map(|(id, reader)| (*id, &**reader))
     }
 
-    /// Evicts expired readers, then the least recently active ones while over capacity. Readers with a single
-    /// fetch go first, so that forged cookies cannot evict established readers.
+    /// Evicts expired readers, then the least recently active ones while over capacity.
     fn evict(&mut self, now: Tick) {
         if self.reads < self.eviction_threshold {
             return;
@@ -222,27 +223,34 @@ impl ReaderShard {
         self.readers.retain(|_, reader| now.since(reader.last()) < IDLE_TIMEOUT);
         self.reads = self.readers.values().map(|reader| reader.reads().count()).sum();
         self.fetches = self.readers.values().map(|reader| reader.fetches()).sum();
-        while self.reads >= self.capacity {
-            let eviction_priority =
-                |reader: &TrackedReader| (reader.first.history.len() < 2, now.since(reader.last()));
-            let oldest =
-                self.readers.iter().max_by_key(|(_, reader)| eviction_priority(reader)).map(|(id, _)| *id);
-            if !oldest.is_some_and(|oldest| self.remove(oldest)) {
-                break;
-            }
+        if self.reads >= self.capacity {
+            self.evict_least_active(now);
         }
         self.agents.retain(|agent| ArcStr::strong_count(agent).is_none_or(|count| count > 1));
-        self.eviction_threshold =
-            (2 * self.reads).clamp(MIN_EVICTION_THRESHOLD.min(self.capacity), self.capacity);
+        let max_reads = self.capacity + self.capacity / EVICTION_BATCH_DIVISOR;
+        self.eviction_threshold = (2 * self.reads).max(MIN_EVICTION_THRESHOLD).min(max_reads);
     }
 
-    fn remove(&mut self, reader: ReaderId) -> bool {
-        let removed = self.readers.remove(&reader);
-        if let Some(removed) = &removed {
+    /// Makes room for one reader. Those with a single fetch go first, so that forged cookies cannot evict established
+    /// ones.
+    fn evict_least_active(&mut self, now: Tick) {
+        let mut candidates = BinaryHeap::with_capacity(self.readers.len());
+        for (id, reader) in &self.readers {
+            let has_single_fetch = reader.first.history.len() < 2;
+            candidates.push((has_single_fetch, now.since(reader.last()), id.to_u64()));
+        }
+        while self.reads >= self.capacity
+            && let Some((.., id)) = candidates.pop()
+        {
+            self.remove(ReaderId::from_u64(id));
+        }
+    }
+
+    fn remove(&mut self, reader: ReaderId) {
+        if let Some(removed) = self.readers.remove(&reader) {
             self.reads -= removed.reads().count();
             self.fetches -= removed.fetches();
         }
-        removed.is_some()
     }
 
     fn intern(&mut self, agent: &str) -> ArcStr {

@@ -221,29 +221,40 @@ fn reader_index_is_minimum_across_interests() {
     assert!(!callers(Interest::Applications("A+ORDERS".into()), "CART"));
 }
 
+/// Records a fetch with this cookie, and returns the number of tracked readers.
+fn read_with_cookie(shard: &mut ReaderShard, cookie: u64, at: u64) -> usize {
+    let reader = ReaderId::from_u64(cookie);
+    let now = Tick::after(Duration::from_millis(500 * at));
+    let requester = requester("10.0.0.9", Some(reader));
+    let request = ReadRequest {
+        requester: &requester,
+        interest: &Interest::Everything,
+        cache_behavior: CacheBehavior::Unknown,
+        started: now,
+    };
+    let position = shard.begin(reader, &request).unwrap_or_else(|| shard.add(reader, &request, None));
+    shard.deliver(&position, now, now, 1);
+    shard.iter().count()
+}
+
 #[test]
 fn forged_cookies_do_not_evict_established_readers() {
     const CAPACITY: usize = 10;
     let mut shard = ReaderShard::new(CAPACITY);
-    let mut read = |cookie: u64, at: u64| {
-        let (reader, now) = (ReaderId::from_u64(cookie), Tick::after(Duration::from_millis(500 * at)));
-        let requester = requester("10.0.0.9", Some(reader));
-        let request = ReadRequest {
-            requester: &requester,
-            interest: &Interest::Everything,
-            cache_behavior: CacheBehavior::Unknown,
-            started: now,
-        };
-        let position = shard.begin(reader, &request).unwrap_or_else(|| shard.add(reader, &request, None));
-        shard.deliver(&position, now, now, 1);
-        shard.iter().count()
-    };
-    read(1, 0);
-    read(1, 1);
+    read_with_cookie(&mut shard, 1, 0);
+    read_with_cookie(&mut shard, 1, 1);
     for forged in 2..100 {
-        assert!(read(forged, forged) <= CAPACITY);
+        assert!(read_with_cookie(&mut shard, forged, forged) <= CAPACITY);
     }
     assert!(shard.get(ReaderId::from_u64(1)).is_some());
+}
+
+#[test]
+fn full_shard_evicts_its_oldest_readers_in_batches() {
+    let mut shard = ReaderShard::new(64);
+    let counts: Vec<usize> = (0..74).map(|cookie| read_with_cookie(&mut shard, cookie, cookie)).collect();
+    assert_eq!(counts[63..], [64, 65, 66, 67, 68, 64, 65, 66, 67, 68, 64]);
+    assert!((10..74).all(|cookie| shard.get(ReaderId::from_u64(cookie)).is_some()));
 }
 
 #[test]
