@@ -85,7 +85,7 @@ impl NodeCore {
             wall_clock,
             initial_source,
         } = dependencies;
-        state_machine.changes().set_max_bytes(config.memory_budget().change_feed);
+        state_machine.set_memory_budget(config.memory_budget());
         let other_members = config.known_members().filter(|(id, _)| **id != config.node_id);
         let other_members = other_members.map(|(id, addr)| (*id, addr.to_string()));
         let identity = ClusterIdentity::new(&config.cluster_name, &state_machine);

@@ -36,6 +36,7 @@ use tokio::sync::watch;
 
 use crate::changes::ChangeFeed;
 use crate::history::{AppliedPosition, Capture, History, HistorySettings};
+use crate::memory_budget::MemoryBudget;
 use crate::state_machine::state::{MachineState, load_if_consistent};
 use crate::storage::{DiskFailures, Provenance, ProvenanceFile, SnapshotDir, StateStore, StoredState};
 
@@ -130,6 +131,12 @@ impl StateMachine {
             failures: DiskFailures::default(),
             metrics,
         })))
+    }
+
+    /// Call this before any entry is applied.
+    pub fn set_memory_budget(&self, budget: MemoryBudget) {
+        self.0.changes.set_max_bytes(budget.change_feed);
+        self.0.view.store(Arc::new(self.view().with_max_plain_usage(budget.plain_cache as u64)));
     }
 
     /// Starts to record the event history, which is otherwise disabled. Call this once, before any entry is applied.
@@ -425,6 +432,7 @@ impl StateMachine {
     fn replace(&self, state: MachineState) {
         let index = state.applied_index();
         let view = View::from_registry(&state.registry, state.visible_index);
+        let view = view.with_max_plain_usage(self.view().max_plain_usage());
         let mut current = self.state();
         self.history().skip(current.registry.now_ms(), state.history_position());
         *current = MachineState { dirty: DirtySet::all_dirty(), ..state };

@@ -105,6 +105,8 @@ pub struct View {
     instances: usize,
     /// The sum of [`AppView::costs`].
     instance_costs: u64,
+    /// See [`View::with_max_plain_usage`].
+    max_plain_usage: u64,
     renewal_index: RenewalIndex,
     pages: BulkPages,
     lane_pages: LanePageCache,

@@ -153,6 +153,7 @@ impl View {
             lane_statuses: self.lane_statuses,
             instances: self.instances,
             instance_costs: self.instance_costs,
+            max_plain_usage: self.max_plain_usage,
             renewal_index: self.renewal_index.clone(),
             pages: Default::default(),
             lane_pages: Default::default(),

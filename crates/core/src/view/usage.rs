@@ -24,7 +24,7 @@ const ORDINARY_DOCUMENT_BYTES: usize = 1 << 10;
 const APPLICATION_COST: u64 = 6 << 10;
 /// The index entry of one VIP name in one application.
 pub(super) const VIP_COST: u64 = 2 << 10;
-/// Above this cost, a registry or a page is held only in compressed form. Its text is several times as large.
+/// Any node can hold a registry or a page of this cost as text, which is several times as large.
 const MAX_PLAIN_COST: u64 = 2 << 20;
 
 /// The estimated memory of a registry, or of one application, in bytes.
@@ -147,11 +147,22 @@ impl View {
         added.saturating_sub(replaced.map_or(0, instance_cost))
     }
 
+    /// This view and its successors cache responses as text up to this [`Usage::total`]. Above it, they cache only
+    /// compressed ones, and serving text takes about three times as long.
+    #[must_use]
+    pub fn with_max_plain_usage(&self, max_plain_usage: u64) -> Self {
+        Self { max_plain_usage, ..self.successor(self.index) }
+    }
+
+    pub fn max_plain_usage(&self) -> u64 {
+        self.max_plain_usage.max(MAX_PLAIN_COST)
+    }
+
     /// How to store a page for a client that does or does not accept gzip.
     pub(super) fn encoding(&self, gzip: bool) -> PageEncoding {
         if gzip {
             PageEncoding::Gzip
-        } else if self.usage().total() > MAX_PLAIN_COST {
+        } else if self.usage().total() > self.max_plain_usage() {
             PageEncoding::Deflated
         } else {
             PageEncoding::Plain

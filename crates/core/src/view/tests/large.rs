@@ -28,7 +28,7 @@ fn pages(view: &View, format: WireFormat) -> [Page; 6] {
 
 #[test]
 fn streamed_pages_equal_cached_ones() {
-    let small = View { instance_costs: 0, ..view() };
+    let small = view().with_max_plain_usage(32 << 20).update(&[], 7);
     let large = View { instance_costs: 1 << 30, ..view() };
     for format in FORMATS {
         for (cached, streamed) in pages(&small, format).into_iter().zip(pages(&large, format)) {
