@@ -249,12 +249,14 @@ pub struct Config {
     pub snapshot_entries: u64,
 
     /// Take a snapshot after this many bytes of log
+    ///
+    /// If twice the size of the last snapshot is more, that applies instead.
     #[arg(long, help_heading = STORAGE, value_name = "BYTES", default_value_t = 64 * MIB)]
     pub snapshot_log_bytes: u64,
 
     /// Log entries to retain after a snapshot so that slow followers can catch up
     ///
-    /// Fewer are retained if the log would otherwise exceed snapshot_log_bytes.
+    /// Fewer are retained if the log would otherwise exceed its size limit.
     #[arg(long, help_heading = STORAGE, value_name = "N", default_value_t = 20_000)]
     pub snapshot_keep_entries: u64,
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use openraft::{LogIdOptionExt, ServerState};
 
 use super::consensus::{Consensus, RaftHandle};
+use super::log::LogSegments;
 use super::metrics_reader::MetricsReader;
 use super::transport::LogRetention;
 use crate::config::Config;
@@ -17,19 +18,23 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The log may grow to this multiple of its size limit while a follower is catching up. The node reserves
 /// file descriptors for a log of that size.
 const MAX_CATCH_UP_FACTOR: u64 = 2;
+/// The log's size limit is at least this multiple of the last snapshot. With a fixed limit, a larger registry would
+/// write snapshots that are both larger and more frequent.
+const MIN_LOG_TO_SNAPSHOT_RATIO: u64 = 2;
 
 pub struct Compaction {
     raft: RaftHandle,
     raft_metrics: MetricsReader,
-    log_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
+    log: Arc<dyn LogSegments>,
     snapshots: SnapshotDir,
     retention: LogRetention,
     policy: CompactionPolicy,
 }
 
 struct CompactionPolicy {
-    max_bytes: u64,
-    /// Entries to retain before the snapshot while the log is within `max_bytes`.
+    /// `snapshot_log_bytes`.
+    configured_bytes: u64,
+    /// Entries to retain before the snapshot while the log is within its size limit.
     keep_entries: u64,
     /// The highest index that was passed to openraft.
     requested_purge: u64,
@@ -40,6 +45,7 @@ struct CompactionPolicy {
 #[derive(Debug, Clone, Copy)]
 struct LogStatus {
     bytes: u64,
+    snapshot_bytes: u64,
     applied: u64,
     snapshot: u64,
     purged: u64,
@@ -60,11 +66,20 @@ enum CompactionStep {
 }
 
 impl CompactionPolicy {
+    fn max_bytes(&self, log: LogStatus) -> u64 {
+        self.configured_bytes.max(log.snapshot_bytes * MIN_LOG_TO_SNAPSHOT_RATIO)
+    }
+
+    /// File descriptors are reserved for the segments of a log of the configured size.
+    fn segment_scale(&self, log: LogStatus) -> u64 {
+        self.max_bytes(log).div_ceil(self.configured_bytes)
+    }
+
     /// For an oversized log, takes one snapshot and purges everything it covers before taking another,
     /// regardless of how many entries were applied in the meantime.
     fn next_step(&mut self, log: LogStatus) -> CompactionStep {
-        let is_oversized = log.bytes > self.max_bytes;
-        let is_forced = log.bytes > self.max_bytes * MAX_CATCH_UP_FACTOR;
+        let is_oversized = log.bytes > self.max_bytes(log);
+        let is_forced = log.bytes > self.max_bytes(log) * MAX_CATCH_UP_FACTOR;
         // openraft retries a postponed purge only as leader or after a snapshot.
         let is_abandoned = self.requested_as_leader && !log.is_leader && self.requested_purge >= log.snapshot;
         if is_oversized && (log.purged >= log.snapshot || is_abandoned) {
@@ -91,11 +106,11 @@ impl Consensus {
         Compaction {
             raft: self.raft.clone(),
             raft_metrics: self.raft_metrics.clone(),
-            log_bytes: self.log_bytes.clone(),
+            log: self.log_segments.clone(),
             snapshots: self.machine().snapshots().clone(),
             retention: self.log_retention.clone(),
             policy: CompactionPolicy {
-                max_bytes: config.snapshot_log_bytes,
+                configured_bytes: config.snapshot_log_bytes,
                 keep_entries: config.snapshot_keep_entries,
                 requested_purge: 0,
                 requested_as_leader: false,
@@ -112,7 +127,9 @@ impl Compaction {
             if self.snapshots.needs_rebuild() && self.raft.trigger().snapshot().await.is_err() {
                 return;
             }
-            let step = self.policy.next_step(self.log_status());
+            let status = self.log_status();
+            self.log.scale(self.policy.segment_scale(status));
+            let step = self.policy.next_step(status);
             self.retention.set_forced_purge(if let CompactionStep::ForcePurge(index) = step {
                 Some(index)
             } else {
@@ -132,11 +149,13 @@ impl Compaction {
     }
 
     fn log_status(&self) -> LogStatus {
-        let (bytes, purge_limit) = ((self.log_bytes)(), self.retention.poll_purge_limit());
+        let bytes = self.log.total_bytes();
+        let purge_limit = self.retention.poll_purge_limit();
         let metrics = self.raft_metrics.snapshot();
         let index = |log_id: &Option<_>| LogIdOptionExt::index(log_id).unwrap_or(0);
         LogStatus {
             bytes,
+            snapshot_bytes: self.snapshots.current_bytes(),
             applied: index(&metrics.last_applied),
             snapshot: index(&metrics.snapshot),
             purged: index(&metrics.purged),
@@ -153,6 +172,7 @@ mod tests {
     const MAX_BYTES: u64 = 1000;
     const LEADER: LogStatus = LogStatus {
         bytes: MAX_BYTES,
+        snapshot_bytes: MAX_BYTES / 2,
         applied: 950,
         snapshot: 900,
         purged: 100,
@@ -162,7 +182,7 @@ mod tests {
 
     fn policy() -> CompactionPolicy {
         CompactionPolicy {
-            max_bytes: MAX_BYTES,
+            configured_bytes: MAX_BYTES,
             keep_entries: 20,
             requested_purge: 0,
             requested_as_leader: false,
@@ -196,6 +216,19 @@ mod tests {
         assert_eq!(step(1550, 1000, 0), CompactionStep::Idle);
         assert_eq!(step(1600, 1000, 1000), CompactionStep::Snapshot, "the log is still oversized");
         assert_eq!(step(1600, 1600, 1600), CompactionStep::Idle);
+    }
+
+    #[test]
+    fn a_large_snapshot_raises_the_size_limit_but_not_the_number_of_segments() {
+        let large = LogStatus { snapshot_bytes: 2200, purged: 900, ..LEADER };
+        assert_eq!(policy().next_step(LogStatus { bytes: 4400, ..large }), CompactionStep::Idle);
+        assert_eq!(policy().next_step(LogStatus { bytes: 4401, ..large }), CompactionStep::Snapshot);
+        assert_eq!(policy().segment_scale(large), 5);
+        assert_eq!(policy().segment_scale(LEADER), 1);
+
+        let sending = LogStatus { purged: 300, purge_limit: Some(300), ..large };
+        assert_eq!(policy().next_step(LogStatus { bytes: 8800, ..sending }), CompactionStep::Idle);
+        assert_eq!(policy().next_step(LogStatus { bytes: 8801, ..sending }), CompactionStep::ForcePurge(900));
     }
 
     #[test]

@@ -60,6 +60,7 @@ pub struct SnapshotDir {
     /// The current snapshot, once its checksum has been verified. Locked during replacement, so that the
     /// newer of two concurrent snapshots wins.
     current: Arc<Mutex<Option<Arc<AdoptedSnapshot>>>>,
+    current_bytes: Arc<AtomicU64>,
     next_incoming_id: Arc<AtomicU64>,
     formats: StorageFormatRange,
 }
@@ -81,6 +82,7 @@ impl SnapshotDir {
             dir: dir.to_owned(),
             dir_handle,
             current: Arc::default(),
+            current_bytes: Arc::default(),
             next_incoming_id: Arc::default(),
             formats,
         })
@@ -93,6 +95,11 @@ impl SnapshotDir {
 
     pub fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    /// The size of the snapshot that was last adopted or opened, or 0. Never waits for the disk.
+    pub fn current_bytes(&self) -> u64 {
+        self.current_bytes.load(Ordering::Relaxed)
     }
 
     /// Durably writes a snapshot and makes it current. On failure, the current snapshot is unchanged.
@@ -131,6 +138,7 @@ impl SnapshotDir {
         // Syncing can be slow, so do it before taking the lock that readers also need.
         finished.file.sync_all()?;
         let adopted = AdoptedSnapshot::new(finished.header()?);
+        let size_bytes = finished.size_bytes()?;
         let mut current = self.lock_current();
         let path = self.dir.join(CURRENT_FILE);
         if finished.path == path {
@@ -143,6 +151,7 @@ impl SnapshotDir {
         finished.adopted = Some(adopted.clone());
         finished.path = path;
         *current = Some(adopted);
+        self.current_bytes.store(size_bytes, Ordering::Relaxed);
         self.dir_handle.sync_all()?;
         Ok(Some(finished))
     }
@@ -163,6 +172,7 @@ impl SnapshotDir {
                 Err(error) if error.is_corruption() => return self.move_aside(&error).map(|()| None),
                 Err(error) => return Err(error.into()),
             }
+            self.current_bytes.store(file.metadata()?.len(), Ordering::Relaxed);
         }
         Ok(Some(SnapshotFile { path, file, adopted: current.clone(), formats: self.formats }))
     }

@@ -44,6 +44,7 @@ pub use status::{Leader, RaftStatus, Role};
 use super::blockers::ReadinessBlockers;
 use super::election_timing::{ElectionTiming, TimedLog};
 use super::identity::ClusterIdentity;
+use super::log::LogSegments;
 use super::log::NodeLog;
 use super::metrics_reader::MetricsReader;
 use super::quorum_contact::QuorumContact;
@@ -71,7 +72,7 @@ pub struct Consensus {
     pub(super) addresses: AddressBook,
     pub(super) links: PeerLinks,
     machine: StateMachine,
-    pub(super) log_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
+    pub(super) log_segments: Arc<dyn LogSegments>,
     pub(super) log_retention: LogRetention,
     pub(super) log_failures: DiskFailures,
     pub(super) panics: PanicMonitor,
@@ -168,7 +169,7 @@ impl Consensus {
             had_state,
             first_term: Arc::default(),
             identity,
-            log_bytes: Arc::new(move || log.disk_bytes()),
+            log_segments: Arc::new(log),
             node_id: config.node_id,
             leader_lease: Duration::from_millis(config.election_timeout_max_ms),
             heartbeat_interval: Duration::from_millis(config.heartbeat_interval_ms),

@@ -15,6 +15,7 @@ use std::io;
 use std::path::PathBuf;
 
 use rs_registry_core::cluster::FormatError;
+pub(super) use store::LogSegments;
 pub use store::{LOG_FILE_BYTES, LogStore, NodeLog};
 
 use crate::storage::fix_hint;

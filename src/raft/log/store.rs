@@ -39,11 +39,29 @@ pub trait NodeLog: RaftLogStorage<TypeConfig> + Clone {
     fn last_index(&self) -> u64;
     /// Total size of the segment files.
     fn disk_bytes(&self) -> u64;
+    /// Makes new segment files this many times as large, so that a longer log needs no more file descriptors.
+    fn scale_segments(&self, _factor: u64) {}
     /// Like [`RaftLogStorage::purge`], but does not wait for the sync.
     fn start_purge(&self, log_id: RaftLogId) -> io::Result<()>;
     /// Write failures of this log.
     fn failures(&self) -> DiskFailures {
         DiskFailures::default()
+    }
+}
+
+/// The part of [`NodeLog`] that compaction needs, as a trait object.
+pub(crate) trait LogSegments: Send + Sync {
+    fn total_bytes(&self) -> u64;
+    fn scale(&self, factor: u64);
+}
+
+impl<L: NodeLog> LogSegments for L {
+    fn total_bytes(&self) -> u64 {
+        self.disk_bytes()
+    }
+
+    fn scale(&self, factor: u64) {
+        self.scale_segments(factor);
     }
 }
 
@@ -70,8 +88,9 @@ struct BufferedLog {
     end: u64,
     /// Log offset at which the active segment starts or is due to start; `None` before the first segment.
     segment_start: Option<u64>,
-    /// Segment size at which the log rotates.
+    /// The log rotates at a segment size of `file_bytes` times `segment_scale`.
     file_bytes: u64,
+    segment_scale: u64,
 }
 
 /// A cached entry, or its location on disk.
@@ -237,7 +256,8 @@ impl BufferedLog {
     fn read(dir: &Path, files: &[LogFile], file_bytes: u64) -> Result<Self, LogError> {
         let segment_start = files.last().map(|file| file.start_offset);
         let end = files.first().map_or(0, |file| file.start_offset);
-        let mut log = Self { contents: LogContents::default(), end, segment_start, file_bytes };
+        let mut log =
+            Self { contents: LogContents::default(), end, segment_start, file_bytes, segment_scale: 1 };
         for (file, next) in files.iter().zip(files.iter().skip(1).map(Some).chain([None])) {
             let bytes = fs::read(&file.path).map_err(|cause| io_error("read", &file.path, cause))?;
             let mut rest = &bytes[..];
@@ -267,7 +287,7 @@ impl BufferedLog {
     /// Buffers a record, rotating to a new segment if the active one is full.
     fn add(&mut self, record: &LogRecord, pending: &mut PendingWrites) -> io::Result<()> {
         self.contents.check(record).map_err(io::Error::other)?;
-        if self.segment_start.is_none_or(|start| self.end - start >= self.file_bytes) {
+        if self.segment_start.is_none_or(|start| self.end - start >= self.file_bytes * self.segment_scale) {
             pending.rotations.push((pending.bytes.len(), self.end));
             self.segment_start = Some(self.end);
             self.put(&LogRecord::State(self.contents.state().clone()), pending)?;
@@ -293,6 +313,10 @@ impl NodeLog for LogStore {
     fn disk_bytes(&self) -> u64 {
         let end = self.log().end;
         self.shared.writer.files.start_offset().map_or(0, |start| end.saturating_sub(start))
+    }
+
+    fn scale_segments(&self, factor: u64) {
+        self.log().segment_scale = factor;
     }
 
     fn start_purge(&self, log_id: RaftLogId) -> io::Result<()> {
