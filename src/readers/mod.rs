@@ -4,6 +4,7 @@
 //! Tracking is in memory and per node. A reader is identified by its cookie, or otherwise by its address and
 //! `User-Agent`. It expires after two poll intervals without a read.
 
+mod address_index;
 mod combined;
 mod deliveries;
 mod fetch_history;
@@ -17,11 +18,11 @@ mod tests;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use address_index::{AddressIndex, InstancesByAddress};
 pub use combined::ReaderFetches;
 pub use deliveries::{BulkRequest, BulkResponse, DeliveryHistory};
 pub use fetch_history::Fetch;
 use fetch_history::{DEFAULT_FETCH_INTERVAL, Tick};
-use identity::{AddressIndex, InstancesByAddress};
 pub use identity::{CacheBehavior, ReadRequester, ReaderId, is_tool};
 pub use info::{Interest, ReaderInfo, ReaderQuery, ReaderSelection};
 use rs_registry_core::registry::InstanceKey;

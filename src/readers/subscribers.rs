@@ -9,7 +9,8 @@ use std::time::Duration;
 use foldhash::fast::RandomState;
 use tokio::time::Instant;
 
-use super::identity::{InstancesByAddress, ReadRequester, ReaderId};
+use super::address_index::InstancesByAddress;
+use super::identity::{ReadRequester, ReaderId};
 use super::info::{Interest, ReaderInfo};
 use super::lock;
 
