@@ -36,6 +36,11 @@ pub(super) fn late_after_ms(terms: LeaseTerms) -> u64 {
     missed_ms.max(overdue_ms.saturating_sub(terms.interval_ms)).min(overdue_ms)
 }
 
+/// A lower bound that needs no decoding.
+fn earliest_overdue_ms(heartbeat_ms: i64, lease_ms: u64) -> i64 {
+    heartbeat_ms.saturating_add_unsigned(lease_ms / 2)
+}
+
 /// This node's estimate of log time, and of when clients were able to renew.
 ///
 /// An instance is overdue if it failed to renew for too long within one uninterrupted period. An interruption
@@ -108,13 +113,13 @@ impl HealthClock {
     pub(super) fn newly_overdue(&self, view: &View) -> Vec<(InstanceKey, i64)> {
         let latest_ms = self.latest_ms();
         let mut overdue = Vec::new();
-        for (app, id, instance) in view.applications().flat_map(AppView::named_instances) {
+        let late_applications = view.applications().filter(|app| {
+            earliest_overdue_ms(app.oldest_heartbeat_ms(), app.shortest_lease_ms()) < latest_ms
+        });
+        for (app, id, instance) in late_applications.flat_map(AppView::named_instances) {
             // Read first, so that a concurrent heartbeat voids the mark.
             let Some(heartbeat_ms) = instance.recorded_heartbeat_ms() else { continue };
-            // A lower bound that needs no decoding.
-            let earliest_ms =
-                heartbeat_ms.saturating_add_unsigned(instance.registration().lease.duration_ms / 2);
-            if earliest_ms < latest_ms
+            if earliest_overdue_ms(heartbeat_ms, instance.registration().lease.duration_ms) < latest_ms
                 && !instance.has_timed_out()
                 && self.is_silent_for(heartbeat_ms, instance.registration().lease_terms().overdue_after_ms())
             {

@@ -362,6 +362,9 @@ impl Targets {
         let Some(known) = self.applications.get(app.name()).filter(|known| known.baselines > 0) else {
             return false;
         };
+        if silent_ms(app.oldest_heartbeat_ms()) <= known.min_suspect_after_ms {
+            return false;
+        }
         app.instances().any(|(id, instance)| {
             let silent_ms = silent_ms(instance.renewed_ms());
             silent_ms > known.min_suspect_after_ms

@@ -1,12 +1,13 @@
 //! The view of one application: its instances, and their encodings, cached until an instance changes.
 
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use imbl::OrdMap;
 
 use super::gzip::{self, Checksum, DeflatingSink};
+use super::heartbeat_order::HeartbeatOrder;
 use super::instance::InstanceView;
 use super::lanes::LaneMembership;
 use super::members::RoutableInstance;
@@ -27,6 +28,8 @@ pub struct AppView {
     instances: OrdMap<InstanceId, Arc<InstanceView>>,
     fragments: FragmentCache,
     documents: PerFormat<Page>,
+    /// Boxed, because only the leader needs it.
+    heartbeat_order: OnceLock<Box<HeartbeatOrder>>,
     statuses: StatusCounts,
     lane_members: LaneMembership,
     changed_at: u64,
@@ -44,6 +47,7 @@ impl AppView {
             costs: 0,
             fragments: FragmentCache::default(),
             documents: PerFormat::default(),
+            heartbeat_order: OnceLock::new(),
             statuses: StatusCounts::default(),
         }
     }
@@ -63,6 +67,19 @@ impl AppView {
 
     pub(super) fn set_changed_at(&mut self, index: u64) {
         self.changed_at = index;
+    }
+
+    /// No instance's last heartbeat or last renewal is older. Only the first call after a change scans the instances.
+    pub fn oldest_heartbeat_ms(&self) -> i64 {
+        self.heartbeat_order().oldest_ms()
+    }
+
+    pub fn shortest_lease_ms(&self) -> u64 {
+        self.heartbeat_order().shortest_lease_ms
+    }
+
+    fn heartbeat_order(&self) -> &HeartbeatOrder {
+        self.heartbeat_order.get_or_init(|| Box::new(HeartbeatOrder::new(self.instances.values())))
     }
 
     pub(super) fn statuses(&self) -> &StatusCounts {
@@ -193,6 +210,7 @@ impl Clone for AppView {
             lane_members: self.lane_members.clone(),
             fragments: FragmentCache::default(),
             documents: PerFormat::default(),
+            heartbeat_order: OnceLock::new(),
         }
     }
 }

@@ -24,6 +24,7 @@
 mod application;
 mod delta;
 mod gzip;
+mod heartbeat_order;
 mod instance;
 mod lane_pages;
 mod lanes;
