@@ -6,7 +6,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::StreamExt;
+use futures_util::{StreamExt, TryFutureExt};
 use hyper_util::rt::TokioIo;
 use openraft::raft::AppendError;
 use tokio::sync::{mpsc, oneshot};
@@ -100,6 +100,12 @@ impl ScriptedFollower {
                     std::future::ready(Ok::<_, Status>(Response::new(responses.boxed())))
                 });
                 Grpc::new(ProstCodec::default()).streaming(handler, request).await
+            }
+            Some("Append") => {
+                let handler = service_fn(move |request: Request<peer::AppendRequest>| {
+                    self.clone().append(Ok(request.into_inner())).map_ok(Response::new)
+                });
+                Grpc::new(ProstCodec::default()).unary(handler, request).await
             }
             Some("InstallSnapshot") => {
                 let handler = service_fn(move |chunks| self.clone().install_snapshot(chunks));

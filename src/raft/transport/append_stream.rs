@@ -12,7 +12,6 @@ use openraft::LogIdOptionExt;
 use openraft::errors::{NetworkError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use prost::Message;
-use rs_registry_support::metrics::Histogram;
 use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 use tonic::{Request, Streaming};
@@ -30,13 +29,6 @@ use crate::raft::types::TypeConfig;
 
 /// How often to check for an overdue response.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-pub(crate) enum StreamKind {
-    /// Log entries, which may take arbitrarily long to transfer.
-    Replication(LogRetention),
-    /// A heartbeat, with the histogram for its round-trip time.
-    Heartbeat(Histogram),
-}
 
 /// Appends awaiting a response, oldest first. Responses arrive in request order.
 #[derive(Default)]
@@ -105,7 +97,7 @@ pub(crate) async fn append_stream<S>(
     connection: &PeerConnection,
     requests: S,
     timeout: Duration,
-    kind: StreamKind,
+    retention: LogRetention,
     quorum_contact: QuorumContact,
 ) -> Result<BoxStream<'static, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>
 where
@@ -117,7 +109,7 @@ where
         skip_superseded_appends(requests).scan((), move |(), request| ready(tracker.message(&request)));
     let (messages, requests) = revocable(messages);
     let mut client = connection.client().await.map_err(|error| RpcError::from(Unreachable::new(&error)))?;
-    let progress = matches!(kind, StreamKind::Replication(_)).then(|| ProgressWatch::start(client.clone()));
+    let progress = ProgressWatch::start(client.clone());
     let opening = tokio::time::timeout(timeout, client.append_stream(Request::new(messages)));
     let responses = match opening.await {
         Ok(Ok(opened)) => opened.into_inner(),
@@ -134,7 +126,7 @@ where
         responses,
         inflight,
         timeout,
-        kind,
+        retention,
         progress,
         last_progress: Instant::now(),
         connection: connection.clone(),
@@ -159,8 +151,8 @@ struct AppendResponses {
     responses: Streaming<peer::AppendResponse>,
     inflight: Arc<InflightAppends>,
     timeout: Duration,
-    kind: StreamKind,
-    progress: Option<ProgressWatch>,
+    retention: LogRetention,
+    progress: ProgressWatch,
     /// When the peer last responded, or reported receiving part of the oldest append.
     last_progress: Instant,
     connection: PeerConnection,
@@ -188,27 +180,21 @@ impl AppendResponses {
                 }
                 Err(_) => continue,
             };
-            let Some(InflightAppend { sent_at, range, .. }) = self.inflight.queue().pop_front() else {
+            let Some(InflightAppend { range, .. }) = self.inflight.queue().pop_front() else {
                 return Some(Err(network_error("received a response with no append in flight")));
             };
             self.last_progress = Instant::now();
-            if let StreamKind::Heartbeat(seconds) = &self.kind {
-                seconds.observe(sent_at.elapsed());
-            }
             return Some(rpc::append_response_from_message(message, range).map_err(malformed));
         }
     }
 
     /// Waits for the next response, and records progress reports in the meantime. Cancel safe.
     async fn next_message(&mut self) -> Result<Option<peer::AppendResponse>, tonic::Status> {
-        let Some(progress) = &mut self.progress else {
-            return self.responses.message().await;
-        };
         loop {
             tokio::select! {
                 biased;
                 message = self.responses.message() => return message,
-                bytes = progress.next() => {
+                bytes = self.progress.next() => {
                     if self.inflight.record_received(bytes) {
                         self.last_progress = Instant::now();
                     }
@@ -222,8 +208,7 @@ impl AppendResponses {
     }
 
     fn blocks_forced_purge(&self) -> bool {
-        let StreamKind::Replication(retention) = &self.kind else { return false };
-        retention.forced_purge().is_some_and(|index| self.inflight.is_awaiting_ack(index))
+        self.retention.forced_purge().is_some_and(|index| self.inflight.is_awaiting_ack(index))
     }
 }
 
@@ -318,22 +303,17 @@ mod tests {
         PeerConnection::new(&ClusterIdentity::named("test"), 2, "peer.test:1", Arc::new(StalledPeer)).unwrap()
     }
 
-    fn replication() -> StreamKind {
-        StreamKind::Replication(LogRetention::default())
-    }
-
     #[tokio::test(start_paused = true)]
     async fn a_stream_ends_if_it_blocks_a_forced_purge() {
         for (forced_purge, reason) in [(7, "timed out"), (8, "too far behind")] {
             let retention = LogRetention::default();
             retention.set_forced_purge(Some(forced_purge));
             let requests = stream::iter([request(7, 1, 7)]).chain(stream::pending());
-            let kind = StreamKind::Replication(retention);
             let mut results = append_stream(
                 &connection(),
                 requests,
                 Duration::from_secs(2),
-                kind,
+                retention,
                 QuorumContact::default(),
             )
             .await
@@ -359,10 +339,15 @@ mod tests {
         const TIMEOUT: Duration = Duration::from_secs(2);
         let (sender, mut requests) = mpsc::unbounded_channel();
         let requests = stream::poll_fn(move |context| requests.poll_recv(context));
-        let mut responses =
-            append_stream(&connection(), requests, TIMEOUT, replication(), QuorumContact::default())
-                .await
-                .unwrap();
+        let mut responses = append_stream(
+            &connection(),
+            requests,
+            TIMEOUT,
+            LogRetention::default(),
+            QuorumContact::default(),
+        )
+        .await
+        .unwrap();
         sender.send(request(1, 1, 1)).unwrap();
         assert!(responses.next().await.is_some_and(|result| result.is_err()));
         assert!(sender.is_closed());
@@ -378,7 +363,7 @@ mod tests {
             &connection(),
             requests,
             Duration::from_secs(2),
-            replication(),
+            LogRetention::default(),
             QuorumContact::default(),
         )
         .await

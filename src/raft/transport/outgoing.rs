@@ -22,9 +22,10 @@ use openraft::raft::{
 use rs_registry_support::metrics::{Histogram, Metrics};
 use rs_registry_support::runtime::blocking;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status};
 
-use super::append_stream::{StreamKind, append_stream};
+use super::append_stream::append_stream;
 use super::connection::{
     AddressBook, CONNECT_TIMEOUT, ConnectError, PeerConnection, PeerConnector, PeerRpcClient,
 };
@@ -213,27 +214,39 @@ impl Network {
     async fn open_stream(
         &mut self,
         requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
-        kind: StreamKind,
     ) -> Result<AppendResults<'static>, RpcError> {
-        let connection = match kind {
-            StreamKind::Heartbeat(_) => self.heartbeat_connection()?,
-            StreamKind::Replication(_) => self.connection()?.clone(),
-        };
+        let connection = self.connection()?.clone();
+        let retention = self.factory.retention.clone();
         let quorum_contact = self.factory.quorum_contact.clone();
-        append_stream(&connection, requests, APPEND_TIMEOUT, kind, quorum_contact).await
+        append_stream(&connection, requests, APPEND_TIMEOUT, retention, quorum_contact).await
     }
 
-    /// Sends the one heartbeat in `requests`, and returns once its response has arrived.
+    /// Raft passes each heartbeat as a stream of one request. It is sent as a unary call, because a follower checks
+    /// whether its leader has exited whenever an append stream ends.
     async fn send_heartbeat(
         &mut self,
-        requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
+        mut requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
     ) -> Result<AppendResults<'static>, RpcError> {
-        let kind = StreamKind::Heartbeat(self.round_trip_seconds.clone());
-        let mut results = self.open_stream(requests, kind).await?;
-        let response =
-            results.next().await.ok_or_else(|| network_error("the peer closed the append stream"))??;
-        // Raft reads the stream to its end. Dropping it here would reset it.
-        Ok(stream::iter([Ok(response)]).chain(results).boxed())
+        let request = requests.next().await.ok_or_else(|| network_error("Raft passed no heartbeat"))?;
+        let connection = self.heartbeat_connection()?;
+        let mut client =
+            connection.client().await.map_err(|error| RpcError::from(Unreachable::new(&error)))?;
+        let message = rpc::append_to_message(&request, &self.factory.quorum_contact);
+        let sent_at = Instant::now();
+        let response = match tokio::time::timeout(APPEND_TIMEOUT, client.append(message)).await {
+            Ok(Ok(response)) => response.into_inner(),
+            Ok(Err(status)) => {
+                connection.reset();
+                return Err(Unreachable::new(&status).into());
+            }
+            Err(_) => {
+                connection.reset();
+                return Err(network_error("request timed out"));
+            }
+        };
+        self.round_trip_seconds.observe(sent_at.elapsed());
+        let result = rpc::append_response_from_message(response, (&request).into()).map_err(malformed)?;
+        Ok(stream::iter([Ok(result)]).boxed())
     }
 
     /// Unlike [`Self::call`], this has no limit on the total time.
@@ -294,8 +307,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
     {
         Box::pin(async move {
             let Some(reachability) = self.reachability.clone() else {
-                let kind = StreamKind::Replication(self.factory.retention.clone());
-                return self.open_stream(requests, kind).await;
+                return self.open_stream(requests).await;
             };
             // A late response still counts, so only `APPEND_TIMEOUT` ends a heartbeat.
             let heartbeat = self.send_heartbeat(requests);
@@ -440,7 +452,6 @@ mod tests {
 
     use hyper_util::rt::TokioIo;
     use tokio::io::DuplexStream;
-    use tokio::time::Instant;
     use tonic::transport::{Channel, Endpoint};
 
     use super::*;
@@ -511,7 +522,15 @@ mod tests {
         let mut network = factory(connector).new_heartbeat_client(2, &node).await;
         for _ in 0..3 {
             let start = Instant::now();
-            assert!(network.stream_append(stream::pending(), RPCOption::new(INTERVAL)).await.is_err());
+            let heartbeat = AppendEntriesRequest {
+                vote: openraft::Vote::new_committed(1, 1),
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: None,
+            };
+            assert!(
+                network.stream_append(stream::iter([heartbeat]), RPCOption::new(INTERVAL)).await.is_err()
+            );
             assert_eq!(start.elapsed(), HANDSHAKE_DURATION + APPEND_TIMEOUT);
         }
     }
