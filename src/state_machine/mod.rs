@@ -311,7 +311,7 @@ impl StateMachine {
             }
             EntryContent::Commands(batch) => {
                 let (cluster_id, format) = (state.registry.cluster_id(), state.registry.format());
-                let (stamped_ms, commands) = batch.decode_with_senders().map_err(io::Error::other)?;
+                let (stamped_ms, commands) = batch.decode_for(&state.registry).map_err(io::Error::other)?;
                 #[cfg(feature = "injected-bugs")]
                 let stamped_ms = crate::injected_bugs::apply_time(stamped_ms);
                 state.registry.advance_time(stamped_ms, &mut changes);

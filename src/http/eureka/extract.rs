@@ -11,10 +11,24 @@ use crate::http::path::PathError;
 use crate::http::request;
 
 /// The parameters of a Eureka path. An empty one at its end is absent, which `Path` would reject.
-pub(crate) struct PathNames {
-    pub app: String,
-    pub id: String,
-    pub name: String,
+pub(crate) struct PathNames(RawPathParams);
+
+impl PathNames {
+    pub(crate) fn app(&self) -> &str {
+        self.get("app")
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        self.get("id")
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.get("name")
+    }
+
+    fn get(&self, parameter: &str) -> &str {
+        self.0.iter().find(|(name, _)| *name == parameter).map_or("", |(_, value)| value)
+    }
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for PathNames {
@@ -23,8 +37,7 @@ impl<S: Send + Sync> FromRequestParts<S> for PathNames {
     async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, HttpError> {
         let parameters =
             RawPathParams::from_request_parts(head, state).await.map_err(|_| PathError::NotUtf8)?;
-        let get = |name| parameters.iter().find(|(key, _)| *key == name).unwrap_or_default().1.to_owned();
-        Ok(Self { app: get("app"), id: get("id"), name: get("name") })
+        Ok(Self(parameters))
     }
 }
 
@@ -32,8 +45,8 @@ impl<S: Send + Sync> FromRequestParts<S> for PathNames {
 pub(crate) struct TargetInstance {
     /// Has the lane-qualified name that the instance is registered under.
     pub key: InstanceKey,
-    /// The application name that the client sent.
-    pub app: String,
+    /// The names that the client sent.
+    pub path: PathNames,
     pub lane: Option<LaneName>,
     /// Like Eureka, every write negotiates a response format, even if its response has no body.
     pub format: WireFormat,
@@ -43,10 +56,10 @@ impl FromRequestParts<RequestContext> for TargetInstance {
     type Rejection = HttpError;
 
     async fn from_request_parts(head: &mut Parts, context: &RequestContext) -> Result<Self, HttpError> {
-        let PathNames { app, id, .. } = PathNames::from_request_parts(head, context).await?;
+        let path = PathNames::from_request_parts(head, context).await?;
         let format = request::format(&head.headers)?;
         let options = &context.arrival.path.options;
-        let key = request::key(&options.qualify_app(&app), &id)?;
-        Ok(Self { key, app, lane: options.lane.clone(), format })
+        let key = request::key(&options.qualify_app(path.app()), path.id())?;
+        Ok(Self { key, path, lane: options.lane.clone(), format })
     }
 }

@@ -176,10 +176,10 @@ async fn write_status(
 pub(crate) async fn put_metadata(
     State(state): State<Arc<AppState>>,
     requester: Requester,
-    TargetInstance { key, app, lane, .. }: TargetInstance,
+    TargetInstance { key, path, lane, .. }: TargetInstance,
     query: Query,
 ) -> Result<HttpResponse, HttpError> {
-    let lane_metadata = lane.map(|lane| lane.metadata(&app)).unwrap_or_default();
+    let lane_metadata = lane.map(|lane| lane.metadata(path.app())).unwrap_or_default();
     let parameters = query.parameters();
     // Like Eureka, use the first value of a repeated key. Skip `@class`, which marks empty metadata in JSON.
     let mut names = HashSet::from(["@class".to_owned()]);

@@ -38,23 +38,23 @@ pub(crate) async fn delta(mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
 }
 
 pub(crate) async fn application(path: PathNames, mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
-    fetch.serve(Resource::Application { app: path.app.into() }).await
+    fetch.serve(Resource::Application { app: path.app().into() }).await
 }
 
 pub(crate) async fn instance(path: PathNames, mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
-    fetch.serve(Resource::Instance { app: path.app.into(), id: path.id.into() }).await
+    fetch.serve(Resource::Instance { app: path.app().into(), id: path.id().into() }).await
 }
 
 pub(crate) async fn instance_by_id(path: PathNames, mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
-    fetch.serve(Resource::InstanceById { id: path.id.into() }).await
+    fetch.serve(Resource::InstanceById { id: path.id().into() }).await
 }
 
 pub(crate) async fn vip(path: PathNames, mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
-    fetch.serve(Resource::Vip { name: path.name.into() }).await
+    fetch.serve(Resource::Vip { name: path.name().into() }).await
 }
 
 pub(crate) async fn secure_vip(path: PathNames, mut fetch: Fetch) -> Result<HttpResponse, HttpError> {
-    fetch.serve(Resource::SecureVip { name: path.name.into() }).await
+    fetch.serve(Resource::SecureVip { name: path.name().into() }).await
 }
 
 /// Waits until this node can satisfy the request's `?consistency=`: `local` (the default) or `linearizable`.

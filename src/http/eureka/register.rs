@@ -30,8 +30,8 @@ pub(crate) async fn register(
 ) -> Result<StatusCode, HttpError> {
     let (head, body) = request.into_parts();
     let headers = &head.headers;
-    let format = negotiate(&requester, &path.app, headers)?;
-    let app = &arrival.path.options.qualify_app(&path.app);
+    let format = negotiate(&requester, path.app(), headers)?;
+    let app = &arrival.path.options.qualify_app(path.app());
     let lane = arrival.path.options.lane.as_ref();
     let registration = parse_registration(&state, app, lane, headers, format, body).await;
     let registration = registration.inspect_err(|error| rejection_log::log(&requester, app, "", error))?;

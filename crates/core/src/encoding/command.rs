@@ -17,9 +17,12 @@ use crate::registry::instance_message::{
     optional_status, pairs, pairs_to_message, status, status_to_message,
 };
 use crate::registry::{
-    AppName, Author, ClientPath, EncodedInstance, InstanceKey, IssuerId, LegacyAlertDetails, Origin,
+    AppName, Author, ClientPath, EncodedInstance, InstanceKey, IssuerId, LegacyAlertDetails, Origin, Registry,
 };
 use crate::trace_context::TraceContext;
+
+/// The field number of `Batch.commands`.
+const COMMANDS_FIELD: u32 = 1;
 
 /// An encoded `Batch` without its timestamp, which the leader adds.
 #[derive(Debug, Default)]
@@ -60,9 +63,11 @@ impl EncodedCommands {
     }
 
     fn encoded(command: &Command, message: message::Command) -> Self {
-        let batch = message::Batch { commands: vec![message], stamped_ms: 0 };
+        let mut bytes =
+            BytesMut::with_capacity(prost::encoding::message::encoded_len(COMMANDS_FIELD, &message));
+        prost::encoding::message::encode(COMMANDS_FIELD, &message, &mut bytes);
         Self {
-            bytes: Bytes::from(batch.encode_to_vec()).into(),
+            bytes,
             count: 1,
             min_format: min_format(command),
             raises_format: raises_format(command),
@@ -198,16 +203,32 @@ impl EncodedBatch {
 
     /// Like [`Self::decode`], but also returns each command's author and path.
     pub fn decode_with_senders(&self) -> Result<(i64, Vec<AttributedCommand>), DecodeError> {
+        self.decode_attributed(Command::try_from)
+    }
+
+    /// Like [`Self::decode_with_senders`], but renewals share the names that `registry` holds instead of allocating.
+    pub fn decode_for(&self, registry: &Registry) -> Result<(i64, Vec<AttributedCommand>), DecodeError> {
+        self.decode_attributed(|message| match &message.command {
+            Some(message::command::Command::Renew(renew)) => decode_renewal(renew, Some(registry)),
+            _ => Command::try_from(message),
+        })
+    }
+
+    fn decode_attributed(
+        &self,
+        decode: impl Fn(message::Command) -> Result<Command, DecodeError>,
+    ) -> Result<(i64, Vec<AttributedCommand>), DecodeError> {
         let message = message::Batch::decode(self.bytes.clone())?;
-        let attributed = message.commands.into_iter().map(|mut command| {
+        let mut attributed = Vec::with_capacity(message.commands.len());
+        for mut command in message.commands {
             let author = Author {
                 user: std::mem::take(&mut command.who).into(),
                 reason: std::mem::take(&mut command.reason).into(),
             };
             let path = ClientPath { node_id: command.node_id, issuer: IssuerId::from_stored(command.issuer) };
-            Ok::<_, DecodeError>((Command::try_from(command)?, author, path))
-        });
-        Ok((message.stamped_ms, attributed.collect::<Result<_, _>>()?))
+            attributed.push((decode(command)?, author, path));
+        }
+        Ok((message.stamped_ms, attributed))
     }
 }
 
@@ -243,8 +264,9 @@ impl From<&Command> for message::Command {
             }
             Command::Renew { key, last_dirty_ms, overridden, reported, origin } => {
                 Message::Renew(message::Renew {
-                    app: Bytes::copy_from_slice(key.app.as_str().as_bytes()),
-                    id: Bytes::copy_from_slice(key.id.as_str().as_bytes()),
+                    // prost clones these, which would allocate again for a copy.
+                    app: Bytes::from_owner(key.app.clone()),
+                    id: Bytes::from_owner(key.id.clone()),
                     last_dirty_ms: *last_dirty_ms,
                     overridden: status_to_message(*overridden),
                     reported: status_to_message(*reported),
@@ -463,6 +485,22 @@ fn origin(value: i32) -> Result<Origin, DecodeError> {
     }
 }
 
+fn decode_renewal(renew: &message::Renew, registry: Option<&Registry>) -> Result<Command, DecodeError> {
+    let app = str::from_utf8(&renew.app)?;
+    let id = str::from_utf8(&renew.id)?;
+    let key = match registry.and_then(|registry| registry.stored_key(app, id)) {
+        Some(stored) => stored.clone(),
+        None => parse_key(app, id)?,
+    };
+    Ok(Command::Renew {
+        key,
+        last_dirty_ms: renew.last_dirty_ms,
+        overridden: optional_status(renew.overridden)?,
+        reported: optional_status(renew.reported)?,
+        origin: origin(renew.origin)?,
+    })
+}
+
 impl TryFrom<message::Command> for Command {
     type Error = DecodeError;
 
@@ -475,13 +513,7 @@ impl TryFrom<message::Command> for Command {
                 last_dirty_ms: register.last_dirty_ms,
                 origin: origin(register.origin)?,
             },
-            Message::Renew(renew) => Command::Renew {
-                key: parse_key(str::from_utf8(&renew.app)?, str::from_utf8(&renew.id)?)?,
-                last_dirty_ms: renew.last_dirty_ms,
-                overridden: optional_status(renew.overridden)?,
-                reported: optional_status(renew.reported)?,
-                origin: origin(renew.origin)?,
-            },
+            Message::Renew(renew) => decode_renewal(&renew, None)?,
             Message::Cancel(cancel) => {
                 Command::Cancel { key: parse_key(&cancel.app, &cancel.id)?, origin: origin(cancel.origin)? }
             }

@@ -64,6 +64,13 @@ impl InstanceMap {
         self.slots.get(self.slot(key)?).map(|(_, entry)| entry)
     }
 
+    pub(crate) fn stored_key(&self, app: &str, id: &str) -> Option<&InstanceKey> {
+        // An `InstanceKey` hashes like its two strings.
+        let slots = self.by_key.iter_hash(self.hasher.hash_one((app, id)));
+        let mut keys = slots.filter_map(|slot| self.slots.get(*slot)).map(|(key, _)| key);
+        keys.find(|key| key.app.as_str() == app && key.id.as_str() == id)
+    }
+
     pub(crate) fn get_mut(&mut self, key: &InstanceKey) -> Option<&mut InstanceEntry> {
         let slot = self.slot(key)?;
         self.slots.get_mut(slot).map(|(_, entry)| entry)

@@ -138,6 +138,11 @@ impl Registry {
         self.instances.get(key).map(|entry| &entry.registration)
     }
 
+    /// The key of a registered instance with exactly these names. Cloning it allocates nothing.
+    pub fn stored_key(&self, app: &str, id: &str) -> Option<&InstanceKey> {
+        self.instances.stored_key(app, id)
+    }
+
     /// All instances, sorted by application name and instance ID.
     pub fn registrations(&self) -> impl Iterator<Item = (InstanceKey, &Arc<Registration>)> {
         self.applications().flat_map(|(app, instances)| {
