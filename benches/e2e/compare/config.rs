@@ -42,6 +42,7 @@ pub enum MetricGroup {
     Fetch,
     Memory,
     Start,
+    Idle,
     Paced,
 }
 
@@ -76,6 +77,7 @@ pub enum BenchMetric {
     Memory10kRenewed,
     Memory100k,
     Start,
+    IdleCpu,
     PacedCpu,
 }
 
@@ -116,7 +118,7 @@ impl Read {
 }
 
 impl BenchMetric {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::RenewRate,
         Self::RenewP99,
         Self::RenewCpu,
@@ -138,6 +140,7 @@ impl BenchMetric {
         Self::Memory10kRenewed,
         Self::Memory100k,
         Self::Start,
+        Self::IdleCpu,
         Self::PacedCpu,
     ];
 
@@ -167,6 +170,7 @@ impl BenchMetric {
             }
             Self::Memory100k => ("memory (RSS) of the largest node, 100,000 instances", "MiB"),
             Self::Start => ("cold start → first acknowledged write", "ms"),
+            Self::IdleCpu => ("CPU usage of all nodes, without clients", "% of a core"),
             Self::PacedCpu => {
                 ("CPU usage of all nodes, 10,000 clients at Eureka's default intervals", "% of a core")
             }

@@ -16,6 +16,7 @@ use serde::Deserialize;
 use super::config::{BenchMetric, CompareConfig, MetricGroup, Tuner, WRITE_WORKLOADS};
 use super::ours::{
     CONNECTIONS, NODES, PERSIST_DELAY, READ_INSTANCES, StartupTimer, WRITE_INSTANCES, cpu_us_per_request,
+    measure_idle,
 };
 use super::replay::documents;
 use super::results::BenchRound;
@@ -87,11 +88,12 @@ impl<'a> Etcd<'a> {
     }
 
     fn measure(&mut self, round: &mut BenchRound<'_>) -> anyhow::Result<()> {
-        if round.any_selected(&[MetricGroup::Memory, MetricGroup::Start]) {
+        if round.any_selected(&[MetricGroup::Memory, MetricGroup::Start, MetricGroup::Idle]) {
             let cluster = self.binary.start()?;
             if round.is_selected(MetricGroup::Start) {
                 round.record(BenchMetric::Start, cluster.start_ms);
             }
+            measure_idle(round, &cluster.pids);
             if round.is_selected(MetricGroup::Memory) {
                 round.measure_and_record([BenchMetric::Memory10k], |_| Ok([self.binary.memory(&cluster)?]));
             }

@@ -12,7 +12,7 @@
 //!   (default 6, long enough to persist the registrations). Registrations stay in the delta for three
 //!   minutes; use 185 to measure the steady state.
 //! - `COMPARE_ROUNDS`: number of rounds (default 3).
-//! - `COMPARE_ONLY`: a subset of `renew,register,single-client,visibility,fetch,memory,start,paced`.
+//! - `COMPARE_ONLY`: a subset of `renew,register,single-client,visibility,fetch,memory,start,idle,paced`.
 //! - `COMPARE_SERVERS`: a subset of `ours,axum,etcd,spring,spring-peers`. `axum` reads require `ours`.
 
 mod bare_axum;

@@ -22,6 +22,10 @@ pub const READ_INSTANCES: u32 = 10_000;
 const TARGET_APP_INSTANCES: u32 = 100;
 /// Time for the nodes to become idle after a burst of registrations.
 const SETTLE_DELAY: Duration = Duration::from_secs(2);
+/// Time for a new cluster to finish its bootstrap.
+const IDLE_SETTLE_DELAY: Duration = Duration::from_secs(6);
+/// The kernel reports CPU time in steps of 10 ms, and an idle node uses a few milliseconds per second.
+const IDLE_WINDOW: Duration = Duration::from_secs(30);
 /// Time for the state to be persisted (every 5 s) and the memory used for that to be freed.
 pub const PERSIST_DELAY: Duration = Duration::from_secs(12);
 
@@ -50,6 +54,7 @@ fn measure(
     }
     let addrs = cluster.addrs();
     let pids = crate::common::pids(&cluster);
+    measure_idle(round, &pids);
     measure_writes(round, &addrs, &pids);
     if round.is_selected(MetricGroup::SingleClient) {
         measure_single_client(round, &mut cluster);
@@ -82,6 +87,18 @@ fn start(output: &OutputDir) -> anyhow::Result<(Cluster, f64)> {
     let startup_ms = clock.context("cluster has no nodes")?.wait_for_ack()?;
     probe_instance().cancel().send(cluster.addrs()[0]).context("failed to deregister the probe instance")?;
     Ok((cluster, startup_ms))
+}
+
+/// Measures a cluster that has just started, and has no clients.
+pub fn measure_idle(round: &mut BenchRound<'_>, pids: &[u32]) {
+    if !round.is_selected(MetricGroup::Idle) {
+        return;
+    }
+    round.measure_and_record([BenchMetric::IdleCpu], |_| {
+        let sampler = CpuSampler::start(pids.to_vec());
+        thread::sleep(IDLE_SETTLE_DELAY + IDLE_WINDOW);
+        Ok([sampler.percent_over_last(IDLE_WINDOW)?])
+    });
 }
 
 /// Measures renewals and registrations over the Eureka protocol.
