@@ -15,9 +15,12 @@
 #[cfg(test)]
 mod tests;
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use rs_registry_support::runtime::millis;
+
+use super::identity::ReaderId;
 
 /// Timestamp resolution.
 const TICK: Duration = Duration::from_millis(10);
@@ -57,6 +60,18 @@ pub(crate) struct FetchRecord {
     is_merged: bool,
     /// The log index that the response covered.
     index: u64,
+    /// The cookie that the response set. A merged fetch has none, because it may stand for several processes.
+    offer: Option<CookieOffer>,
+}
+
+/// The low bits of a new cookie's ID, enough to distinguish the cookies offered to one reader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct CookieOffer(NonZeroU32);
+
+impl CookieOffer {
+    pub(crate) fn of(cookie: ReaderId) -> Self {
+        Self(NonZeroU32::new(cookie.to_u64() as u32).unwrap_or(NonZeroU32::MIN))
+    }
 }
 
 /// A delivered read in a form that is independent of a node's clock.
@@ -100,9 +115,13 @@ impl Tick {
 
 impl FetchRecord {
     pub(crate) fn new(started: Tick, ended: Tick, has_cache: bool, index: u64) -> Self {
-        let mut new = Self { started, duration_ticks: 0, has_cache, is_merged: false, index };
+        let mut new = Self { started, duration_ticks: 0, has_cache, is_merged: false, index, offer: None };
         new.end_at(ended);
         new
+    }
+
+    pub(crate) fn with_offer(self, offer: Option<CookieOffer>) -> Self {
+        Self { offer, ..self }
     }
 
     pub(crate) fn import(fetch: Fetch, now: Tick) -> Self {
@@ -132,6 +151,7 @@ impl FetchHistory {
             if gap < BURST_WINDOW && (is_single_process || (newest.has_cache && !fetch.has_cache)) {
                 newest.end_at(fetch.ended());
                 newest.has_cache = fetch.has_cache;
+                newest.offer = None;
                 // Without a cookie, the two fetches may come from different processes.
                 let (older, newer) = (newest.index.min(fetch.index), newest.index.max(fetch.index));
                 newest.index = if is_single_process { newer } else { older };
@@ -166,6 +186,7 @@ impl FetchHistory {
                 if should_merge {
                     older.end_at(newer.ended());
                     older.is_merged = true;
+                    older.offer = None;
                     older.index = older.index.min(newer.index);
                 }
                 should_merge
@@ -201,16 +222,17 @@ impl FetchHistory {
         covering.map(|fetch| fetch.index).min().unwrap_or_default()
     }
 
-    /// The poll interval of a single process; `None` after only one fetch.
+    /// The poll interval of a single process; `None` while each fetch may be from a different one.
     pub(crate) fn interval(&self, identified_by: IdentifiedBy) -> Option<Duration> {
         let covering = self.covering_fetches(identified_by);
-        let started =
-            |position: usize| self.0.iter().rev().nth(position).or(self.0.first()).map(|it| it.started);
+        if covering == self.0.len() {
+            return None;
+        }
+        let started = |position: usize| self.0.iter().rev().nth(position).map(|fetch| fetch.started);
         let gap = |newer: usize| Some(started(newer)?.since(started(newer + covering)?));
         // Also consider the previous interval: a client backs off while its server is unreachable, so the
         // last interval alone would be too short once it recovers.
-        let previous = if self.0.len() > covering + 1 { gap(1) } else { None };
-        let estimate = gap(0).max(previous).filter(|_| self.0.len() > 1)?.max(MIN_INTERVAL);
+        let estimate = gap(0).max(gap(1))?.max(MIN_INTERVAL);
         let is_measured = identified_by == IdentifiedBy::Cookie || self.processes().is_some();
         Some(if is_measured { estimate } else { estimate.min(DEFAULT_FETCH_INTERVAL) })
     }
@@ -252,10 +274,15 @@ impl FetchHistory {
         })
     }
 
-    /// Removes the fetch that started at `started` and returns it as a new history.
-    pub(crate) fn take(&mut self, started: Tick) -> Option<Self> {
-        let position = self.0.iter().position(|fetch| fetch.started == started)?;
+    /// Removes the fetch that set this cookie, and returns it as a new history.
+    pub(crate) fn take(&mut self, offer: CookieOffer) -> Option<Self> {
+        let position = self.0.iter().position(|fetch| fetch.offer == Some(offer))?;
         Some(Self(vec![self.0.remove(position)]))
+    }
+
+    /// When the latest response was delivered.
+    pub(crate) fn last_delivery(&self) -> Option<Tick> {
+        self.0.last().map(FetchRecord::ended)
     }
 }
 

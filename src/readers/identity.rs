@@ -80,8 +80,16 @@ pub enum CacheBehavior {
     NoCache,
     /// An unrecognized client. It is assumed to have a cache if it polls regularly.
     Unknown,
-    /// The client fetches deltas or sends `If-None-Match`, so it has a cache.
-    Caches,
+    /// A Eureka client that may be filling its cache for the first time.
+    FillsCache,
+    /// The client fetches a delta or sends `If-None-Match`, so it already has a cache.
+    HasCache,
+}
+
+impl CacheBehavior {
+    pub(super) fn is_caching(self) -> bool {
+        matches!(self, Self::FillsCache | Self::HasCache)
+    }
 }
 
 /// Whether the `User-Agent` belongs to a tool that never caches.

@@ -308,9 +308,14 @@ impl InFlightRead {
         self.slot.reader
     }
 
-    /// The ID to offer in a new cookie, if the client has none and might return one.
+    /// The ID to offer in a new cookie, unless the client has one.
     pub fn new_cookie(&self) -> Option<ReaderId> {
-        self.slot.new_cookie
+        self.cookie().is_none().then_some(self.slot.cookie_id)
+    }
+
+    /// Whether the client has no cookie, and might return one.
+    pub fn wants_cookie(&self) -> bool {
+        self.slot.wants_cookie
     }
 
     /// The ID in the cookie that the client sent.

@@ -8,14 +8,16 @@ use arcstr::ArcStr;
 use foldhash::fast::RandomState;
 
 use super::deliveries::DeliveryChain;
-use super::fetch_history::{DEFAULT_FETCH_INTERVAL, FetchHistory, FetchRecord, IdentifiedBy, Tick};
+use super::fetch_history::{
+    CookieOffer, DEFAULT_FETCH_INTERVAL, FetchHistory, FetchRecord, IdentifiedBy, Tick,
+};
 use super::identity::{CacheBehavior, ReadRequester, ReaderId};
 use super::info::Interest;
 
 /// Maximum number of interests tracked per reader. Beyond that, the least recently read is evicted.
 const MAX_INTERESTS: usize = 16;
-/// A client that has ignored this many cookies is offered no more.
-const MAX_COOKIE_OFFERS: usize = 3;
+/// A reader ignores cookies if this many in a row were not returned.
+const MAX_UNRETURNED_OFFERS: u8 = 3;
 /// Average number of fetches retained per [`Interest`]. Multi-process readers need more.
 const FETCHES_PER_INTEREST: usize = 8;
 /// Longer agent strings are truncated.
@@ -50,22 +52,14 @@ pub(crate) struct TrackedReader {
     pub has_cookie: bool,
     /// Whether every request came from a non-caching tool.
     pub is_tool: bool,
-    /// Cookies that were offered but not returned.
-    offers: [Option<CookieOffer>; MAX_COOKIE_OFFERS],
+    /// The newest cookie, which the client may return before its response counts as delivered.
+    last_offer: Option<CookieOffer>,
+    unreturned_offers: u8,
     /// Stored inline, because most clients have a single interest.
     first: InterestState,
     /// Only for a client with a cookie.
     deliveries: Option<Box<DeliveryChain>>,
     others: Vec<InterestState>,
-}
-
-/// A cookie that was set in a response.
-#[derive(Debug, Clone, Copy)]
-struct CookieOffer {
-    /// The low 32 bits of the cookie ID, enough to distinguish the cookies offered to one reader.
-    id: u32,
-    /// Start time of the read that set the cookie.
-    started: Tick,
 }
 
 /// One interest of a reader, and its fetch history.
@@ -102,8 +96,10 @@ pub(crate) struct ReadSlot {
     pub reader: ReaderId,
     interest: u8,
     has_cache: bool,
-    /// The ID to offer in a new cookie, if the client has none and might return one.
-    pub new_cookie: Option<ReaderId>,
+    /// The ID in the client's cookie, or else in the one that the response may set.
+    pub cookie_id: ReaderId,
+    /// Whether the client has no cookie, and might return one.
+    pub wants_cookie: bool,
     has_cookie: bool,
 }
 
@@ -144,7 +140,8 @@ impl ReaderShard {
             agent: self.intern(request.requester.agent),
             has_cookie: request.requester.cookie.is_some(),
             is_tool: true,
-            offers: [None; MAX_COOKIE_OFFERS],
+            last_offer: None,
+            unreturned_offers: 0,
             first: previous.unwrap_or_else(|| InterestState::new(request)),
             others: Vec::new(),
             deliveries: None,
@@ -163,8 +160,12 @@ impl ReaderShard {
         cookie: ReaderId,
     ) -> Option<InterestState> {
         let existing = self.readers.get_mut(&reader)?;
-        let started = existing.take_offer(cookie)?;
-        let read = existing.take_read(started);
+        let offer = CookieOffer::of(cookie);
+        let read = existing.reads_mut().find_map(|read| read.take(offer));
+        if read.is_none() && existing.last_offer != Some(offer) {
+            return None;
+        }
+        existing.unreturned_offers = 0;
         self.fetches -= usize::from(read.is_some());
         if existing.fetches() == 0 {
             self.remove(reader);
@@ -184,11 +185,9 @@ impl ReaderShard {
         if let Some(read) = read {
             read.last = ended;
             let previous_len = read.history.len();
-            read.history.add(
-                FetchRecord::new(started, ended, slot.has_cache, index),
-                identified_by,
-                has_capacity,
-            );
+            let offer = (!slot.has_cookie).then(|| CookieOffer::of(slot.cookie_id));
+            let fetch = FetchRecord::new(started, ended, slot.has_cache, index).with_offer(offer);
+            read.history.add(fetch, identified_by, has_capacity);
             self.fetches = self.fetches + read.history.len() - previous_len;
         }
     }
@@ -287,7 +286,8 @@ impl TrackedReader {
             agent: agent.into(),
             has_cookie: false,
             is_tool: false,
-            offers: [None; MAX_COOKIE_OFFERS],
+            last_offer: None,
+            unreturned_offers: 0,
             first: reads.next()?,
             deliveries: None,
             others: reads.collect(),
@@ -359,11 +359,13 @@ impl TrackedReader {
 
     fn begin(&mut self, reader: ReaderId, request: &ReadRequest<'_>, has_capacity: bool) -> ReadSlot {
         self.is_tool &= request.cache_behavior == CacheBehavior::NoCache;
+        let wants_cookie = !self.has_cookie && self.unreturned_offers < MAX_UNRETURNED_OFFERS;
         ReadSlot {
             reader,
             interest: self.interest_index(request, has_capacity),
-            has_cache: request.cache_behavior == CacheBehavior::Caches,
-            new_cookie: self.new_cookie(request.started),
+            has_cache: request.cache_behavior == CacheBehavior::HasCache,
+            cookie_id: if self.has_cookie { reader } else { self.offer_cookie() },
+            wants_cookie,
             has_cookie: self.has_cookie,
         }
     }
@@ -390,24 +392,11 @@ impl TrackedReader {
         }
     }
 
-    fn new_cookie(&mut self, started: Tick) -> Option<ReaderId> {
-        let free = self.offers.iter_mut().find(|offer| offer.is_none()).filter(|_| !self.has_cookie)?;
+    fn offer_cookie(&mut self) -> ReaderId {
         let cookie = ReaderId::random();
-        *free = Some(CookieOffer { id: cookie.to_u64() as u32, started });
-        Some(cookie)
-    }
-
-    /// Removes the offer of `cookie` and returns the start time of its read.
-    fn take_offer(&mut self, cookie: ReaderId) -> Option<Tick> {
-        let matches_cookie =
-            |offer: &&mut Option<CookieOffer>| offer.is_some_and(|it| it.id == cookie.to_u64() as u32);
-        Some(self.offers.iter_mut().find(matches_cookie)?.take()?.started)
-    }
-
-    /// Returns `None` if that read was not fully delivered.
-    fn take_read(&mut self, started: Tick) -> Option<InterestState> {
-        let taken = self.reads_mut().find_map(|read| Some((read.history.take(started)?, read)));
-        taken.map(|(history, read)| InterestState { last: started, history, ..read.clone() })
+        self.last_offer = Some(CookieOffer::of(cookie));
+        self.unreturned_offers = self.unreturned_offers.saturating_add(1);
+        cookie
     }
 }
 
@@ -416,7 +405,7 @@ impl InterestState {
         Self {
             interest: request.interest.into(),
             last: request.started,
-            is_cached: request.cache_behavior == CacheBehavior::Caches,
+            is_cached: request.cache_behavior.is_caching(),
             history: FetchHistory::default(),
         }
     }
@@ -424,9 +413,19 @@ impl InterestState {
     fn begin(&mut self, request: &ReadRequest<'_>) {
         // After a long gap, this may be a different client.
         let is_same_client = request.started.since(self.last) <= 2 * DEFAULT_FETCH_INTERVAL;
-        self.is_cached =
-            request.cache_behavior == CacheBehavior::Caches || (self.is_cached && is_same_client);
+        self.is_cached = request.cache_behavior.is_caching() || (self.is_cached && is_same_client);
         self.last = request.started;
+    }
+
+    /// Splits off the read that set this cookie. Returns `None` if that read was not fully delivered.
+    fn take(&mut self, offer: CookieOffer) -> Option<Self> {
+        let history = self.history.take(offer)?;
+        let delivered = history.last_delivery()?;
+        // That read must not keep the remaining ones from expiring.
+        if self.last == delivered {
+            self.last = self.history.last_delivery().unwrap_or(delivered);
+        }
+        Some(Self { interest: self.interest.clone(), last: delivered, is_cached: self.is_cached, history })
     }
 
     /// Whether two poll intervals have passed without a read.

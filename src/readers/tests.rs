@@ -81,8 +81,11 @@ fn client_with_cookie_is_one_reader() {
 fn client_without_cookie_is_identified_by_address() {
     let (readers, start) = readers();
     for round in 0..10 {
-        let offered = read(&readers, requester("10.0.0.9", None), 5, start + 10 * SECOND * round);
-        assert_eq!(offered.is_some(), round < 3, "only three cookies are offered; round {round}");
+        let now = start + 10 * SECOND * round;
+        let reading =
+            readers.begin(requester("10.0.0.9", None), Interest::Everything, CacheBehavior::Unknown, now);
+        assert_eq!(reading.wants_cookie(), round < 3, "only three cookies are offered; round {round}");
+        reading.delivered(5, now);
     }
     assert_eq!(names(&readers.list(start + 90 * SECOND)), ["10.0.0.9 (Java)"]);
 }
@@ -123,7 +126,7 @@ fn caching_client_counts_immediately() {
     read(&readers, requester("10.0.0.9", None), 5, start);
     assert!(readers.list(start).is_empty());
     let second = start + 20 * SECOND;
-    read_with(&readers, requester("10.0.0.9", None), CacheBehavior::Caches, 5, second);
+    read_with(&readers, requester("10.0.0.9", None), CacheBehavior::HasCache, 5, second);
     assert_eq!(names(&readers.list(second)), ["10.0.0.9 (Java)"]);
     // Much later, a different client at the same address reads once.
     let later = start + 200 * SECOND;
@@ -158,6 +161,44 @@ fn cookie_clients_split_off_from_address_based_reader() {
     read(&readers, requester("10.0.0.7", None), 6, at(4.5));
     assert!(readers.behind(6, at(4.5)).is_empty());
     assert_eq!(readers.count(at(4.5)), 4);
+}
+
+#[test]
+fn any_number_of_processes_can_take_a_cookie_together() {
+    let (readers, start) = readers();
+    let at = |seconds: u32, process: u32| start + seconds * SECOND + process * Duration::from_millis(300);
+    let fetch =
+        |cookie, now| read_with(&readers, requester("10.0.0.9", cookie), CacheBehavior::HasCache, 5, now);
+    let cookies: Vec<_> = (0..6).map(|process| fetch(None, at(0, process))).collect();
+    assert_eq!(readers.behind(6, at(29, 0)).len(), 1, "the time between processes is not a poll interval");
+    for (process, cookie) in (0..).zip(cookies) {
+        fetch(cookie, at(30, process));
+    }
+    let listed = readers.list(at(32, 0));
+    assert_eq!(listed.len(), 6);
+    assert!(
+        listed.iter().all(|reader| reader.has_cookie && reader.interval == Some(30 * SECOND)),
+        "{listed:?}"
+    );
+}
+
+#[test]
+fn process_that_exited_before_returning_its_cookie_is_not_revived_by_others() {
+    let (readers, start) = readers();
+    let fetch = |cookie, seconds| {
+        read_with(
+            &readers,
+            requester("10.0.0.9", cookie),
+            CacheBehavior::HasCache,
+            5,
+            start + seconds * SECOND,
+        )
+    };
+    fetch(None, 0);
+    let cookie = fetch(None, 100);
+    fetch(cookie, 105);
+    let listed = readers.list(start + 105 * SECOND);
+    assert!(matches!(&listed[..], [reader] if reader.has_cookie), "{listed:?}");
 }
 
 #[test]
@@ -288,7 +329,7 @@ fn reader_size_is_small() {
     // Includes the fetch history.
     let size = size_of::<TrackedReader>()
         + fetch_history::SINGLE_PROCESS_HISTORY_LEN * size_of::<fetch_history::FetchRecord>();
-    assert!(size <= 264, "{size}");
+    assert!(size <= 200, "{size}");
 }
 
 proptest! {
@@ -354,13 +395,13 @@ fn scan_finds_a_reader_that_returns_its_first_cookie_meanwhile() {
     const CLIENTS: u16 = 5000;
     let (readers, now) = readers();
     let first_read =
-        |number| read_with(&readers, numbered_requester(number, None), CacheBehavior::Caches, 5, now);
+        |number| read_with(&readers, numbered_requester(number, None), CacheBehavior::HasCache, 5, now);
     let cookies: Vec<_> = (0..CLIENTS).map(first_read).collect();
     std::thread::scope(|scope| {
         let clients = scope.spawn(|| {
             for (number, cookie) in (0..).zip(cookies) {
                 let requester = numbered_requester(number, cookie);
-                readers.begin(requester, Interest::Everything, CacheBehavior::Caches, now);
+                readers.begin(requester, Interest::Everything, CacheBehavior::HasCache, now);
             }
         });
         while !clients.is_finished() {
@@ -384,7 +425,7 @@ async fn next_request_waits_for_the_outcome_of_a_full_fetch() {
             let mut reading = readers.begin(
                 requester("10.0.0.9", Some(cookie)),
                 Interest::Everything,
-                CacheBehavior::Caches,
+                CacheBehavior::HasCache,
                 now,
             );
             let request = BulkRequest {

@@ -102,7 +102,7 @@ fn tracking_micros(readers: usize) -> f64 {
             cookie: Some(ReaderId::from_u64(u64::from(number) % readers as u64)),
         };
         let now = tokio::time::Instant::now();
-        list.begin(requester, Interest::Everything, CacheBehavior::Caches, now)
+        list.begin(requester, Interest::Everything, CacheBehavior::HasCache, now)
             .delivered(u64::from(number), now);
     }
     (cpu_time() - start).as_secs_f64() * 1e6 / f64::from(TRACKED_READS)

@@ -186,7 +186,7 @@ impl ClientRead {
             _ => CacheState::of(selected.provisional.as_deref()),
         };
         // The clients behind a proxy share one quota of offers, but each needs the cookie of a full or delta response.
-        if self.reads_all() || reading.new_cookie().is_some() {
+        if self.reads_all() || reading.wants_cookie() {
             let new_reader =
                 || CookieOwner::of(headers).claim(reading.new_cookie().unwrap_or_else(ReaderId::random));
             let issuer = CookieIssuer { node: node_tag(state), serial: reading.serial() };

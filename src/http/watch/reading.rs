@@ -101,14 +101,15 @@ fn interest<'r>(resource: &'r Resource<'_>, options: &'r BaseOptions) -> Option<
 fn cache_behavior(resource: &Resource<'_>, options: &BaseOptions, headers: &HeaderMap) -> CacheBehavior {
     let is_delta = matches!(resource, Resource::Bulk { kind: FetchKind::Delta, .. });
     let user_agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
+    let has_cache = is_delta || headers.contains_key(header::IF_NONE_MATCH);
     if headers.contains_key(IDENTITY) {
         // Only Eureka clients send this header.
-        CacheBehavior::Caches
+        if has_cache { CacheBehavior::HasCache } else { CacheBehavior::FillsCache }
     } else if user_agent.is_some_and(is_tool) {
         // A tool that long polls is waiting for changes, so it may be caching the registry.
         if options.hold.is_some() { CacheBehavior::Unknown } else { CacheBehavior::NoCache }
-    } else if is_delta || headers.contains_key(header::IF_NONE_MATCH) {
-        CacheBehavior::Caches
+    } else if has_cache {
+        CacheBehavior::HasCache
     } else {
         CacheBehavior::Unknown
     }
@@ -157,10 +158,12 @@ mod tests {
         let (curl, python) = ("curl/8.5.0", "python-httpx/0.28.1");
         let tag = [(header::IF_NONE_MATCH, "W/\"7-1\"")];
         assert_eq!(cache_behavior(FULL, &plain, python, &[]), CacheBehavior::Unknown);
-        assert_eq!(cache_behavior(DELTA, &plain, python, &[]), CacheBehavior::Caches);
-        assert_eq!(cache_behavior(orders, &plain, python, &tag), CacheBehavior::Caches);
+        assert_eq!(cache_behavior(DELTA, &plain, python, &[]), CacheBehavior::HasCache);
+        assert_eq!(cache_behavior(orders, &plain, python, &tag), CacheBehavior::HasCache);
         assert_eq!(cache_behavior(DELTA, &plain, curl, &tag), CacheBehavior::NoCache);
         assert_eq!(cache_behavior(DELTA, &held, curl, &[]), CacheBehavior::Unknown);
-        assert_eq!(cache_behavior(FULL, &plain, curl, &[(IDENTITY, "10.0.0.7")]), CacheBehavior::Caches);
+        let identity = [(IDENTITY, "10.0.0.7")];
+        assert_eq!(cache_behavior(FULL, &plain, curl, &identity), CacheBehavior::FillsCache);
+        assert_eq!(cache_behavior(DELTA, &plain, curl, &identity), CacheBehavior::HasCache);
     }
 }
