@@ -68,8 +68,8 @@ fn advice(pending: &PendingCallers, timed_out: bool, elapsed: Duration, now: Ins
     if let Some(reader) = readers().filter(is_overdue).max_by_key(|reader| idle_time(reader, now)) {
         let remaining = (2 * interval(reader)).saturating_sub(idle_time(reader, now));
         return format!(
-            "{} is overdue for its next fetch: restart it if it hangs. If it has exited, the drain stops \
-             waiting for it in {}.",
+            "{} is overdue for its next fetch: restart it if it hangs. If it has exited or lost its cookie, \
+             the drain stops waiting for it in {}.",
             reader.name(),
             seconds(remaining)
         );
@@ -135,8 +135,8 @@ mod tests {
         );
         assert_eq!(
             advice_for(&pending(40, false), false),
-            "10.0.0.9 (Java/17) is overdue for its next fetch: restart it if it hangs. If it has exited, \
-             the drain stops waiting for it in 20 s."
+            "10.0.0.9 (Java/17) is overdue for its next fetch: restart it if it hangs. If it has exited or \
+             lost its cookie, the drain stops waiting for it in 20 s."
         );
         assert!(
             advice_for(&pending(0, true), false).contains("is connected but has not accepted the change")

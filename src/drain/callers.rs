@@ -12,6 +12,7 @@ use rs_registry_core::registry::{
 use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
 
+use super::lost_cookies::{self, LostCookies};
 use crate::config::EurekaPeer;
 use crate::raft::{ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, NodeId, Peers};
 use crate::readers::{ReaderId, ReaderInfo, ReaderQuery, ReaderTracker};
@@ -29,6 +30,7 @@ pub(crate) struct DrainCallers {
     failover_deadlines: BTreeMap<NodeId, Instant>,
     /// The latest period in which each node was frozen or unreachable.
     freezes: BTreeMap<NodeId, Freeze>,
+    lost_cookies: LostCookies,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -74,7 +76,13 @@ impl PendingCallers {
 impl DrainCallers {
     pub(crate) fn new(drained: impl IntoIterator<Item = InstanceKey>) -> Self {
         let drained = drained.into_iter().collect();
-        Self { drained, drained_readers: None, failover_deadlines: BTreeMap::new(), freezes: BTreeMap::new() }
+        Self {
+            drained,
+            drained_readers: None,
+            failover_deadlines: BTreeMap::new(),
+            freezes: BTreeMap::new(),
+            lost_cookies: LostCookies::default(),
+        }
     }
 
     /// Adds the freezes that the leader has recorded. A node that has resumed has forgotten the readers that are
@@ -120,14 +128,23 @@ impl DrainCallers {
         query: ReaderQuery,
     ) -> ClusterReaders {
         let all = ReaderQuery { applications: query.applications.clone(), ..ReaderQuery::default() };
-        let matching = peers.readers_behind(readers, query);
-        let reported = if self.drained_readers.is_some() || self.drained.is_empty() {
+        let matching = peers.readers_behind(readers, query.clone());
+        let mut reported = if self.drained_readers.is_some() || self.drained.is_empty() {
             matching.await
         } else {
             let (all, matching) = tokio::join!(peers.readers(readers, all), matching);
             self.identify_drained_readers(&all.behind);
             matching
         };
+        if let Some(index) = query.behind {
+            let late = lost_cookies::late_readers(&reported, Instant::now());
+            if !late.is_empty()
+                && let Some(clients) = peers.readers_like(readers, &late, &query).await
+            {
+                self.lost_cookies.recognize(&clients, Instant::now());
+            }
+            self.lost_cookies.apply(&mut reported, index);
+        }
         self.retain_callers(reported)
     }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod advice;
 mod callers;
+mod lost_cookies;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -51,7 +51,7 @@ pub use membership::{
 };
 pub use peers::{
     ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ForwardError, PeerDescription, PeerPollResult,
-    Peers, SharedSettings, handle_readers_request,
+    Peers, ReadersAtAddresses, SharedSettings, handle_readers_request,
 };
 pub use recovery::{
     CapturedState, Comparer, OfflineStatus, OfflineStorage, SeedError, SeededCluster, StateComparison,

@@ -1,13 +1,14 @@
 //! Reader descriptions and queries for the API and the CLI.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use rs_registry_core::registry::InstanceKey;
 use tokio::time::Instant;
 
-use super::ReaderId;
+use super::{ReadRequester, ReaderId};
 
 /// Maximum stored length of the names in one interest.
 const MAX_NAMES_BYTES: usize = 512;
@@ -59,7 +60,7 @@ pub struct ReaderInfo {
     /// Registered instances at the reader's address. The reader is presumably one of them.
     pub instances: Vec<InstanceKey>,
     pub interests: Vec<Interest<'static>>,
-    /// The poll interval; `None` after only one read.
+    /// The poll interval; `None` until a process has been seen to read twice.
     pub interval: Option<Duration>,
     /// Time of the last read.
     pub last_read: Instant,
@@ -79,6 +80,8 @@ pub struct ReaderQuery {
     pub applications: Vec<String>,
     /// While the node shows a provisional change of one of these instances, all of its readers are behind.
     pub drained: Vec<InstanceKey>,
+    /// Only readers at one of these addresses. Empty matches all.
+    pub addresses: BTreeSet<IpAddr>,
 }
 
 /// The result of a [`ReaderQuery`].
@@ -97,12 +100,22 @@ impl ReaderQuery {
                 names.split('+').any(|name| self.applications.iter().any(|application| application == name))
             }
         };
-        (self.name.is_empty() || reader.reads_by_name(&self.name))
+        self.matches_address(reader.address)
+            && (self.name.is_empty() || reader.reads_by_name(&self.name))
             && (self.applications.is_empty() || reader.interests.iter().any(may_call))
+    }
+
+    pub(super) fn matches_address(&self, address: IpAddr) -> bool {
+        self.addresses.is_empty() || self.addresses.contains(&address)
     }
 }
 
 impl ReaderInfo {
+    /// The reader that this client's requests belong to if they have no cookie.
+    pub fn id_by_address(&self) -> ReaderId {
+        ReadRequester { address: self.address, agent: &self.agent, cookie: None }.id_by_address()
+    }
+
     /// Whether the reader requests this application or VIP by name, ignoring case.
     pub fn reads_by_name(&self, name: &str) -> bool {
         let name = name.to_uppercase();

@@ -15,6 +15,7 @@ mod subscribers;
 #[cfg(test)]
 mod tests;
 
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -186,7 +187,8 @@ impl ReaderTracker {
 
     /// Returns the active readers that match a query.
     pub fn select(&self, query: &ReaderQuery, now: Instant) -> ReaderSelection {
-        let mut readers = self.behind(self.required_index(query), now);
+        let mut readers =
+            self.behind_at(|address| query.matches_address(address), self.required_index(query), now);
         readers.retain(|reader| query.matches(reader));
         readers.sort_by_key(|reader| (reader.instances.is_empty(), reader.name()));
         let total = readers.len();
@@ -206,7 +208,11 @@ impl ReaderTracker {
     /// Returns the active readers that have not received `index`. May scan all instances, so call it from a
     /// blocking thread.
     pub fn behind(&self, index: u64, now: Instant) -> Vec<ReaderInfo> {
-        let candidates = self.candidates(index, now);
+        self.behind_at(|_| true, index, now)
+    }
+
+    fn behind_at(&self, is_wanted: impl Fn(IpAddr) -> bool, index: u64, now: Instant) -> Vec<ReaderInfo> {
+        let candidates = self.candidates(is_wanted, index, now);
         if candidates.is_empty() && self.subscribers.is_empty(now) {
             return Vec::new();
         }
@@ -220,11 +226,19 @@ impl ReaderTracker {
 
     /// Clones every reader that could be active and behind. The exact check needs an address lookup, which
     /// runs outside the shard locks.
-    fn candidates(&self, index: u64, now: Instant) -> Vec<(ReaderId, TrackedReader)> {
+    fn candidates(
+        &self,
+        is_wanted: impl Fn(IpAddr) -> bool,
+        index: u64,
+        now: Instant,
+    ) -> Vec<(ReaderId, TrackedReader)> {
         let now = tick_at(self.start, now);
         let may_be_behind = |reader: &TrackedReader| {
             let identified_by = reader.identified_by(usize::MAX);
-            reader.active_interests(usize::MAX, now).any(|read| read.history.index(identified_by) < index)
+            is_wanted(reader.address)
+                && reader
+                    .active_interests(usize::MAX, now)
+                    .any(|read| read.history.index(identified_by) < index)
         };
         // Readers only move from their address to a cookie. One that the first pass misses is found by the second,
         // once its move is complete.

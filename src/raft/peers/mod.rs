@@ -15,7 +15,9 @@ use std::time::Duration;
 use callers::DescribeCallers;
 pub use polling::{PeerDescription, PeerPollResult, SharedSettings};
 use readers::MaxPollInterval;
-pub use readers::{ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, handle_readers_request};
+pub use readers::{
+    ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ReadersAtAddresses, handle_readers_request,
+};
 pub(crate) use rs_registry_api::cluster::NodeReport;
 use rs_registry_core::encoding::decode_outcome;
 use rs_registry_support::runtime::lock;
