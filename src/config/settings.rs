@@ -11,8 +11,8 @@ use serde::Deserialize;
 
 use super::memory::default_max_registry_bytes;
 use super::{
-    AuditLevel, BasePath, CommaList, CorsOrigin, DnsDomain, EurekaPeers, HostPort, InitialCluster, IpNetwork,
-    LinkTemplate, MIB, ProbeNetwork, Webhooks, ZoneNetwork,
+    AuditLevel, BasePath, CommaList, CorsOrigin, DnsDomain, EurekaPeers, HostPort, IgnoredReader,
+    InitialCluster, IpNetwork, LinkTemplate, MIB, ProbeNetwork, Webhooks, ZoneNetwork,
 };
 
 // Headings in `--help` and in the configuration reference.
@@ -133,6 +133,13 @@ pub struct Config {
     #[arg(long, help_heading = NETWORK, value_name = "NAME=URL,...")]
     #[serde(default)]
     pub dashboard_links: CommaList<LinkTemplate>,
+
+    /// Clients that drains do not wait for, such as monitors: python-requests@10.0.0.9 [default: none]
+    ///
+    /// Each is the start of a User-Agent, an address or network after @, or both. List only clients that call no instance.
+    #[arg(long, help_heading = NETWORK, value_name = "AGENT@NETWORK,...")]
+    #[serde(default)]
+    pub ignored_readers: CommaList<IgnoredReader>,
 
     /// Reject registrations with an ipAddr in these networks: 127.0.0.0/8,172.17.0.0/16 [default: none]
     ///

@@ -15,6 +15,7 @@ use crate::readers::ReaderInfo;
 const OVERDUE_GRACE: Duration = Duration::from_secs(1);
 /// The time for a change to reach every node, and for a response to be delivered.
 const DELIVERY_GRACE: Duration = Duration::from_secs(1);
+const MAX_TYPICAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Adds the pending callers to a progress line.
 pub(crate) fn add(line: &mut DrainStatus, pending: &PendingCallers, timed_out: bool, now: Instant) {
@@ -24,7 +25,24 @@ pub(crate) fn add(line: &mut DrainStatus, pending: &PendingCallers, timed_out: b
     let nodes =
         pending.nodes.iter().map(|(id, left)| UnreportedNode { node_id: *id, left_ms: millis(*left) });
     line.unreported_nodes = Some(nodes.collect());
-    line.advice = Some(advice(pending, timed_out, Duration::from_millis(line.elapsed_ms), now));
+    let advice = advice(pending, timed_out, Duration::from_millis(line.elapsed_ms), now);
+    line.advice = Some(advice + &exemption_hint(pending).unwrap_or_default());
+}
+
+/// Explains how to exempt the slowest reader, if it polls too rarely to be a typical caller.
+fn exemption_hint(pending: &PendingCallers) -> Option<String> {
+    let (_, reader) = pending.readers.iter().max_by_key(|(_, reader)| reader.interval)?;
+    if reader.interval? <= MAX_TYPICAL_INTERVAL {
+        return None;
+    }
+    // Without the version, and without anything that a shell would interpret.
+    let is_product_name = |c: &char| c.is_ascii_alphanumeric() || "-_.".contains(*c);
+    let product: String = reader.agent.chars().take_while(is_product_name).collect();
+    Some(format!(
+        " If {} calls no instance, start every node with --ignored-readers={product}@{}",
+        reader.name(),
+        reader.address
+    ))
 }
 
 fn caller(node: NodeId, reader: &ReaderInfo, now: Instant) -> Caller {
@@ -154,7 +172,17 @@ mod tests {
         assert_eq!(advice_for(&restarted, false), "All callers should fetch again within 7 s.");
         assert_eq!(advice_for(&restarted, true), "Drain again in 7 s.");
 
+        let mut slow = pending(12, false);
+        assert_eq!(exemption_hint(&slow), None);
+        slow.readers[0].1.interval = Some(300 * SECOND);
         let mut line = DrainStatus::default();
+        add(&mut line, &slow, true, now);
+        assert_eq!(
+            line.advice.as_deref().unwrap(),
+            "Drain again with a timeout of more than 300 s, the callers' fetch interval. If 10.0.0.9 (Java/17) \
+             calls no instance, start every node with --ignored-readers=Java@10.0.0.9"
+        );
+
         add(&mut line, &pending(12, false), false, now);
         let caller = &json!(line)["behind"][0];
         assert_eq!(

@@ -76,7 +76,7 @@ const TOOL_AGENTS: [&str; 18] = [
 /// Only a caching client can call an instance after it was removed, so only those count as readers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CacheBehavior {
-    /// An interactive or scripting tool.
+    /// An interactive or scripting tool, or a client that an operator has exempted.
     NoCache,
     /// An unrecognized client. It is assumed to have a cache if it polls regularly.
     Unknown,

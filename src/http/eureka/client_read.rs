@@ -81,8 +81,9 @@ impl ClientRead {
         let absence =
             cookie.filter(|cookie| was_set_here(state, cookie) && cookie.issuer.serial > 0 && kind.is_some());
         let absence = absence.and_then(|cookie| state.readers.absence(cookie.reader, Instant::now()));
-        let mut reading =
-            reading::begin(&state.readers, resource, options, head, from, cookie.map(|cookie| cookie.reader));
+        let ignored = &state.config.ignored_readers;
+        let reader = cookie.map(|cookie| cookie.reader);
+        let mut reading = reading::begin(&state.readers, ignored, resource, options, head, from, reader);
         let mut client =
             DeltaClient { cookie, absence, reads_lanes: options.lanes().is_some(), ..DeltaClient::default() };
         if let Some((reading, cookie)) = reading.as_mut().zip(cookie)

@@ -10,6 +10,7 @@ use rs_registry_core::registry::AppName;
 use rs_registry_core::view::{FetchKind, LaneSelection, Resource};
 use tokio::time::Instant;
 
+use crate::config::IgnoredReader;
 use crate::http::base_options::BaseOptions;
 use crate::readers::{
     CacheBehavior, InFlightRead, Interest, ReadRequester, ReaderId, ReaderTracker, is_tool,
@@ -62,6 +63,7 @@ fn agent(headers: &HeaderMap) -> &str {
 /// because clients do not cache them for routing.
 pub(crate) fn begin(
     readers: &ReaderTracker,
+    ignored: &[IgnoredReader],
     resource: &Resource<'_>,
     options: &BaseOptions,
     head: &Parts,
@@ -74,7 +76,10 @@ pub(crate) fn begin(
     }
     let interest = interest(resource, options)?;
     let requester = ReadRequester { address: from, agent: agent(headers), cookie };
-    Some(readers.begin(requester, interest, cache_behavior(resource, options, headers), Instant::now()))
+    let is_ignored = ignored.iter().any(|reader| reader.matches(requester.agent, from));
+    let behavior =
+        if is_ignored { CacheBehavior::NoCache } else { cache_behavior(resource, options, headers) };
+    Some(readers.begin(requester, interest, behavior, Instant::now()))
 }
 
 /// The interest of a client that reads lanes covers every lane-qualified name of an application, so that
@@ -134,7 +139,7 @@ mod tests {
         let options = BaseOptions::default();
         let is_reader = |agent: &str| {
             let request = Request::get("/eureka/apps").header(header::USER_AGENT, agent).body(()).unwrap();
-            begin(&readers, &FULL, &options, &request.into_parts().0, Ipv4Addr::LOCALHOST.into(), None)
+            begin(&readers, &[], &FULL, &options, &request.into_parts().0, Ipv4Addr::LOCALHOST.into(), None)
                 .is_some()
         };
         assert!(is_reader("Apache-HttpClient/5.4") && is_reader("rs-registry-watcher"));
