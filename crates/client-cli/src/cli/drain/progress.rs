@@ -61,7 +61,8 @@ pub(crate) fn describe_progress(line: &DrainStatus) -> String {
             let seconds = peers.left_ms.div_ceil(1000);
             return format!("waiting {seconds} s for clients of Eureka peers and other sites");
         }
-        return "all callers have the change; waiting for client-side caches".to_owned();
+        let seconds = line.left_ms.unwrap_or_default().div_ceil(1000);
+        return format!("all callers have the change; waiting {seconds} s for client-side caches (--settle)");
     }
     format!("waiting for {}", describe_pending_callers(line))
 }
@@ -169,6 +170,15 @@ mod tests {
         assert_eq!(
             describe_pending_callers(&serde_json::from_value(line).unwrap()),
             "30 callers: A; B\u{fffd}; …; and unreported callers of node 2"
+        );
+    }
+
+    #[test]
+    fn settling_shows_the_remaining_time_and_the_flag() {
+        let line = json!({"state": "settling", "left_ms": 39_990});
+        assert_eq!(
+            describe_progress(&serde_json::from_value(line).unwrap()),
+            "all callers have the change; waiting 40 s for client-side caches (--settle)"
         );
     }
 

@@ -311,8 +311,9 @@ impl Lifecycle {
         match self.config.drain {
             Some(config) if self.registration.has_lease() => {
                 self.log(format!(
-                    "{signal}: out of service, waiting for callers to see the change; send another signal to \
-                     skip the wait"
+                    "{signal}: out of service, waiting for any callers to see the change, then {:?} for client-side \
+                     caches (--settle); send another signal to skip the wait",
+                    config.settle
                 ));
                 self.phase = LifecyclePhase::Draining(Drain {
                     config,
