@@ -144,7 +144,9 @@ fn split(path: &str) -> (Vec<&str>, Result<BaseOptions, BaseOptionError>) {
 }
 
 fn strip_eureka_prefix<S: AsRef<str>>(segments: &[S]) -> Option<&[S]> {
-    match (segments.first()?.as_ref(), segments.get(1).map(S::as_ref)) {
+    // A PHP client's default URL has a space after the version.
+    let version = segments.get(1).map(|segment| segment.as_ref().trim_end_matches("%20"));
+    match (segments.first()?.as_ref(), version) {
         ("eureka", Some("v1" | "v2")) => Some(&segments[2..]),
         ("eureka" | "v1" | "v2", _) => Some(&segments[1..]),
         _ => None,
@@ -237,6 +239,11 @@ mod tests {
         ] {
             assert_normalized("", path, expected);
         }
+    }
+
+    #[test]
+    fn space_after_the_version_is_ignored() {
+        assert_eq!(canonical_path("/eureka/v2%20/apps/A/i%20"), "/eureka/apps/A/i%20");
     }
 
     #[test]

@@ -55,7 +55,10 @@ pub(crate) async fn read(
     let is_encoding = |name: &[u8]| encoding.is_some_and(|encoding| encoding.eq_ignore_ascii_case(name));
     match encoding {
         None => Ok(RequestPayload { format, bytes }),
-        Some(_) if is_encoding(b"identity") => Ok(RequestPayload { format, bytes }),
+        // Some clients put the character set in this header, which Eureka ignores.
+        Some(_) if is_encoding(b"identity") || is_encoding(b"utf-8") || is_encoding(b"utf8") => {
+            Ok(RequestPayload { format, bytes })
+        }
         // `x-gzip` is an alias of `gzip` (RFC 9110).
         Some(_) if is_encoding(b"gzip") || is_encoding(b"x-gzip") => {
             let to_parse_error = |error: std::io::Error| parse_error(headers, format, error);

@@ -151,7 +151,7 @@ fn content_encodings_are_case_insensitive_and_x_gzip_is_gzip() {
         post.header("Content-Encoding", encoding).body(body).expect(addr).status
     };
     let json = |encoding: &str| Document::new("ENCODED", encoding).json().into_bytes();
-    for plain in ["identity", "Identity"] {
+    for plain in ["identity", "Identity", "UTF-8", "utf8"] {
         assert_eq!(send(plain, json(plain)), 204, "{plain}");
     }
     for compressed in ["gzip", "GZIP", "x-gzip"] {
