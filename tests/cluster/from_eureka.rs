@@ -131,6 +131,7 @@ fn a_standalone_jhipster_registry_becomes_one_node_and_every_other_key_has_a_rea
         "eureka.instance.lease-expiration-duration-in-seconds",
         "eureka.instance.lease-renewal-interval-in-seconds",
         "jhipster.security.authentication.jwt.secret",
+        "management.endpoints.web.base-path",
         "spring.application.name",
         "spring.cloud.config.server.git.uri",
         "spring.profiles.active",
@@ -557,11 +558,30 @@ fn nodes_on_loopback_addresses_form_a_cluster() {
 fn unrelated_keys_are_summarized_in_one_line() {
     let node = Translation::of_yaml(
         "server.port: 8761\nspring.jpa: {show-sql: true, open-in-view: false}\nlogging.level.root: INFO\n\
-         management.server.port: 1\neureka.dashboard.path: /ui",
+         management.info.git.mode: full\neureka.dashboard.path: /ui",
     );
     let expected = "# Not carried over:\n# eureka.dashboard.path: the dashboard is always served at /\n\
                     # logging.*, management.*, spring.jpa.*: 4 keys unrelated to Eureka\n";
     assert!(node.text.ends_with(expected), "{}", node.text);
+}
+
+#[test]
+fn keys_that_move_an_endpoint_are_reported() {
+    let node = Translation::of_yaml(
+        "server.port: 8761\nmanagement.server.port: 9001\n\
+         management.endpoints.web: {base-path: /admin, path-mapping.health: alive}",
+    );
+    let expected = [
+        "management.endpoints.web.base-path",
+        "management.endpoints.web.path-mapping.health",
+        "management.server.port",
+    ];
+    assert_eq!(node.unused_keys(), expected);
+    assert!(
+        node.stderr.contains("management.server.port: nodes have no management listener"),
+        "{}",
+        node.stderr
+    );
 }
 
 #[test]

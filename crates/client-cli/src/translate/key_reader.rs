@@ -154,8 +154,10 @@ pub(crate) fn parse_name(text: &str) -> Result<String, &'static str> {
     is_name.then(|| text.to_owned()).ok_or("expected a name of letters, digits and . _ - @ +")
 }
 
-/// Keys that produce a warning, because ignoring them makes the result incomplete or less secure.
-pub(crate) const NEEDS_ATTENTION: [&str; 6] = [
+/// Keys that produce a warning, because ignoring them makes the result incomplete, unreachable or less secure.
+pub(crate) const NEEDS_ATTENTION: [&str; 8] = [
+    "management.server.port",
+    "management.port",
     "spring.config.import",
     "spring.cloud.config.uri",
     "spring.security.oauth2.resourceserver.jwt.jws-algorithms",
@@ -298,6 +300,29 @@ const REASONS: &[(&[&str], &str)] = &[
     (
         &["management.tracing", "management.otlp", "management.zipkin", "spring.zipkin", "spring.sleuth"],
         "traces are exported over OTLP/gRPC; set otlp_endpoint",
+    ),
+    (
+        &["management.server.port", "management.server.address", "management.port", "management.address"],
+        "nodes have no management listener; point health checks and scrapers at http_addr",
+    ),
+    (
+        &["management.server.ssl", "management.ssl"],
+        "health checks and metrics use the same TLS settings as the registry; see tls_cert_file",
+    ),
+    (
+        &[
+            "management.server.base-path",
+            "management.server.servlet.context-path",
+            "management.context-path",
+            "management.endpoints.web.base-path",
+            "management.endpoints.web.path-mapping",
+            "management.endpoint.health.group",
+            "endpoints.health.path",
+            "endpoints.info.path",
+            "spring.mvc.servlet.path",
+        ],
+        "health checks are at /readyz, /health, /actuator/health and /management/health, and metrics at /metrics; \
+         update callers of other paths",
     ),
     (
         &["zuul.", "ribbon.", "hystrix.", "spring.cloud.gateway"],
