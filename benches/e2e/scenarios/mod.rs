@@ -11,6 +11,7 @@ mod memory;
 mod readers;
 mod resources;
 mod restarts;
+mod steady;
 
 use std::fmt::{self, Display};
 use std::fs;
@@ -22,7 +23,7 @@ use tokio::runtime::Runtime;
 
 type Scenario = fn(&mut Cluster, &Runtime);
 
-pub const ALL: [(&str, Scenario); 16] = [
+pub const ALL: [(&str, Scenario); 17] = [
     ("catch_up", restarts::catch_up),
     ("churn", resources::churn),
     ("disk", resources::disk),
@@ -37,6 +38,7 @@ pub const ALL: [(&str, Scenario); 16] = [
     ("peak_memory", memory::peak_memory),
     ("quorum_recovery", availability::quorum_recovery),
     ("startup", restarts::startup),
+    ("steady_state", steady::steady_state),
     ("watchers", readers::watchers),
     ("xds_streams", readers::xds_streams),
 ];
