@@ -33,6 +33,7 @@ use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rs_registry_testkit::{ChildProcess, until};
+use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
 
 /// Longer than the reply timeout because a JVM starts slowly on a busy machine.
@@ -80,6 +81,11 @@ impl ClientProcess {
             "done" => Ok(()),
             reply => Err(format!("unexpected reply {reply} to {command} {args:?}")),
         }
+    }
+
+    /// Freezes the process, which then neither responds nor refuses connections.
+    pub fn pause(&self) {
+        kill_process(Pid::from_child(&self.process.child), Signal::STOP).expect("the client is running");
     }
 
     /// Shuts the process down gracefully so that it deregisters.

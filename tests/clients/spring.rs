@@ -9,7 +9,9 @@ mod client_certificate;
 mod frozen_node;
 mod probes;
 mod recommended;
+mod retries;
 mod securing;
+mod sessions;
 
 use super::client::{ClientLibrary, ReadOperation, unchanged_key};
 use super::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};

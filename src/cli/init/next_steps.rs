@@ -162,7 +162,8 @@ fn cluster_commands(outcome: &InitOutcome) -> String {
 fn spring_properties(outcome: &InitOutcome) -> String {
     format!(
         "For Spring clients, set REGISTRY_PASSWORD to the contents of {}, and copy\n\
-         {} into application.properties. It has the recommended properties, and:\n\n  {}",
+         {} into application.properties. It has the recommended properties, and:\n\n  {}\n\n\
+         To keep calls from failing when an instance crashes, see \"Retries\" in docs/clients.md.",
         shell_word(&outcome.operator_dir.join("apps.password")),
         shell_word(&outcome.operator_dir.join(PROPERTIES_FILE)),
         service_url_property(&outcome.client_addrs)

@@ -13,7 +13,7 @@ use super::REST_CLIENT;
 /// Less than one default interval, and far less than the default socket timeout.
 const MAX_FAILOVER: Duration = Duration::from_secs(25);
 
-fn recommended_properties() -> Vec<String> {
+pub(super) fn recommended_properties() -> Vec<String> {
     let file = repository_root().join("deploy/helm/rs-registry/spring.properties");
     let properties = fs::read_to_string(file).expect("read the properties");
     properties

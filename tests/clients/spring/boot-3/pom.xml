@@ -40,6 +40,17 @@
       <artifactId>spring-cloud-starter-netflix-eureka-client</artifactId>
     </dependency>
   </dependencies>
+  <profiles>
+    <profile>
+      <id>retry</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.retry</groupId>
+          <artifactId>spring-retry</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
   <build>
     <directory>${buildDirectory}</directory>
     <sourceDirectory>${project.basedir}/../src/main/java</sourceDirectory>

@@ -4,15 +4,18 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.UUID;
 
 import org.springframework.cloud.client.loadbalancer.LoadBalanced;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Primary;
 import org.springframework.context.annotation.Profile;
+import org.springframework.http.client.SimpleClientHttpRequestFactory;
 import org.springframework.stereotype.Component;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestTemplate;
+import org.springframework.web.reactive.function.client.WebClient;
 
 /** Calls other applications by their names, through Spring Cloud LoadBalancer. */
 @Component
@@ -23,9 +26,13 @@ class Calls {
 
     private final RestClient restClient;
 
-    Calls(RestTemplate restTemplate, @LoadBalanced RestClient.Builder restClient) {
+    private final WebClient webClient;
+
+    Calls(RestTemplate restTemplate, @LoadBalanced RestClient.Builder restClient,
+            @LoadBalanced WebClient.Builder webClient) {
         this.restTemplate = restTemplate;
         this.restClient = restClient.build();
+        this.webClient = webClient.build();
     }
 
     /** Makes this many calls; returns the number that each instance answered, and the errors of the others. */
@@ -46,6 +53,10 @@ class Calls {
         return switch (by) {
             case "RestTemplate" -> restTemplate.getForObject(url, String.class);
             case "RestClient" -> restClient.get().uri(url).retrieve().body(String.class);
+            case "WebClient" -> webClient.get().uri(url).retrieve().bodyToMono(String.class).block();
+            case "RestTemplate-POST" -> restTemplate.postForObject(url, UUID.randomUUID().toString(), String.class);
+            case "RestClient-POST" ->
+                restClient.post().uri(url).body(UUID.randomUUID().toString()).retrieve().body(String.class);
             default -> throw new IllegalArgumentException(by);
         };
     }
@@ -58,16 +69,32 @@ class Calls {
     @Profile("caller")
     static class Clients {
 
+        /** The connect and read timeout of the blocking clients. Without it, they have their defaults. */
+        private static final Integer TIMEOUT_MS = Integer.getInteger("test.call-timeout-ms");
+
+        private static SimpleClientHttpRequestFactory withTimeouts() {
+            SimpleClientHttpRequestFactory factory = new SimpleClientHttpRequestFactory();
+            factory.setConnectTimeout(TIMEOUT_MS);
+            factory.setReadTimeout(TIMEOUT_MS);
+            return factory;
+        }
+
         @Bean
         @LoadBalanced
         RestTemplate restTemplate() {
-            return new RestTemplate();
+            return TIMEOUT_MS == null ? new RestTemplate() : new RestTemplate(withTimeouts());
         }
 
         @Bean
         @LoadBalanced
         RestClient.Builder loadBalancedRestClientBuilder() {
-            return RestClient.builder();
+            return TIMEOUT_MS == null ? RestClient.builder() : RestClient.builder().requestFactory(withTimeouts());
+        }
+
+        @Bean
+        @LoadBalanced
+        WebClient.Builder loadBalancedWebClientBuilder() {
+            return WebClient.builder();
         }
 
         @Bean
