@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::memory::default_max_registry_bytes;
 use super::{
-    AuditLevel, BasePath, CommaList, CorsOrigin, DnsDomain, EurekaPeers, HostPort, IgnoredReader,
+    AuditLevel, BasePath, CommaList, CorsOrigin, DnsDomain, EurekaPeers, HostPort, IgnoredClient,
     InitialCluster, IpNetwork, LinkTemplate, MIB, ProbeNetwork, Webhooks, ZoneNetwork,
 };
 
@@ -139,7 +139,7 @@ pub struct Config {
     /// Each is the start of a User-Agent, an address or network after @, or both. List only clients that call no instance.
     #[arg(long, help_heading = NETWORK, value_name = "AGENT@NETWORK,...")]
     #[serde(default)]
-    pub ignored_readers: CommaList<IgnoredReader>,
+    pub ignored_clients: CommaList<IgnoredClient>,
 
     /// Reject registrations with an ipAddr in these networks: 127.0.0.0/8,172.17.0.0/16 [default: none]
     ///

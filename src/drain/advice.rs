@@ -39,7 +39,7 @@ fn exemption_hint(pending: &PendingCallers) -> Option<String> {
     let is_product_name = |c: &char| c.is_ascii_alphanumeric() || "-_.".contains(*c);
     let product: String = reader.agent.chars().take_while(is_product_name).collect();
     Some(format!(
-        " If {} calls no instance, start every node with --ignored-readers={product}@{}",
+        " If {} calls no instance, start every node with --ignored-clients={product}@{}",
         reader.name(),
         reader.address
     ))
@@ -180,7 +180,7 @@ mod tests {
         assert_eq!(
             line.advice.as_deref().unwrap(),
             "Drain again with a timeout of more than 300 s, the callers' fetch interval. If 10.0.0.9 (Java/17) \
-             calls no instance, start every node with --ignored-readers=Java@10.0.0.9"
+             calls no instance, start every node with --ignored-clients=Java@10.0.0.9"
         );
 
         add(&mut line, &pending(12, false), false, now);

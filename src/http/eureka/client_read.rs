@@ -81,7 +81,7 @@ impl ClientRead {
         let absence =
             cookie.filter(|cookie| was_set_here(state, cookie) && cookie.issuer.serial > 0 && kind.is_some());
         let absence = absence.and_then(|cookie| state.readers.absence(cookie.reader, Instant::now()));
-        let ignored = &state.config.ignored_readers;
+        let ignored = &state.config.ignored_clients;
         let reader = cookie.map(|cookie| cookie.reader);
         let mut reading = reading::begin(&state.readers, ignored, resource, options, head, from, reader);
         let mut client =

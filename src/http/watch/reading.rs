@@ -10,7 +10,7 @@ use rs_registry_core::registry::AppName;
 use rs_registry_core::view::{FetchKind, LaneSelection, Resource};
 use tokio::time::Instant;
 
-use crate::config::IgnoredReader;
+use crate::config::IgnoredClient;
 use crate::http::base_options::BaseOptions;
 use crate::readers::{
     CacheBehavior, InFlightRead, Interest, ReadRequester, ReaderId, ReaderTracker, is_tool,
@@ -63,7 +63,7 @@ fn agent(headers: &HeaderMap) -> &str {
 /// because clients do not cache them for routing.
 pub(crate) fn begin(
     readers: &ReaderTracker,
-    ignored: &[IgnoredReader],
+    ignored: &[IgnoredClient],
     resource: &Resource<'_>,
     options: &BaseOptions,
     head: &Parts,
@@ -76,7 +76,7 @@ pub(crate) fn begin(
     }
     let interest = interest(resource, options)?;
     let requester = ReadRequester { address: from, agent: agent(headers), cookie };
-    let is_ignored = ignored.iter().any(|reader| reader.matches(requester.agent, from));
+    let is_ignored = ignored.iter().any(|client| client.matches(requester.agent, from));
     let behavior =
         if is_ignored { CacheBehavior::NoCache } else { cache_behavior(resource, options, headers) };
     Some(readers.begin(requester, interest, behavior, Instant::now()))
