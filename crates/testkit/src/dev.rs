@@ -38,6 +38,7 @@ impl DevCluster {
         let ports = [first_port, first_port + NODES].map(|port| port.to_string());
         let mut process = Command::new(&*SERVER)
             .args(["dev", mode, "--http-port", &ports[0], "--peer-port", &ports[1]])
+            .arg("--probe-networks=127.0.0.0/8")
             .env(THREADS_VARIABLE, worker_threads().to_string())
             .stdout(Stdio::piped())
             .spawn()

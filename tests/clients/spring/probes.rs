@@ -1,9 +1,13 @@
 //! Probes remove a killed Spring service before its heartbeat is late, and leave a graceful shutdown alone.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, MetricSamples, Request, run_ok, until, until_within};
+use rs_registry_testkit::dev::DevCluster;
+use rs_registry_testkit::{
+    Cluster, MetricSamples, Request, TestDir, repository_root, run_ok, until, until_within,
+};
 
 use super::super::application::ClientProcess;
 use super::super::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};
@@ -20,6 +24,37 @@ fn boot_3_is_removed_when_killed_and_deregisters_when_stopped() {
 #[ignore = "needs a client: tests/clients/run.sh"]
 fn boot_4_is_removed_when_killed_and_deregisters_when_stopped() {
     assert_kill_and_shutdown_differ("boot-4", BOOT_4_DEFAULT_TRANSPORT);
+}
+
+/// Follows the README: the demo, and an application with its properties and default intervals.
+#[test]
+#[ignore = "needs a client: tests/clients/run.sh"]
+fn instance_beside_the_demo_is_removed_within_three_seconds() {
+    let dev = DevCluster::start("--demo");
+    let addr = dev.addrs().next().unwrap();
+    let readme = fs::read_to_string(repository_root().join("README.md")).unwrap();
+    let urls = readme.lines().find_map(|line| line.strip_prefix("eureka.client.service-url.defaultZone="));
+    let mut urls = urls.unwrap().to_owned();
+    for (port, addr) in (8761..).zip(dev.addrs()) {
+        urls = urls.replace(&format!("127.0.0.1:{port}/"), &format!("{addr}/"));
+    }
+    let logs = TestDir::temporary();
+    let [killed, _survivors @ ..] = ["orders-1", "orders-2", "orders-3"].map(|id| {
+        let settings = ["-Deureka.instance.non-secure-port=0", "-Dtest.default-intervals=true"];
+        let mut command = java("boot-4", BOOT_4_DEFAULT_TRANSPORT, &settings);
+        command.args(["orders", id, "orders", &urls, "{}"]);
+        ClientProcess::start(&mut command, logs.path().join(format!("{id}.log")))
+    });
+    wait_for_heartbeat("orders-1", addr);
+    wait_for_heartbeat("orders-1", addr);
+
+    let killed_at = Instant::now();
+    drop(killed);
+    Request::get("/eureka/apps/ORDERS/orders-1").expect_eventually(addr, 404);
+    let delay = killed_at.elapsed();
+    println!("removed {delay:.1?} after the kill");
+    assert!(delay < Duration::from_secs(3), "{delay:?}");
+    assert_eq!(Request::get("/eureka/apps/ORDERS/orders-2").expect(addr).status, 200);
 }
 
 fn assert_kill_and_shutdown_differ(line: &str, transport: Transport) {
