@@ -566,6 +566,16 @@ fn unrelated_keys_are_summarized_in_one_line() {
 }
 
 #[test]
+fn probes_are_enabled_only_with_authentication() {
+    let open = Translation::of_yaml("server.port: 8761");
+    open.assert_lacks("probe_networks");
+    open.assert_reports("to remove it in seconds, enable the next line");
+    let secured =
+        Translation::of_yaml("server.port: 8761\nspring.security.user: {name: ops, password: hunter2}");
+    secured.assert_has("probe_networks = ['private']");
+}
+
+#[test]
 fn keys_that_move_an_endpoint_are_reported() {
     let node = Translation::of_yaml(
         "server.port: 8761\nmanagement.server.port: 9001\n\

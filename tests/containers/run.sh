@@ -23,4 +23,7 @@ else
     $here/context.sh compile
     $here/engine.sh $here/image.sh prebuilt
 fi
+if [ $# -eq 0 ] || [[ " $* " == *" killed_spring_service "* ]]; then
+    tests/clients/build.sh spring
+fi
 $here/engine.sh $here/scenarios.sh "$@"

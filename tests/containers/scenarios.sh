@@ -9,7 +9,7 @@ root=$(realpath "$(dirname "$0")/../..")
 # shellcheck source=tests/harness/manual.sh
 . "$root/tests/harness/manual.sh"
 all_scenarios=(single_node host_directory eureka_service three_tls_nodes volume_of_another_user node_directory_of_another_user
-    killed_container)
+    killed_container killed_spring_service)
 bin=$CONTAINERS_DIR/bin
 
 fail() {
@@ -78,9 +78,16 @@ host_directory() {
     [ -e data/node/MARKER ] || fail "the data is not in the host's directory"
 }
 
+# confine_probes FILE NETWORK: replaces the private networks in a Compose file, because a named engine can reach real ones.
+confine_probes() {
+    grep -q 'RS_REGISTRY_PROBE_NETWORKS: private' "$1" || fail "$1 does not enable probes"
+    sed -i "s|RS_REGISTRY_PROBE_NETWORKS: private|RS_REGISTRY_PROBE_NETWORKS: $2|" "$1"
+}
+
 eureka_service() {
     build_image
     block install.md "Replace a Eureka service" 1 yaml >compose.yaml
+    confine_probes compose.yaml 127.77.0.1
     docker compose up --wait
     eventually register orders-1 http://127.0.0.1:8761
     # Other services keep using the name that Eureka had.
@@ -251,11 +258,50 @@ killed_container() {
     done
 }
 
+# The Compose recipe with three Spring instances, which borrow this machine's JVM.
+killed_spring_service() {
+    local max_removal_secs=15 url=http://127.0.0.1:8761 network=killed_spring_service_default java id killed_at elapsed
+    local application=$root/target/clients/spring/boot-4/application
+    [ -e "$application/client.jar" ] || fail "run tests/clients/build.sh spring first"
+    java=$(realpath "$(command -v java)")
+    build_image
+    block install.md "Replace a Eureka service" 1 yaml >compose.yaml
+    docker compose create
+    confine_probes compose.yaml "$(docker network inspect --format '{{(index .IPAM.Config 0).Subnet}}' $network)"
+    docker compose up --wait
+    for id in orders-{1,2,3}; do
+        # shellcheck disable=SC2016 # The container's shell expands these.
+        docker run --detach --interactive --no-healthcheck --network $network --name "$id" --tmpfs /tmp --entrypoint /usr/bin/sh \
+            --volume /usr:/usr:ro --volume /lib:/lib:ro --volume /lib64:/lib64:ro --volume /etc:/etc:ro \
+            --volume "$application:/application:ro" rs-registry -c \
+            'IP_ADDRESS=$(/usr/bin/hostname -I) && IP_ADDRESS=${IP_ADDRESS%% *} exec "$0" "$@"' "$java" -Xmx128m \
+            -XX:TieredStopAtLevel=1 -Dtest.transport=RestClient -Dtest.default-intervals=true -Dserver.port=8080 \
+            -jar /application/client.jar orders "$id" orders "http://$(eureka_address):8761/eureka/" '{}'
+    done
+    eventually has_baselines 3 $url
+    for _ in 1 2; do
+        eventually has_renewed_since "$(lease_timestamp lastRenewal orders-1 $url)" orders-1 $url
+    done
+
+    docker kill orders-1
+    killed_at=$SECONDS
+    eventually is_removed orders-1 $url
+    elapsed=$((SECONDS - killed_at))
+    echo "orders-1 was removed after $elapsed s"
+    [ $elapsed -le $max_removal_secs ] || fail "the removal took more than $max_removal_secs s"
+    is_registered orders-2 $url
+}
+
+eureka_address() {
+    docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$(docker compose ps --quiet eureka)"
+}
+
 create_checkout() {
     mkdir -p "$1"
     cp -r "$CONTAINERS_DIR/context/deploy" "$root/.dockerignore" "$1/"
     # Overrides the private networks in a configuration from `init`: a named engine can reach real ones.
     printf 'FROM rs-registry-tested\nENV RS_REGISTRY_PROBE_NETWORKS=127.77.0.1\n' >"$1/deploy/Dockerfile"
+    confine_probes "$1/deploy/compose.yaml" 127.77.0.1
 }
 
 print_container_logs() {

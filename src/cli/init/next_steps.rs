@@ -174,8 +174,7 @@ fn probes(request: &InitRequest, outcome: &InitOutcome) -> String {
     let networks = match (&outcome.deployment, request.probe_networks.as_deref()) {
         // These two do not read the generated configurations.
         (Deployment::Compose, _) => {
-            return "To remove crashed instances in seconds, set RS_REGISTRY_PROBE_NETWORKS in compose.tls.yaml \
-                    (docs/probes.md)."
+            return "RS_REGISTRY_PROBE_NETWORKS in compose.yaml configures probes (docs/probes.md)."
                 .to_owned();
         }
         (Deployment::Kubernetes { .. }, _) => {

@@ -87,6 +87,7 @@ pub(crate) fn translate(config: &LoadedConfig, options: &Options<'_>) -> Result<
         body.setting("http_base_path", path.value.as_str());
     }
     write(&mut keys, &mut body);
+    write_probes(&security, &mut body);
     security.write(ip.is_loopback(), &topology, &mut body);
     let base_path = base_path.as_ref().map_or("", |path| &path.value);
     let steps = if topology.is_in_place {
@@ -156,6 +157,20 @@ pub(crate) fn write(keys: &mut KeyReader<'_>, output: &mut Output) {
     if let Some(percent) = keys.take(&aliases, overdue_percent) {
         output.comment(&format!("From {}, inverted: the tolerated share of expiring leases", percent.key));
         output.setting("self_preservation_threshold_percent", percent.value);
+    }
+}
+
+/// Without authentication, any client could make the nodes connect to an address by registering it.
+fn write_probes(security: &Security, output: &mut Output) {
+    if security.may_require_auth() {
+        output.comment("Remove a crashed instance in seconds instead of after 180 s. See docs/probes.md.");
+        output.setting("probe_networks", vec!["private"]);
+    } else {
+        output.todo(
+            "a crashed instance stays listed for up to 180 s; to remove it in seconds, enable the next line, which \
+             lets any client make the nodes connect to a private address by registering it (docs/probes.md)",
+        );
+        output.comment("probe_networks = [\"private\"]");
     }
 }
 
