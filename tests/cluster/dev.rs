@@ -39,6 +39,9 @@ fn documented_steps_drain_in_about_one_second() {
         let elapsed = start.elapsed();
         assert!(elapsed >= Duration::from_secs(1) && elapsed < MAX_DRAIN_TIME, "{elapsed:?}");
     }
+    let detail =
+        Request::get("/api/instances/DEMO/demo-1").expect(dev.addrs().last().expect("a node")).value();
+    assert!(detail["lease"]["overdue_after_ms"].as_u64() > Some(12 * 3_600_000), "{detail}");
 }
 
 #[test]
@@ -86,8 +89,7 @@ struct Tour {
 
 type TourStep = fn(&mut Tour);
 
-const TOUR_STEPS: [TourStep; 5] =
-    [Tour::register, Tour::crash, Tour::drain, Tour::kill_leader, Tour::run_services];
+const TOUR_STEPS: [TourStep; 4] = [Tour::crash, Tour::drain, Tour::kill_leader, Tour::run_services];
 const TOUR_HEADINGS: [&str; 4] =
     ["Crash an instance", "Drain an instance", "Kill the leader", "Register a service"];
 
@@ -95,7 +97,7 @@ impl Tour {
     fn take(steps: impl IntoIterator<Item = TourStep>) {
         assert!(TOUR_HEADINGS.map(|heading| QUICK_START.find(heading).expect(heading)).is_sorted());
         let dev = DevCluster::start("--demo");
-        assert_eq!(dev.commands.len(), 6, "{:#?}", dev.commands);
+        assert_eq!(dev.commands.len(), 4, "{:#?}", dev.commands);
         let mut page = QUICK_START.to_owned();
         for (port, addr) in [8761, 8762, 8763].into_iter().zip(dev.addrs()) {
             page = page.replace(&format!("127.0.0.1:{port}"), &addr.to_string());
@@ -145,14 +147,6 @@ impl Tour {
         until("the command succeeds", || self.prints(script, expected));
     }
 
-    fn register(&mut self) {
-        self.until_prints(&self.dev.commands[0], " 204 ");
-        self.until_prints(&self.dev.commands[1], "\"UP\"");
-        let reader = self.dev.addrs().last().expect("a node");
-        let detail = Request::get("/api/instances/DEMO/demo-1").expect(reader).value();
-        assert!(detail["lease"]["overdue_after_ms"].as_u64() > Some(12 * 3_600_000), "{detail}");
-    }
-
     fn crash(&mut self) {
         // A node that is short of CPU postpones its baselines.
         for addr in self.dev.addrs() {
@@ -164,22 +158,22 @@ impl Tour {
                 });
             }
         }
-        self.prints(&self.dev.commands[2], "crashed").unwrap();
+        self.prints(&self.dev.commands[0], "crashed").unwrap();
         let [describe] = self.blocks::<1>(TOUR_HEADINGS[0]);
-        for command in [&self.dev.commands[3], &describe] {
+        for command in [&self.dev.commands[1], &describe] {
             self.until_prints(command, "probe: connection refused");
         }
     }
 
     fn drain(&mut self) {
         let [drain] = self.blocks::<1>(TOUR_HEADINGS[1]);
-        for command in [&self.dev.commands[4], &drain] {
+        for command in [&self.dev.commands[2], &drain] {
             self.prints(command, "every caller has fetched the change").unwrap();
         }
     }
 
     fn kill_leader(&mut self) {
-        self.prints(&self.dev.commands[5], "").unwrap();
+        self.prints(&self.dev.commands[3], "").unwrap();
         let [status] = self.blocks::<1>(TOUR_HEADINGS[2]);
         self.until_prints(&status, "is the leader");
         until("the node has restarted", || {

@@ -1,7 +1,7 @@
 //! The instance table, the Alerts page and the layout of the overview.
 
-use rs_registry_testkit::Cluster;
 use rs_registry_testkit::dev::DevCluster;
+use rs_registry_testkit::{Cluster, Request};
 use serde_json::json;
 
 use super::{run_browser_script, script_params};
@@ -65,4 +65,14 @@ fn concurrent_deployments_are_one_recent_event_each() {
 fn the_demo_shows_a_healthy_fleet_and_a_deployment() {
     let dev = DevCluster::start("--demo");
     run_browser_script("demo.js", &json!({"url": format!("http://127.0.0.1:{}/", dev.first_port)}));
+}
+
+#[test]
+#[ignore = "needs a browser: tests/dashboard/run.sh"]
+fn every_fault_of_the_demo_is_visible() {
+    let dev = DevCluster::start("--demo");
+    let is_follower = |addr: &_| Request::get("/api/cluster").expect(*addr).value()["role"] == "follower";
+    let follower = dev.addrs().find(is_follower).expect("a follower");
+    let given = json!({"url": format!("http://{follower}/"), "crash": dev.commands[0], "kill_leader": dev.commands[3]});
+    run_browser_script("demo_faults.js", &given);
 }

@@ -121,7 +121,11 @@ async fn supervise(
             // The fleet's audit log would scroll the banner out of view.
             command.env(LOG_FILTER_VARIABLE, "warn");
         }
-        processes.spawn(NodeProcess::new(plan.id, command, console.clone(), pid, stopping.clone()).run());
+        let mut process = NodeProcess::new(plan.id, command, console.clone(), pid, stopping.clone());
+        if args.demo {
+            process = process.with_restart_delay(demo::NODE_RESTART_DELAY);
+        }
+        processes.spawn(process.run());
     }
     // Created after spawning the nodes so that it does not delay their startup.
     let client = StatusClient::new().context("cannot create the node status client")?;

@@ -41,6 +41,7 @@ pub(crate) struct NodeProcess {
     console: Console,
     pid: watch::Sender<Option<u32>>,
     stop: watch::Receiver<StopRequest>,
+    restart_delay: Duration,
 }
 
 /// Longer than a node's graceful shutdown can take.
@@ -84,7 +85,11 @@ impl NodeProcess {
         pid: watch::Sender<Option<u32>>,
         stop: watch::Receiver<StopRequest>,
     ) -> Self {
-        Self { id, command, console, pid, stop }
+        Self { id, command, console, pid, stop, restart_delay: RESTART_DELAY }
+    }
+
+    pub(crate) fn with_restart_delay(self, restart_delay: Duration) -> Self {
+        Self { restart_delay, ..self }
     }
 
     /// Runs the node until it is stopped or crashes too often.
@@ -117,12 +122,17 @@ impl NodeProcess {
 
             let Some(status) = exit_status else { return SupervisorExit::Stopped };
             let will_restart = crashes.record(Instant::now());
-            self.console.log(&describe_crash(self.id, pid, status, will_restart));
+            self.console.log(&describe_crash(
+                self.id,
+                pid,
+                status,
+                will_restart.then_some(self.restart_delay),
+            ));
             if !will_restart {
                 return SupervisorExit::GaveUp;
             }
             tokio::select! {
-                () = sleep(RESTART_DELAY) => {}
+                () = sleep(self.restart_delay) => {}
                 _ = self.stop.wait_for(|stop| *stop != StopRequest::No) => return SupervisorExit::Stopped,
             }
         }
@@ -131,10 +141,10 @@ impl NodeProcess {
     fn forward_lines(&self, child: &mut Child) -> JoinSet<()> {
         let mut lines = JoinSet::new();
         if let Some(stdout) = child.stdout.take() {
-            lines.spawn(self.console.clone().forward(self.id, stdout));
+            lines.spawn(self.console.clone().forward(self.id, stdout, self.stop.clone()));
         }
         if let Some(stderr) = child.stderr.take() {
-            lines.spawn(self.console.clone().forward(self.id, stderr));
+            lines.spawn(self.console.clone().forward(self.id, stderr, self.stop.clone()));
         }
         lines
     }
@@ -165,17 +175,16 @@ fn describe_crash(
     id: u64,
     pid: Option<u32>,
     status: std::io::Result<ExitStatus>,
-    will_restart: bool,
+    restart_delay: Option<Duration>,
 ) -> String {
     let process = pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default();
     let end = match status {
         Ok(status) => status.to_string(),
         Err(error) => format!("exit status unknown: {error}"),
     };
-    let next = if will_restart {
-        format!("restarting in {} s", RESTART_DELAY.as_secs())
-    } else {
-        format!("{MAX_CRASHES} crashes within {} s, giving up", CRASH_WINDOW.as_secs())
+    let next = match restart_delay {
+        Some(delay) => format!("restarting in {} s", delay.as_secs()),
+        None => format!("{MAX_CRASHES} crashes within {} s, giving up", CRASH_WINDOW.as_secs()),
     };
     format!("node {id}{process} died, {end}; {next}")
 }
@@ -230,18 +239,25 @@ impl Console {
         write(&format!("\n{text}\n"));
     }
 
-    /// Forwards a node's output until EOF.
-    pub(crate) async fn forward(self, id: u64, stream: impl AsyncRead + Unpin) {
+    /// Forwards a node's output until EOF. While all nodes stop together, each warns that it has lost the others, so
+    /// warnings are then left out.
+    async fn forward(self, id: u64, stream: impl AsyncRead + Unpin, stop: watch::Receiver<StopRequest>) {
         let mut stream = BufReader::new(stream);
         let mut line = Vec::new();
         loop {
             line.clear();
             match (&mut stream).take(LINE_MAX_BYTES).read_until(b'\n', &mut line).await {
                 Ok(0) | Err(_) => return,
+                Ok(_) if *stop.borrow() != StopRequest::No && is_warning(&line) => {}
                 Ok(_) => write(&node_line(id, self.color, &line)),
             }
         }
     }
+}
+
+/// The level follows the timestamp.
+fn is_warning(line: &[u8]) -> bool {
+    String::from_utf8_lossy(line).split_whitespace().nth(1) == Some("WARN")
 }
 
 /// Ignores errors: the nodes should keep running if stdout is closed.
@@ -296,9 +312,9 @@ mod tests {
 
     #[test]
     fn crash_message_includes_the_cause() {
-        let killed = describe_crash(1, Some(77), Ok(ExitStatus::from_raw(9)), true);
+        let killed = describe_crash(1, Some(77), Ok(ExitStatus::from_raw(9)), Some(RESTART_DELAY));
         assert_eq!(killed, "node 1 (pid 77) died, signal: 9 (SIGKILL); restarting in 1 s");
-        let failed = describe_crash(1, Some(77), Ok(ExitStatus::from_raw(1 << 8)), false);
+        let failed = describe_crash(1, Some(77), Ok(ExitStatus::from_raw(1 << 8)), None);
         assert_eq!(failed, "node 1 (pid 77) died, exit status: 1; 5 crashes within 30 s, giving up");
     }
 

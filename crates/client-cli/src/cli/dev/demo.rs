@@ -27,9 +27,9 @@ const FIRST_DEPLOYMENT_ROUND: u32 = 4;
 const ROUNDS_PER_REPLACEMENT: u32 = 5;
 /// The part of a replacement in which the new instance is `STARTING`.
 const STARTUP_ROUNDS: u32 = 2;
-/// Its first instance reports `DOWN` for a while.
+/// Its first instance reports `DOWN` for long enough to raise an alert, which takes 45 s.
 const FAILING_APPLICATION: &str = "payments";
-const FAILURE_ROUNDS: Range<u32> = 33..48;
+const FAILURE_ROUNDS: Range<u32> = 26..61;
 /// The deployment and the failure repeat every ten minutes. Much more often, and the history would collapse their events.
 const ROUNDS_PER_CYCLE: u32 = 300;
 /// The banner suggests crashing its first instance. It has enough others that this raises no warning.
@@ -39,9 +39,11 @@ const WARM_UP_ROUNDS: u32 = 3;
 const WARM_UP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The length of a round of heartbeats and fetches.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// Long enough to see the failure in the dashboard.
+pub(super) const NODE_RESTART_DELAY: Duration = Duration::from_secs(10);
 
-pub(super) const SCRIPT_SUMMARY: &str =
-    "In the next two minutes, DEMO-CATALOG is deployed, and an instance of DEMO-PAYMENTS fails and recovers.";
+pub(super) const SCRIPT_SUMMARY: &str = "In the next two minutes, DEMO-CATALOG is deployed, and an instance of DEMO-PAYMENTS fails,\n\
+     raises an alert and recovers.";
 
 /// The status of each instance that should be registered in this round, by its number.
 fn desired_instances(name: &str, count: u32, round: u32) -> BTreeMap<u32, &'static str> {
@@ -177,8 +179,8 @@ mod tests {
 
     #[test]
     fn a_deployment_and_a_failure_end_within_two_minutes() {
-        // Leaves 20 s for the startup and the requests.
-        let last_round = u32::try_from(100 / INTERVAL.as_secs()).unwrap();
+        // The banner follows the warm-up.
+        let last_round = WARM_UP_ROUNDS + u32::try_from(120 / INTERVAL.as_secs()).unwrap();
         let deployed = desired_instances(DEPLOYED_APPLICATION, 6, last_round);
         assert_eq!(deployed, (6..12).map(|number| (number, "UP")).collect());
         let mut statuses: Vec<_> =

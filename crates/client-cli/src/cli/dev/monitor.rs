@@ -191,7 +191,7 @@ const HEADER: [&str; 4] = ["node", "URL", "pid", "role"];
 
 /// Formats the table, the example commands and the dashboard's URL, without a trailing newline.
 fn banner(rows: &[NodeRow<'_>], demo_commands: Option<&str>) -> String {
-    let mut sections = vec![table(rows), example_commands(rows, demo_commands.unwrap_or_default())];
+    let mut sections = vec![table(rows), example_commands(rows, demo_commands)];
     if demo_commands.is_some() {
         sections.push(SCRIPT_SUMMARY.to_owned());
     }
@@ -212,15 +212,13 @@ fn table(rows: &[NodeRow<'_>]) -> String {
     formatted.collect::<Vec<_>>().join("\n")
 }
 
-fn example_commands(rows: &[NodeRow<'_>], demo_commands: &str) -> String {
+/// Registers an instance at node 2 and reads it at node 3. Smaller clusters fall back to the nodes they have.
+fn registration_commands(rows: &[NodeRow<'_>]) -> String {
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return String::new() };
-    // Write to node 2 and read from node 3. Smaller clusters fall back to the nodes they have.
     let writer = rows.get(1).unwrap_or(last).plan;
     let reader = rows.get(2).unwrap_or(first).plan;
-    let defaults: Vec<String> = rows.iter().map(|row| url(row.plan)).collect();
-    let mut text = format!(
-        "Try next:\n\n\
-         # register an instance at node {}, with a lease of three weeks\n\
+    format!(
+        "# register an instance at node {}, with a lease of three weeks\n\
          curl -i -X POST {}apps/DEMO -H 'Content-Type: application/json' -d '{}'\n\n\
          # read it at node {}\n\
          curl -s -H 'Accept: application/json' {}apps/DEMO\n\n",
@@ -229,9 +227,17 @@ fn example_commands(rows: &[NodeRow<'_>], demo_commands: &str) -> String {
         example_instance(writer.http.port()),
         reader.id,
         url(reader),
-    );
+    )
+}
+
+fn example_commands(rows: &[NodeRow<'_>], demo_commands: Option<&str>) -> String {
+    let defaults: Vec<String> = rows.iter().map(|row| url(row.plan)).collect();
+    let mut text = "Try next:\n\n".to_owned();
     // These precede the failover, because a drain right after one waits for the restarted node.
-    text.push_str(demo_commands);
+    match demo_commands {
+        Some(commands) => text.push_str(commands),
+        None => text.push_str(&registration_commands(rows)),
+    }
     if let Some(pid) = rows.iter().find(|row| row.role == "leader").and_then(|row| row.pid) {
         text.push_str(&format!(
             "# kill the leader; another node takes over, and this one restarts\nkill -9 {pid}\n\n"
@@ -385,7 +391,7 @@ mod tests {
     #[test]
     fn examples_use_different_nodes_and_kill_the_leader() {
         let plans = plan(3, LOCALHOST, 8761, 9761).expect("ports in range");
-        let text = example_commands(&rows(&plans), "");
+        let text = example_commands(&rows(&plans), None);
         assert!(text.contains("curl -i -X POST http://127.0.0.1:8762/eureka/apps/DEMO "), "{text}");
         assert!(text.contains("json' http://127.0.0.1:8763/eureka/apps/DEMO\n"), "{text}");
         assert!(text.contains("\nkill -9 12345\n"), "{text}");
@@ -396,7 +402,7 @@ mod tests {
     #[test]
     fn examples_work_with_a_single_node() {
         let plans = plan(1, LOCALHOST, 8761, 9761).expect("ports in range");
-        let text = example_commands(&rows(&plans), "");
+        let text = example_commands(&rows(&plans), None);
         assert_eq!(text.matches("http://127.0.0.1:8761/eureka/apps/DEMO").count(), 2, "{text}");
         assert!(!text.contains("kill -9"), "{text}");
     }
@@ -413,6 +419,7 @@ mod tests {
             let text = banner(&rows(&plans), demo_commands);
             assert!(text.ends_with("\n\nDashboard: http://127.0.0.1:8761/"), "{text}");
             assert_eq!(text.contains(SCRIPT_SUMMARY), demo_commands.is_some(), "{text}");
+            assert_eq!(text.contains("apps/DEMO"), demo_commands.is_none(), "{text}");
         }
     }
 }
