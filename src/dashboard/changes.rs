@@ -96,7 +96,7 @@ impl ChangesQuery {
         match name.trim().to_lowercase().replace(['-', ' '], "_").as_str() {
             // The words that the CLI and the dashboard print.
             "deregistered" => self.kinds.push(ChangeKind::Cancelled),
-            "lease_expired" => self.kinds.push(ChangeKind::Expired),
+            "lease_expired" | "crashed" => self.kinds.push(ChangeKind::Expired),
             "missing_heartbeats" => self.kinds.push(ChangeKind::Overdue),
             "taken_out_of_service" => self.kinds.push(ChangeKind::TakenOut),
             "returned_to_service" | "override_removed" => self.kinds.push(ChangeKind::PutBack),

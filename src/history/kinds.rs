@@ -17,7 +17,7 @@ pub(super) enum EventClass {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TimelineRole {
     Mark,
-    /// Marked only if an operator gave a reason.
+    /// Marked only if an operator or a probe gave a reason.
     MarkWithReason,
 }
 

@@ -52,7 +52,7 @@ fn every_node_tells_the_same_story_after_restarts() {
     };
     for addr in &addrs {
         let table = get(addr, &["--since", "12h"]);
-        let expected = ["registered, version 2.0", "lease expired; last heartbeat at 20", "(memory leak)"];
+        let expected = ["registered, version 2.0", "lease expired; last heartbeat ", "(memory leak)"];
         for text in expected.into_iter().chain(["silenced: all ORDERS until 20", "(database upgrade)"]) {
             assert!(table.contains(text), "{text}:\n{table}");
         }

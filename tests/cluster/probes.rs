@@ -97,7 +97,7 @@ fn next_leader_removes_an_instance_that_died_with_the_old_one_and_says_why() {
     assert_eq!(MetricSamples::scrape(leader_addr).value("rs_registry_probe_expirations_total"), 1.0);
     let removed = describe("orders", "dead", addr);
     assert!(removed.contains("Status: not registered"), "{removed}");
-    assert!(removed.contains(": lease expired (probe: connection refused)"), "{removed}");
+    assert!(removed.contains(": crashed (probe: connection refused)"), "{removed}");
     let listed = describe("ORDERS", "alive", leader_addr);
     assert!(listed.contains("Last probe: accepted, "), "{listed}");
     assert!(listed.contains("; sooner if it fails probes"), "{listed}");
@@ -140,7 +140,7 @@ fn closed_heartbeat_connection_removes_only_an_instance_that_refuses() {
     killed.document.read().expect_eventually(addr, 404);
     assert_eq!(applications(addr)["ORDERS"].len(), 5);
     let removed = describe("ORDERS", "killed", addr);
-    assert!(removed.contains(": lease expired (probe: connection refused)"), "{removed}");
+    assert!(removed.contains(": crashed (probe: connection refused)"), "{removed}");
 }
 
 /// Counts the node's client connections whose keepalive timer is running.

@@ -3,7 +3,7 @@
 import { valueIn } from "../shared/api.js";
 import { KeyedChildren, element, setText, webLink } from "../shared/elements.js";
 import { FailureLine } from "../shared/failure.js";
-import { describeFields } from "../shared/event_text.js";
+import { describeFields, isCrash } from "../shared/event_text.js";
 import { describeGap, describeHistoryStart } from "../shared/history.js";
 import { linksFor } from "../shared/links.js";
 import { count, moment, momentNear, span, statusWord } from "../shared/format.js";
@@ -319,7 +319,7 @@ function words(event) {
 }
 
 function wordsOf(event) {
-  if (event.what === "expired") return "lease expired";
+  if (event.what === "expired") return isCrash(event.what, event.reason) ? "crashed" : "lease expired";
   if (event.what === "cancelled") return "deregistered";
   const said = event.what === "registered_again" && event.fields.length === 0 ? ["registered again"] : [];
   const [before, after] = event.status;

@@ -2,7 +2,7 @@
 
 import { create } from "../shared/dom.js";
 import { setText, svg } from "../shared/elements.js";
-import { describeEvent, isAlertEnd } from "../shared/event_text.js";
+import { describeEvent, isAlertEnd, isCrash } from "../shared/event_text.js";
 import { count, dayAndSeconds, dayAndTime, dayOfMonth, momentNear, shortened, timeOfDay, timeZones } from "../shared/format.js";
 
 /**
@@ -23,7 +23,7 @@ const KEY_STEPS = new Map([["ArrowLeft", -1], ["ArrowRight", 1], ["PageDown", -1
 /** Each entry is shown while the chart has an element with its class or marker. */
 const LEGEND = {
   area: { healthy: "Healthy", "partly-healthy": "Changing", registered: "Not healthy", missing: "No history" },
-  marker: { "version-line": "Version", critical: "Critical", warning: "Warning", resolved: "Resolved", action: "Operator action" },
+  marker: { "version-line": "Version", critical: "Critical", warning: "Warning", resolved: "Resolved", crash: "Crash", action: "Operator action" },
 };
 const HINT = "Drag to zoom, or select with Shift and the arrow keys and press Enter.";
 
@@ -284,6 +284,7 @@ function drawVersions(timeline, width) {
 /** @param {EventRow} mark */
 function markerType(mark) {
   if (mark.kind === "self_preservation") return mark.begins ? "warning" : "resolved";
+  if (isCrash(mark.kind, mark.reason)) return "crash";
   if (mark.kind !== "alert") return "action";
   if (isAlertEnd(mark)) return "resolved";
   return mark.alert?.severity === "critical" ? "critical" : "warning";

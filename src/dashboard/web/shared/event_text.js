@@ -32,6 +32,12 @@ export const describeFields = (fields) => fields.map((field) => `${field.name}: 
 export const isAlertEnd = ({ kind, action }) => kind === "alert" && (action === "resolved" || action === "dropped");
 
 /**
+ * Whether a probe removed the instance before its lease had run out.
+ * @type {(kind: string, reason: string | null) => boolean}
+ */
+export const isCrash = (kind, reason) => kind === "expired" && (reason?.startsWith("probe:") ?? false);
+
+/**
  * What happened, without the application, user and reason.
  * @param {EventRow} event
  */
@@ -54,7 +60,7 @@ export const EVENT_KINDS = {
   alert_action: { label: "Acknowledgments and silences", describe: describeAlertAction },
   overdue: { label: "Missing heartbeats", describe: (event) => `missing heartbeats${lastHeartbeat(event)}` },
   heartbeats_resumed: { label: "Heartbeats resumed", describe: () => "resumed heartbeats" },
-  expired: { label: "Expired", describe: (event) => `expired${lastHeartbeat(event)}` },
+  expired: { label: "Expired or crashed", describe: (event) => `${isCrash(event.kind, event.reason) ? "crashed" : "expired"}${lastHeartbeat(event)}` },
   cancelled: { label: "Deregistered", describe: () => "deregistered" },
   registered: { label: "Registered", describe: describeRegistration },
   registered_again: { label: "Registered again", describe: () => "registered again" },

@@ -2,22 +2,22 @@
 
 use clap::Args;
 use hyper::Method;
-use rs_registry_api::changes::{ChangeDetails, ChangeKind, ChangeList, ChangeRow, FieldDiff, HistoryGap};
+use rs_registry_api::changes::{ChangeKind, ChangeList, ChangeRow, FieldDiff, HistoryGap};
 use rs_registry_support::input::{PointInTime, TimeError, format_time, integer_in_range};
 use serde_json::Value;
 
-use super::tables::{describe_author, format_duration};
+use super::tables::{describe_author, describe_expiry, format_duration};
 use super::{GetArgs, RequestSubject, encode_segment, request};
 use crate::cli::admin_client::{AdminClient, parse};
 use crate::cli::{plain, print, print_to_stderr, table};
 
-const HEADER: [&str; 6] = ["time", "ago", "application", "what", "by", "instances"];
+const HEADER: [&str; 5] = ["time", "ago", "application", "instances", "event"];
 /// The most that a node returns.
 const PAGE_ROWS: usize = 200;
 const DEFAULT_LIMIT_WITH_SINCE: usize = 10_000;
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
-#[command(next_help_heading = "Options for changes")]
+#[command(next_help_heading = "Options for events (get changes)")]
 pub(super) struct ChangesArgs {
     /// List events from this time on: a duration such as 12h, or an RFC 3339 time such as 2026-01-31T03:00:00Z
     #[arg(long, value_name = "TIME", value_parser = checked_time)]
@@ -35,7 +35,7 @@ pub(super) struct ChangesArgs {
     #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
     kind: Vec<String>,
 
-    /// List only the changes of this user
+    /// List only the events that this user caused
     #[arg(long, visible_alias = "user", value_name = "USER")]
     who: Option<String>,
 
@@ -106,13 +106,13 @@ fn change_table(list: &ChangeList) -> String {
         rows.insert(rows.partition_point(|(at_ms, _)| *at_ms > gap.to_ms), (gap.to_ms, gap_cells(gap)));
     }
     let mut lines = vec![HEADER.map(str::to_owned)];
-    lines.extend(rows.into_iter().map(|(at_ms, [app, what, by, instances])| {
-        [format_time(at_ms), format_duration(list.now_ms.saturating_sub(at_ms)), app, what, by, instances]
+    lines.extend(rows.into_iter().map(|(at_ms, [app, instances, event])| {
+        [format_time(at_ms), format_duration(list.now_ms.saturating_sub(at_ms)), app, instances, event]
     }));
     table(&lines, "")
 }
 
-fn gap_cells(HistoryGap { from_ms, cause, .. }: &HistoryGap) -> [String; 4] {
+fn gap_cells(HistoryGap { from_ms, cause, .. }: &HistoryGap) -> [String; 3] {
     let cause = match cause.as_str() {
         "snapshot" => "this node caught up from a snapshot",
         "not_recorded" => "this node recorded none",
@@ -123,39 +123,38 @@ fn gap_cells(HistoryGap { from_ms, cause, .. }: &HistoryGap) -> [String; 4] {
     };
     let period =
         if *from_ms == 0 { "before this".to_owned() } else { format!("since {}", format_time(*from_ms)) };
-    [
-        String::new(),
-        format!("GAP: events {period} may be missing; {}", plain(cause)),
-        String::new(),
-        String::new(),
-    ]
+    [String::new(), String::new(), format!("GAP: events {period} may be missing; {}", plain(cause))]
 }
 
-fn change_cells(change: &ChangeRow) -> [String; 4] {
+/// The description comes last, so that a long one does not widen the other rows.
+fn change_cells(change: &ChangeRow) -> [String; 3] {
     let instances = match (change.instances, change.ids.first()) {
         (0, _) | (_, None) => String::new(),
-        (1, Some(id)) => {
-            plain(&change.address.as_ref().map_or(id.clone(), |address| format!("{id} at {address}")))
-        }
+        (1, Some(id)) => plain(id),
         (_, Some(id)) if change.repeats.is_some() => format!("{} and others", plain(id)),
-        (number, Some(id)) => format!("{number}, {} and others", plain(id)),
+        (number, Some(id)) => format!("{} and {} more", plain(id), number - 1),
     };
+    let mut event = plain(&describe(change));
+    if let Some(until_ms) = change.until_ms {
+        event += &format!(" until {}", format_time(until_ms));
+    }
+    let author = describe_author(change.who.as_deref(), change.reason.as_deref());
+    if !author.is_empty() {
+        event += if change.who.is_some() { " by " } else { " " };
+        event += &author;
+    }
+    let earlier = |ms: i64| format_duration(change.at_ms.saturating_sub(ms));
     let count = change.repeats.unwrap_or(change.instances);
     let details = [
-        change.quorum_lost_ms.map(|ms| format!("; lost at {}", format_time(ms))),
-        change.last_heartbeat_ms.map(|ms| format!("; last heartbeat at {}", format_time(ms))),
-        change.until_ms.map(|ms| format!(" until {}", format_time(ms))),
-        (count > 1).then(|| format!(" ({count} times since {})", format_time(change.first_ms))),
+        change.quorum_lost_ms.map(|ms| format!(" after {}", earlier(ms))),
+        change.last_heartbeat_ms.map(|ms| format!("; last heartbeat {} earlier", earlier(ms))),
+        (count > 1).then(|| format!("; {count} times in {}", earlier(change.first_ms))),
     ];
-    [
-        change.app.as_deref().map(plain).unwrap_or_default(),
-        plain(&describe(&change.kind, &change.details)) + &details.into_iter().flatten().collect::<String>(),
-        describe_author(change.who.as_deref(), change.reason.as_deref()),
-        instances,
-    ]
+    event.extend(details.into_iter().flatten());
+    [change.app.as_deref().map(plain).unwrap_or_default(), instances, event]
 }
 
-fn describe(kind: &ChangeKind, details: &ChangeDetails) -> String {
+fn describe(ChangeRow { kind, details, reason, .. }: &ChangeRow) -> String {
     let word = |value: &Option<String>| value.clone().unwrap_or_else(|| "none".to_owned());
     let (old_status, new_status) = details.diff.status.clone().unzip();
     let action = details.action.as_deref().unwrap_or_default().replace(['_'], " ");
@@ -171,7 +170,7 @@ fn describe(kind: &ChangeKind, details: &ChangeDetails) -> String {
         (ChangeKind::QuorumRestored, _) => "quorum restored".to_owned(),
         (ChangeKind::RegisteredAgain, _) => "registered again".to_owned(),
         (ChangeKind::Cancelled, _) => "deregistered".to_owned(),
-        (ChangeKind::Expired, _) => "lease expired".to_owned(),
+        (ChangeKind::Expired, _) => describe_expiry(reason.as_deref()).to_owned(),
         (ChangeKind::TakenOut, _) => "taken out of service".to_owned(),
         (ChangeKind::Drained, _) => "drained".to_owned(),
         (ChangeKind::PutBack, _) if new_status.is_none() => "override removed".to_owned(),
@@ -226,6 +225,10 @@ mod tests {
                 "fields": [{"name": "drain", "former": null, "new": "yes\u{7}"}],
             },
             {
+                "at_ms": 9_800_000, "kind": "expired", "app": "ORDERS", "reason": "probe: connection refused",
+                "last_heartbeat_ms": 9_798_000, "instances": 1, "ids": ["o-4"],
+            },
+            {
                 "at_ms": 0, "kind": "taken_out", "app": "ORDERS", "who": "oncall",
                 "reason": "ticket 4711", "instances": 1, "ids": ["o-1"],
             },
@@ -239,12 +242,13 @@ mod tests {
         assert_eq!(
             text.lines().map(cells).collect::<Vec<_>>(),
             [
-                "time|ago|application|what|by|instances",
+                "time|ago|application|instances|event",
                 "1970-01-01T02:46:39Z|1 s|node 3 is unreachable",
-                "1970-01-01T02:44:40Z|2 min|ORDERS|drain: none -> yes\u{fffd} (3 times since 1970-01-01T02:44:10Z)|3, o-1 and others",
+                "1970-01-01T02:44:40Z|2 min|ORDERS|o-1 and 2 more|drain: none -> yes\u{fffd}; 3 times in 30 s",
+                "1970-01-01T02:43:20Z|3 min|ORDERS|o-4|crashed (probe: connection refused); last heartbeat 2 s earlier",
                 "1970-01-01T00:01:00Z|2 h|GAP: events since 1970-01-01T00:00:01Z may be missing; this node caught up \
                  from a snapshot",
-                "1970-01-01T00:00:00Z|2 h|ORDERS|taken out of service|oncall (ticket 4711)|o-1",
+                "1970-01-01T00:00:00Z|2 h|ORDERS|o-1|taken out of service by oncall (ticket 4711)",
             ]
         );
     }

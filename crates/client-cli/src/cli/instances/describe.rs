@@ -13,7 +13,7 @@ use rs_registry_api::instances::{
 use rs_registry_support::input::format_time;
 use serde_json::{Value, json};
 
-use super::tables::{describe_author, format_duration};
+use super::tables::{describe_author, describe_expiry, format_duration};
 use super::{ReadSource, encode_segment, not_found_message, provisional};
 use crate::cli::admin_client::{AdminClient, parse};
 use crate::cli::nodes::NodesArgs;
@@ -230,7 +230,7 @@ fn event_table(history: &InstanceHistory) -> String {
 fn describe_event(event: &InstanceEvent) -> String {
     let diff = &event.diff;
     let what = match (event.what.as_str(), &diff.status, &diff.overridden) {
-        ("expired", ..) => "lease expired".to_owned(),
+        ("expired", ..) => describe_expiry(event.reason.as_deref()).to_owned(),
         ("cancelled", ..) => "deregistered".to_owned(),
         (_, Some((old, new)), _) if old != new => format!("{old} -> {new}"),
         (_, _, Some((old, Some(new)))) if old.as_ref() != Some(new) => format!("override {new}"),

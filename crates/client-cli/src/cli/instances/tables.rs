@@ -12,6 +12,11 @@ pub(super) fn describe_author(who: Option<&str>, reason: Option<&str>) -> String
     plain(&format!("{}{reason}", who.unwrap_or_default())).trim_start().to_owned()
 }
 
+/// Describes the end of a lease. With a probe's reason, the lease had not run out.
+pub(super) fn describe_expiry(reason: Option<&str>) -> &'static str {
+    if reason.is_some_and(|reason| reason.starts_with("probe:")) { "crashed" } else { "lease expired" }
+}
+
 /// Formats a duration in its largest useful unit.
 pub(crate) fn format_duration(ms: i64) -> String {
     let seconds = ms.max(0) / 1000;
