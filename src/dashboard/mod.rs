@@ -18,5 +18,5 @@ pub(crate) use changes::{ChangesQuery, changes};
 pub(crate) use detail::{detail, detail_at_change, instance_history};
 pub(crate) use instance_list::{InstanceQuery, list_instances};
 pub(crate) use override_list::override_list;
-pub(crate) use rates::{CounterTotals, HealthyTrend, RateHistory, cluster_summary};
+pub(crate) use rates::{CounterTotals, HealthyTrend, RateHistory, RateWindow, cluster_summary};
 pub(crate) use timeline::{CurrentInstances, timeline, timeline_period};

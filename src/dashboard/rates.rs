@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rs_registry_api::dashboard::{ClusterSummary, Rates};
 use rs_registry_support::metrics::{Metrics, RouteLabel};
+use tokio::time::Instant;
 
 use crate::alerting::{Alert, AlertKind};
 use crate::raft::NodeId;
@@ -22,6 +23,8 @@ const READ_ROUTES: [RouteLabel; 7] = [
 
 /// Number of past samples sent to a newly opened dashboard.
 const MAX_SAMPLES: usize = 120;
+/// The default heartbeat interval. Over less time, the rates of a small fleet alternate between zero and a peak.
+const RATE_WINDOW: Duration = Duration::from_secs(30);
 
 /// Cumulative counters since node startup.
 #[derive(Debug, Clone, Copy)]
@@ -33,6 +36,22 @@ pub(crate) struct CounterTotals {
     reads: u64,
     commits: u64,
     commit_seconds: f64,
+}
+
+/// The counters of the last [`RATE_WINDOW`], oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct RateWindow(VecDeque<(Instant, CounterTotals)>);
+
+impl RateWindow {
+    /// Adds a sample, and returns the average rates up to it.
+    pub(crate) fn advance(&mut self, totals: CounterTotals, now: Instant) -> Rates {
+        while self.0.get(1).is_some_and(|(at, _)| now.duration_since(*at) >= RATE_WINDOW) {
+            self.0.pop_front();
+        }
+        let (since, oldest) = self.0.front().copied().unwrap_or((now, totals));
+        self.0.push_back((now, totals));
+        totals.rates_since(&oldest, now.duration_since(since))
+    }
 }
 
 /// Recent rate samples, oldest first.
@@ -54,7 +73,7 @@ impl CounterTotals {
         }
     }
 
-    pub(crate) fn rates_since(&self, previous: &Self, elapsed: Duration) -> Rates {
+    fn rates_since(&self, previous: &Self, elapsed: Duration) -> Rates {
         let seconds = elapsed.as_secs_f64().max(f64::EPSILON);
         let rate = |previous: u64, current: u64| rounded(current.saturating_sub(previous) as f64 / seconds);
         let commits = self.commits.saturating_sub(previous.commits);
@@ -150,6 +169,21 @@ mod tests {
         let totals = CounterTotals::from_metrics(&metrics);
         let idle = totals.rates_since(&totals, Duration::from_secs(1));
         assert_eq!(idle.commit_ms, None);
+    }
+
+    #[test]
+    fn fleet_that_renews_together_has_a_steady_rate() {
+        let metrics = Metrics::default();
+        let mut window = RateWindow::default();
+        let start = Instant::now();
+        for second in 0..100 {
+            if second % 30 == 7 {
+                metrics.applied.renewals.inc_by(60);
+            }
+            let rates =
+                window.advance(CounterTotals::from_metrics(&metrics), start + Duration::from_secs(second));
+            assert!(second < 30 || rates.renewals == 2.0, "{} after {second} s", rates.renewals);
+        }
     }
 
     #[test]

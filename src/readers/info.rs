@@ -12,7 +12,7 @@ use super::{ReadRequester, ReaderId};
 
 /// Maximum stored length of the names in one interest.
 const MAX_NAMES_BYTES: usize = 512;
-/// Maximum number of applications in a display name. A single host can run hundreds.
+/// Maximum number of applications in a display name. With more at one address, the agent says more.
 const MAX_NAMED_APPLICATIONS: usize = 2;
 
 /// The part of the registry that a client reads.
@@ -128,18 +128,17 @@ impl ReaderInfo {
         })
     }
 
-    /// A display name: `BILLING (10.0.0.7)` if instances are registered at the reader's address, otherwise
-    /// the address and agent.
+    /// A display name: `BILLING (10.0.0.7)` if one or two applications are registered at the reader's address,
+    /// otherwise the address and agent.
     pub fn name(&self) -> String {
         let mut apps: Vec<&str> = self.instances.iter().map(|key| key.app.as_str()).collect();
         apps.dedup();
-        match (apps.is_empty(), self.agent.is_empty()) {
-            (false, _) if apps.len() > MAX_NAMED_APPLICATIONS => {
-                format!("{} and {} more ({})", apps[0], apps.len() - 1, self.address)
-            }
-            (false, _) => format!("{} ({})", apps.join(", "), self.address),
-            (true, false) => format!("{} ({})", self.address, self.agent),
-            (true, true) => self.address.to_string(),
+        if (1..=MAX_NAMED_APPLICATIONS).contains(&apps.len()) {
+            format!("{} ({})", apps.join(", "), self.address)
+        } else if self.agent.is_empty() {
+            self.address.to_string()
+        } else {
+            format!("{} ({})", self.address, self.agent)
         }
     }
 }

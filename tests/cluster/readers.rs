@@ -197,7 +197,7 @@ fn get_readers_lists_the_callers_that_a_drain_waits_for() {
         run_ok(&["get", "readers", "orders", "--json", "--urls", &url]).parse().expect("JSON");
     assert_eq!(agents(&listed["readers"]), ["delta", "full", "named", "vip"]);
     assert_eq!(listed["total"], 4);
-    assert_eq!(listed["readers"][0]["name"], "BILLING and 2 more (127.0.0.1)");
+    assert_eq!(listed["readers"][0]["name"], "127.0.0.1 (delta)");
 
     let response = drain(&orders, "&timeout=100ms&settle=0s").expect(addrs[2]).value();
     assert_eq!(agents(&response["behind"]), agents(&listed["readers"]), "{response}");

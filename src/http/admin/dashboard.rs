@@ -32,7 +32,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 use crate::auth::audit::Requester;
 use crate::auth::{AuthVersion, IdentitySource, Principal, Role};
 use crate::dashboard::{
-    ASSETS, CounterTotals, HealthyTrend, RateHistory, cluster_summary, inline_script_hash,
+    ASSETS, CounterTotals, HealthyTrend, RateHistory, RateWindow, cluster_summary, inline_script_hash,
 };
 use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary};
 use crate::http::admin::{cluster, health_checks, sign_in};
@@ -126,15 +126,14 @@ pub async fn send_dashboard_events(state: Arc<AppState>) {
     let mut ticks = interval(TICK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let metrics = state.metrics.clone();
-    let (mut previous_totals, mut previous_tick) =
-        (CounterTotals::from_metrics(&metrics), ticks.tick().await);
-    let mut next_trend_sample = previous_tick + HealthyTrend::SAMPLE_INTERVAL;
+    let start = ticks.tick().await;
+    let mut window = RateWindow::default();
+    window.advance(CounterTotals::from_metrics(&metrics), start);
+    let mut next_trend_sample = start + HealthyTrend::SAMPLE_INTERVAL;
     loop {
         let now = ticks.tick().await;
-        let totals = CounterTotals::from_metrics(&metrics);
-        let rates =
-            state.operators.dashboard_feed.add(totals.rates_since(&previous_totals, now - previous_tick));
-        (previous_totals, previous_tick) = (totals, now);
+        let rates = window.advance(CounterTotals::from_metrics(&metrics), now);
+        state.operators.dashboard_feed.add(rates);
         if now >= next_trend_sample {
             next_trend_sample += HealthyTrend::SAMPLE_INTERVAL;
             sample_healthy_instances(&state).await;
@@ -360,9 +359,8 @@ impl DashboardFeed {
         self.latest.send_replace(FeedState::Closed);
     }
 
-    pub fn add(&self, rates: Rates) -> Rates {
+    pub fn add(&self, rates: Rates) {
         lock(&self.series).add(rates);
-        rates
     }
 
     pub fn series(&self) -> Vec<Rates> {

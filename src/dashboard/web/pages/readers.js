@@ -22,11 +22,17 @@ class ReaderRow {
   #cells = COLUMNS.map((label) => element("td", { data: { label } }));
   element = element("tr", {}, element("td", { data: { label: "Client" } }, this.#name), ...this.#cells);
 
-  show(reader) {
-    setText(this.#name, reader.name);
-    const every = reader.interval_ms === null ? "fetched once" : span(reader.interval_ms);
-    const has = reader.index >= newest ? "yes" : "no";
-    const texts = [interests(reader), every, `${span(reader.read_ms_ago)} ago`, has, `${reader.node_id}`];
+  /** `group` has the callers that differ only in their timing and node. */
+  show(group) {
+    const [reader] = group;
+    setText(this.#name, group.length > 1 ? `${reader.name} × ${count(group.length)}` : reader.name);
+    const intervals = group.map((each) => each.interval_ms).filter((ms) => ms !== null);
+    const every = intervals.length === 0 ? "not known yet" : span(Math.max(...intervals));
+    const current = group.filter((each) => each.index >= newest).length;
+    const has = { 0: "no", [group.length]: "yes" }[current] ?? `${count(current)} of ${count(group.length)}`;
+    const latest = Math.min(...group.map((each) => each.read_ms_ago));
+    const nodes = [...new Set(group.map((each) => each.node_id))].sort((one, other) => one - other);
+    const texts = [interests(reader), every, `${span(latest)} ago`, has, nodes.join(", ")];
     this.#cells.forEach((cell, place) => setText(cell, texts[place]));
   }
 }
@@ -36,8 +42,9 @@ function interests({ reads_everything: everything, applications, vips }) {
 }
 
 function show({ readers, total, unanswered }) {
-  const shown = readers.slice(0, MOST);
-  rows.show(shown.map((reader) => [`${reader.node_id} ${reader.id}`, reader]));
+  const groups = [...Map.groupBy(readers, (reader) => `${reader.name} ${interests(reader)}`)].slice(0, MOST);
+  rows.show(groups);
+  const shown = groups.flatMap(([, group]) => group);
   const more = total > shown.length ? [`${count(shown.length)} listed and ${count(total - shown.length)} more`] : [];
   const missing = unanswered.map((node) => `node ${node.node_id} did not report its clients`);
   setText(byId("readers-summary"), [plural(total, "client", "clients"), ...more, ...missing].join("; "));

@@ -123,10 +123,17 @@ function log(id, node, cluster) {
   // Without a leader a node does not know what the others have written.
   if (cluster.leader_id === null) return "unknown";
   if (id === cluster.node_id) return behind(cluster.committed_index - cluster.applied_index);
-  if (node.matched_index === undefined) return `see node ${cluster.leader_id}`;
+  if (node.matched_index === undefined) return reportedLog(node, cluster);
   if (node.matched_index === null) return "unknown";
   const entries = cluster.last_log_index - node.matched_index;
   return entries <= 0 && isSilent(node) ? "unknown" : behind(entries);
+}
+
+/** A follower polls all nodes at the same time, so it can compare a node's report with the leader's. */
+function reportedLog(node, cluster) {
+  const leader = cluster.nodes[cluster.leader_id];
+  if (isSilent(node) || !node.standing || !leader?.standing) return "unknown";
+  return behind(leader.standing.committed_index - node.standing.last_log_index);
 }
 
 const behind = (entries) => (entries > 0 ? `${plural(entries, "entry", "entries")} behind` : "up to date");
@@ -135,9 +142,11 @@ function answered(id, node, cluster) {
   if (id === cluster.node_id) return cluster.leader_id === id ? "" : `leader contact ${ago(cluster.last_contact_ms)}`;
   if (node.answered_ms_ago === undefined) {
     if (node.reached === undefined) return "";
-    return node.reached ? "reachable from this node" : "unreachable from this node";
+    if (!node.reached) return "unreachable from this node";
+    const reachedByLeader = cluster.nodes[cluster.leader_id]?.standing?.reached;
+    return id === cluster.leader_id || (reachedByLeader?.includes(id) ?? true) ? "responding" : "unreachable from the leader";
   }
-  if (node.answered_ms_ago === null) return "never";
+  if (node.answered_ms_ago === null) return "not since the election";
   return isSilent(node) ? `no response for ${span(node.answered_ms_ago)}` : ago(node.answered_ms_ago);
 }
 
