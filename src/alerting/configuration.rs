@@ -140,7 +140,7 @@ fn undiscoverable(app: &ScannedApplication<'_>, is_distributed: bool) -> Option<
         AlertKind::Undiscoverable,
         Severity::Warning,
         app.name,
-        "has instances that clients cannot reach",
+        "has instances that callers cannot reach",
     );
     let since_ms = app.instances.iter().map(|it| it.registration().lease.registered_ms).max();
     Some(

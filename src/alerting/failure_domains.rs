@@ -374,7 +374,7 @@ impl<'s> FailureDomains<'s> {
     fn outage(&self, alert: Alert, domain: &Domain<'_>, details: &str, next_step: &str) -> Alert {
         let until_ms = self.held_until_ms(domain.instances.iter().copied());
         let held = if until_ms.is_some() {
-            " Self-preservation keeps overdue instances listed, so clients still call them."
+            " Self-preservation keeps overdue instances listed, so callers still use them."
         } else {
             ""
         };
@@ -582,7 +582,7 @@ fn explain_self_preservation(
     held: &[&ScannedInstance<'_>],
     zones: &BTreeMap<&str, Domain<'_>>,
 ) -> (String, String) {
-    let consequence = "They stay listed, so clients still call them.";
+    let consequence = "They stay listed, so callers still use them.";
     let cleanup = "`rs-registry get holds` lists the instances; deregister those that you know are dead.";
     let main_zone = if zones.len() > 1 { main_zone(held) } else { None };
     let Some((zone, in_zone)) = main_zone else {

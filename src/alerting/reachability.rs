@@ -73,7 +73,7 @@ pub(crate) fn warnings(
     }
     let has_no_port = |scanned: &&&ScannedInstance<'_>| scanned.summary.endpoint().port.is_none();
     add_warning(routable.iter().filter(has_no_port).copied().collect(), true, &|number| {
-        format!("Clients cannot call {number} instances: the port is disabled or invalid.")
+        format!("Callers cannot use {number} instances: the port is disabled or invalid.")
     });
     if is_distributed {
         add_warning(
@@ -83,7 +83,7 @@ pub(crate) fn warnings(
         );
     }
     let unknown = scanned.iter().filter(|scanned| scanned.health == InstanceHealth::Unknown).collect();
-    add_warning(unknown, false, &|_| "Some instances have status UNKNOWN, so clients skip them.".to_owned());
+    add_warning(unknown, false, &|_| "Some instances have status UNKNOWN, so callers skip them.".to_owned());
     warnings
 }
 

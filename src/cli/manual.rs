@@ -267,7 +267,7 @@ const EXAMPLES: [(&str, &[Example]); 44] = [
             ("show one instance as Eureka JSON", "rs-registry get ORDERS orders-1 -o json"),
             ("list the nodes of the cluster", "rs-registry get nodes"),
             ("fail if an alert needs attention", "rs-registry get alerts --exit-code"),
-            ("list recent changes and who made them", "rs-registry get changes"),
+            ("list recent events and who caused them", "rs-registry get changes"),
         ],
     ),
     ("describe", &[("show when and why orders-1 is or was removed", "rs-registry describe ORDERS orders-1")]),

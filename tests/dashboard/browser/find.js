@@ -78,7 +78,7 @@ await browse(async (page) => {
   await seen(page, "#served li", "billing by VIP: 3");
   await seen(page, "#application-latest tbody tr", "registered with version 4.1.0");
   await page.click("#tab-clients");
-  await seen(page, "#application-readers", "No clients fetch this application.");
+  await seen(page, "#application-readers", "No callers fetch this application.");
   await accessible(page);
   await page.click("#matrix button");
   await seen(page, "#selection", "1 selected");

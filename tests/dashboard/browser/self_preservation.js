@@ -6,7 +6,7 @@ await browse(async (page) => {
   await seen(page, "#counts", "Missing heartbeats 2");
   await showInfo(page);
   await seen(page, "#alerts li", "6 of 8 instances healthy 2 missing heartbeats.");
-  await seen(page, "#alerts li", "QUIET is in self-preservation 2 instances stopped renewing together. They stay listed, so clients still call them.");
+  await seen(page, "#alerts li", "QUIET is in self-preservation 2 instances stopped renewing together. They stay listed, so callers still use them.");
   await go(page, "#cluster");
   await seen(page, "#preservation", "Self-preservation is active: 2 leases retained in QUIET since");
   await seen(page, "#preservation", "A lease is retained for at most 10 min past its expiry.");
@@ -30,7 +30,7 @@ await browse(async (page) => {
 
   // Whoever knows that its process is dead need not wait.
   await page.evaluate(() => [...document.querySelectorAll("#detail .actions button")].find(({ textContent }) => textContent === "Deregister").click());
-  await seen(page, "#confirm-text", "quiet-1 of QUIET. Clients stop calling it");
+  await seen(page, "#confirm-text", "quiet-1 of QUIET. Callers stop using it");
   await page.click("#confirm-yes");
   await seen(page, "#detail .notice:not([hidden])", "This instance is not registered");
 }, { expected: ["status of 404"] });

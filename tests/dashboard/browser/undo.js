@@ -213,12 +213,12 @@ async function aDrainStaysInSight(page) {
   await click(page, "#detail", "Drain");
   await click(page, "#confirm", "Drain");
   await isClosed(page, "#detail");
-  await seen(page, "#progress", `${id("orders", 3)}: all clients are up to date`);
+  await seen(page, "#progress", `${id("orders", 3)}: all callers are up to date`);
   await seen(page, "#selection", "1 selected");
   await click(page, "#selection", "Take out of service");
   await click(page, "#confirm", "Take out of service");
   await seen(page, "#progress", `${id("orders", 1)} is out of service.`);
-  await seen(page, "#progress", `${id("orders", 3)}: all clients are up to date`);
+  await seen(page, "#progress", `${id("orders", 3)}: all callers are up to date`);
   await page.waitForSelector("#selection[hidden]");
   await picture(page, "bars");
 }
@@ -239,7 +239,7 @@ async function tabsLeaveEachOtherRoom(page, browser) {
 
   // The first tab still follows a drain.
   await go(other, "#app=PAYMENTS");
-  for (const [number, place, text] of [[1, "#progress", "all clients are up to date"], [2, "#confirm [role=alert]", "A browser can watch at most 2 drains."]]) {
+  for (const [number, place, text] of [[1, "#progress", "all callers are up to date"], [2, "#confirm [role=alert]", "A browser can watch at most 2 drains."]]) {
     await seen(other, "#rows a", `payments-${number}`);
     await openInstance(other, id("payments", number));
     await seen(other, "#detail .actions", "Drain");

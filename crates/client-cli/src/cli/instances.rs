@@ -30,14 +30,14 @@ use super::nodes::NodesArgs;
 use super::output::OutputArgs;
 use super::{alerts, cluster, print, print_to_stderr};
 
-/// List applications, instances, nodes, alerts, readers, changes, overrides or lanes
+/// List applications, instances, nodes, alerts, callers, events, overrides or lanes
 #[derive(Debug, Args)]
 pub struct GetArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// An application name, or one of: apps, instances, nodes, alerts, readers, changes, overrides, holds, provisional,
-    /// lanes, troubles (alerts in the older format). Write a name in uppercase if it matches one of these
+    /// An application name, or one of: apps, instances, nodes, alerts, readers (callers), changes (events), overrides, holds,
+    /// provisional, lanes, troubles (alerts in the older format). Write a name in uppercase if it matches one of these
     app: Option<String>,
 
     /// Instance ID to show; for readers, the application whose drain would wait for them; for the other
@@ -167,7 +167,7 @@ async fn get_readers(client: &AdminClient, args: &GetArgs) -> anyhow::Result<()>
     let body = match request(client, Method::GET, &path("callers_of"), RequestSubject::Nodes).await {
         Err(error) if format!("{error:#}").contains("unknown parameter \"callers_of\"") => {
             print_to_stderr(
-                "warning: the node runs an older version, which omits readers of the whole registry; run \
+                "warning: the node runs an older version, which omits callers that fetch the whole registry; run \
                  `rs-registry get readers` to list them",
             );
             request(client, Method::GET, &path("name"), RequestSubject::Nodes).await?
@@ -349,8 +349,10 @@ pub(crate) fn no_instance<'k>(app: &str, instance: &str, ids: impl IntoIterator<
 }
 
 fn no_application<'k>(app: &str, names: impl IntoIterator<Item = &'k str>) -> String {
-    if app == "events" {
-        return "application events not found; to list events, run `rs-registry get changes`".to_owned();
+    if let Some((_, list)) =
+        [("events", "changes"), ("callers", "readers")].iter().find(|(word, _)| *word == app)
+    {
+        return format!("application {app} not found; to list {app}, run `rs-registry get {list}`");
     }
     // The overview also lists applications that have an alert but no instances.
     let others = names.into_iter().filter(|name| !name.eq_ignore_ascii_case(app));

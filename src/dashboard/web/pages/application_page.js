@@ -281,13 +281,13 @@ export class ApplicationPage {
   #showClients({ readers, total, unanswered }) {
     const listed = readers.slice(0, MAX_LISTED_CLIENTS);
     this.#clients.show(listed.map((client) => Object.entries({
-      Client: client.name,
+      Caller: client.name,
       Fetches: client.reads_everything ? "full registry" : "by name or VIP",
       Interval: client.interval_ms === null ? "–" : span(client.interval_ms),
       "Last fetch": `${span(client.read_ms_ago)} ago`,
     }).map(([label, text]) => create("td", { data: { label } }, text))));
-    const summary = total === 0 ? "No clients fetch this application." : `${plural(listed.length, "client", "clients")}${andMore(total - listed.length)}.`;
-    setText(required("application-readers"), [summary, ...unanswered.map((node) => `Node ${node.node_id} did not report its clients.`)].join(" "));
+    const summary = total === 0 ? "No callers fetch this application." : `${plural(listed.length, "caller", "callers")}${andMore(total - listed.length)}.`;
+    setText(required("application-readers"), [summary, ...unanswered.map((node) => `Node ${node.node_id} did not report its callers.`)].join(" "));
   }
 }
 

@@ -20,7 +20,7 @@ export function tick(state) {
 class ReaderRow {
   #name = element("strong", {});
   #cells = COLUMNS.map((label) => element("td", { data: { label } }));
-  element = element("tr", {}, element("td", { data: { label: "Client" } }, this.#name), ...this.#cells);
+  element = element("tr", {}, element("td", { data: { label: "Caller" } }, this.#name), ...this.#cells);
 
   /** `group` has the callers that differ only in their timing and node. */
   show(group) {
@@ -46,8 +46,8 @@ function show({ readers, total, unanswered }) {
   rows.show(groups);
   const shown = groups.flatMap(([, group]) => group);
   const more = total > shown.length ? [`${count(shown.length)} listed and ${count(total - shown.length)} more`] : [];
-  const missing = unanswered.map((node) => `node ${node.node_id} did not report its clients`);
-  setText(byId("readers-summary"), [plural(total, "client", "clients"), ...more, ...missing].join("; "));
+  const missing = unanswered.map((node) => `node ${node.node_id} did not report its callers`);
+  setText(byId("readers-summary"), [plural(total, "caller", "callers"), ...more, ...missing].join("; "));
 }
 
 function showFailure(failure) {

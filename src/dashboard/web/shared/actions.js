@@ -27,7 +27,7 @@ const KINDS = {
     undone: "back in service",
     text(isOne) {
       const restart = format >= FORMAT_WITH_KEPT_OVERRIDES ? "survives a restart" : "ends with a restart";
-      return `Clients that honor the status stop calling ${isOne ? "it" : "them"} after their next registry fetch. The override ${restart} of the instance.`;
+      return `Callers that honor the status stop using ${isOne ? "it" : "them"} after their next registry fetch. The override ${restart} of the instance.`;
     },
     others: (number) => `${plural(number, "other is", "others are")} already out of service.`,
     /** The override that the instances then have. */
@@ -38,7 +38,7 @@ const KINDS = {
     title: "Drain before shutdown?",
     action: "Drain",
     text: (isOne) =>
-      `Clients that honor the status stop calling ${isOne ? "it" : "them"}. This page shows which clients still have a stale registry. ${isOne ? "It" : "Each"} returns to service when a new process registers.`,
+      `Callers that honor the status stop using ${isOne ? "it" : "them"}. This page shows which callers still have a stale registry. ${isOne ? "It" : "Each"} returns to service when a new process registers.`,
   },
   back: {
     title: "Return to service?",
@@ -159,7 +159,7 @@ export function askToRemove(instance) {
   question({
     title: "Deregister instance?",
     about: nameOf(instance),
-    text: "Clients stop calling it after their next registry fetch. If the process is still running, it registers again with its next heartbeat.",
+    text: "Callers stop using it after their next registry fetch. If the process is still running, it registers again with its next heartbeat.",
     parts: [asCommand(new Copyable().show(`curl -X DELETE ${quoted(base() + pathOf(instance))}`))],
     action: "Deregister",
     act: async () => writeDenial([instance]) || send("DELETE", pathOf(instance)),

@@ -48,7 +48,7 @@ export async function drain(instances, reason, { isWanted, onBegin, onEnd }) {
     body = answer.body;
     const progress = new Progress({ isKept: true });
     const what = instances.length === 1 ? instances[0].id : plural(instances.length, "instance", "instances");
-    progress.show(`${what}: checking clients…`);
+    progress.show(`${what}: checking callers…`);
     const lines = body.pipeThrough(new TextDecoderStream()).getReader();
     // The connection is free again for another drain. The instances stay out of service.
     progress.onClose(() => lines.cancel().catch(() => {}));
@@ -126,15 +126,15 @@ function described({ name, agent, read_ms_ago: ago, is_connected: isConnected })
 function stateOf({ state, behind_count: behind = 0, silent_nodes: silent = [], left_ms: left = 0, advice = "" }) {
   switch (state) {
     case "waiting": {
-      const nodes = silent.map(({ node_id: id }) => `node ${id} did not report its clients`);
-      const what = [...(behind > 0 ? [`${plural(behind, "client still has", "clients still have")} a stale registry`] : []), ...nodes];
-      return what.length > 0 ? `${what.join("; ")}. ${advice}` : "checking clients…";
+      const nodes = silent.map(({ node_id: id }) => `node ${id} did not report its callers`);
+      const what = [...(behind > 0 ? [`${plural(behind, "caller still has", "callers still have")} a stale registry`] : []), ...nodes];
+      return what.length > 0 ? `${what.join("; ")}. ${advice}` : "checking callers…";
     }
-    case "settling": return `all clients are up to date; waiting ${span(left)} for client-side caches.`;
+    case "settling": return `all callers are up to date; waiting ${span(left)} for client-side caches.`;
     case "drained": return "drained; every client has fetched the change.";
-    case "timed_out": return `not safe to stop yet: ${plural(behind, "client did", "clients did")} not fetch the registry in time. ${advice}`;
+    case "timed_out": return `not safe to stop yet: ${plural(behind, "caller did", "callers did")} not fetch the registry in time. ${advice}`;
     case "back_in_service": return "returned to service.";
     case "node_stops": return "this node is shutting down. Drain again on another node.";
-    default: return "connection lost. The override remains; drain again to see which clients are stale.";
+    default: return "connection lost. The override remains; drain again to see which callers are stale.";
   }
 }

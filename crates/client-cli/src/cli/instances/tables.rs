@@ -119,7 +119,7 @@ fn override_row(entry: &OverrideRow, now_ms: i64) -> [String; 6] {
     ]
 }
 
-const READER_HEADER: [&str; 6] = ["reader", "reads", "every", "last", "has index", "node"];
+const READER_HEADER: [&str; 6] = ["caller", "reads", "every", "last", "has index", "node"];
 
 /// Formats an `/api/readers` response, with a line for each node that did not report its readers.
 pub(crate) fn reader_table(ReaderList { readers, total, unresponsive, .. }: &ReaderList) -> String {
@@ -132,7 +132,7 @@ pub(crate) fn reader_table(ReaderList { readers, total, unresponsive, .. }: &Rea
     }
     for node in unresponsive {
         let reason = if node.is_older_version {
-            "runs an older version that does not track readers"
+            "runs an older version that does not track callers"
         } else {
             "is not responding"
         };
@@ -250,11 +250,11 @@ mod tests {
         let response = json!({"readers": [billing, other], "total": 5, "unanswered": unresponsive});
         assert_eq!(
             reader_table(&response),
-            "reader              reads            every  last       has index  node\n\
+            "caller              reads            every  last       has index  node\n\
              BILLING (10.0.0.7)  everything       30 s   1.2 s ago  17         1\n\
              10.0.0.8 (curl)     ORDERS, VIP pay  ?      20 s ago   none       2\n\
              and 3 more\n\
-             node 3 runs an older version that does not track readers\n\
+             node 3 runs an older version that does not track callers\n\
              node 4 is not responding\n"
         );
     }
