@@ -163,9 +163,9 @@ follow install.md "Verify the cluster" 1
 ssh node1 systemctl is-enabled rs-registry
 first_pid=$(ssh node1 systemctl show --property MainPID rs-registry)
 
-JAVA_HOME=$(dirname "$(dirname "$(realpath "$(type -P java)")")")
+unset JAVA_HOME
 REGISTRY_PASSWORD=$(cat operator/apps.password)
-export JAVA_HOME REGISTRY_PASSWORD
+export REGISTRY_PASSWORD
 ln -s "$root/target/gameday/clients/application/clients.jar" app.jar
 follow install.md "Connect a Spring application" 1
 eventually rs-registry get ORDERS orders-1

@@ -27,6 +27,9 @@ pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String
     // The chart's notes have the checks and the client settings for its pods.
     if !matches!(outcome.deployment, Deployment::Kubernetes { .. }) {
         paragraphs.push(cluster_commands(outcome));
+        if outcome.operation == Operation::Create {
+            paragraphs.extend(dashboard(outcome));
+        }
         if outcome.operation != Operation::Renew {
             paragraphs.push(spring_properties(outcome));
         }
@@ -37,7 +40,8 @@ pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String
     }
     let changes_trust = matches!(request.rotation, Some(RotationStep::Add | RotationStep::RemoveOld));
     if outcome.operation == Operation::Create || changes_trust {
-        paragraphs.push(jvm_trust(&outcome.operator_dir.join(CA_FILE)));
+        let has_two_cas = request.rotation == Some(RotationStep::Add);
+        paragraphs.push(jvm_trust(&outcome.operator_dir.join(CA_FILE), has_two_cas));
     }
     if outcome.operation == Operation::Create || request.probe_networks.is_some() {
         paragraphs.push(probes(request, outcome));
@@ -159,6 +163,16 @@ fn cluster_commands(outcome: &InitOutcome) -> String {
     format!("{introduction}:\n\n  {}", commands.join(" &&\n  "))
 }
 
+fn dashboard(outcome: &InitOutcome) -> Option<String> {
+    Some(format!(
+        "Open the dashboard at https://{}/, and sign in as admin with the password in {}.\n\
+         Your browser shows a warning until it trusts {}.",
+        outcome.client_addrs.first()?,
+        shell_word(&outcome.operator_dir.join("admin.password")),
+        shell_word(&outcome.operator_dir.join(CA_FILE)),
+    ))
+}
+
 fn spring_properties(outcome: &InitOutcome) -> String {
     format!(
         "For Spring clients, set REGISTRY_PASSWORD to the contents of {}, and copy\n\
@@ -201,14 +215,23 @@ fn probes(request: &InitRequest, outcome: &InitOutcome) -> String {
 }
 
 /// `keytool` imports one certificate at a time, and `cp` would keep the mode of a read-only `cacerts`.
-fn jvm_trust(ca_file: &Path) -> String {
+fn jvm_trust(ca_file: &Path, has_two_cas: bool) -> String {
+    const IMPORT: &str =
+        "keytool -importcert -noprompt -keystore trust.jks -storepass changeit -alias rs-registry";
     let ca_file = shell_word(ca_file);
+    let import = if has_two_cas {
+        format!(
+            r"awk -v add='{IMPORT}-' \
+    '/-BEGIN/ {{cmd = add NR}} /-BEGIN/,/-END/ {{print | cmd}} /-END/ && close(cmd) {{exit 1}}' {ca_file}"
+        )
+    } else {
+        format!("{IMPORT} -file {ca_file}")
+    };
     format!(
         r#"To make a JVM trust the CA, in addition to the public ones:
 
-  cat "$JAVA_HOME/lib/security/cacerts" > trust.jks &&
-  awk -v add='keytool -importcert -noprompt -keystore trust.jks -storepass changeit -alias rs-registry-' \
-    '/-BEGIN/ {{cmd = add NR}} /-BEGIN/,/-END/ {{print | cmd}} /-END/ && close(cmd) {{exit 1}}' {ca_file} &&
+  cat "$(java -XshowSettings:properties -version 2>&1 | sed -n 's/^ *java.home = //p')/lib/security/cacerts" > trust.jks &&
+  {import} &&
   java -Djavax.net.ssl.trustStore=trust.jks -Djavax.net.ssl.trustStorePassword=changeit -jar app.jar"#
     )
 }

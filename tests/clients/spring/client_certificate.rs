@@ -94,9 +94,9 @@ pub(super) fn tls_settings(dir: &Path, server_ca: &TestCa, client_ca: &TestCa) -
     let (_, recipe) = MANUAL.split_once("## Spring with a client certificate").expect("the recipe");
     let block =
         |fence: &str| recipe.split("```").find_map(|block| block.strip_prefix(fence)).expect("a code block");
-    let java_home = r#"JAVA_HOME=$(dirname "$(dirname "$(realpath "$(command -v java)")")")"#;
-    let script = format!("{java_home}\n{}", block("sh\n"));
-    let output = Command::new("sh").args(["-ec", &script]).current_dir(dir).output().expect("run sh");
+    let mut shell = Command::new("sh");
+    let output =
+        shell.args(["-ec", block("sh\n")]).env_remove("JAVA_HOME").current_dir(dir).output().expect("run sh");
     assert!(output.status.success(), "{output:?}");
     let properties = block("properties\n").replace("/etc/orders", &dir.display().to_string());
     properties.lines().map(|property| format!("-D{property}")).collect()
