@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use rs_registry_client_cli::cli::admin_client::MAX_BACKUP_BYTES;
 use rs_registry_client_cli::cli::cluster::node_id;
@@ -21,7 +21,7 @@ use super::nodes::NodesArgs;
 use super::output::OutputArgs;
 use super::{load_node_config, print_to_stderr};
 use crate::alerting::plural;
-use crate::config::{InitialCluster, check_cluster_name};
+use crate::config::{Config, ConfigFlags, InitialCluster, check_cluster_name, process_env_vars};
 use crate::node::{self, RestoreTarget};
 use crate::storage::{Backup, read_backup};
 
@@ -266,6 +266,12 @@ fn format_time(epoch_ms: i64) -> String {
 /// Run this once per node, with the same file, cluster name and initial cluster. Then start the nodes with
 /// rs-registry serve and the same settings. The new cluster can have any size, node IDs and addresses.
 #[derive(Debug, Args)]
+#[command(
+    group = any_of("members", &["initial_cluster", "config"]),
+    group = any_of("identity", &["node_id", "config"]),
+    group = any_of("directory", &["data_dir", "config"]),
+    group = any_of("name", &["cluster_name", "same_name", "config"])
+)]
 pub(crate) struct RestoreArgs {
     /// Backup file
     #[arg(long = "in", value_name = "FILE")]
@@ -276,11 +282,11 @@ pub(crate) struct RestoreArgs {
     config: Option<PathBuf>,
 
     /// Data directory to create; must be empty or not exist
-    #[arg(long, value_name = "DIR", env = "RS_REGISTRY_DATA_DIR", required_unless_present = "config")]
+    #[arg(long, value_name = "DIR", env = "RS_REGISTRY_DATA_DIR")]
     data_dir: Option<PathBuf>,
 
     /// This node's ID in the new cluster
-    #[arg(long, value_name = "ID", env = "RS_REGISTRY_NODE_ID", value_parser = node_id, required_unless_present = "config")]
+    #[arg(long, value_name = "ID", env = "RS_REGISTRY_NODE_ID", value_parser = node_id, requires = "members")]
     node_id: Option<u64>,
 
     /// All members of the new cluster, including this node: ID=HOST:PORT,...
@@ -288,17 +294,12 @@ pub(crate) struct RestoreArgs {
         long,
         value_name = "ID=HOST:PORT,...",
         env = "RS_REGISTRY_INITIAL_CLUSTER",
-        required_unless_present = "config"
+        requires_all = ["identity", "directory", "name"]
     )]
     initial_cluster: Option<InitialCluster>,
 
     /// Name of the new cluster; must differ from the old name so that old nodes cannot join
-    #[arg(
-        long,
-        value_name = "NAME",
-        env = "RS_REGISTRY_CLUSTER_NAME",
-        required_unless_present_any = ["same_name", "config"]
-    )]
+    #[arg(long, value_name = "NAME", env = "RS_REGISTRY_CLUSTER_NAME")]
     cluster_name: Option<String>,
 
     /// Reuse the old cluster's name; no node of the old cluster may ever run again
@@ -309,11 +310,22 @@ pub(crate) struct RestoreArgs {
     output: OutputArgs,
 }
 
+fn any_of(name: &'static str, options: &[&'static str]) -> ArgGroup {
+    ArgGroup::new(name).args(options).multiple(true)
+}
+
 /// On failure, the data directory is either unchanged, or left in a state that `serve` rejects and the next
 /// `restore` overwrites.
 pub(crate) fn restore(mut args: RestoreArgs) -> anyhow::Result<()> {
-    if let Some(file) = &args.config {
-        let config = load_node_config(file)?;
+    let config = match &args.config {
+        Some(file) => Some(load_node_config(file)?),
+        // The same defaults as for `serve` without settings.
+        None if args.initial_cluster.is_none() => {
+            Some(Config::load(&ConfigFlags::default(), None, process_env_vars()?)?)
+        }
+        None => None,
+    };
+    if let Some(config) = config {
         let members = config.known_members().map(|(id, addr)| (*id, addr.clone()));
         args.initial_cluster.get_or_insert(InitialCluster::new(members)?);
         args.node_id.get_or_insert(config.node_id);

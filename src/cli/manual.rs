@@ -238,7 +238,7 @@ const EXAMPLES: [(&str, &[Example]); 44] = [
             ),
             (
                 "register a service that is already running",
-                "rs-registry run --app orders-db --host db1 --port 5432",
+                "rs-registry run --app billing --host billing-1 --port 8080",
             ),
         ],
     ),

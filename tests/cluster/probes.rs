@@ -100,6 +100,8 @@ fn next_leader_removes_an_instance_that_died_with_the_old_one_and_says_why() {
     assert!(removed.contains(": crashed (probe: connection refused)"), "{removed}");
     let listed = describe("ORDERS", "alive", leader_addr);
     assert!(listed.contains("Last probe: accepted, "), "{listed}");
+    let error = rs_registry_testkit::run_err(&["get", "ORDERS", "dead", &format!("--urls=http://{addr}")]);
+    assert!(error.contains("run `rs-registry describe ORDERS dead`"), "{error}");
     assert!(listed.contains("; sooner if it fails probes"), "{listed}");
     until("the webhook names the evidence", || {
         let texts = receiver.texts();

@@ -75,6 +75,27 @@ fn default_node_persists_its_registry_and_logs_where() {
 }
 
 #[test]
+fn default_node_is_restored_without_settings() {
+    let dir = TestDir::temporary();
+    let (http, _) = free_addr_pair();
+    let mut node = serve_with_defaults(&dir.path().join("old"), http);
+    wait_ready(&mut node, http);
+    let instance = Document::new("ORDERS", "orders-1").lease_secs(600);
+    assert_eq!(instance.register().expect(http).status, 204);
+    let backup = dir.path().join("registry.backup").display().to_string();
+    run_ok(&["backup", "--out", &backup, &format!("--urls=http://{http}")]);
+    drop(node);
+
+    let mut restore = Command::new(&*SERVER);
+    restore.args(["restore", "--in", &backup, "--same-name"]).current_dir(dir.path()).env_clear();
+    let output = restore.output().expect("run restore");
+    assert!(output.status.success(), "{output:?}");
+    let mut node = serve_with_defaults(dir.path(), http);
+    wait_ready(&mut node, http);
+    assert_eq!(instance.renew().expect(http).status, 200);
+}
+
+#[test]
 fn partly_configured_member_does_not_bootstrap() {
     let dir = TestDir::temporary();
     let log =

@@ -121,6 +121,9 @@ impl Consensus {
 
     fn missing_leader(&self) -> Option<String> {
         (!self.knows_leader()).then(|| {
+            if self.status().voters.is_empty() {
+                return "no leader known; this node has not joined a cluster yet".to_owned();
+            }
             let last_contact_ms = self.last_contact().as_millis();
             format!("no leader known; last contact with a quorum {last_contact_ms} ms ago")
         })

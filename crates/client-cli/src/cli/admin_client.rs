@@ -96,7 +96,11 @@ impl UrlFailures {
         }
         let mut message = format!("all {} URLs failed:", self.0.len());
         for (authority, error) in &self.0 {
-            message += &format!(" [{authority}] {}.", one_line(error).trim_end_matches('.'));
+            let cause = one_line(error);
+            if !cause.contains(authority) {
+                message += &format!(" [{authority}]");
+            }
+            message += &format!(" {}.", cause.trim_end_matches('.'));
         }
         anyhow!(message)
     }

@@ -17,6 +17,7 @@ use hyper::{Method, StatusCode};
 use listing::ListedInstance;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rs_registry_api::applications::Overview;
+use rs_registry_api::instances::InstanceNotFound;
 use rs_registry_support::input::closest_match;
 use serde_json::{Value, json};
 pub(super) use source::ReadSource;
@@ -317,10 +318,22 @@ pub(super) async fn request(
             bail!("{path} was not found; check that --urls points to a node running this version")
         }
         RequestSubject::Application(app) => bail!(not_found_message(client, app, None).await),
+        RequestSubject::Instance(app, instance) if was_registered(client, app, instance).await => bail!(
+            "instance {instance} not found in {app}: it is no longer registered; to see why, run `rs-registry \
+             describe {app} {instance}`"
+        ),
         RequestSubject::Instance(app, instance) => {
             bail!(not_found_message(client, app, Some(instance)).await)
         }
     }
+}
+
+/// Whether the history has events of an instance that is not registered.
+async fn was_registered(client: &AdminClient, app: &str, instance: &str) -> bool {
+    let path = format!("/api/instances/{}/{}", encode_segment(app), encode_segment(instance));
+    let Ok(response) = client.request(Method::GET, &path, None).await else { return false };
+    response.status == StatusCode::NOT_FOUND
+        && parse::<InstanceNotFound>(&response.body).is_ok_and(|found| !found.history.events.is_empty())
 }
 
 pub(super) fn instance_path(app: &str, instance: &str) -> String {

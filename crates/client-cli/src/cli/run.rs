@@ -48,6 +48,9 @@ pub struct RunArgs {
     app: String,
 
     /// Host name or IP address of a service on another machine; a name is resolved for every check
+    ///
+    /// MySQL and MariaDB block a machine after 100 checks in a row without a login. Set max_connect_errors=4294967295 on
+    /// the server, or run this command beside it, without --host.
     #[arg(long, value_name = "HOST", conflicts_with = "command", value_parser = SecretParser::<ServiceHost>::new())]
     host: Option<ServiceHost>,
 

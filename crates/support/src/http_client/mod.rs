@@ -267,7 +267,7 @@ fn classify_error(authority: String, source: legacy::Error) -> HttpClientError {
         return HttpClientError::NotHttp { authority, source };
     }
     if source.is_connect() {
-        return HttpClientError::Connect { authority, source };
+        return HttpClientError::Connect { authority, source: RootCause::of(&source) };
     }
     HttpClientError::ConnectionClosed { authority, source: source.into() }
 }
@@ -301,12 +301,26 @@ fn hyper_client(trust: ClientConfig, connector: &Connector) -> HyperClient {
     Client::builder(TokioExecutor::new()).build(builder.wrap_connector(connector.clone()))
 }
 
+/// The innermost cause of a failed connection. hyper's layers around it each repeat that connecting failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct RootCause(String);
+
+impl RootCause {
+    fn of(mut error: &(dyn std::error::Error + 'static)) -> Self {
+        while let Some(source) = error.source() {
+            error = source;
+        }
+        Self(error.to_string())
+    }
+}
+
 /// Why a request produced no response. Messages identify the server by host and port, never with credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpClientError {
     /// The request was not sent.
     #[error("cannot reach {authority}; check that it is running and that the URL is correct")]
-    Connect { authority: String, source: legacy::Error },
+    Connect { authority: String, source: RootCause },
     /// The request was not sent.
     #[error(
         "cannot reach {authority} through {problem}; check proxy_url, its credentials, and that the proxy allows CONNECT to this port"

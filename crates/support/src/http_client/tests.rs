@@ -154,6 +154,7 @@ async fn incomplete_response_is_an_error() {
         error.to_string(),
         format!("cannot reach {closed}; check that it is running and that the URL is correct")
     );
+    assert!(format!("{:#}", anyhow::Error::new(error)).contains("correct: Connection refused"));
 }
 
 #[tokio::test]

@@ -11,6 +11,9 @@ use crate::cli::{plain, table};
 
 /// A one-line summary of the leader, membership and instance count.
 pub(crate) fn summary(status: &ClusterStatus) -> String {
+    if status.nodes.is_empty() && status.voters.is_empty() {
+        return format!("node {} is not a member of a cluster yet", status.node_id);
+    }
     let leader = match status.leader_id {
         Some(leader) => format!("node {leader} is the leader in term {}", status.term),
         None => "no leader is known".to_owned(),
@@ -34,6 +37,17 @@ fn role(status: &ClusterStatus, id: NodeId) -> &'static str {
 }
 
 pub(crate) fn text(status: &ClusterStatus) -> String {
+    let mut text = summary(status);
+    if !status.nodes.is_empty() {
+        text += &details(status);
+    }
+    for failing in &status.failing {
+        text += &format!("\nnode {}: {failing}", status.node_id);
+    }
+    text
+}
+
+fn details(status: &ClusterStatus) -> String {
     let unknown = || "-".to_owned();
     let mut lines =
         vec![["node", "role", "peer address", "HTTP address", "lag", "answered"].map(str::to_owned)];
@@ -47,7 +61,7 @@ pub(crate) fn text(status: &ClusterStatus) -> String {
             node.answered_ms_ago.flatten().map_or_else(unknown, |ago| format!("{ago} ms ago")),
         ]
     }));
-    let mut text = format!("{}\n\n{}", summary(status), table(&lines, "  "));
+    let mut text = format!("\n\n{}", table(&lines, "  "));
     // Older versions report neither their quota nor their probes.
     if let Some(percent) = (status.registry_bytes * 100).checked_div(status.max_registry_bytes) {
         text += &format!("\nquota: {percent}% of {} MiB used\n", status.max_registry_bytes >> 20);
@@ -64,9 +78,6 @@ pub(crate) fn text(status: &ClusterStatus) -> String {
                  node{servers}",
             status.node_id
         );
-    }
-    for failing in &status.failing {
-        text += &format!("\nnode {}: {failing}", status.node_id);
     }
     text
 }
@@ -209,6 +220,12 @@ mod tests {
             last_error_age_ms: Some(2_400),
             ..EurekaPeerStatus::default()
         }
+    }
+
+    #[test]
+    fn node_without_a_cluster_reports_no_quorum_size() {
+        let status = ClusterStatus { node_id: 2, max_registry_bytes: 1 << 20, ..ClusterStatus::default() };
+        assert_eq!(text(&status), "node 2 is not a member of a cluster yet");
     }
 
     #[test]
