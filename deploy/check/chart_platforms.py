@@ -134,9 +134,12 @@ def check_metadata(chart: Chart) -> None:
 
 
 def check_pod_metadata(chart: Chart) -> None:
+    labels = {"team": "platform", "sidecar.istio.io/inject": "true", "app.kubernetes.io/name": "rs-registry"}
+    annotations = {"owner": "ops", "linkerd.io/inject": "enabled"}
     values = {
-        "podLabels": {"team": "platform", "sidecar.istio.io/inject": "true", "app.kubernetes.io/name": "rs-registry"},
-        "podAnnotations": {"owner": "ops", "linkerd.io/inject": "enabled"},
+        "podLabels": {**labels, "app": "eureka"},
+        "podAnnotations": {**annotations, "vault.hashicorp.com/agent-inject": "true"},
+        "tools": {"podLabels": labels, "podAnnotations": annotations},
         "commonLabels": {"team": "all", "app.kubernetes.io/instance": "reg"},
         "commonAnnotations": {"owner": "all"},
     }
@@ -144,6 +147,8 @@ def check_pod_metadata(chart: Chart) -> None:
         labels = pod["metadata"]["labels"]
         annotations = pod["metadata"]["annotations"]
         same(f"metadata of {component!r}", (labels["team"], annotations["owner"]), ("platform", "ops"))
+        inherited = ("app" in labels, "vault.hashicorp.com/agent-inject" in annotations)
+        same(f"the nodes' metadata on {component!r}", inherited, (not component, not component))
         own = (labels["app.kubernetes.io/name"], labels["sidecar.istio.io/inject"], annotations["linkerd.io/inject"])
         wanted = (f"rs-registry-{component}", "false", "disabled") if component else ("rs-registry", "true", "enabled")
         same(f"name and sidecars of {component!r}", own, wanted)

@@ -300,7 +300,7 @@ def check_reused_values(chart: Chart) -> None:
         # Chart 0.4.0 has the same defaults.
         shutil.copy(DEPLOY / "check" / "values-0.3.0.yaml", copy / "values.yaml")
         for case in ({}, values, SECURED, identities, {**SECURED, **added}, {**SECURED, **maintenance}):
-            expected = chart.render({**case, "antiAffinity": "required"})
+            expected = chart.render(case)
             same("resources with the defaults of 0.3.0", Chart(chart.binary, copy).render(case), expected)
 
 

@@ -231,8 +231,9 @@ def check_pull_secrets(chart: Chart) -> None:
         ("other", {"serviceAccount": {"name": "mine"}}, None),
     ]
     for account, values, expected in cases:
-        live = {"ServiceAccount": {account: {"imagePullSecrets": attached}}}
-        for component, pod in pod_templates(render_upgrade(chart, live, {**SERVING, **values, "insecure": False})):
+        release = {**SERVING, **values, "insecure": False}
+        live = {**live_objects(chart.render(release)), "ServiceAccount": {account: {"imagePullSecrets": attached}}}
+        for component, pod in pod_templates(render_upgrade(chart, live, release)):
             inherited = attached if pod["spec"].get("serviceAccountName", "default") == account else None
             found = pod["spec"].get("imagePullSecrets", inherited)
             same(f"pull secrets of {component!r} with {values}", found, expected)
@@ -240,6 +241,12 @@ def check_pull_secrets(chart: Chart) -> None:
     upgraded = render_upgrade(chart, live_objects(chart.render(INSECURE)), {"serviceAccount": {"name": "later"}})
     hook = dict(pod_templates(upgraded))["config-check"]
     same("account that does not exist yet", hook["spec"].get("serviceAccountName"), None)
+
+    # The fixture fails for a kind that is not a map, as `lookup` does for one that is forbidden.
+    named = {**INSECURE, "serviceAccount": {"name": "mine"}}
+    upgraded = render_upgrade(chart, {**live_objects(chart.render(named)), "ServiceAccount": "forbidden"}, named)
+    hook = dict(pod_templates(upgraded))["config-check"]
+    same("account that the deployer may not read", hook["spec"].get("serviceAccountName"), "mine")
 
 
 def check_anti_affinity(chart: Chart) -> None:
@@ -249,15 +256,17 @@ def check_anti_affinity(chart: Chart) -> None:
         constraints = [each for each in pod["topologySpreadConstraints"] if each["topologyKey"].endswith("hostname")]
         return affinities + [each["whenUnsatisfiable"] for each in constraints]
 
-    new = live_objects(chart.render(INSECURE))
-    required = live_objects(chart.render({**INSECURE, "antiAffinity": "required"}))
+    auto = {"antiAffinity": "auto"}
+    spread = live_objects(chart.render({**INSECURE, **auto}))
+    required = live_objects(chart.render(INSECURE))
     own = {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway"}
     cases: list[tuple[Object, Object, list[str]]] = [
-        (MISSING, {}, ["DoNotSchedule"]),
-        (MISSING, {"topologySpreadConstraints": []}, ["DoNotSchedule"]),
-        (MISSING, {"topologySpreadConstraints": [own]}, ["required", "ScheduleAnyway"]),
-        (new, {}, ["DoNotSchedule"]),
-        (required, {}, ["required"]),
+        (MISSING, {}, ["required"]),
+        (MISSING, auto, ["DoNotSchedule"]),
+        (MISSING, {**auto, "topologySpreadConstraints": []}, ["DoNotSchedule"]),
+        (MISSING, {**auto, "topologySpreadConstraints": [own]}, ["required", "ScheduleAnyway"]),
+        (spread, auto, ["DoNotSchedule"]),
+        (required, auto, ["required"]),
         (required, {"antiAffinity": "preferred"}, ["preferred"]),
         (required, {"antiAffinity": "none"}, []),
     ]

@@ -88,9 +88,9 @@ drainSeconds: 10
 # Time allowed for graceful shutdown. Must exceed settings.stop_timeout_ms (default 10 s).
 stopSeconds: 20
 
-# How pods are spread across machines. auto gives each its own if the cluster has enough, required always does, preferred
-# lets them share whenever no other machine is available, and none sets no rule. See "Machines" in docs/kubernetes.md.
-antiAffinity: auto
+# How pods are spread across machines. required gives each its own, auto does if the cluster has enough at the time,
+# preferred lets them share whenever no other machine is available, and none sets no rule. See "Machines" in docs/kubernetes.md.
+antiAffinity: required
 # Use each topologyKey once: upgrades merge these entries by that key.
 topologySpreadConstraints:
   - maxSkew: 1
@@ -100,7 +100,7 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 # The pods must not get a service mesh sidecar. If the namespace injects one, add the label sidecar.istio.io/inject: "false"
-# or the annotation linkerd.io/inject: disabled. These two values also apply to the pods of Jobs and tests.
+# or the annotation linkerd.io/inject: disabled. The pods of Jobs and tests use tools.podAnnotations and tools.podLabels.
 podAnnotations: {}
 podLabels: {}
 # Labels for all objects and pods, and annotations for all objects.
@@ -161,8 +161,10 @@ backup:
   # Defaults to the nodes' resources, because verifying a backup loads it into memory.
   resources: {}
 
-# Other images, which are pulled only for the features that use them.
+# The pods of Jobs and tests. Their images are pulled only for the features that use them.
 tools:
+  podAnnotations: {}
+  podLabels: {}
   # For backup and maintenance. BusyBox must be statically linked.
   busyboxImage: docker.io/library/busybox:1.37.0-musl
   # For upgradeCheck.hook. Defaults to registry.k8s.io/kubectl in the cluster's minor version.

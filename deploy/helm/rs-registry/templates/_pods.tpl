@@ -85,17 +85,18 @@ imagePullSecrets: {{ toJson . }}
 {{- end -}}
 
 {{/*
-Another hook uses the nodes' account if it may need its pull secrets, unless this release has yet to create the account.
-Without a cluster, an account that the chart does not create is assumed to exist.
+Another hook uses the nodes' account if it may need its pull secrets. In an upgrade, that is the account that they have
+now, because a new one may not exist yet, and the deployer may not be allowed to look. Otherwise, an account that the chart
+does not create is assumed to exist.
 */}}
 {{- define "rs-registry.hookAccount" -}}
 automountServiceAccountToken: false
-{{- $name := include "rs-registry.serviceAccountName" . }}
-{{- if and $name (not .Values.imagePullSecrets) }}
-{{- $isAssumed := not (or .Values.serviceAccount.create (include "rs-registry.liveStatefulSet" . | fromJson)) }}
-{{- if or $isAssumed (include "rs-registry.liveServiceAccount" . | fromJson) }}
-serviceAccountName: {{ $name | quote }}
+{{- $name := ternary "" (include "rs-registry.serviceAccountName" .) (not (empty (.Values.serviceAccount).create)) }}
+{{- with include "rs-registry.liveStatefulSet" . | fromJson }}
+{{- $name = dig "spec" "template" "spec" "serviceAccountName" "" . }}
 {{- end }}
+{{- if and $name (not .Values.imagePullSecrets) }}
+serviceAccountName: {{ $name | quote }}
 {{- end }}
 {{- end -}}
 
@@ -114,9 +115,9 @@ app.kubernetes.io/instance: {{ $root.Release.Name }}
 {{- $root := index . 0 -}}
 labels:
   {{- $own := include "rs-registry.componentSelector" . | fromYaml }}
-  {{- merge $own (dict "sidecar.istio.io/inject" "false") ($root.Values.podLabels | default dict) ($root.Values.commonLabels | default dict) | toYaml | nindent 2 }}
+  {{- merge $own (dict "sidecar.istio.io/inject" "false") (($root.Values.tools).podLabels | default dict) ($root.Values.commonLabels | default dict) | toYaml | nindent 2 }}
 annotations:
-  {{- $annotations := omit ($root.Values.podAnnotations | default dict) "sidecar.istio.io/inject" }}
+  {{- $annotations := omit (($root.Values.tools).podAnnotations | default dict) "sidecar.istio.io/inject" }}
   {{- set $annotations "linkerd.io/inject" "disabled" | toYaml | nindent 2 }}
 {{- end -}}
 
