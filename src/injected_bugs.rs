@@ -1,5 +1,6 @@
 //! Injected bugs that the simulation must detect, to prove that it would catch real ones. They are compiled
-//! only with the `injected-bugs` feature and have no effect unless enabled on the current thread.
+//! only with the `injected-bugs` feature and have no effect unless enabled on the current thread. Each takes
+//! one statement, with the `inject!` or `injected!` macro of `lib.rs`.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -8,8 +9,8 @@ use std::time::Duration;
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::message::StateHeader;
 use rs_registry_core::registry::{
-    InstanceKey, IssuerId, LeaseFacts, PathFaultCause, PortStatus, Registry, RegistryLoadError,
-    RegistrySnapshot, TimedFault, WitnessCount,
+    ApplicationHealth, InstanceKey, IssuerId, LeaseFacts, PathFaultCause, PortStatus, Registry,
+    RegistryLoadError, RegistrySnapshot, TimedFault, WitnessCount,
 };
 
 use crate::state_machine::StateMachine;
@@ -127,12 +128,28 @@ pub fn mutate_command(command: Command, registry: &Registry) -> Command {
     }
 }
 
-/// The result of a heartbeat, or `None` if it is abandoned.
-pub async fn mutate_heartbeat<F: Future>(heartbeat: F) -> Option<F::Output> {
+/// The result of a heartbeat, or the error of `abandoned` if a bug abandons it.
+pub async fn mutate_heartbeat<T, E>(
+    heartbeat: impl Future<Output = Result<T, E>>,
+    abandoned: fn(&str) -> E,
+) -> Result<T, E> {
     if is_injected(InjectedBug::AbandonsSlowHeartbeats) {
-        return tokio::time::timeout(Duration::from_millis(100), heartbeat).await.ok();
+        let response = tokio::time::timeout(Duration::from_millis(100), heartbeat).await;
+        return response.unwrap_or_else(|_| Err(abandoned("abandoned")));
     }
-    Some(heartbeat.await)
+    heartbeat.await
+}
+
+pub fn mutate_health(mut health: ApplicationHealth, replaced: u32) -> ApplicationHealth {
+    if is_injected(InjectedBug::CountsReplacedInstances) {
+        health.up += replaced;
+    }
+    health
+}
+
+/// Whether self-preservation counts an application as below its floor.
+pub fn mutate_floor(is_below_floor: bool) -> bool {
+    is_below_floor || is_injected(InjectedBug::PreservesAboveFloor)
 }
 
 /// How long a leader without a quorum keeps sending every heartbeat.
@@ -216,15 +233,6 @@ pub fn corrupt(machine: &StateMachine) {
 
 pub fn is_corrupt(machine: &StateMachine) -> bool {
     machine.with_registry(|registry| registry.peer_progress().contains_key(CORRUPTION_KEY))
-}
-
-/// Whether the node should respond 404 to a renewal based on its local state.
-pub fn rejects_renewal_locally(command: &Command, machine: &StateMachine) -> bool {
-    let Command::Renew { key, .. } = command else {
-        return false;
-    };
-    is_injected(InjectedBug::RejectsFromLocalState)
-        && machine.with_registry(|registry| registry.get(key).is_none())
 }
 
 pub(crate) fn mutate_provisional_limit(limit: Duration) -> Duration {

@@ -28,6 +28,28 @@
 
 #![warn(unreachable_pub)]
 
+/// Injects a bug of `injected_bugs.rs` as a statement that runs while the bug is enabled. Expands to nothing without the
+/// `injected-bugs` feature.
+macro_rules! inject {
+    ($bug:ident $(if $condition:expr)? => $effect:expr) => {
+        #[cfg(feature = "injected-bugs")]
+        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::$bug) $(&& $condition)? {
+            $effect;
+        }
+    };
+}
+
+/// Injects a bug as a function of `injected_bugs.rs` that may alter its first argument. Evaluates to that argument
+/// without the `injected-bugs` feature.
+macro_rules! injected {
+    ($function:ident($value:expr $(, $argument:expr)*)) => {{
+        let value = $value;
+        #[cfg(feature = "injected-bugs")]
+        let value = crate::injected_bugs::$function(value $(, $argument)*);
+        value
+    }};
+}
+
 // The core.
 pub mod http;
 pub mod lessor;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rs_registry_core::registry::Registry;
+use rs_registry_core::registry::{InstanceKey, Registry};
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::WallClock;
 use tokio::sync::{Semaphore, watch};
@@ -207,6 +207,12 @@ impl AppState {
 
     pub(crate) fn hold_estimator(&self, registry: &Registry, clock: HealthClock) -> HoldEstimator {
         HoldEstimator::new(registry, clock).with_probes(self.cluster.prober.as_deref().map(Prober::results))
+    }
+
+    /// Whether the instance is in this node's committed view, which may be stale.
+    pub(crate) fn is_listed(&self, key: &InstanceKey) -> bool {
+        let view = self.state_machine.view();
+        view.application(&key.app).is_some_and(|app| app.instance(key.id.as_str()).is_some())
     }
 
     /// The URL scheme for any node, assuming that all nodes have the same TLS configuration.

@@ -77,12 +77,7 @@ impl CountsByScope {
 
     pub(crate) fn health(&self, app: &AppName) -> ApplicationHealth {
         let Some(application) = self.applications.get(app) else { return ApplicationHealth::default() };
-        let health = application.health.health();
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::CountsReplacedInstances) {
-            return ApplicationHealth { up: health.up + application.health.replaced(), ..health };
-        }
-        health
+        injected!(mutate_health(application.health.health(), application.health.replaced()))
     }
 
     /// Call this when a client is back, before its lease is counted as healthy.

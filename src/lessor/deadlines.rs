@@ -208,10 +208,7 @@ impl Deadlines {
             LeaseDiscovery::Renewed if is_returning => self.counts.record_return(&key.app, now),
             LeaseDiscovery::Renewed => {}
         }
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::MistakesElectionForGap) {
-            renewed.facts.predates_gap = discovery == LeaseDiscovery::Inherited;
-        }
+        inject!(MistakesElectionForGap => renewed.facts.predates_gap = discovery == LeaseDiscovery::Inherited);
         self.shortest_ms = self.shortest_ms.min(renewed.facts.terms.effective_ms());
         renewed.bucket = self.bucket(self.unhealthy_at(&renewed).min(now.plus_ms(MAX_CHECK_INTERVAL_MS)));
         match previous {
@@ -277,10 +274,7 @@ impl Deadlines {
         leaving: &[(InstanceKey, u64)],
         now: LeaseTime,
     ) -> bool {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresFloor) {
-            return false;
-        }
+        inject!(IgnoresFloor => return false);
         let Some(lease) = self.leases.get(key) else { return false };
         let application = Some(self.counts.health(&key.app));
         let is_last_instance = self.probes.is_some() && self.is_last_instance(key, leaving);
@@ -317,9 +311,7 @@ impl Deadlines {
             Some(probes) if lease.is_client_owned => probes.port(key, lease.facts.renewed),
             _ => PortStatus::Unknown,
         };
-        #[cfg(feature = "injected-bugs")]
-        let port = crate::injected_bugs::mutate_port(port);
-        port
+        injected!(mutate_port(port))
     }
 
     /// Holds an expired lease for self-preservation, and reports it again at `until`.
@@ -417,9 +409,7 @@ impl Deadlines {
     }
 
     fn deadline(&self, lease: &TrackedLease, conditions: HoldConditions<'_, LeaseTime>) -> LeaseTime {
-        let facts = lease.facts;
-        #[cfg(feature = "injected-bugs")]
-        let facts = crate::injected_bugs::mutate_path(facts, conditions.faults);
+        let facts = injected!(mutate_path(lease.facts, conditions.faults));
         self.policy.deadline(&facts, conditions).at
     }
 

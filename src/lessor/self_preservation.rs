@@ -194,10 +194,7 @@ impl SelfPreservation {
     }
 
     fn should_activate(&self, scope: &PreservationScope, deadlines: &Deadlines) -> bool {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::HoldsBelowThreshold) {
-            return true;
-        }
+        inject!(HoldsBelowThreshold => return true);
         self.settings.activates(scope, scope_counts(scope, deadlines.counts()))
     }
 
@@ -213,9 +210,7 @@ impl SelfPreservation {
 fn scope_counts(scope: &PreservationScope, counts: &CountsByScope) -> ScopeCounts {
     let LeaseCounts { leases, expiring, .. } = counts.get(scope);
     let is_below_floor = scope.application().is_some_and(|app| counts.health(app).is_below_floor());
-    #[cfg(feature = "injected-bugs")]
-    let is_below_floor = is_below_floor
-        || crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::PreservesAboveFloor);
+    let is_below_floor = injected!(mutate_floor(is_below_floor));
     ScopeCounts {
         leases,
         expiring,

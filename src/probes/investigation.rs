@@ -197,8 +197,7 @@ impl<'p> Investigation<'p> {
         let mut witnesses = None;
         if needs_witnesses {
             let count = self.count_witnesses(&candidates, total, needs_half, connections).await;
-            #[cfg(feature = "injected-bugs")]
-            let count = crate::injected_bugs::mutate_witnesses(count);
+            let count = injected!(mutate_witnesses(count));
             self.is_cut_off = count.accepted == 0;
             if self.is_cut_off {
                 tracing::debug!(app = %self.app, accepted = count.accepted, total, "too few instances accept probes");

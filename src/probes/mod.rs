@@ -231,10 +231,7 @@ impl Prober {
     }
 
     fn late_heartbeats(&self, except: &BTreeSet<AppName>) -> Vec<(AppName, Suspicion)> {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresSuspects) {
-            return Vec::new();
-        }
+        inject!(IgnoresSuspects => return Vec::new());
         if !self.can_judge() {
             return Vec::new();
         }

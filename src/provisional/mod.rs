@@ -168,8 +168,7 @@ impl ProvisionalChanges {
         let mut leaderless_at = Instant::now();
         loop {
             sleep(SWEEP_INTERVAL).await;
-            #[cfg(feature = "injected-bugs")]
-            let limit = crate::injected_bugs::mutate_provisional_limit(limit);
+            let limit = injected!(mutate_provisional_limit(limit));
             let now = Instant::now();
             if self.is_isolated() {
                 isolated_at = now;

@@ -74,10 +74,7 @@ fn leader_commit_index(request: &AppendEntriesRequest<TypeConfig>) -> u64 {
 }
 
 fn quorum_contact_age(request: &peer::AppendRequest) -> Duration {
-    #[cfg(feature = "injected-bugs")]
-    if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresQuorumContactAge) {
-        return Duration::ZERO;
-    }
+    inject!(IgnoresQuorumContactAge => return Duration::ZERO);
     Duration::from_millis(request.quorum_contact_age_ms)
 }
 

@@ -30,10 +30,7 @@ impl Linearizer {
     /// Waits until this node has applied every entry committed before the call.
     /// Returns [`NoQuorum`] on timeout or if this node has failed.
     pub async fn wait(&self) -> Result<(), NoQuorum> {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::SkipsReadIndex) {
-            return Ok(());
-        }
+        inject!(SkipsReadIndex => return Ok(()));
         let deadline = Instant::now() + self.timeout;
         let index = loop {
             if let Some(index) = self.read_index(deadline).await {

@@ -268,10 +268,7 @@ impl StateMachine {
 
     pub(crate) fn capture_snapshot(&self) -> (StateHeader, RegistrySnapshot) {
         let state = self.state();
-        let capture_snapshot = (state.header(), state.registry.snapshot());
-        #[cfg(feature = "injected-bugs")]
-        let capture_snapshot = crate::injected_bugs::mutate_snapshot(capture_snapshot);
-        capture_snapshot
+        injected!(mutate_snapshot((state.header(), state.registry.snapshot())))
     }
 
     fn state(&self) -> MutexGuard<'_, MachineState> {
@@ -312,14 +309,12 @@ impl StateMachine {
             EntryContent::Commands(batch) => {
                 let (cluster_id, format) = (state.registry.cluster_id(), state.registry.format());
                 let (stamped_ms, commands) = batch.decode_for(&state.registry).map_err(io::Error::other)?;
-                #[cfg(feature = "injected-bugs")]
-                let stamped_ms = crate::injected_bugs::apply_time(stamped_ms);
+                let stamped_ms = injected!(apply_time(stamped_ms));
                 state.registry.advance_time(stamped_ms, &mut changes);
                 self.0.log_clock.set(state.registry.now_ms());
                 outcomes.reserve_exact(commands.len());
                 for (command, author, path) in commands {
-                    #[cfg(feature = "injected-bugs")]
-                    let command = crate::injected_bugs::mutate_command(command, &state.registry);
+                    let command = injected!(mutate_command(command, &state.registry));
                     let counter = command.properties().counter;
                     let (first_change, intent) = (changes.len(), Capture::intent(&command, &state.registry));
                     state.registry.set_author(author.clone());
@@ -411,10 +406,7 @@ impl StateMachine {
     /// Durably records that another node's snapshot is about to be installed. This is separate from `install`
     /// so that a disk error rejects the snapshot instead of stopping Raft.
     pub(crate) async fn mark_copied(&self, snapshot: &LoadedSnapshot) -> io::Result<()> {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::TrustsCopies) {
-            return Ok(());
-        }
+        inject!(TrustsCopies => return Ok(()));
         let (file, index) = (self.0.provenance.clone(), snapshot.state.applied_index());
         blocking(move || file.update(|provenance| provenance.mark_copied(index))).await?
     }

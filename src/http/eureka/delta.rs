@@ -64,10 +64,7 @@ pub(crate) struct DeltaChoice {
 
 pub(crate) fn choose(client: &DeltaClient, source: &DeltaSource) -> DeltaChoice {
     let whole = if source.provisional.is_some() { Delta::Provisional } else { Delta::Whole };
-    #[cfg(feature = "injected-bugs")]
-    if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresDeltaGaps) {
-        return DeltaChoice { delta: whole, is_unverified: false };
-    }
+    inject!(IgnoresDeltaGaps => return DeltaChoice { delta: whole, is_unverified: false });
     let Some(cookie) = client.cookie else {
         let may_have_gap = source.horizon > 0 || source.allows_provisional_changes;
         return DeltaChoice { delta: whole, is_unverified: may_have_gap };

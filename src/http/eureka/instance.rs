@@ -45,6 +45,7 @@ pub(crate) async fn renew(
     };
     // Eureka ignores this parameter, so an unknown status is not an error.
     let reported = parameters.first("status").and_then(|value| Status::from_exact(&value));
+    inject!(RejectsFromLocalState if !state.is_listed(&key) => return Ok(empty(StatusCode::NOT_FOUND)));
     let prober = state.cluster.prober.as_deref().zip(arrival.connection.client.heartbeats.as_deref());
     let probed = prober.map(|(prober, heartbeats)| (prober, heartbeats, key.clone()));
     let command = Command::Renew {
@@ -54,10 +55,6 @@ pub(crate) async fn renew(
         reported: reported.filter(|_| origin == Origin::Client),
         origin,
     };
-    #[cfg(feature = "injected-bugs")]
-    if crate::injected_bugs::rejects_renewal_locally(&command, &state.state_machine) {
-        return Ok(empty(StatusCode::NOT_FOUND));
-    }
     let deferrable = origin == Origin::Client && request.extensions().get::<AfterIdle>().is_some();
     let mode = if deferrable { WriteMode::Deferrable } else { WriteMode::Immediate };
     let outcome = state.write(&requester, command, mode).await?;

@@ -37,17 +37,8 @@ pub(crate) async fn register(
     let registration = registration.inspect_err(|error| rejection_log::log(&requester, app, "", error))?;
     state.misconfigurations.check(&registration);
     let origin = request::origin(headers);
-    let is_new = || {
-        let key = &registration.key;
-        state
-            .state_machine
-            .view()
-            .application(&key.app)
-            .and_then(|app| app.instance(key.id.as_str()))
-            .is_none()
-    };
-    let is_start =
-        origin == Origin::Client && head.extensions.get::<request::FirstRequest>().is_some() && is_new();
+    let is_first_request = head.extensions.get::<request::FirstRequest>().is_some();
+    let is_start = origin == Origin::Client && is_first_request && !state.is_listed(&registration.key);
     let start = is_start.then(|| state.start_bursts.record_start());
     let mode = start.as_ref().map_or(WriteMode::Immediate, |start| start.mode);
     let command = Command::Register {

@@ -151,10 +151,7 @@ impl PathMonitor {
     }
 
     fn cutoff_ms(&self, worked_until_ms: i64) -> i64 {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::HoldsLapsedLeases) {
-            return 0;
-        }
+        inject!(HoldsLapsedLeases => return 0);
         self.node.state_machine.with_registry(|registry| registry.fault_cutoff_ms(worked_until_ms))
     }
 
@@ -226,10 +223,7 @@ impl PathMonitor {
     }
 
     fn cannot_forward(&self, id: NodeId, status: &RaftStatus) -> bool {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresForwardingFailures) {
-            return false;
-        }
+        inject!(IgnoresForwardingFailures => return false);
         self.node.peers.cannot_forward(id, status.node_id, status.term)
     }
 

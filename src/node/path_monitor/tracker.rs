@@ -83,10 +83,7 @@ impl FaultTracker {
 
     /// A gap has no cutoff: a lease that had lapsed before it was held for another reason, which the gap can end.
     pub(super) fn record_gap(&mut self, since_ms: i64, now_ms: i64) {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresGaps) {
-            return;
-        }
+        inject!(IgnoresGaps => return);
         let fault = PathFault {
             cause: PathFaultCause::Gap,
             worked_ms: 0..0,

@@ -214,13 +214,8 @@ impl AdmissionTask<'_> {
     /// Reports what this node is waiting for, and delays the next probe.
     async fn wait(&self, responses: &PeerLogs) {
         let state = self.consensus.admission.state();
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::BootstrapsOnSilence)
-            && state == AdmissionState::Probing
-            && self.started_at.elapsed() > BOOTSTRAP_DELAY
-        {
-            self.consensus.set_admission(AdmissionState::Admitted);
-        }
+        inject!(BootstrapsOnSilence if state == AdmissionState::Probing && self.started_at.elapsed() > BOOTSTRAP_DELAY
+            => self.consensus.set_admission(AdmissionState::Admitted));
         self.report_blocked_bootstrap(responses);
         if state == AdmissionState::LostState {
             // The configuration, or the membership on a stale disk, may predate a join or a move.

@@ -58,10 +58,7 @@ impl Consensus {
 
     /// For how long other nodes may have acknowledged writes that this node has not applied.
     pub fn staleness(&self) -> Duration {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::IgnoresApplyLag) {
-            return self.last_contact();
-        }
+        inject!(IgnoresApplyLag => return self.last_contact());
         let leader_age = self.raft_metrics.read(current_leader_age);
         leader_age
             .unwrap_or_else(|| self.contact.apply_lag().current_at(self.machine.last_applied()).elapsed())
@@ -85,8 +82,7 @@ impl Consensus {
         // One leader lease, plus the longest election timeout, plus the time until a vote request arrives.
         let period = self.leader_lease * 2 + self.election_timing.max_campaign_time();
         let delay = QUORUM_LOSS_DELAY.max(period);
-        #[cfg(feature = "injected-bugs")]
-        let delay = crate::injected_bugs::mutate_quorum_loss_delay(delay, self.leader_lease);
+        let delay = injected!(mutate_quorum_loss_delay(delay, self.leader_lease));
         let without_quorum = self.last_contact().min(self.election_timing.since_last_vote());
         let Some(elapsed) = without_quorum.checked_sub(delay) else { return false };
         (elapsed.as_millis() / period.as_millis()).is_multiple_of(2)

@@ -155,10 +155,7 @@ pub enum ForwardError {
 
 /// How long a batch may wait for its stream to open before its clients must be checked again.
 fn max_unchecked_wait() -> Duration {
-    #[cfg(feature = "injected-bugs")]
-    if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::ForwardsAfterSlowConnection) {
-        return Duration::MAX;
-    }
+    inject!(ForwardsAfterSlowConnection => return Duration::MAX);
     Duration::from_millis(20)
 }
 

@@ -176,10 +176,7 @@ struct Proposal {
 impl Proposal {
     /// Whether the caller has stopped waiting or its client has disconnected.
     fn is_abandoned(&self) -> bool {
-        #[cfg(feature = "injected-bugs")]
-        if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::ProposesAbandonedWrites) {
-            return false;
-        }
+        inject!(ProposesAbandonedWrites => return false);
         self.reply.is_closed() || self.request.client.is_disconnected()
     }
 }

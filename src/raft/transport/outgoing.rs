@@ -311,13 +311,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
             };
             // A late response still counts, so only `APPEND_TIMEOUT` ends a heartbeat.
             let heartbeat = self.send_heartbeat(requests);
-            #[cfg(feature = "injected-bugs")]
-            let heartbeat = async {
-                crate::injected_bugs::mutate_heartbeat(heartbeat)
-                    .await
-                    .ok_or_else(|| network_error("abandoned"))?
-            };
-            let response = heartbeat.await;
+            let response = injected!(mutate_heartbeat(heartbeat, network_error)).await;
             reachability.record(response.as_ref().err());
             response
         })
@@ -408,10 +402,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
 }
 
 fn vote_timeout(option: &RPCOption) -> Duration {
-    #[cfg(feature = "injected-bugs")]
-    if crate::injected_bugs::is_injected(crate::injected_bugs::InjectedBug::AbandonsSlowVotes) {
-        return option.soft_ttl();
-    }
+    inject!(AbandonsSlowVotes => return option.soft_ttl());
     option.soft_ttl().max(MIN_VOTE_TIMEOUT)
 }
 
