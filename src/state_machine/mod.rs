@@ -1,6 +1,24 @@
-//! The replicated state machine. Applies committed log entries to the in-memory registry and propagates the
-//! changes to the view, the lessor, the state store, the history and outgoing replication. It does not depend on Raft;
-//! `raft/state_machine.rs` is the adapter.
+//! The replicated state machine: applies committed log entries to the registry, and persists the result in sled.
+//!
+//! # Where the commands are
+//!
+//! [`StateMachine::apply_entry`] decodes an entry into [`Command`](rs_registry_core::command::Command)s, and applies
+//! each to the in-memory [`Registry`]. Their rules are pure functions in `crates/core/src/registry/`:
+//!
+//! - [`Registry::register`] is in `register.rs`.
+//! - [`Registry::renew`], [`Registry::cancel`] and [`Registry::expire`] are in `apply.rs`.
+//!
+//! The changes then go to the view, the lessor, the history and outgoing replication.
+//!
+//! # Where sled is
+//!
+//! [`StateStore`], in `storage/state.rs`, owns the sled database. `flush.rs` writes the changed records to it every few
+//! seconds. A write is durable before that, because it is in the Raft log.
+//!
+//! **A restart loads the state from sled**, and replays the log entries after it. If sled's copy is missing, corrupt or
+//! older than the latest snapshot, the node starts from that snapshot.
+//!
+//! This module does not depend on Raft; `raft/state_machine.rs` is the adapter.
 
 mod alert_log;
 pub mod checkpoints;
@@ -307,7 +325,8 @@ impl StateMachine {
                     StoredMembership { log_id: Some(position.into()), membership: Some(membership) };
             }
             EntryContent::Commands(batch) => {
-                let (cluster_id, format) = (state.registry.cluster_id(), state.registry.format());
+                let cluster_id = state.registry.cluster_id();
+                let format = state.registry.format();
                 let (stamped_ms, commands) = batch.decode_for(&state.registry).map_err(io::Error::other)?;
                 let stamped_ms = injected!(apply_time(stamped_ms));
                 state.registry.advance_time(stamped_ms, &mut changes);
@@ -316,7 +335,8 @@ impl StateMachine {
                 for (command, author, path) in commands {
                     let command = injected!(mutate_command(command, &state.registry));
                     let counter = command.properties().counter;
-                    let (first_change, intent) = (changes.len(), Capture::intent(&command, &state.registry));
+                    let first_change = changes.len();
+                    let intent = Capture::intent(&command, &state.registry);
                     state.registry.set_author(author.clone());
                     state.registry.set_client_path(path);
                     let outcome = command.apply(&mut state.registry, &mut changes);
