@@ -179,7 +179,7 @@ impl LoadShedder {
     /// Fetches that queued together thus share one encoding, however fast the registry changes.
     pub(crate) fn snapshot(&self, min_index: u64, load: impl FnOnce() -> ViewSnapshot) -> ViewSnapshot {
         let mut last = lock(&self.last_snapshot);
-        let snapshot = last.take().filter(|it| it.index >= min_index).unwrap_or_else(load);
+        let snapshot = last.take().filter(|snapshot| snapshot.index >= min_index).unwrap_or_else(load);
         last.insert(snapshot).clone()
     }
 

@@ -78,25 +78,30 @@ impl AppState {
             if principal.may_write(key.app.as_str()) {
                 return Ok(command);
             }
-            let (key, origin) = (key.clone(), *origin);
-            return Ok(Command::Renew { key, last_dirty_ms: None, overridden: None, reported: None, origin });
+            let key = key.clone();
+            return Ok(Command::Renew {
+                key,
+                last_dirty_ms: None,
+                overridden: None,
+                reported: None,
+                origin: *origin,
+            });
         }
         // Commands without an audit entry do not modify instances.
         let Some(application) = command.properties().audit.map(|entry| entry.key.app.as_str()) else {
             return Ok(command);
         };
-        let check =
-            |write| self.write_permissions.check(principal, requester.from.map(|from| from.ip()), &write);
-        if let Command::Register { instance, .. } = &command {
+        let intent = if let Command::Register { instance, .. } = &command {
             let vips = instance.vips();
             let addresses = [vips.vip_address, vips.secure_vip_address];
             let names = addresses.into_iter().flatten().flat_map(vip_names).map(str::trim);
             // Clients without a VIP send an empty string.
             let names: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();
-            check(WriteIntent::Register { application, vips: names.into_iter().collect() })?;
+            WriteIntent::Register { application, vips: names.into_iter().collect() }
         } else {
-            check(WriteIntent::Change { applications: vec![application] })?;
-        }
+            WriteIntent::Change { applications: vec![application] }
+        };
+        self.write_permissions.check(principal, requester.from.map(|from| from.ip()), &intent)?;
         Ok(command)
     }
 

@@ -20,6 +20,7 @@ use crate::auth::WriteAuthorizer;
 use crate::config::Config;
 use crate::http::AppState;
 use crate::lessor::{self, Lessor};
+use crate::outgoing::webhooks::Webhook;
 use crate::outgoing::{ChangeSink, Outgoing, checkpoint_progress};
 use crate::raft::propose::Proposer;
 use crate::raft::{
@@ -62,16 +63,7 @@ impl BackgroundTasks {
         let interval = Duration::from_millis(self.config.state_flush_interval_ms);
         tasks.spawn(flush_state_periodically(self.state_machine.clone(), interval).boxed());
         self.start_leader_tasks(&mut tasks);
-        let entry =
-            bootstrap_or_join(self.consensus.clone(), self.peers.clone(), self.config.clone(), importer);
-        tasks.spawn(
-            async move {
-                if let Err(error) = entry.await {
-                    drop(join_failure.send(error).await);
-                }
-            }
-            .boxed(),
-        );
+        tasks.spawn(self.clone().enter_cluster(importer, join_failure).boxed());
         self.start_peer_tasks(&mut tasks);
         tasks.spawn(self.clone().upgrade_format().boxed());
         tasks.spawn(async move { comparer.run(&self.peers).await }.boxed());
@@ -81,15 +73,16 @@ impl BackgroundTasks {
     /// Spawns the tasks for log compaction, heartbeats, elections and membership changes.
     fn start_raft_tasks(&self, tasks: &mut JoinSet<()>) {
         let Self { config, consensus, .. } = self;
+        let heartbeat_interval = Duration::from_millis(config.heartbeat_interval_ms);
+        let election_timeout_min = Duration::from_millis(config.election_timeout_min_ms);
         tasks.spawn(consensus.compaction(config).run().boxed());
-        let (node, interval) = (consensus.clone(), Duration::from_millis(config.heartbeat_interval_ms));
-        tasks.spawn(async move { node.run_heartbeats(interval).await }.boxed());
-        let (node, election_timeout_min) =
-            (consensus.clone(), Duration::from_millis(config.election_timeout_min_ms));
+        let node = consensus.clone();
+        tasks.spawn(async move { node.run_heartbeats(heartbeat_interval).await }.boxed());
+        let node = consensus.clone();
         tasks.spawn(async move { node.campaign_early(election_timeout_min).await }.boxed());
-        let (node, peers) = (consensus.clone(), self.peers.clone());
-        let stagger = Duration::from_millis(config.heartbeat_interval_ms);
-        tasks.spawn(async move { node.replace_dead_leader(&peers, stagger).await }.boxed());
+        let node = consensus.clone();
+        let peers = self.peers.clone();
+        tasks.spawn(async move { node.replace_dead_leader(&peers, heartbeat_interval).await }.boxed());
         let node = consensus.clone();
         tasks.spawn(async move { node.withdraw_on_failure().await }.boxed());
         let node = consensus.clone();
@@ -99,18 +92,12 @@ impl BackgroundTasks {
 
     /// Spawns the tasks that expire leases while this node is the leader.
     fn start_leader_tasks(&self, tasks: &mut JoinSet<()>) {
-        let (state_machine, lessor) = (self.state_machine.clone(), self.lessor.clone());
-        tasks.spawn(
-            watch_role_changes(self.consensus.clone(), move |is_leader| {
-                if is_leader {
-                    state_machine.with_registry(|registry| lessor.promote(registry));
-                } else {
-                    lessor.demote();
-                }
-            })
-            .boxed(),
-        );
-        tasks.spawn(self.clone().expire_leases().boxed());
+        let node = self.clone();
+        let role_changes =
+            watch_role_changes(self.consensus.clone(), move |is_leader| node.change_role(is_leader));
+        tasks.spawn(role_changes.boxed());
+        let node = self.clone();
+        tasks.spawn(async move { node.consensus.while_leading(|| node.run_lessor()).await }.boxed());
     }
 
     /// Spawns the tasks that deliver changes to Eureka peers and webhooks while this node is the leader, and those
@@ -119,54 +106,29 @@ impl BackgroundTasks {
         &self,
         outgoing: &Outgoing,
         state: &Arc<AppState>,
-        parts: &mut TaskSupervisor,
+        supervisor: &mut TaskSupervisor,
     ) {
-        let receivers: Arc<[_]> = outgoing.sinks().into();
-        for receiver in &*receivers {
-            let receiver = receiver.clone();
+        for sink in outgoing.sinks() {
             let state = state.clone();
-            parts.spawn(receiver.kind(), move || {
-                let receiver = receiver.clone();
-                let state = state.clone();
-                async move {
-                    let send =
-                        || receiver.run(&state.state_machine, &state.proposer, &state.health, &state.quota);
-                    state.consensus.while_leading(send).await;
-                }
-            });
+            supervisor.spawn(sink.kind(), move || deliver_changes(sink.clone(), state.clone()));
         }
         for webhook in outgoing.webhooks.iter() {
-            let node = self.clone();
             let webhook = webhook.clone();
-            let health = state.health.clone();
-            parts.spawn(webhook.kind(), move || {
-let node = node.clone();
-let webhook = webhook.clone();
-let health = health.clone();
-                async move { webhook.announce_quorum_losses(&health, &node.peers, &node.config.data_dir).await }
+            let node = self.clone();
+            let state = state.clone();
+            supervisor.spawn(webhook.kind(), move || {
+                node.clone().announce_quorum_losses(webhook.clone(), state.clone())
             });
         }
-        let (node, webhooks) = (self.clone(), outgoing.webhooks.clone());
-        parts.spawn("progress", move || {
-            let (node, receivers, webhooks) = (node.clone(), receivers.clone(), webhooks.clone());
-            async move {
-                let Self { state_machine, proposer, consensus, .. } = &node;
-                let checkpoint = || async {
-                    if !receivers.is_empty() {
-                        checkpoint_progress(&receivers, state_machine, proposer).await;
-                    }
-                };
-                let record = || async {
-                    tokio::join!(checkpoint(), webhooks.remove_stale_deliveries(state_machine, proposer));
-                };
-                consensus.while_leading(record).await;
-            }
-        });
+        let node = self.clone();
+        let outgoing = outgoing.clone();
+        supervisor.spawn("progress", move || node.clone().record_delivery_progress(outgoing.clone()));
     }
 
     /// Spawns the tasks that keep peer information, such as addresses, up to date.
     fn start_peer_tasks(&self, tasks: &mut JoinSet<()>) {
-        let (consensus, peers) = (self.consensus.clone(), self.peers.clone());
+        let consensus = self.consensus.clone();
+        let peers = self.peers.clone();
         tasks.spawn(sync_peers_with_membership(consensus.clone(), peers.clone()).boxed());
         tasks.spawn(check_forwarding(consensus.clone(), peers.clone()).boxed());
         tasks.spawn(log_readiness_blockers(consensus.clone(), peers.clone()).boxed());
@@ -179,28 +141,69 @@ let health = health.clone();
         upgrade_format(&self.consensus, &self.state_machine, &self.peers, &self.proposer, highest).await;
     }
 
-    async fn expire_leases(self) {
-        let Self { config, consensus, state_machine, proposer, lessor, .. } = self;
-        let tick = Duration::from_millis(config.lease_tick_ms);
-        let work = || async {
-            let clock_task = lessor::run(&lessor, &proposer);
-            let take_over = || state_machine.with_registry(|registry| lessor.take_over(registry));
-            let expiry_task = async {
-                if state_machine.import_gate().awaits_import() {
-                    // Clients cannot renew during the import, so their leases start when it ends.
-                    state_machine.import_gate().wait_until_open().await;
-                    state_machine.with_registry(|registry| lessor.promote(registry));
-                }
-                // The takeover must follow the entries of earlier terms.
-                while !consensus.caught_up() {
-                    tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
-                }
-                lessor::expire(&lessor, &proposer, tick, take_over, || state_machine.format()).await;
-            };
-            tokio::join!(clock_task, expiry_task);
-        };
-        consensus.while_leading(work).await;
+    async fn enter_cluster(
+        self,
+        importer: Option<InitialImporter>,
+        join_failure: mpsc::Sender<anyhow::Error>,
+    ) {
+        if let Err(error) = bootstrap_or_join(self.consensus, self.peers, self.config, importer).await {
+            drop(join_failure.send(error).await);
+        }
     }
+
+    fn change_role(&self, is_leader: bool) {
+        if is_leader {
+            self.state_machine.with_registry(|registry| self.lessor.promote(registry));
+        } else {
+            self.lessor.demote();
+        }
+    }
+
+    /// Runs the lessor's clock and expires leases, for one term of leadership.
+    async fn run_lessor(&self) {
+        tokio::join!(lessor::run(&self.lessor, &self.proposer), self.expire_leases());
+    }
+
+    async fn expire_leases(&self) {
+        let Self { config, consensus, state_machine, proposer, lessor, .. } = self;
+        if state_machine.import_gate().awaits_import() {
+            // Clients cannot renew during the import, so their leases start when it ends.
+            state_machine.import_gate().wait_until_open().await;
+            state_machine.with_registry(|registry| lessor.promote(registry));
+        }
+        // The takeover must follow the entries of earlier terms.
+        while !consensus.caught_up() {
+            tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
+        }
+        let tick = Duration::from_millis(config.lease_tick_ms);
+        let take_over = || state_machine.with_registry(|registry| lessor.take_over(registry));
+        lessor::expire(lessor, proposer, tick, take_over, || state_machine.format()).await;
+    }
+
+    async fn announce_quorum_losses(self, webhook: Arc<Webhook>, state: Arc<AppState>) {
+        webhook.announce_quorum_losses(&state.health, &self.peers, &self.config.data_dir).await;
+    }
+
+    /// While this node leads, records in the log what each sink has received, so that the next leader continues there.
+    async fn record_delivery_progress(self, outgoing: Outgoing) {
+        self.consensus.while_leading(|| self.record_progress_as_leader(&outgoing)).await;
+    }
+
+    async fn record_progress_as_leader(&self, outgoing: &Outgoing) {
+        let sinks = outgoing.sinks();
+        let cleanup = outgoing.webhooks.remove_stale_deliveries(&self.state_machine, &self.proposer);
+        if sinks.is_empty() {
+            cleanup.await;
+        } else {
+            tokio::join!(checkpoint_progress(&sinks, &self.state_machine, &self.proposer), cleanup);
+        }
+    }
+}
+
+/// Sends changes to a Eureka peer or a webhook while this node leads.
+async fn deliver_changes(sink: Arc<dyn ChangeSink>, state: Arc<AppState>) {
+    let AppState { consensus, state_machine, proposer, health, quota, .. } = &*state;
+    consensus.while_leading(|| sink.run(state_machine, proposer, health, quota)).await;
 }
 
 /// Flushes the state periodically. After a slow flush it waits four times the flush duration. This leaves
@@ -227,7 +230,7 @@ async fn flush_state_periodically(state_machine: StateMachine, interval: Duratio
     }
 }
 
-const INTERVAL: Duration = Duration::from_secs(2);
+const WARNING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Publishes denied writes, failed reloads and unreachable Eureka peers as node warnings, so that every node can raise their
 /// alerts, and clears overload warnings. Runs until dropped.
@@ -243,22 +246,23 @@ pub(crate) async fn publish_warnings(state: Arc<AppState>) {
         });
         warnings.replace(&[WarningKind::Reload], failures.collect());
         for peer in state.cluster.eureka_peers.statuses() {
-            let text = || {
-                format!(
+            let text = match peer.is_reachable {
+                Some(false) => Some(format!(
                     "the Eureka peer {} does not accept changes; they are queued and sent later",
                     peer.url
-                )
+                )),
+                Some(true) | None => None,
             };
-            warnings.set(WarningKind::EurekaPeer, &peer.url, (peer.is_reachable == Some(false)).then(text));
+            warnings.set(WarningKind::EurekaPeer, &peer.url, text);
         }
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(WARNING_INTERVAL).await;
     }
 }
 
 fn denied_writes(authorizer: &WriteAuthorizer) -> Option<String> {
     let denied = authorizer.recent_denials();
     let last = denied.first()?;
-    let count: u64 = denied.iter().map(|it| it.count).sum();
+    let count: u64 = denied.iter().map(|write| write.count).sum();
     let outcome = if last.is_enforced { "denied" } else { "allowed without permission" };
     let writes = if count == 1 { "write was" } else { "writes were" };
     Some(format!("{count} {writes} {outcome} in the last 10 minutes; the last one: {}", last.reason))

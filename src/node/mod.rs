@@ -52,6 +52,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tonic::transport::server::TcpIncoming;
 
+use crate::auth::Authenticator;
 use crate::config::Config;
 use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
@@ -148,27 +149,17 @@ impl Node {
         let metrics = Arc::new(Metrics::with_traces(traces(config)?));
         let (peer_tls, peer_tls_watcher) = security::peer_tls(config, &metrics)?.unzip();
         let guard = security::http_guard(config, peer_tls.clone(), &metrics, &mut file_tasks)?;
+        let authenticator = guard.access_control.authenticator();
 
         let tick = Duration::from_millis(config.lease_tick_ms);
         let lessor = Arc::new(Lessor::new(tick, config.expiry_policy(), config.self_preservation_settings()));
-        let dashboard_url = guard.access_control.authenticator().map(security::dashboard_url_source);
-        let outgoing = Outgoing {
-            eureka_peers: Arc::new(EurekaPeers::new(&config.eureka_peer)?),
-            webhooks: Webhooks::new(
-                &config.webhook,
-                &config.cluster_name,
-                config.expiry_policy(),
-                dashboard_url.as_ref(),
-                &metrics,
-            )?,
-        };
+        let outgoing = outgoing(config, authenticator, &metrics)?;
         let opened = data_dir::open(config, lessor.clone(), metrics.clone())?;
         let has_data = opened.has_data();
         let DataDir { lock, log, state_machine } = opened;
-        if let Some(authenticator) = guard.access_control.authenticator() {
-            file_tasks.spawn(
-                authenticator.maintain_issuers(config.data_dir.join("issuers"), metrics.clone()).boxed(),
-            );
+        if let Some(authenticator) = authenticator {
+            let key_cache = config.data_dir.join("issuers");
+            file_tasks.spawn(authenticator.maintain_issuers(key_cache, metrics.clone()).boxed());
         }
         let initial_source = initial_source::InitialSource::check(config, &state_machine, has_data).await?;
         let address_changes = data_dir::read_address_changes(&config.data_dir)?;
@@ -178,19 +169,16 @@ impl Node {
             None => Arc::new(PlainPeerConnector(Resolver::system())),
             Some(tls) => Arc::new(TlsPeerConnector { tls: tls.clone(), resolver: Resolver::system() }),
         };
-        let wall_clock = WallClock::system();
-        let issuers =
-            guard.access_control.authenticator().map(|authenticator| authenticator.issuer_activity());
         let dependencies = NodeDependencies {
             log,
             state_machine,
             lessor,
-            issuers,
+            issuers: authenticator.map(Authenticator::issuer_activity),
             outgoing,
             connector,
             addresses: AddressBook::with_changes(address_changes),
             instance_connector: Arc::new(TcpInstanceConnector),
-            wall_clock,
+            wall_clock: WallClock::system(),
             initial_source,
         };
         let mut core = NodeCore::start(config, dependencies).await?;
@@ -200,15 +188,13 @@ impl Node {
             file_tasks.spawn(cleanup.boxed());
         }
         file_tasks.spawn(data_dir::update_marker(config.clone(), core.state_machine().clone()).boxed());
-        let accounts =
-            guard.access_control.authenticator().map(|authenticator| authenticator.watch_accounts());
+        let accounts = authenticator.map(Authenticator::watch_accounts);
         let exchange =
             shared_settings::SettingsExchange::new(config, accounts, core.peers().clone(), metrics.clone());
         file_tasks.spawn(exchange.run().boxed());
-        file_tasks.spawn(
-            rejoin_check::warn_about_stale_lists(config.clone(), core.consensus().clone(), metrics.clone())
-                .boxed(),
-        );
+        let list_check =
+            rejoin_check::warn_about_stale_lists(config.clone(), core.consensus().clone(), metrics.clone());
+        file_tasks.spawn(list_check.boxed());
         if let Some(watcher) = peer_tls_watcher {
             let peer_addr = config.peer_addr.to_string();
             let check = peer_tls_reload::PeerTlsCheck::new(peer_addr, core.peers().clone(), metrics.clone());
@@ -225,13 +211,12 @@ impl Node {
         };
         let (stop_http, _) = watch::channel(false);
         let http_stopped = shutdown_signal(&stop_http);
-        let (service, http_metrics, http_config) = (core.http_service(), metrics.clone(), config.clone());
-        let http = tokio::spawn(
-            async move {
-                http::serve(service, http, &http_config, guard, http_metrics, http_stopped).await;
-            }
-            .boxed(),
-        );
+        let service = core.http_service();
+        let http_metrics = metrics.clone();
+        let http_config = config.clone();
+        let server =
+            async move { http::serve(service, http, &http_config, guard, http_metrics, http_stopped).await };
+        let http = tokio::spawn(server.boxed());
         Ok(Self { core, http, peers, stop_http, stop_peers, file_tasks, metrics, _lock: lock })
     }
 
@@ -239,11 +224,13 @@ impl Node {
     fn serve_dns(&mut self, config: &Config, sockets: dns::DnsSockets) {
         let serving_monitor = self.core.serving_monitor().clone();
         let provisional = self.core.provisional().clone();
-        let view = move || {
-            serving_monitor.current().serves(ClientKind::NoFailover).then(|| provisional.local_view())
+        let servable_view = move || {
+            let is_serving = serving_monitor.current().serves(ClientKind::NoFailover);
+            if is_serving { Some(provisional.local_view()) } else { None }
         };
-        let service = dns::DnsService::new(dns::Responder::new(config), self.metrics.clone(), view);
-        let (service, sockets) = (Arc::new(service), Arc::new(sockets));
+        let responder = dns::Responder::new(config);
+        let service = Arc::new(dns::DnsService::new(responder, self.metrics.clone(), servable_view));
+        let sockets = Arc::new(sockets);
         self.core.supervisor().spawn("dns", move || service.clone().serve(sockets.clone()));
         tracing::info!(addr = ?config.dns_addr, domain = %config.dns_domain, "DNS server started");
     }
@@ -294,13 +281,28 @@ impl Node {
 
 /// Spawns monitors for certificate expiry, an unreachable peer address and file descriptor exhaustion.
 fn spawn_monitors(config: &Config, core: &mut NodeCore) {
-    let (metrics, failures) =
-        (core.state_machine().metrics().clone(), core.state_machine().failures().clone());
+    let metrics = core.state_machine().metrics().clone();
+    let failures = core.state_machine().failures().clone();
+    let data_dir = config.data_dir.clone();
+    let config = config.clone();
     let tasks = core.supervisor();
     tasks.spawn("certificates", move || tls::warn_before_expiry(metrics.clone(), WallClock::system()));
-    let (settings, data_dir) = (config.clone(), config.data_dir.clone());
-    tasks.spawn("reachability", move || preflight::warn_if_unreachable(settings.clone()));
+    tasks.spawn("reachability", move || preflight::warn_if_unreachable(config.clone()));
     tasks.spawn("open_files", move || file_limit::monitor_exhaustion(data_dir.clone(), failures.clone()));
+}
+
+/// Builds the configured Eureka peers and webhooks.
+fn outgoing(
+    config: &Config,
+    authenticator: Option<&Authenticator>,
+    metrics: &Arc<Metrics>,
+) -> anyhow::Result<Outgoing> {
+    let eureka_peers = Arc::new(EurekaPeers::new(&config.eureka_peer)?);
+    let dashboard_url = authenticator.map(security::dashboard_url_source);
+    let policy = config.expiry_policy();
+    let webhooks =
+        Webhooks::new(&config.webhook, &config.cluster_name, policy, dashboard_url.as_ref(), metrics)?;
+    Ok(Outgoing { eureka_peers, webhooks })
 }
 
 /// Builds the trace exporter. Tracing is disabled unless `otlp_endpoint` is set.
@@ -336,18 +338,21 @@ async fn bind(addr: SocketAddr) -> std::io::Result<TcpListener> {
     if addr.ip() != Ipv6Addr::UNSPECIFIED {
         return TcpListener::bind(addr).await;
     }
-    let dual_stack = TcpSocket::new_v6().and_then(|socket| {
-        rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
-        socket.set_reuseaddr(true)?;
-        socket.bind(addr)?;
-        socket.listen(http::LISTEN_BACKLOG)
-    });
+    let dual_stack = bind_dual_stack(addr);
     match dual_stack.as_ref().err().and_then(Errno::from_io_error) {
         Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL) => {
             TcpListener::bind((Ipv4Addr::UNSPECIFIED, addr.port())).await
         }
         _ => dual_stack,
     }
+}
+
+fn bind_dual_stack(addr: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = TcpSocket::new_v6()?;
+    rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(addr)?;
+    socket.listen(http::LISTEN_BACKLOG)
 }
 
 /// Binds `dns_addr` if it is set.

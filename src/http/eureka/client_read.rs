@@ -4,6 +4,7 @@
 //! delivered, its [`PendingRead`] updates the reader.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
@@ -72,27 +73,24 @@ impl ClientRead {
         let kind = if let Resource::Bulk { kind, .. } = resource { Some(*kind) } else { None };
         let options = &arrival.path.options;
         let from = arrival.connection.client.from.ip();
-        let mut cookie = ReaderCookie::own(&head.headers);
-        // A proxy has given this reader's cookie to a client that looks the same, and one of the two has moved on.
-        cookie.take_if(|cookie| {
-            was_set_here(state, cookie) && state.readers.is_superseded(cookie.reader, cookie.issuer.serial)
-        });
-        // A cookie from another node shows that the client has one jar for all of them.
-        let absence =
-            cookie.filter(|cookie| was_set_here(state, cookie) && cookie.issuer.serial > 0 && kind.is_some());
-        let absence = absence.and_then(|cookie| state.readers.absence(cookie.reader, Instant::now()));
+        let cookie = current_cookie(state, &head.headers);
+        let absence = match cookie {
+            Some(cookie) if kind.is_some() => absence(state, &cookie),
+            _ => None,
+        };
         let ignored = &state.config.ignored_clients;
         let reader = cookie.map(|cookie| cookie.reader);
         let mut reading = reading::begin(&state.readers, ignored, resource, options, head, from, reader);
         let mut client =
             DeltaClient { cookie, absence, reads_lanes: options.lanes().is_some(), ..DeltaClient::default() };
-        if let Some((reading, cookie)) = reading.as_mut().zip(cookie)
-            && kind.is_some()
+        if let Some(kind) = kind
+            && let Some(cookie) = cookie
+            && let Some(reading) = &mut reading
         {
             let bulk = BulkRequest {
                 path_hash: xxhash_rust::xxh3::xxh3_64(arrival.path.as_sent().as_bytes()),
                 version: cookie.version.index,
-                is_full_fetch: kind == Some(FetchKind::Full),
+                is_full_fetch: kind == FetchKind::Full,
                 has_missed_poll: absence.is_some(),
                 is_congested: state.load_shedder.is_congested(),
             };
@@ -153,16 +151,23 @@ impl ClientRead {
 
     fn view_for(&self, state: &AppState, head: &Parts, snapshot: ViewSnapshot) -> SelectedView {
         let mut provisional = state.provisional.view();
-        provisional.take_if(|_| is_linearizable(&head.uri) || needs_committed_data(&head.headers));
-        let view = provisional.as_ref().map_or(snapshot.view, |provisional| provisional.view.clone());
-        let choice = (self.kind == Some(FetchKind::Delta))
-            .then(|| delta::choose(&self.client, &delta_source(state, provisional.as_deref())));
-        let view = match choice.map(|choice| choice.delta) {
-            Some(Delta::Short { after }) => view.with_delta_after(after),
-            Some(Delta::FullFetch) => view.forcing_full_fetch(),
-            Some(Delta::Whole | Delta::Provisional) | None => view,
+        if provisional.is_some() && (is_linearizable(&head.uri) || needs_committed_data(&head.headers)) {
+            provisional = None;
+        }
+        let view = match &provisional {
+            Some(provisional) => provisional.view.clone(),
+            None => snapshot.view,
         };
-        SelectedView { index: snapshot.index, view, provisional, choice }
+        if self.kind != Some(FetchKind::Delta) {
+            return SelectedView { index: snapshot.index, view, provisional, choice: None };
+        }
+        let choice = delta::choose(&self.client, &delta_source(state, provisional.as_deref()));
+        let view = match choice.delta {
+            Delta::Short { after } => view.with_delta_after(after),
+            Delta::FullFetch => view.forcing_full_fetch(),
+            Delta::Whole | Delta::Provisional => view,
+        };
+        SelectedView { index: snapshot.index, view, provisional, choice: Some(choice) }
     }
 
     /// Records what the response contains, and sets the cookie. Every full and delta response does, because the next
@@ -188,12 +193,15 @@ impl ClientRead {
         };
         // The clients behind a proxy share one quota of offers, but each needs the cookie of a full or delta response.
         if self.reads_all() || reading.wants_cookie() {
-            let new_reader =
-                || CookieOwner::of(headers).claim(reading.new_cookie().unwrap_or_else(ReaderId::random));
+            let reader = match reading.cookie() {
+                Some(reader) => reader,
+                None => CookieOwner::of(headers).claim(reading.new_cookie().unwrap_or_else(ReaderId::random)),
+            };
             let issuer = CookieIssuer { node: node_tag(state), serial: reading.serial() };
-            let cookie =
-                ReaderCookie { reader: reading.cookie().unwrap_or_else(new_reader), version, cache, issuer };
-            response.headers_mut().extend(cookie.header().map(|value| (header::SET_COOKIE, value)));
+            let cookie = ReaderCookie { reader, version, cache, issuer };
+            if let Some(value) = cookie.header() {
+                response.headers_mut().append(header::SET_COOKIE, value);
+            }
         }
         let counts_as_repeat = cache == CacheState::Committed && response.status() == StatusCode::OK;
         let sent = BulkResponse { index: selected.index, version: version.index, counts_as_repeat };
@@ -210,6 +218,25 @@ impl PendingRead {
             self.reading.delivered(self.response.index, Instant::now());
         }
     }
+}
+
+/// The request's cookie, unless this node has since sent its reader a newer one. That happens when a proxy gives one
+/// reader's cookie to a client that looks the same, and one of the two moves on.
+fn current_cookie(state: &AppState, headers: &HeaderMap) -> Option<ReaderCookie> {
+    let cookie = ReaderCookie::own(headers)?;
+    if was_set_here(state, &cookie) && state.readers.is_superseded(cookie.reader, cookie.issuer.serial) {
+        return None;
+    }
+    Some(cookie)
+}
+
+/// For how long the client may have read from other nodes without recording that in this cookie.
+fn absence(state: &AppState, cookie: &ReaderCookie) -> Option<Duration> {
+    // A cookie from another node shows that the client has one jar for all of them.
+    if !was_set_here(state, cookie) || cookie.issuer.serial == 0 {
+        return None;
+    }
+    state.readers.absence(cookie.reader, Instant::now())
 }
 
 fn node_tag(state: &AppState) -> u8 {

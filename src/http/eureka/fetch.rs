@@ -61,7 +61,8 @@ impl Fetch {
             self.permit.reacquire().await;
         }
         let mut client = ClientRead::begin(&self.state, &self.arrival, &self.head, &resource);
-        let waited = self.wait(if is_delta { self.long_poll(&client) } else { None }).await;
+        let long_poll = if is_delta { self.long_poll(&client) } else { None };
+        let waited = self.wait(long_poll).await;
 
         let state = &*self.state;
         let instances = if ClientRead::is_servable(state, &self.head) {

@@ -11,7 +11,7 @@ use axum::http::{HeaderMap, StatusCode};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::eureka::{check_metadata_names, instance_document};
-use rs_registry_core::registry::{CommandOutcome, Metadata, Origin, Status};
+use rs_registry_core::registry::{CommandOutcome, InstanceKey, Metadata, Origin, Status};
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
 
@@ -20,7 +20,7 @@ use crate::http::error::HttpError;
 use crate::http::eureka::extract::TargetInstance;
 use crate::http::extract::{Arrival, Query};
 use crate::http::rejection::with_reason;
-use crate::http::request::{self, AfterIdle, QueryParameters};
+use crate::http::request::{self, AfterIdle, ConnectedClient, QueryParameters};
 use crate::http::response::{HttpResponse, empty, text};
 use crate::http::state::AppState;
 use crate::http::watch::drain;
@@ -36,48 +36,58 @@ pub(crate) async fn renew(
     request: Request,
 ) -> Result<HttpResponse, HttpError> {
     let origin = request::origin(request.headers());
-    let parameters = QueryParameters::new(request.uri().query());
+    let is_from_client = origin == Origin::Client;
+    // The command takes the key, so copy it only if the prober needs it afterward.
+    let is_probed = is_from_client && arrival.connection.client.heartbeats.is_some();
+    let probed_key = is_probed.then(|| key.clone());
+    inject!(RejectsFromLocalState if !state.is_listed(&key) => return Ok(empty(StatusCode::NOT_FOUND)));
+    let command = renewal(key, origin, &QueryParameters::new(request.uri().query()))?;
+    let is_deferrable = is_from_client && request.extensions().get::<AfterIdle>().is_some();
+    let mode = if is_deferrable { WriteMode::Deferrable } else { WriteMode::Immediate };
+
+    Ok(match state.write(&requester, command, mode).await? {
+        CommandOutcome::Done => {
+            if let Some(key) = &probed_key {
+                watch_connection(&state, &arrival.connection.client, key, &request);
+            }
+            empty(StatusCode::OK)
+        }
+        CommandOutcome::Conflict(Some(stored)) => {
+            let document = match lane {
+                Some(lane) => instance_document(format.full(), &lane.original_registration(&stored)),
+                None => instance_document(format.full(), &stored),
+            };
+            text(StatusCode::CONFLICT, format.full().media_type(), document)
+        }
+        CommandOutcome::Conflict(None) => empty(StatusCode::CONFLICT),
+        _ => empty(StatusCode::NOT_FOUND),
+    })
+}
+
+/// The command for a heartbeat. Only a Eureka peer passes on an override, and only a client reports its own status.
+fn renewal(key: InstanceKey, origin: Origin, parameters: &QueryParameters<'_>) -> Result<Command, HttpError> {
     let overridden = match origin {
         Origin::Replication => {
             parameters.status("overriddenstatus")?.filter(|status| *status != Status::Unknown)
         }
         Origin::Client | Origin::Import => None,
     };
-    // Eureka ignores this parameter, so an unknown status is not an error.
-    let reported = parameters.first("status").and_then(|value| Status::from_exact(&value));
-    inject!(RejectsFromLocalState if !state.is_listed(&key) => return Ok(empty(StatusCode::NOT_FOUND)));
-    let prober = state.cluster.prober.as_deref().zip(arrival.connection.client.heartbeats.as_deref());
-    let probed = prober.map(|(prober, heartbeats)| (prober, heartbeats, key.clone()));
-    let command = Command::Renew {
-        key,
-        last_dirty_ms: parameters.last_dirty_ms()?,
-        overridden,
-        reported: reported.filter(|_| origin == Origin::Client),
-        origin,
+    let reported = match origin {
+        // Eureka ignores this parameter, so an unknown status is not an error.
+        Origin::Client => parameters.first("status").and_then(|value| Status::from_exact(&value)),
+        Origin::Replication | Origin::Import => None,
     };
-    let deferrable = origin == Origin::Client && request.extensions().get::<AfterIdle>().is_some();
-    let mode = if deferrable { WriteMode::Deferrable } else { WriteMode::Immediate };
-    let outcome = state.write(&requester, command, mode).await?;
-    Ok(match outcome {
-        CommandOutcome::Done => {
-            if origin == Origin::Client
-                && let Some((prober, heartbeats, key)) = probed
-            {
-                let is_newly_watched = prober.record_heartbeat(heartbeats, &key);
-                if is_newly_watched && resends_after_reset(&request) {
-                    arrival.connection.client.connection.enable_keepalive();
-                }
-            }
-            empty(StatusCode::OK)
-        }
-        CommandOutcome::Conflict(Some(stored)) => {
-            let format = format.full();
-            let stored = lane.map_or_else(|| (*stored).clone(), |lane| lane.original_registration(&stored));
-            text(StatusCode::CONFLICT, format.media_type(), instance_document(format, &stored))
-        }
-        CommandOutcome::Conflict(None) => empty(StatusCode::CONFLICT),
-        _ => empty(StatusCode::NOT_FOUND),
-    })
+    Ok(Command::Renew { key, last_dirty_ms: parameters.last_dirty_ms()?, overridden, reported, origin })
+}
+
+/// Lets the prober suspect the instance when the connection that carries its heartbeats ends.
+fn watch_connection(state: &AppState, client: &ConnectedClient, key: &InstanceKey, request: &Request) {
+    let Some(prober) = &state.cluster.prober else { return };
+    let Some(heartbeats) = &client.heartbeats else { return };
+    let is_newly_watched = prober.record_heartbeat(heartbeats, key);
+    if is_newly_watched && resends_after_reset(request) {
+        client.connection.enable_keepalive();
+    }
 }
 
 /// A keepalive timeout during a brief network fault resets the client's next request. Go's `net/http` does not resend a

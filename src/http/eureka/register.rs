@@ -39,7 +39,7 @@ pub(crate) async fn register(
     let origin = request::origin(headers);
     let is_first_request = head.extensions.get::<request::FirstRequest>().is_some();
     let is_start = origin == Origin::Client && is_first_request && !state.is_listed(&registration.key);
-    let start = is_start.then(|| state.start_bursts.record_start());
+    let start = if is_start { Some(state.start_bursts.record_start()) } else { None };
     let mode = start.as_ref().map_or(WriteMode::Immediate, |start| start.mode);
     let command = Command::Register {
         key: registration.key,
@@ -51,7 +51,8 @@ pub(crate) async fn register(
     if let Err(HttpError::QuotaExceeded(error)) = &result {
         rejection_log::log(&requester, app, "", error);
     }
-    result.map(|_| StatusCode::NO_CONTENT)
+    result?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Negotiates the response format for a request with a body. Like Eureka, validates Content-Type before Accept.
@@ -124,10 +125,9 @@ pub struct DeniedAddressError {
 /// Rejects an address in any of the `denied` networks. Hostnames always pass.
 fn check_address(ip_addr: &str, denied: &[IpNetwork]) -> Result<(), DeniedAddressError> {
     // Java appends the zone ID, as in fe80::1%eth0.
-    let address = ip_addr.split('%').next().and_then(parse_address);
-    let network = |ip_addr| denied.iter().copied().find(|network| network.contains(ip_addr));
-    match address.and_then(|ip_addr| Some((ip_addr, network(ip_addr)?))) {
-        Some((ip_addr, network)) => Err(DeniedAddressError { ip_addr, network }),
+    let Some(ip_addr) = ip_addr.split('%').next().and_then(parse_address) else { return Ok(()) };
+    match denied.iter().find(|network| network.contains(ip_addr)) {
+        Some(&network) => Err(DeniedAddressError { ip_addr, network }),
         None => Ok(()),
     }
 }

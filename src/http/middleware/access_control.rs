@@ -11,30 +11,23 @@ use percent_encoding::percent_decode_str;
 use rs_registry_api::auth::AUTH_ERROR_HEADER;
 use tokio::sync::Semaphore;
 
+use super::sign_in::{self, UNAUTHORIZED_PAGE};
 use crate::auth::audit::Requester;
 use crate::auth::{
-    AuthError, AuthVersion, Authenticator, IdentitySource, PresentedCredentials, Principal, RateLimiter,
-    Role, bearer_token,
+    AuthError, AuthVersion, Authenticator, PresentedCredentials, Principal, RateLimiter, Role, bearer_token,
 };
 use crate::config::{BasePath, Config};
 use crate::http::extract::Arrival;
 use crate::http::overload::InFlightPermit;
 use crate::http::rejection::{log_stream_rejection, with_reason};
 use crate::http::request::ConnectedClient;
-use crate::http::response::{HttpResponse, empty, redirect, retry_after, text, unauthorized};
+use crate::http::response::{HttpResponse, empty, retry_after, text, unauthorized};
 use crate::http::routing::{Endpoint, SessionUse, Shedding};
-use crate::http::session::{PASSWORD_QUERY, SIGN_IN_PATH, has_only_session, session};
+use crate::http::session::session;
 use crate::http::state::AppState;
-
-/// Shown when the user cancels the browser's login prompt.
-const UNAUTHORIZED_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title>\
- <h1>Authentication required</h1>\
- <p>This registry requires a username and password. Reload the page to sign in.</p>\
- <p>Ask the registry operator for credentials. Users are defined in <code>auth_file</code>.</p>";
 
 /// Fetch metadata header with which browsers mark a request as same-origin or cross-site.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 
 const RATE_LIMIT_REASON: &str = "client_requests_per_second is exceeded for this address";
 
@@ -74,74 +67,61 @@ impl AccessControl {
         state: &AppState,
     ) -> Result<(InFlightPermit, Requester), HttpResponse> {
         let client = &arrival.connection.client;
-        let from = client.from;
-        let role = endpoint.access.role(request.method());
-        let is_renewal = endpoint.shedding == Shedding::Renewal;
-        if endpoint.session.is_some()
-            && let Some(authenticator) = &self.authenticator
-        {
-            request.extensions_mut().insert(authenticator.accounts());
+        let required_role = endpoint.access.role(request.method());
+        if required_role.is_some() || endpoint.session == Some(SessionUse::SignIn) {
+            self.check_rate(client).map_err(too_many_requests)?;
         }
-        let is_limited = role.is_some() || endpoint.session == Some(SessionUse::SignIn);
-        let limiter = if is_limited { self.rate_limiter.as_ref() } else { None };
-        if let Some(Err(wait)) = limiter.map(|limiter| limiter.check(from.ip())) {
-            return Err(with_reason(retry_after(StatusCode::TOO_MANY_REQUESTS, wait), RATE_LIMIT_REASON));
+        if let Some(authenticator) = &self.authenticator {
+            sign_in::provide_accounts(endpoint, request, authenticator);
         }
-        let Some(required_role) = role else {
+        let Some(required_role) = required_role else {
             return Ok((InFlightPermit::Exempt, Requester::default()));
         };
         if required_role > Role::Read && is_cross_site(request.headers()) {
             return Err(with_reason(empty(StatusCode::FORBIDDEN), "cross-site write from a browser"));
         }
-        let is_stream = endpoint.session == Some(SessionUse::Stream);
-        let version =
-            if is_stream { self.authenticator.as_ref().map(Authenticator::auth_version) } else { None };
-        let principal = self.authenticate(request.headers(), client).await;
-        if endpoint.session == Some(SessionUse::Page) && request.uri().query() == Some(PASSWORD_QUERY) {
-            return Err(match principal {
-                Ok(principal) if principal.as_ref().is_none_or(|it| it.source == IdentitySource::User) => {
-                    redirect("./")
-                }
-                _ => unauthorized(request.headers(), UNAUTHORIZED_PAGE),
-            });
+
+        // Subscribe before verifying credentials so that a stream misses no later change.
+        let stream_version = match &self.authenticator {
+            Some(authenticator) if endpoint.session == Some(SessionUse::Stream) => {
+                Some(authenticator.auth_version())
+            }
+            _ => None,
+        };
+        let authenticated = self.authenticate(request.headers(), client).await;
+        if let Some(response) = sign_in::password_prompt(endpoint, request, &authenticated) {
+            return Err(response);
         }
-        let is_sign_out = endpoint.session == Some(SessionUse::SignOut);
-        if is_sign_out && principal.is_err() && has_only_session(request.headers()) {
-            return Ok((InFlightPermit::Exempt, Requester::default()));
-        }
-        let principal = principal.map_err(|rejection| self.reject(&rejection, request))?;
+        let principal = match authenticated {
+            Ok(principal) => principal,
+            Err(_) if sign_in::is_sign_out(endpoint, request.headers()) => {
+                return Ok((InFlightPermit::Exempt, Requester::default()));
+            }
+            Err(rejection) => return Err(self.reject(&rejection, request)),
+        };
         // Unit tests and the simulation have no auth file, and pass the principal with the request.
         #[cfg(any(test, feature = "injected-bugs"))]
         let principal = principal.or_else(|| request.extensions().get::<Arc<Principal>>().cloned());
-        if let Some((version, principal)) = version.zip(principal.as_ref()) {
-            request.extensions_mut().insert(version.for_principal(principal));
+        if let Some(principal) = &principal {
+            if principal.role < required_role {
+                return Err(deny_for_role(state, endpoint, arrival, principal, required_role));
+            }
+            if let Some(version) = stream_version {
+                request.extensions_mut().insert(version.for_principal(principal));
+            }
         }
-        if let Some(principal) = principal.as_ref().filter(|principal| principal.role < required_role) {
-            let name = percent_decode_str(arrival.path.application().unwrap_or_default());
-            let application = name.decode_utf8().unwrap_or_default().to_uppercase();
-            let forbidden =
-                state.write_permissions.deny_for_role(principal, from.ip(), required_role, application);
-            // Clients parse the body of any renewal response as an instance.
-            let response = if is_renewal {
-                empty(StatusCode::FORBIDDEN)
-            } else {
-                text(StatusCode::FORBIDDEN, "text/plain", forbidden.to_string())
-            };
-            return Err(with_reason(response, forbidden));
-        }
+
         // Acquired last, so that requests that wait for a password verification cannot use up the permits.
         let Ok(permit) = self.in_flight.clone().try_acquire_owned() else {
-            if is_renewal {
+            if endpoint.shedding == Shedding::Renewal {
                 state.load_shedder.record_shed_renewal();
             }
             let response = retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO);
             return Err(with_reason(response, "max_requests_in_flight is reached"));
         };
         let connection = client.connection.clone();
-        Ok((
-            InFlightPermit::Held(permit),
-            Requester { principal, from: Some(from), connection, reason: None },
-        ))
+        let requester = Requester { principal, from: Some(client.from), connection, reason: None };
+        Ok((InFlightPermit::Held(permit), requester))
     }
 
     /// Admits a read-only stream, which does not count toward the in-flight limit. Returns a handle for
@@ -152,7 +132,7 @@ impl AccessControl {
         client: &ConnectedClient,
     ) -> Result<Option<AuthVersion>, AuthError> {
         let from = client.from;
-        if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
+        if let Err(wait) = self.check_rate(client) {
             log_stream_rejection(from, RATE_LIMIT_REASON);
             return Err(AuthError::RateLimited(wait));
         }
@@ -164,6 +144,14 @@ impl AccessControl {
             .await
             .inspect_err(|error| log_stream_rejection(from, error))?;
         Ok(permissions.zip(principal).map(|(version, principal)| version.for_principal(&principal)))
+    }
+
+    /// Fails with the time until the client's address may send again.
+    fn check_rate(&self, client: &ConnectedClient) -> Result<(), Duration> {
+        match &self.rate_limiter {
+            Some(limiter) => limiter.check(client.from.ip()),
+            None => Ok(()),
+        }
     }
 
     async fn authenticate(
@@ -181,25 +169,38 @@ impl AccessControl {
         authenticator.authenticate(presented, client.from.ip()).await.map(Some)
     }
 
-    /// With single sign-on, a browser is sent to the sign-in page instead of being prompted for a password.
     fn reject<B>(&self, rejection: &AuthError, request: &Request<B>) -> HttpResponse {
-        let headers = request.headers();
-        let mut response = rejection_response(rejection, headers);
-        let mode = headers.get(SEC_FETCH_MODE).filter(|_| !headers.contains_key(header::AUTHORIZATION));
-        let Some((mode, authenticator)) = mode.zip(self.authenticator.as_ref()) else { return response };
-        match authenticator.accounts().sign_in_options().next() {
-            // A relative link also works behind a proxy that strips a prefix.
-            Some(_) if mode == "navigate" && request.uri().path() == "/" => response = redirect(SIGN_IN_PATH),
-            Some(option) if mode == "navigate" => {
-                response = redirect(&(option.root_path(&self.base_path) + SIGN_IN_PATH))
-            }
-            Some(_) if response.status() == StatusCode::UNAUTHORIZED => {
-                response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-            }
-            _ => {}
+        let response = rejection_response(rejection, request.headers());
+        match &self.authenticator {
+            Some(authenticator) => sign_in::offer(response, request, authenticator, &self.base_path),
+            None => response,
         }
-        response
     }
+}
+
+fn too_many_requests(wait: Duration) -> HttpResponse {
+    with_reason(retry_after(StatusCode::TOO_MANY_REQUESTS, wait), RATE_LIMIT_REASON)
+}
+
+/// Records and rejects a request whose principal lacks the route's role.
+fn deny_for_role(
+    state: &AppState,
+    endpoint: &Endpoint,
+    arrival: &Arrival,
+    principal: &Principal,
+    required_role: Role,
+) -> HttpResponse {
+    let name = percent_decode_str(arrival.path.application().unwrap_or_default());
+    let application = name.decode_utf8().unwrap_or_default().to_uppercase();
+    let from = arrival.connection.client.from.ip();
+    let forbidden = state.write_permissions.deny_for_role(principal, from, required_role, application);
+    // Clients parse the body of any renewal response as an instance.
+    let response = if endpoint.shedding == Shedding::Renewal {
+        empty(StatusCode::FORBIDDEN)
+    } else {
+        text(StatusCode::FORBIDDEN, "text/plain", forbidden.to_string())
+    };
+    with_reason(response, forbidden)
 }
 
 /// Detects cross-site browser requests (CSRF): browsers attach cached credentials to them too. Eureka
@@ -243,7 +244,7 @@ fn rejection_response(rejection: &AuthError, headers: &HeaderMap) -> HttpRespons
         }
     };
     // The reason is a header, because clients parse the body of a renewal's response.
-    let reason = format!("{code}; {rejection}").replace(|it: char| it != ' ' && !it.is_ascii_graphic(), "?");
+    let reason = format!("{code}; {rejection}").replace(|c: char| c != ' ' && !c.is_ascii_graphic(), "?");
     if let Ok(reason) = HeaderValue::try_from(reason) {
         response.headers_mut().insert(AUTH_ERROR_HEADER, reason);
     }

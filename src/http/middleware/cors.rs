@@ -31,7 +31,10 @@ impl Cors {
 
     /// Returns the request's origin if it is allowed.
     pub(crate) fn allowed_origin(&self, headers: &HeaderMap) -> Option<AllowedOrigin> {
-        let origin = headers.get(header::ORIGIN).filter(|_| !self.origins.is_empty())?;
+        if self.origins.is_empty() {
+            return None;
+        }
+        let origin = headers.get(header::ORIGIN)?;
         let matches_origin = |configured: &CorsOrigin| matches!(configured, CorsOrigin::Exact(name) if name.as_bytes() == origin.as_bytes());
         if self.origins.iter().any(matches_origin) {
             return Some(AllowedOrigin { origin: origin.clone(), with_credentials: true });

@@ -5,6 +5,7 @@ mod cors;
 pub(crate) mod delivery;
 pub(crate) mod idle_marker;
 mod instrumented;
+mod sign_in;
 pub(crate) mod vectored_body;
 pub(crate) mod wrong_url;
 

@@ -133,20 +133,20 @@ impl BatchQueue {
     /// Adds a proposal to the batch, or saves it for the next one if it does not fit.
     fn add(&mut self, proposal: Proposal, until_flush: impl Fn() -> Duration) {
         let ProposalRequest { commands, deferrable, .. } = &proposal.request;
-        let (commands, bytes) = (self.commands + commands.count(), self.bytes + commands.len());
-        if !self.batch.is_empty() && (commands > MAX_BATCH_COMMANDS || bytes > self.max_bytes) {
+        let total_commands = self.commands + commands.count();
+        let total_bytes = self.bytes + commands.len();
+        if !self.batch.is_empty() && (total_commands > MAX_BATCH_COMMANDS || total_bytes > self.max_bytes) {
             self.leftover = Some(proposal);
             return;
         }
-        let send_at = if *deferrable {
-            self.send_at.is_none().then(|| Instant::now() + until_flush())
-        } else {
-            self.linger_deadline
-        };
-        self.send_at = self.send_at.into_iter().chain(send_at).min();
+        if *deferrable {
+            self.send_at.get_or_insert_with(|| Instant::now() + until_flush());
+        } else if let Some(deadline) = self.linger_deadline {
+            self.send_at = Some(self.send_at.map_or(deadline, |send_at| send_at.min(deadline)));
+        }
         self.is_urgent |= !deferrable;
-        self.commands = commands;
-        self.bytes = bytes;
+        self.commands = total_commands;
+        self.bytes = total_bytes;
         self.batch.push(proposal);
     }
 }

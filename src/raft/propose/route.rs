@@ -226,7 +226,8 @@ impl BatchRouter {
 
     /// The timestamp for the next batch, in epoch milliseconds.
     fn stamp(&self) -> i64 {
-        let (log_clock, wall_ms) = (self.machine.log_clock(), self.wall_clock.epoch_ms());
+        let log_clock = self.machine.log_clock();
+        let wall_ms = self.wall_clock.epoch_ms();
         inject!(FreezesLogTime => return wall_ms);
         if let Some(ahead_ms) = log_clock.ahead_of_ms(wall_ms)
             && lock(&CLOCK_BEHIND_LOG).try_acquire().is_some()

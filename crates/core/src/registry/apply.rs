@@ -49,8 +49,13 @@ impl Registry {
     ) -> CommandOutcome {
         let uses_status_precedence = self.uses_status_precedence();
         // Status precedence ignores the reported status: some clients echo the override in heartbeats.
-        let reported = reported.filter(|_| self.clients_are_authoritative() && !uses_status_precedence);
-        let new_origin = overridden.and_then(|_| self.override_origin(OverrideLifetime::UntilProcessExit));
+        let accepts_reported = self.clients_are_authoritative() && !uses_status_precedence;
+        let reported = if accepts_reported { reported } else { None };
+        let new_origin = if overridden.is_some() {
+            self.override_origin(OverrideLifetime::UntilProcessExit)
+        } else {
+            None
+        };
         let lease = self.heartbeat_effect(HeartbeatKind::Renewal);
         let Some(instance) = self.instance_mut(key) else {
             return CommandOutcome::NotFound;

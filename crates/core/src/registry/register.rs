@@ -149,10 +149,13 @@ impl Registry {
         // A process's override must not carry over to the next process with this ID.
         let override_source = if is_new_process { None } else { existing.as_ref() };
         let active_override = self.resolve_override(&key, &new, override_source.map(Arc::as_ref));
-        let (overridden, override_origin) =
-            active_override.map_or((None, None), |(status, set_by)| (Some(status), set_by));
-        let existing_status =
-            override_source.map(|existing| existing.status).filter(|_| !self.uses_status_precedence());
+        let overridden = active_override.as_ref().map(|(status, _)| *status);
+        let override_origin = active_override.and_then(|(_, set_by)| set_by);
+        let existing_status = if self.uses_status_precedence() {
+            None
+        } else {
+            override_source.map(|existing| existing.status)
+        };
         let previous_owner = existing.as_ref().map(|existing| existing.lease.owner);
         let owner = new.owner.unwrap_or(match (origin, previous_owner) {
             (Origin::Client, Some(LeaseOwner::Peer | LeaseOwner::MigratedClient)) => {
@@ -196,9 +199,9 @@ impl Registry {
                     .map_or_else(|| self.had_renewed(&key), |existing| existing.lease.had_renewed),
             },
         };
-        registration.status = match overridden.filter(|_| registration.is_pinned()) {
-            Some(status) => status,
-            None => effective_status(new.status, overridden, existing_status, origin),
+        registration.status = match overridden {
+            Some(status) if registration.is_pinned() => status,
+            _ => effective_status(new.status, overridden, existing_status, origin),
         };
         registration.stamp_service_up(now_ms);
         let cause = ChangeCause::Registered(origin);
@@ -225,25 +228,27 @@ impl Registry {
         new: &NewRegistration,
         existing: Option<&Registration>,
     ) -> Option<ActiveOverride> {
-        let survives = |existing: &&Registration| {
-            !new.is_from_client || !existing.has_override_lifetime(OverrideLifetime::UntilNextRegistration)
+        if let Some(existing) = existing
+            && let Some(status) = existing.overridden
+        {
+            let ends_now =
+                new.is_from_client && existing.has_override_lifetime(OverrideLifetime::UntilNextRegistration);
+            if !ends_now {
+                return Some((status, existing.override_origin.clone()));
+            }
+        }
+        if let Some(operator) = self.operator_overrides.get(key) {
+            return Some((operator.status, Some(operator.origin.clone())));
+        }
+        if new.overridden_status == Status::Unknown {
+            return None;
+        }
+        let lifetime = if new.is_from_client {
+            OverrideLifetime::UntilNextRegistration
+        } else {
+            OverrideLifetime::UntilProcessExit
         };
-        let current = existing.filter(survives).and_then(|existing| {
-            existing.overridden.map(|status| (status, existing.override_origin.clone()))
-        });
-        let operator = || {
-            self.operator_overrides.get(key).map(|operator| (operator.status, Some(operator.origin.clone())))
-        };
-        let declared = || {
-            let lifetime = if new.is_from_client {
-                OverrideLifetime::UntilNextRegistration
-            } else {
-                OverrideLifetime::UntilProcessExit
-            };
-            let is_declared = new.overridden_status != Status::Unknown;
-            is_declared.then(|| (new.overridden_status, self.override_origin(lifetime)))
-        };
-        current.or_else(operator).or_else(declared)
+        Some((new.overridden_status, self.override_origin(lifetime)))
     }
 
     /// Address takeover, retained only to replay formats 5 and 6: flags the previous holder of the address.
