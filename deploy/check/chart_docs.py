@@ -70,7 +70,7 @@ def main(helm: str, rs_registry: str) -> None:
     chart_keys = set(json.loads((CHART / "values.schema.json").read_text(encoding="utf-8"))["properties"])
     rendered_commands = []
     example_count = 0
-    for path in [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]:
+    for path in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
         page = path.read_text(encoding="utf-8")
         try:
             versions = re.findall(r"(?:rs-registry:|image\.tag=|helm .*--version[= ])v?\d+\.\d+\.\d+", page)

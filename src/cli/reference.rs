@@ -2,6 +2,7 @@
 //! and parses its examples.
 
 use std::fmt::Write as _;
+use std::path::Path;
 use std::{env, fs};
 
 use clap::{Arg, Args as _, Command};
@@ -153,12 +154,16 @@ fn command_args(line: &str) -> Option<Vec<&str>> {
 
 #[test]
 fn commands_in_the_manual_parse() {
-    let root = env!("CARGO_MANIFEST_DIR");
-    let docs =
-        fs::read_dir(format!("{root}/docs")).expect("the manual").map(|entry| entry.expect("a page").path());
-    let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut pending = vec![root.join("docs"), root.join("README.md")];
     let mut count = 0;
-    for path in pages.chain([format!("{root}/README.md").into()]) {
+    while let Some(path) = pending.pop() {
+        if let Ok(entries) = fs::read_dir(&path) {
+            pending.extend(entries.map(|entry| entry.expect("a directory entry").path()));
+        }
+        if path.extension().is_none_or(|extension| extension != "md") {
+            continue;
+        }
         let page = fs::read_to_string(&path).expect("a page");
         for line in code_lines(&page) {
             let Some(command_args) = command_args(&line) else { continue };

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+use rs_registry_docs::{files_below, pages, repository_root};
 
 /// Strips the code blocks from a page.
 fn prose(page: &str) -> String {
@@ -19,12 +19,12 @@ fn prose(page: &str) -> String {
 
 /// Returns the heading anchors, following GitHub's rules.
 fn anchors(prose: &str) -> BTreeSet<String> {
-    let headings = prose.lines().filter(|line| line.starts_with('#'));
-    let anchor = |heading: &str| {
-        let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-        text.chars().filter(|character| character.is_alphanumeric() || "-_".contains(*character)).collect()
-    };
-    headings.map(anchor).collect()
+    prose.lines().filter(|line| line.starts_with('#')).map(anchor).collect()
+}
+
+fn anchor(heading: &str) -> String {
+    let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    text.chars().filter(|character| character.is_alphanumeric() || "-_".contains(*character)).collect()
 }
 
 fn links(prose: &str) -> impl Iterator<Item = &str> {
@@ -42,13 +42,11 @@ fn paths(prose: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn links_and_paths_resolve() {
-    let root = Path::new(ROOT).canonicalize().expect("repository root");
-    let docs = fs::read_dir(root.join("docs")).expect("read docs").map(|entry| entry.expect("entry").path());
-    let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
-    let pages =
-        pages.chain(["README.md", "SECURITY.md", "CONTRIBUTING.md", "CHANGELOG.md"].map(|it| root.join(it)));
-    let pages: BTreeMap<PathBuf, String> =
-        pages.map(|path| (path.clone(), prose(&fs::read_to_string(&path).expect("read page")))).collect();
+    let root = repository_root();
+    let pages: BTreeMap<PathBuf, String> = pages()
+        .into_iter()
+        .map(|path| (path.clone(), prose(&fs::read_to_string(&path).expect("read page"))))
+        .collect();
     let anchors: BTreeMap<&PathBuf, BTreeSet<String>> =
         pages.iter().map(|(path, text)| (path, anchors(text))).collect();
 
@@ -69,26 +67,44 @@ fn links_and_paths_resolve() {
     assert!(broken.is_empty(), "broken references:\n{}", broken.join("\n"));
 }
 
-/// Error messages, help text, alert rules and the chart refer to pages by file name.
+/// The heading in a citation such as `see "Scale" in docs/page.md`, given the text before the page's name.
+fn quoted_heading(before: &str) -> Option<&str> {
+    let quoted = before.trim_end_matches([' ', '\\', '\n']).strip_suffix("\" in")?;
+    let (_, heading) = quoted.rsplit_once('"')?;
+    Some(heading.trim_end_matches('\\'))
+}
+
+/// Error messages, help text, alert rules and the chart refer to pages by path, and to sections by heading or anchor.
 #[test]
 fn pages_named_by_the_product_exist() {
-    let root = Path::new(ROOT);
-    let mut pending = Vec::from(["src", "crates", "deploy"].map(|dir| root.join(dir)));
+    let root = repository_root();
+    let pages = pages();
+    let is_in_reference = |character: char| character.is_alphanumeric() || "-_./#".contains(character);
     let mut references = 0;
-    while let Some(path) = pending.pop() {
-        if let Ok(entries) = fs::read_dir(&path) {
-            pending.extend(entries.map(|entry| entry.expect("entry").path()));
+    let mut broken = Vec::new();
+    for path in ["src", "crates", "deploy"].iter().flat_map(|directory| files_below(&root.join(directory))) {
+        if pages.contains(&path) {
+            continue;
         }
         let text = fs::read_to_string(&path).unwrap_or_default();
-        let words = text.split(|it: char| !it.is_alphanumeric() && !"-_.".contains(it));
-        for page in words
-            .map(|word| word.trim_end_matches('.'))
-            .filter(|word| word.len() > 3 && word.ends_with(".md"))
-        {
-            let exists = root.join("docs").join(page).exists() || root.join(page).exists();
-            assert!(exists, "{} refers to {page}, which does not exist", path.display());
+        for (offset, _) in text.match_indices(".md") {
+            let before = text[..offset].trim_end_matches(is_in_reference);
+            let reference = text[before.len()..].split(|character| !is_in_reference(character)).next();
+            let reference = reference.unwrap_or_default().trim_end_matches('.');
+            let (page, fragment) = reference.split_once('#').unwrap_or((reference, ""));
+            if page == ".md" || !page.ends_with(".md") {
+                continue;
+            }
             references += 1;
+            let section = quoted_heading(before).map_or(fragment.to_owned(), anchor);
+            let target = pages.iter().find(|candidate| candidate.ends_with(page.trim_start_matches("../")));
+            let sections =
+                target.map(|target| anchors(&prose(&fs::read_to_string(target).expect("read page"))));
+            if !sections.is_some_and(|sections| section.is_empty() || sections.contains(&section)) {
+                broken.push(format!("{}: {page} {section}", path.display()));
+            }
         }
     }
     assert!(references > 10, "found only {references} references");
+    assert!(broken.is_empty(), "broken references:\n{}", broken.join("\n"));
 }

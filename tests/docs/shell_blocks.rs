@@ -5,9 +5,8 @@
 //! - A list of alternatives, each with a trailing comment.
 
 use std::fs;
-use std::path::Path;
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+use rs_registry_docs::{pages, repository_root};
 
 struct ShellLine {
     code: String,
@@ -52,17 +51,15 @@ fn stops_at_first_failure(block: &str) -> bool {
 
 #[test]
 fn shell_blocks_stop_at_their_first_failure() {
-    let root = Path::new(ROOT);
-    let docs = fs::read_dir(root.join("docs")).expect("read docs").map(|entry| entry.expect("entry").path());
-    let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
+    let root = repository_root();
     let mut violations = Vec::new();
-    for path in pages.chain(["README.md", "CONTRIBUTING.md"].map(|name| root.join(name))) {
+    for path in pages() {
         let page = fs::read_to_string(&path).expect("read page");
         for (offset, fence) in page.match_indices("```sh\n").chain(page.match_indices("```bash\n")) {
             let (block, _) = page[offset + fence.len()..].split_once("```").expect("a closing fence");
             if !stops_at_first_failure(block) {
                 let line = page[..offset].matches('\n').count() + 1;
-                violations.push(format!("{}:{line}", path.strip_prefix(root).unwrap().display()));
+                violations.push(format!("{}:{line}", path.strip_prefix(&root).unwrap().display()));
             }
         }
     }
