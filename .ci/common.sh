@@ -44,7 +44,7 @@ install_tools() {
 # Large downloads that no build needs.
 install_test_tools() {
     install_tools chromium=chromium faketime=faketime
-    tests/containers/engine.sh --install
+    tests/deploy/containers/engine.sh --install
 }
 
 # The cache holds compiled third-party crates only, for checkouts without a target directory. Cargo checks their
@@ -104,7 +104,7 @@ source_tests() {
     cargo test "${whole_workspace[@]}" --test docs --test codegen --test openapi
 }
 
-# system_unit_tests [FILTER...]: the tests in tests/system.rs that need no external tools.
+# system_unit_tests [FILTER...]: the tests in tests/system/main.rs that need no external tools.
 system_unit_tests() {
     run_tests '' "${optimized_build[@]}" --test system -- "$@"
 }

@@ -8,7 +8,7 @@ COPY . .
 # --build-arg PGO=1 adds profile-guided optimization, which compiles twice.
 ARG PGO=0
 RUN INSTALL_TOOLS=1 deploy/build.sh \
-    && INSTALL_TOOLS=1 deploy/release/layer.sh target/*-unknown-linux-musl/dist/rs-registry layer.tar \
+    && INSTALL_TOOLS=1 packaging/release/layer.sh target/*-unknown-linux-musl/dist/rs-registry layer.tar \
     && mkdir /image \
     && tar --extract --file layer.tar --directory /image
 

@@ -6,7 +6,7 @@
 # Needs rustup. If another tool is missing, prints the commands that install it; with INSTALL_TOOLS=1, runs them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-. deploy/release/tools.sh
+. packaging/release/tools.sh
 
 limit_bytes=$((26 * 1000 * 1000))
 # Absolute: compilers of dependencies run elsewhere.
@@ -60,7 +60,7 @@ build_twice() {
     # Where it goes by default is of no use: all programs that are run without being told elsewhere write there.
     build "$own" "$target_dir/counting" -C "profile-generate=$target_dir/counting/untold"
     if [ ! "$profile" -nt "$counting" ]; then
-        deploy/train.sh "$counting" "$profile"
+        packaging/train.sh "$counting" "$profile"
     fi
     build "$own" "$target_dir" -C "profile-use=$profile"
 }

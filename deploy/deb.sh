@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 
 if [ $# -eq 0 ]; then
     # First, so that a missing license text is reported before the long build.
-    LICENSES_DIR='' deploy/release/licenses.sh target/licenses
+    LICENSES_DIR='' packaging/release/licenses.sh target/licenses
     export LICENSES_DIR=$PWD/target/licenses
     deploy/build.sh
     set -- "${CARGO_TARGET_DIR:-target}/$(uname -m)-unknown-linux-musl/dist/rs-registry"
@@ -29,12 +29,12 @@ depends="ca-certificates, systemd"
 umask 022
 
 rm -rf "$root"
-deploy/release/files.sh "$program" "$root/usr" "$same"
+packaging/release/files.sh "$program" "$root/usr" "$same"
 # Debian's own place for what packages bring.
 mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
 
-install -m 644 deploy/deb/copyright "$doc/copyright"
-install -D -m 644 deploy/deb/lintian-overrides "$root/usr/share/lintian/overrides/rs-registry"
+install -m 644 packaging/deb/copyright "$doc/copyright"
+install -D -m 644 packaging/deb/lintian-overrides "$root/usr/share/lintian/overrides/rs-registry"
 gzip -9n <CHANGELOG.md >"$doc/NEWS.gz"
 gzip -9n >"$doc/changelog.gz" <<END
 rs-registry ($version) stable; urgency=medium
@@ -44,7 +44,7 @@ rs-registry ($version) stable; urgency=medium
  -- $maintainer  $(date -uR -d "@${SOURCE_DATE_EPOCH:-$(date +%s)}")
 END
 
-install -D -m 755 -t "$root/DEBIAN" deploy/deb/postinst deploy/deb/prerm deploy/deb/postrm
+install -D -m 755 -t "$root/DEBIAN" packaging/deb/postinst packaging/deb/prerm packaging/deb/postrm
 (cd "$root" && find usr -type f -print0 | LC_ALL=C sort -z | xargs -0 md5sum >DEBIAN/md5sums)
 cat >"$root/DEBIAN/control" <<END
 Package: rs-registry

@@ -9,7 +9,7 @@
 #   DEB_MAINTAINER   See deb.sh.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-. deploy/release/tools.sh
+. packaging/release/tools.sh
 
 linux=() macos=()
 for named in "$@"; do
@@ -42,7 +42,7 @@ else
 fi
 require_tools
 # First, so that a missing license text is reported before the long build.
-LICENSES_DIR='' deploy/release/licenses.sh target/licenses
+LICENSES_DIR='' packaging/release/licenses.sh target/licenses
 export LICENSES_DIR=$PWD/target/licenses
 if [ "${#linux[@]}" -eq 0 ]; then
     deploy/build.sh amd64 arm64
@@ -82,17 +82,17 @@ for named in "${linux[@]}"; do
     architecture=${named%%=*}
     program=${named#*=}
     name=rs-registry-$version-linux-$architecture
-    deploy/release/files.sh "$program" "$work/$name" "$same"
+    packaging/release/files.sh "$program" "$work/$name" "$same"
     pack "$work" "$name" >"$release/$name.tar.gz"
     deploy/deb.sh "$program" "$architecture" "$same" >/dev/null
     cp "target/deb/rs-registry_${version}_$architecture.deb" "$release/"
-    deploy/release/layer.sh "$program" "$work/layer.tar"
-    python3 deploy/release/image.py --layer "$work/layer.tar" --dockerfile deploy/Dockerfile --architecture "$architecture" \
+    packaging/release/layer.sh "$program" "$work/layer.tar"
+    python3 packaging/release/image.py --layer "$work/layer.tar" --dockerfile deploy/Dockerfile --architecture "$architecture" \
         --name "rs-registry:$version" --name rs-registry:latest --created "$SOURCE_DATE_EPOCH" "$release/rs-registry-$version-image-$architecture.tar"
 done
 for named in "${macos[@]}"; do
     name=rs-registry-$version-${named%%=*}
-    deploy/release/files.sh "${named#*=}" "$work/$name" "$same"
+    packaging/release/files.sh "${named#*=}" "$work/$name" "$same"
     # The systemd files.
     rm -r "${work:?}/$name/lib"
     pack "$work" "$name" >"$release/$name.tar.gz"
@@ -106,5 +106,5 @@ fi
 pack "$work" rs-registry >"$release/rs-registry-chart-$version.tgz"
 (cd "$release" && sha256sum -- * >SHA256SUMS)
 
-tests/install/release.sh "$release"
+tests/deploy/install/release.sh "$release"
 (cd "$release" && du -h -- *)

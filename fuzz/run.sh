@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Fuzzes the parsers of untrusted input, guided by coverage: fuzz/run.sh [TARGET [SECONDS]], by default every target
-# for 60 s. It starts from the corpus of tests/fuzz and collects new inputs in target/fuzz. An input that causes a
-# failure is saved in target/fuzz/found; move it to tests/fuzz/corpus once the error is fixed.
+# for 60 s. It starts from the corpus of tests/quick/fuzz and collects new inputs in target/fuzz. An input that causes a
+# failure is saved in target/fuzz/found; move it to tests/quick/fuzz/corpus once the error is fixed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -53,7 +53,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: sudo CONTAINERS_DOCKER_HOST=unix:///var/run/docker.sock tests/containers/run.sh --whole-dockerfile
+      - run: sudo CONTAINERS_DOCKER_HOST=unix:///var/run/docker.sock tests/deploy/containers/run.sh --whole-dockerfile
 
   minimum-rust:
     runs-on: ubuntu-24.04
@@ -88,7 +88,7 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install --no-self-update
       - run: cargo build --locked --profile "$CARGO_PROFILE" -p rs-registry
-      - run: /bin/bash tests/install/smoke.sh "$BINARY"
+      - run: /bin/bash tests/deploy/install/smoke.sh "$BINARY"
       - run: cargo test --locked
       - run: cargo test --locked -p rs-registry-suites --test cluster
       - if: inputs.macos-profile

@@ -23,7 +23,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: deploy/release/notes.sh "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - run: packaging/release/notes.sh "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
 
   ci:
     needs: tag
@@ -55,7 +55,7 @@ jobs:
         env:
           INSTALL_TOOLS: "1"
           DEB_MAINTAINER: ${{ vars.DEB_MAINTAINER }}
-      - run: SYFT=$(.ci/tool syft) deploy/release/sbom.sh "target/release-${GITHUB_REF_NAME#v}"
+      - run: SYFT=$(.ci/tool syft) packaging/release/sbom.sh "target/release-${GITHUB_REF_NAME#v}"
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: release
@@ -86,7 +86,7 @@ jobs:
         env:
           TOKEN: ${{ github.token }}
       - id: push
-        run: deploy/release/push.sh "$RELEASE_DIR" "$RELEASE_IMAGE" >>"$GITHUB_OUTPUT"
+        run: packaging/release/push.sh "$RELEASE_DIR" "$RELEASE_IMAGE" >>"$GITHUB_OUTPUT"
       - uses: actions/attest-build-provenance@a2bbfa25375fe432b6a289bc6b6cd05ecd0c4c32 # v4.1.0
         with:
           subject-checksums: ${{ env.RELEASE_DIR }}/SHA256SUMS
@@ -99,7 +99,7 @@ jobs:
           subject-name: ${{ steps.push.outputs.chart }}
           subject-digest: ${{ steps.push.outputs.chart-digest }}
       - run: |
-          deploy/release/notes.sh "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" >target/notes
+          packaging/release/notes.sh "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" >target/notes
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "$GITHUB_REF_NAME" --notes-file target/notes "$RELEASE_DIR"/*
         env:
           GH_TOKEN: ${{ github.token }}

@@ -24,7 +24,7 @@ if [ -z "${NODE_BINARY:-}" ]; then
     cargo build --release --locked -p rs-registry --target-dir target
     export NODE_BINARY=$PWD/target/release/rs-registry
 fi
-tests/migration/server/build.sh
+tests/system/migration/server/build.sh
 benches/gameday/clients/build.sh
 
 # However the run ends, the kernel removes its processes, links and mounts with these namespaces.

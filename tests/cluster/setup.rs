@@ -1,4 +1,4 @@
-//! `init` and `install`. `tests/install/manual.sh` runs them on machines with systemd.
+//! `init` and `install`. `tests/deploy/install/manual.sh` runs them on machines with systemd.
 
 #[cfg(target_os = "linux")]
 mod conflicts;

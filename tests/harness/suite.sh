@@ -58,7 +58,7 @@ build_system_tests() {
     cargo test "${optimized_build[@]}" --test system --no-run
 }
 
-# run_suite SUITE [FILTER | LIBTEST_OPTION]...: runs one module of tests/system.rs, including its ignored tests.
+# run_suite SUITE [FILTER | LIBTEST_OPTION]...: runs one module of tests/system/main.rs, including its ignored tests.
 # These suites are about faults and real clients, so their servers have production timers.
 run_suite() {
     local suite=$1

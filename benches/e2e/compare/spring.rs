@@ -1,5 +1,5 @@
 //! Benchmarks Spring Cloud's Eureka server, standalone or as three peers. Uses the server from
-//! `tests/differential`, but with default server and JVM settings.
+//! `tests/system/differential`, but with default server and JVM settings.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -47,7 +47,7 @@ impl<'a> Spring<'a> {
     /// Builds the Eureka server. Requires a JDK and Maven.
     pub fn build(output: &'a OutputDir) -> anyhow::Result<Self> {
         eprintln!("building the Eureka server");
-        let pom = rs_registry_testkit::repository_root().join("tests/differential/server/pom.xml");
+        let pom = rs_registry_testkit::repository_root().join("tests/system/differential/server/pom.xml");
         let build_dir = output.path().join("spring");
         let mut maven = Command::new("mvn");
         maven

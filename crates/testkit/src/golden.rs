@@ -81,7 +81,7 @@ impl RecordedMessage {
 
 /// Loads the steps of a group, in order.
 pub fn load(group: &str) -> Vec<RecordedStep> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/wire/golden").join(group);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/quick/wire/golden").join(group);
     let entries = fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     let mut paths: Vec<_> = entries.map(|entry| entry.expect("directory entry").path()).collect();
     paths.sort();

@@ -1,4 +1,4 @@
-//! Client certificates and JWTs on real nodes. `tests/identity/` has single sign-on, with a real provider.
+//! Client certificates and JWTs on real nodes. `tests/system/identity/` has single sign-on, with a real provider.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
