@@ -3,7 +3,7 @@
 # Run it again with the same DIR to renew the certificates or add nodes.
 # Usage: certificates.sh [STEP] DIR NODE...; NODE is the host name that clients and peers use, or a list of names: NAME,NAME.
 # STEP is one step of a CA rotation, in this order: --add-ca, --switch-ca, --remove-old-ca. A password change has
-# --add-passwords and --remove-old-passwords. See docs/security.md.
+# --add-passwords and --remove-old-passwords. See docs/operate/security.md.
 # Requires either rs-registry (in the PATH or in RS_REGISTRY) or docker.
 set -euo pipefail
 step=

@@ -12,7 +12,7 @@ x-settings: &settings
   RS_REGISTRY_INSECURE: "true"
   # Without a quorum, a node still shows its callers the instances that start and stop.
   RS_REGISTRY_PROVISIONAL_CHANGES: "true"
-  # Remove a crashed instance in seconds, instead of when its lease expires. See docs/probes.md.
+  # Remove a crashed instance in seconds, instead of when its lease expires. See docs/operate/probes.md.
   RS_REGISTRY_PROBE_NETWORKS: private
 
 x-node: &node

@@ -22,7 +22,7 @@
 //! touch neither the log nor the disk. For a linearizable read, the node first fetches the commit index from
 //! the leader.
 //!
-//! See `docs/architecture.md` for a code map and the allowed dependencies between modules.
+//! See `docs/internals/architecture.md` for a code map and the allowed dependencies between modules.
 //!
 //! The Rust items of this crate are internal and may change in any release.
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs real Spring clients through faults against rs-registry and Eureka; see "Game day" in docs/benchmarks.md.
+# Runs real Spring clients through faults against rs-registry and Eureka; see "Game day" in docs/reference/benchmarks.md.
 # Needs root, Python 3.11, a JDK and Maven. Set NODE_BINARY to an absolute path to skip the server's build.
 #
 # Usage: benches/gameday/run.sh [--target TARGET]... [--jobs N] [--output DIRECTORY] [SCENARIO...]

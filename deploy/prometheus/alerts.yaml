@@ -1,4 +1,4 @@
-# Prometheus alerting rules; load them with rule_files: [alerts.yaml]. docs/troubleshooting.md has a runbook for each.
+# Prometheus alerting rules; load them with rule_files: [alerts.yaml]. docs/operate/troubleshooting.md has a runbook for each.
 # Clusters are identified by the labels cluster, namespace and job; the first two are optional. The job alone is not
 # enough, because the Prometheus Operator gives the same job to identically named releases in different namespaces.
 # One incident fires one rule: an "unless" clause drops a symptom that another rule reports. Needs Prometheus 2.42.
@@ -212,7 +212,7 @@ groups:
           summary: "{{ $labels.instance }} detected state divergence from a peer"
           description: >-
             If a majority agrees, the diverged node exits and rebuilds its state on restart; replace the machine if this
-            recurs. Otherwise, see "Nodes have different states" in docs/troubleshooting.md.
+            recurs. Otherwise, see "Nodes have different states" in docs/operate/troubleshooting.md.
 
       - alert: RsRegistryFollowerLags
         expr: >-

@@ -208,7 +208,7 @@ fn peer_readiness(cluster: &ClusterSnapshot, id: NodeId, node: &NodeSnapshot) ->
         return None;
     }
     let advice = cluster.advice_or(&format!(
-        "Restart node {id}. If its data is lost, see \"Rebuild a node that lost its disk\" in membership.md."
+        "Restart node {id}. If its data is lost, see \"Rebuild a node that lost its disk\" in docs/operate/membership.md."
     ));
     let alert =
         node_alert(AlertKind::NodeUnreachable, Severity::Warning, id, "is unreachable").keyed("node_lost");
@@ -348,7 +348,10 @@ fn diverged(cluster: &ClusterSnapshot) -> impl Iterator<Item = Alert> {
         let alert = node_alert(AlertKind::StateDiverged, Severity::Critical, *id, "has diverged")
             .keyed("state_differs");
         let description = format!("Its state differs from node {}'s at log index {index}.", cluster.node_id);
-        alert.explain(description, "Follow \"Nodes have different states\" in troubleshooting.md.")
+        alert.explain(
+            description,
+            "Follow \"Nodes have different states\" in docs/operate/troubleshooting.md.",
+        )
     })
 }
 

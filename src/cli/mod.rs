@@ -82,7 +82,7 @@ impl CliCommand {
 }
 
 /// Parses the process's arguments and runs the subcommand. Exits with 0 on success, 1 on failure and 2 on a
-/// usage error; `run` exits with its command's code. See `docs/cli.md` for the full list.
+/// usage error; `run` exits with its command's code. See `docs/reference/cli.md` for the full list.
 pub fn run() -> ExitCode {
     run_with(std::env::args_os(), StorageFormatRange::SUPPORTED)
 }
@@ -194,8 +194,8 @@ mod tests {
         let formats = StorageFormatRange::SUPPORTED;
         let row = format!("| {} | {} to {} |", env!("CARGO_PKG_VERSION"), formats.oldest(), formats.newest());
         assert!(
-            include_str!("../../docs/upgrades.md").contains(&row),
-            "docs/upgrades.md lacks the row {row}"
+            include_str!("../../docs/operate/upgrades.md").contains(&row),
+            "docs/operate/upgrades.md lacks the row {row}"
         );
     }
 

@@ -13,7 +13,7 @@ use crate::config::tests::{config, required_flags};
 
 fn assert_generated(page: &str, generated: &str) {
     assert_between(
-        &format!("docs/{page}"),
+        &format!("docs/reference/{page}"),
         "<!-- BEGIN GENERATED -->\n",
         "<!-- END GENERATED -->",
         generated,

@@ -59,7 +59,7 @@ impl Config {
             format!("{setting}: {addr} is reachable from other hosts; set {missing}")
         });
         anyhow::bail!(
-            "{} (see docs/security.md), or set insecure (RS_REGISTRY_INSECURE=true) to allow unprotected reads \
+            "{} (see docs/operate/security.md), or set insecure (RS_REGISTRY_INSECURE=true) to allow unprotected reads \
              and writes",
             problems.collect::<Vec<_>>().join("; ")
         )

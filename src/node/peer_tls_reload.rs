@@ -46,7 +46,7 @@ enum LossCause {
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
     "the new files would cut this node off from the peer at {addr} ({cause}); restore them, or finish each step of \
-     \"Rotate the CA\" in docs/security.md on every node before the next"
+     \"Rotate the CA\" in docs/operate/security.md on every node before the next"
 )]
 struct CutOffError {
     addr: String,

@@ -57,7 +57,7 @@ pub enum UntrustedSnapshot {
     Outvoted,
     #[error(
         "the receiver's state differs from another node's and may be the only correct one; start any \
-         stopped voters, and if this persists see \"Nodes have different states\" in troubleshooting.md"
+         stopped voters, and if this persists see \"Nodes have different states\" in docs/operate/troubleshooting.md"
     )]
     Disputed,
 }

@@ -275,7 +275,7 @@ impl InitRun<'_> {
         // Adding a CA is the remedy.
         if self.request.rotation.is_none() {
             let date = httpdate::fmt_http_date(ca_expiry);
-            let remedy = "replace it with --add-ca, as docs/security.md#rotate-the-ca describes";
+            let remedy = "replace it with --add-ca, as docs/operate/security.md#rotate-the-ca describes";
             if ca_expiry <= now {
                 bail!("the CA expired on {date}, so nothing was changed; {remedy}");
             }

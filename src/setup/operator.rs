@@ -105,7 +105,7 @@ fn change_passwords(dir: &Path, step: PasswordStep, changes: &mut FileChanges) -
     let users = generated_users(&mut document);
     if users.is_empty() {
         bail!(
-            "{} has neither admin nor apps; change other passwords as docs/identity.md describes",
+            "{} has neither admin nor apps; change other passwords as docs/operate/identity.md describes",
             file.display()
         );
     }

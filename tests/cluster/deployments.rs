@@ -1,4 +1,4 @@
-//! Runs the recipes in `docs/zero-downtime.md` against a node with TLS and authentication. Only the hosts,
+//! Runs the recipes in `docs/clients/zero-downtime.md` against a node with TLS and authentication. Only the hosts,
 //! the user, the secrets directory and the settle time are replaced.
 
 use std::fs;
@@ -9,7 +9,7 @@ use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
 use rs_registry_testkit::users::{PASSWORD, enable_auth, write_auth_file};
 use rs_registry_testkit::{Cluster, Document, SERVER, TestDir};
 
-const PAGE: &str = include_str!("../../docs/zero-downtime.md");
+const PAGE: &str = include_str!("../../docs/clients/zero-downtime.md");
 
 /// Returns the text between the first `start` and the next `end`.
 fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {

@@ -156,7 +156,7 @@ fn config_check_hides_the_password_in_initial_registry() {
     }
 }
 
-/// Follows "Grow a single node into three" in docs/membership.md.
+/// Follows "Grow a single node into three" in docs/operate/membership.md.
 #[test]
 fn default_node_grows_into_three_under_heartbeats() {
     const INSTANCES: usize = 10;

@@ -1,4 +1,4 @@
-//! A model of the lease and self-preservation rules in `docs/semantics.md`, which shares no code with the lessor.
+//! A model of the lease and self-preservation rules in `docs/reference/semantics.md`, which shares no code with the lessor.
 //! It checks both directions: a lease that must be held is held, and a lease that must expire does.
 //!
 //! The model sees renewals and expirations as they commit, but not the leader's lease clock, which pauses during

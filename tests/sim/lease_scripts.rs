@@ -1,4 +1,4 @@
-//! The lease rules of `docs/semantics.md`, one scripted fault at a time. Each is checked in both directions: what must
+//! The lease rules of `docs/reference/semantics.md`, one scripted fault at a time. Each is checked in both directions: what must
 //! stay listed, and what must leave.
 
 use rs_registry_core::registry::Registry;

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Takes one step of a password change or CA rotation on a release's generated Secrets, and waits until every node has
-# reloaded them. See docs/kubernetes.md.
+# reloaded them. See docs/install/kubernetes.md.
 set -euo pipefail
 
 case ${2:-} in
@@ -64,7 +64,7 @@ run_job() {
 }
 
 generated=$(field "statefulset/$name" .metadata.annotations.rs-registry/generated)
-[ -n "$generated" ] || fail "the chart generates no Secrets for $name; update your own, as docs/security.md describes"
+[ -n "$generated" ] || fail "the chart generates no Secrets for $name; update your own, as docs/operate/security.md describes"
 [[ $step != *-ca || $generated == *tls.peerSecret* ]] || files="client port certificates"
 "${kubectl[@]}" rollout status "statefulset/$name" --timeout 30s >/dev/null ||
     fail "nothing was changed, because a pod that is not ready could miss this step; repair it first"

@@ -26,11 +26,11 @@ clusterName: rs-registry
 clusterDomain: cluster.local
 # An IP address. Use "::" in IPv6-only clusters.
 listenHost: 0.0.0.0
-# Additional configuration file settings, such as {max_connections: 20000}. See docs/configuration.md.
+# Additional configuration file settings, such as {max_connections: 20000}. See docs/reference/configuration.md.
 # A new cluster gets provisional_changes: true, so that a pod without a quorum still shows its callers the instances that
 # start and stop. An upgrade keeps the cluster's value unless you set it here.
 settings: {}
-# Probe silent instances in these networks, and remove those that are dead; [] for none. See docs/probes.md.
+# Probe silent instances in these networks, and remove those that are dead; [] for none. See docs/operate/probes.md.
 # The default is [private] for a release that was first installed with authentication and chart 0.9 or later, and [] otherwise.
 probeNetworks: null
 # Eureka servers to replicate to, such as {url: "https://user@eureka-1.internal:8761/eureka/"}, or {urls: [...]} for
@@ -62,7 +62,7 @@ tls:
   # key defaults to ca.crt. Requires clientSecret, [[certificate]] entries in auth.toml, and a CA other than the peers'.
   clientCA: {}
 auth:
-  # Secret with auth.toml, which defines users, tokens, client certificates and JWT issuers. See docs/identity.md. Its
+  # Secret with auth.toml, which defines users, tokens, client certificates and JWT issuers. See docs/operate/identity.md. Its
   # other keys become files next to auth.toml, for an issuer's keys_file, ca_file or client_secret_file.
   secret: ""
   # More such files from other Secrets and ConfigMaps, such as {secret: sso, key: client-secret} or
@@ -89,7 +89,7 @@ drainSeconds: 10
 stopSeconds: 20
 
 # How pods are spread across machines. required gives each its own, auto does if the cluster has enough at the time,
-# preferred lets them share whenever no other machine is available, and none sets no rule. See "Machines" in docs/kubernetes.md.
+# preferred lets them share whenever no other machine is available, and none sets no rule. See "Machines" in docs/install/kubernetes.md.
 antiAffinity: required
 # Use each topologyKey once: upgrades merge these entries by that key.
 topologySpreadConstraints:
@@ -117,7 +117,7 @@ podSecurityContext: {}
 securityContext: {}
 
 serviceAccount:
-  # Nodes need the account's token only to accept service account tokens; see docs/identity.md.
+  # Nodes need the account's token only to accept service account tokens; see docs/operate/identity.md.
   mountToken: false
   create: false
   # Defaults to the full name if create is set, and otherwise to the namespace's default account. Without create, the
@@ -135,7 +135,7 @@ upgradeCheck:
   # sync unless all pods become ready within 60 s, so turn it off for a sync that is the repair.
   hook: false
 
-# Run a shell instead of a node in every pod, for a restore or quorum recovery. See docs/kubernetes.md.
+# Run a shell instead of a node in every pod, for a restore or quorum recovery. See docs/install/kubernetes.md.
 maintenance: false
 
 # Scheduled backups, named CLUSTERNAME-TIME.backup.
@@ -181,10 +181,10 @@ service:
   port: 8761
   annotations: {}
   # Keep serving reads without a quorum, at the cost of also routing to pods that are down. Rolling updates are
-  # unaffected. See "Client URLs" in docs/kubernetes.md.
+  # unaffected. See "Client URLs" in docs/install/kubernetes.md.
   publishNotReadyAddresses: false
 
-# Serve DNS on a separate Service, for the cluster's DNS server to forward to. See docs/dns.md.
+# Serve DNS on a separate Service, for the cluster's DNS server to forward to. See docs/clients/dns.md.
 dns:
   # Also renames the container to rs-registry-dns.
   enabled: false

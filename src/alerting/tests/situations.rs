@@ -1,4 +1,4 @@
-//! What an operator is sent in each situation, with default timers. `docs/monitoring.md` has the short form.
+//! What an operator is sent in each situation, with default timers. `docs/operate/monitoring.md` has the short form.
 //!
 //! Critical means that callers of some application may have nothing to call, or that a zone or the registry has failed.
 //! A change to the rules must keep both halves: [`INCIDENTS`] are announced, and [`ROUTINE_WORK`] adds no page.

@@ -177,7 +177,7 @@ fn spring_properties(outcome: &InitOutcome) -> String {
     format!(
         "For Spring clients, set REGISTRY_PASSWORD to the contents of {}, and copy\n\
          {} into application.properties. It has the recommended properties, and:\n\n  {}\n\n\
-         To keep calls from failing when an instance crashes, see \"Retries\" in docs/clients.md.",
+         To keep calls from failing when an instance crashes, see \"Retries\" in docs/clients/clients.md.",
         shell_word(&outcome.operator_dir.join("apps.password")),
         shell_word(&outcome.operator_dir.join(PROPERTIES_FILE)),
         service_url_property(&outcome.client_addrs)
@@ -188,11 +188,11 @@ fn probes(request: &InitRequest, outcome: &InitOutcome) -> String {
     let networks = match (&outcome.deployment, request.probe_networks.as_deref()) {
         // These two do not read the generated configurations.
         (Deployment::Compose, _) => {
-            return "RS_REGISTRY_PROBE_NETWORKS in compose.yaml configures probes (docs/probes.md)."
+            return "RS_REGISTRY_PROBE_NETWORKS in compose.yaml configures probes (docs/operate/probes.md)."
                 .to_owned();
         }
         (Deployment::Kubernetes { .. }, _) => {
-            return "The chart's value probeNetworks configures probes (docs/kubernetes.md#probes)."
+            return "The chart's value probeNetworks configures probes (docs/install/kubernetes.md#probes)."
                 .to_owned();
         }
         (_, Some(networks)) => networks.join(", "),
@@ -207,7 +207,7 @@ fn probes(request: &InitRequest, outcome: &InitOutcome) -> String {
     };
     let advice = match outcome.operation {
         Operation::Create => {
-            "To change that, run init again with --probe-networks NETWORKS or none (docs/probes.md)."
+            "To change that, run init again with --probe-networks NETWORKS or none (docs/operate/probes.md)."
         }
         _ => "To apply that, deploy the files and restart the nodes one at a time.",
     };

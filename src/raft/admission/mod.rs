@@ -10,7 +10,7 @@
 //!   different list of founders. `bootstrap_requires_all` raises that majority to every listed node.
 //!
 //! `decision` has the rules, `probe` the requests, and this module executes the decisions. A loss is stored
-//! before it takes effect, so that a restart cannot hide it. `docs/architecture.md` has the safety argument.
+//! before it takes effect, so that a restart cannot hide it. `docs/internals/architecture.md` has the safety argument.
 
 pub mod decision;
 mod probe;
@@ -46,7 +46,7 @@ const CAMPAIGN_DEFER_TIMEOUT: Duration = Duration::from_secs(3);
 const BOOTSTRAP_DELAY: Duration = Duration::from_secs(5);
 
 const NO_CLUSTER_TO_JOIN: &str = "this node is empty and may only join a cluster, but no listed node reports one. \
-    Start the members, or list them in initial_cluster. If all data is lost, see \"Start empty\" in backup.md: remove \
+    Start the members, or list them in initial_cluster. If all data is lost, see \"Start empty\" in docs/operate/backup.md: remove \
     join, auto_join and replaces on every node";
 
 /// Admits this node as soon as that is safe. Returns once it participates without restrictions, or Raft has

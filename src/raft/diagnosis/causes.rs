@@ -304,7 +304,7 @@ impl DiagnosisInput {
         let text = format!(
             "no quorum: {} of {} voters ({}) have an empty or stale data directory and cannot vote, so the \
              cluster cannot recover automatically. If their data still exists, such as on an unmounted volume, \
-             restart them with it. Otherwise stop all nodes and {recovery}; see {} in backup.md",
+             restart them with it. Otherwise stop all nodes and {recovery}; see {} in docs/operate/backup.md",
             lost.len(),
             voters.len(),
             ids(&lost),

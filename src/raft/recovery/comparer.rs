@@ -104,7 +104,7 @@ impl Comparer {
                     since_index,
                     "state differs from a peer's and no majority of independent replicas shows which is correct; \
                      start any stopped voters, and if this persists see \"Nodes have different states\" in \
-                     troubleshooting.md"
+                     docs/operate/troubleshooting.md"
                 );
             } else {
                 tracing::error!(

@@ -32,7 +32,7 @@ pub(super) fn change_passwords(
     let entries = generated_users(&mut document);
     ensure!(
         !entries.is_empty(),
-        "the Secret {} has neither admin nor apps; change other passwords as docs/identity.md describes",
+        "the Secret {} has neither admin nor apps; change other passwords as docs/operate/identity.md describes",
         users.name
     );
     let is_changing = entries.iter().any(|(_, entry)| entry.contains_key(PREVIOUS_HASH_KEY));
@@ -59,7 +59,7 @@ fn check_password(passwords: &Secret, users: &Secret, name: &str, entry: &Table)
     ensure!(
         passwords.get(name).is_none_or(|password| has_password(entry, password)),
         "the password of {name} in the Secret {} does not match its {HASH_KEY} in the Secret {}. Store the matching \
-         password, or remove the key {name:?}. To get a new one, see \"Change the passwords\" in docs/kubernetes.md",
+         password, or remove the key {name:?}. To get a new one, see \"Change the passwords\" in docs/install/kubernetes.md",
         passwords.name,
         users.name
     );

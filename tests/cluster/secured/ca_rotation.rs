@@ -43,7 +43,8 @@ fn wait_for_lines(log_file: &Path, text: &str, count: usize) {
 #[test]
 #[ignore = "waits for nine reloads"]
 fn documented_rotation_fails_no_heartbeat() {
-    let manual = fs::read_to_string(Path::new(ROOT).join("docs/security.md")).expect("read the manual");
+    let manual =
+        fs::read_to_string(Path::new(ROOT).join("docs/operate/security.md")).expect("read the manual");
     let section = manual.split("\n##").find(|section| section.starts_with("# Rotate the CA"));
     let lines = section.expect("the rotation's section").lines();
     let steps: Vec<&str> = lines.filter(|line| line.trim().starts_with(&format!("{INIT} --"))).collect();

@@ -98,8 +98,8 @@ fn spring_properties_have_current_urls_and_match_the_manual() {
     let (_, recommended) = properties.split_once(&url_line).expect("the URLs");
 
     for (page, block) in [
-        ("docs/clients.md", format!("```properties\n{recommended}```")),
-        ("docs/kubernetes.md", format!("\n\n  {}\n\n", recommended.trim_end().replace('\n', "\n  "))),
+        ("docs/clients/clients.md", format!("```properties\n{recommended}```")),
+        ("docs/install/kubernetes.md", format!("\n\n  {}\n\n", recommended.trim_end().replace('\n', "\n  "))),
     ] {
         let text = fs::read_to_string(repository_root().join(page)).unwrap();
         assert!(text.contains(&block), "{page} differs from the chart's spring.properties");

@@ -53,7 +53,7 @@ is_registered() {
 
 build_image() {
     local command
-    command=$(grep -om1 'docker build -f [^`]*' "$root/docs/install.md")
+    command=$(grep -om1 'docker build -f [^`]*' "$root/docs/install/install.md")
     eval "$command"
 }
 

@@ -162,7 +162,7 @@ const UNREACHABLE_NODES: u32 = 2;
 #[test]
 fn recommended_timeouts_fit_in_one_renewal_interval() {
     for (source, text) in [
-        ("the manual", include_str!("../../../docs/clients.md")),
+        ("the manual", include_str!("../../../docs/clients/clients.md")),
         ("the chart", include_str!("../../../deploy/helm/rs-registry/spring.properties")),
         ("dev", include_str!("../../../crates/client-cli/src/cli/dev/monitor.rs")),
     ] {

@@ -1,11 +1,11 @@
-//! Checks that `docs/troubleshooting.md` documents every warning and error that the server logs.
+//! Checks that `docs/operate/troubleshooting.md` documents every warning and error that the server logs.
 
 use std::fs;
 use std::path::Path;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-const PAGE: &str = include_str!("../../../docs/troubleshooting.md");
+const PAGE: &str = include_str!("../../../docs/operate/troubleshooting.md");
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/client-cli/src"];
 /// Stands in for the variable parts of a log message.
@@ -138,5 +138,9 @@ fn every_warning_and_error_is_documented() {
     let stale = rows.iter().filter(|row| !literals.all.iter().any(|text| row_matches(row, text)));
     let stale = stale.map(|row| format!("remove `{row}`"));
     let changes: Vec<String> = missing.chain(stale).collect();
-    assert!(changes.is_empty(), "update the tables in docs/troubleshooting.md:\n{}", changes.join("\n"));
+    assert!(
+        changes.is_empty(),
+        "update the tables in docs/operate/troubleshooting.md:\n{}",
+        changes.join("\n")
+    );
 }

@@ -104,7 +104,7 @@ fn dashboard_and_alerts_use_exactly_the_documented_metrics() {
 
 #[test]
 fn troubleshooting_lists_exactly_the_defined_alerts() {
-    let page = include_str!("../../../docs/troubleshooting.md");
+    let page = include_str!("../../../docs/operate/troubleshooting.md");
     let rows = page.lines().filter(|line| line.starts_with("| `RsRegistry"));
     let cells = rows.filter_map(|row| row.split(" |").next());
     let documented: BTreeSet<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();

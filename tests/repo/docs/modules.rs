@@ -1,4 +1,4 @@
-//! Checks that dependencies between top-level modules follow the diagram in `docs/architecture.md`.
+//! Checks that dependencies between top-level modules follow the diagram in `docs/internals/architecture.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-const PAGE: &str = include_str!("../../../docs/architecture.md");
+const PAGE: &str = include_str!("../../../docs/internals/architecture.md");
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/client-cli/src"];
 /// The generated protobuf messages sit below the conversion code, so they count as a separate module.
@@ -143,12 +143,15 @@ fn module_dependencies_match_architecture_diagram() {
             (Some(_), None) => false,
             (None, None) => reachable(&edges, from).contains(to),
         };
-        assert!(is_allowed, "{from} uses {to}, which docs/architecture.md does not allow: {files:?}");
+        assert!(
+            is_allowed,
+            "{from} uses {to}, which docs/internals/architecture.md does not allow: {files:?}"
+        );
     }
     for (from, to) in &edges {
         for to in to {
             let is_used = actual_dependencies.contains_key(&(from.clone(), to.clone()));
-            assert!(is_used, "unused edge in docs/architecture.md: {from} --> {to}");
+            assert!(is_used, "unused edge in docs/internals/architecture.md: {from} --> {to}");
         }
     }
 }

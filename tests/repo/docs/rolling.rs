@@ -1,12 +1,12 @@
-//! Checks that the plot of a rolling deployment shows the data in `docs/rolling.csv`.
+//! Checks that the plot of a rolling deployment shows the data in `docs/images/rolling.csv`.
 
 use std::fs;
 
 use rs_registry_docs::{plot, timeline};
 
-const DATA: &str = include_str!("../../../docs/rolling.csv");
-const PLOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/rolling.svg");
-const PAGE: &str = include_str!("../../../docs/benchmarks.md");
+const DATA: &str = include_str!("../../../docs/images/rolling.csv");
+const PLOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/images/rolling.svg");
+const PAGE: &str = include_str!("../../../docs/reference/benchmarks.md");
 
 const MAX_BYTES: usize = 40_000;
 
@@ -18,7 +18,7 @@ fn plot_matches_its_data() {
     let written = fs::read_to_string(PLOT).expect("read plot");
     assert!(
         written == plotted,
-        "docs/rolling.svg is stale: cargo test -p rs-registry-docs write_the_plot -- --ignored"
+        "docs/images/rolling.svg is stale: cargo test -p rs-registry-docs write_the_plot -- --ignored"
     );
     assert!(plotted.len() < MAX_BYTES, "{} bytes", plotted.len());
     let document = roxmltree::Document::parse(&plotted).expect("XML");
@@ -29,12 +29,12 @@ fn plot_matches_its_data() {
 #[test]
 fn alt_text_matches_plot() {
     let summary = plot::summary(&timeline::from_csv(DATA));
-    let image = format!("![{summary}](rolling.svg)");
-    assert!(PAGE.contains(&image), "docs/benchmarks.md is missing {image}");
+    let image = format!("![{summary}](../images/rolling.svg)");
+    assert!(PAGE.contains(&image), "docs/reference/benchmarks.md is missing {image}");
 }
 
 #[test]
-#[ignore = "regenerates docs/rolling.svg after a change to tests/repo/docs/plot.rs"]
+#[ignore = "regenerates docs/images/rolling.svg after a change to tests/repo/docs/plot.rs"]
 fn write_the_plot() {
     fs::write(PLOT, plot::svg(&timeline::from_csv(DATA))).expect("write plot");
 }

@@ -1,7 +1,7 @@
 //! Tests clients against a frozen node, which accepts connections but never responds.
 //!
 //! With default timeouts, some clients wait longer than their lease lasts. This test uses the timeouts
-//! recommended in `docs/clients.md` and JHipster's renewal interval. The clients are mostly idle, so they
+//! recommended in `docs/clients/clients.md` and JHipster's renewal interval. The clients are mostly idle, so they
 //! share one cluster.
 
 use std::process::Command;
@@ -16,7 +16,7 @@ use super::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transpo
 use super::registry_view;
 use super::spring::REST_CLIENT;
 
-const MANUAL: &str = include_str!("../../../docs/clients.md");
+const MANUAL: &str = include_str!("../../../docs/clients/clients.md");
 /// Netflix's client cancels a heartbeat after this interval, even if it has not tried every node.
 const RENEWAL_SECS: u32 = 5;
 const LEASE_SECS: u32 = 15;
@@ -86,7 +86,8 @@ fn clients_keep_their_leases_while_a_node_hangs() {
 
 /// Returns the number that follows `prefix` in the manual.
 fn recommended_ms(prefix: &str) -> &'static str {
-    let (_, rest) = MANUAL.split_once(prefix).unwrap_or_else(|| panic!("docs/clients.md lacks {prefix}"));
+    let (_, rest) =
+        MANUAL.split_once(prefix).unwrap_or_else(|| panic!("docs/clients/clients.md lacks {prefix}"));
     rest.split_whitespace().next().expect("a value should follow the prefix")
 }
 

@@ -85,7 +85,7 @@ fn prometheus_http_sd_finds_the_same_targets() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     edge_cases::register(addr);
-    let manual = include_str!("../../../docs/watch.md");
+    let manual = include_str!("../../../docs/clients/watch.md");
     let url =
         manual.lines().find_map(|line| line.trim().strip_prefix("- url: ")).expect("a URL in the manual");
     let url = url.replace("node1:8761", &addr.to_string());

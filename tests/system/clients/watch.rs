@@ -29,7 +29,7 @@ fn documented_curl_command_streams_changes() {
     let orders = Document::new("ORDERS", "orders-1").lease_secs(3600);
     assert_eq!(orders.register().expect(addr).status, 204);
 
-    let mut manual = include_str!("../../../docs/watch.md").lines();
+    let mut manual = include_str!("../../../docs/clients/watch.md").lines();
     let command = manual.find(|line| line.starts_with("curl -N ")).expect("a command in the manual");
     let command = command.replace("node1:8761", &addr.to_string());
     let command = format!("exec {command} --silent --noproxy '*'");

@@ -291,7 +291,7 @@ fn documented_watch_example_works_in_a_browser() {
     let addr = cluster.addrs()[0];
     register_services(addr);
     let mut script_params = script_params(&cluster);
-    let manual = include_str!("../../../docs/watch.md");
+    let manual = include_str!("../../../docs/clients/watch.md");
     let lines = manual.split("```js\n").nth(1).and_then(|rest| rest.split("```").next());
     script_params["lines"] = lines.expect("no JS example").replace("node1:8761", &addr.to_string()).into();
     thread::scope(|scope| {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs Chromium and the modules that control it, and runs tests/system/dashboard. Screenshots go to target/dashboard; those
-# of the manual are copied into docs/ with PICTURES=docs.
+# of the manual are copied into docs/images/ with PICTURES=docs.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 . tests/harness/suite.sh
@@ -28,8 +28,8 @@ fi
 run_suite dashboard "$@"
 
 if [ "${PICTURES:-}" = docs ]; then
-    cp "$there/demo.png" docs/dashboard-demo.png
-    cp "$there/incident-overview-desktop-light.png" docs/dashboard-now.png
-    cp "$there/incident-application-desktop-light.png" docs/dashboard-application.png
-    cp "$there/incident-overview-phone-dark.png" docs/dashboard-phone.png
+    cp "$there/demo.png" docs/images/dashboard-demo.png
+    cp "$there/incident-overview-desktop-light.png" docs/images/dashboard-now.png
+    cp "$there/incident-application-desktop-light.png" docs/images/dashboard-application.png
+    cp "$there/incident-overview-phone-dark.png" docs/images/dashboard-phone.png
 fi

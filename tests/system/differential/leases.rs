@@ -11,7 +11,7 @@ use serde_json::json;
 use super::reference::ReferenceServer;
 
 /// Renewal interval, lease duration and the effective lease on rs-registry, in seconds. These are the columns of the
-/// table in `docs/semantics.md`; those with a 30 s interval are scaled down.
+/// table in `docs/reference/semantics.md`; those with a 30 s interval are scaled down.
 const LEASES: [(u64, u64, u64); 7] = [
     (3, 9, 9), // 30/90
     (5, 5, 10),

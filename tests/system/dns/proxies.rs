@@ -56,7 +56,7 @@ fn assert_proxy_tracks_registry(start: impl FnOnce(SocketAddr, SocketAddr) -> (C
 #[ignore = "needs tools that tests/system/dns/run.sh installs"]
 fn documented_haproxy_config_tracks_the_registry() {
     assert_proxy_tracks_registry(|proxy, dns| {
-        let manual = include_str!("../../../docs/dns.md");
+        let manual = include_str!("../../../docs/clients/dns.md");
         let section = manual.split("```haproxy\n").nth(1).and_then(|rest| rest.split("```").next());
         let section = section.expect("a config in the manual").replace("127.0.0.1:8600", &dns.to_string());
         let config = format!(
@@ -71,7 +71,7 @@ fn documented_haproxy_config_tracks_the_registry() {
 #[ignore = "needs tools that tests/system/dns/run.sh installs"]
 fn documented_caddy_config_tracks_the_registry() {
     assert_proxy_tracks_registry(|proxy, dns| {
-        let manual = include_str!("../../../docs/dns.md");
+        let manual = include_str!("../../../docs/clients/dns.md");
         let section = manual.split("```caddyfile\n").nth(1).and_then(|rest| rest.split("```").next());
         let section = section.expect("a config in the manual").replace("127.0.0.1:8600", &dns.to_string());
         let section = section.replace("http://orders.example.org", &format!("http://{proxy}"));

@@ -37,7 +37,7 @@ fn assert_resolver_forwards(start: impl FnOnce(SocketAddr, SocketAddr) -> (Child
 #[ignore = "needs tools that tests/system/dns/run.sh installs"]
 fn documented_unbound_config_forwards_queries() {
     assert_resolver_forwards(|resolver, dns| {
-        let manual = include_str!("../../../docs/dns.md");
+        let manual = include_str!("../../../docs/clients/dns.md");
         let section = manual.split("```unbound\n").nth(1).and_then(|rest| rest.split("```").next());
         let section = section.expect("a config in the manual").replace("127.0.0.1@8600", &unbound_addr(dns));
         // Forward all other queries to the node too, which refuses them, so that none leaves this machine.
@@ -56,7 +56,7 @@ fn documented_unbound_config_forwards_queries() {
 #[ignore = "needs tools that tests/system/dns/run.sh installs"]
 fn documented_dnsmasq_config_forwards_queries() {
     assert_resolver_forwards(|resolver, dns| {
-        let manual = include_str!("../../../docs/dns.md");
+        let manual = include_str!("../../../docs/clients/dns.md");
         let section = manual.split("```dnsmasq\n").nth(1).and_then(|rest| rest.split("```").next());
         let dnsmasq_addr = |addr: SocketAddr| format!("{}#{}", addr.ip(), addr.port());
         let section = section.expect("a config in the manual").replace("127.0.0.1#8600", &dnsmasq_addr(dns));

@@ -1,6 +1,6 @@
 //! Migrates real clients from Spring Cloud's Eureka servers to a cluster and back with no downtime.
 //!
-//! [`in_place`] and [`side_by_side`] follow the two procedures of `docs/migrate.md` with a single Eureka server.
+//! [`in_place`] and [`side_by_side`] follow the two procedures of `docs/install/migrate.md` with a single Eureka server.
 //! Spring applications ([`caller`]) call [`phased_services`] and each other throughout, and no call may fail.
 //!
 //! [`cutover`] and [`rollback`] use native replication. A prober looks up every service on every server several

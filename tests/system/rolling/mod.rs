@@ -1,7 +1,7 @@
 //! Replaces the three instances of an application one by one while a Spring Boot application with default settings
 //! calls it, once for each [`Shutdown`] strategy.
 //!
-//! `tests/system/rolling/run.sh` runs this test. It writes `rolling.csv` and `rolling.svg` to `docs/`, or to `ROLLING_DIR`.
+//! `tests/system/rolling/run.sh` runs this test. It writes `rolling.csv` and `rolling.svg` to `docs/images/`, or to `ROLLING_DIR`.
 
 mod calls;
 mod instance;
@@ -32,7 +32,7 @@ fn no_call_fails_while_instances_are_drained_and_replaced() {
     let csv = timeline::to_csv(&timelines);
     // Plotted as others will read it.
     let svg = plot::svg(&timeline::from_csv(&csv));
-    let dir = std::env::var_os("ROLLING_DIR").unwrap_or_else(|| "docs".into());
+    let dir = std::env::var_os("ROLLING_DIR").unwrap_or_else(|| "docs/images".into());
     let dir = rs_registry_testkit::repository_root().join(dir);
     for (file, content) in [("rolling.csv", csv), ("rolling.svg", svg)] {
         let path = dir.join(file);

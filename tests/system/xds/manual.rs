@@ -1,11 +1,11 @@
-//! Extracts the examples from `docs/xds.md`, so that the tests run exactly what users copy.
+//! Extracts the examples from `docs/clients/xds.md`, so that the tests run exactly what users copy.
 
 use std::net::SocketAddr;
 use std::path::Path;
 
 use rs_registry_testkit::Cluster;
 
-const MANUAL: &str = include_str!("../../../docs/xds.md");
+const MANUAL: &str = include_str!("../../../docs/clients/xds.md");
 const PYTHON: &str = include_str!("python/client.py");
 const GO: &str = include_str!("go/main.go");
 const JAVA: &str = include_str!("java/client/Client.java");
@@ -22,7 +22,7 @@ fn blocks(language: &str) -> Vec<&'static str> {
 
 /// Replaces `old`, asserting that it occurs exactly once in the example.
 fn replace_once(text: &str, old: &str, new: &str) -> String {
-    assert_eq!(text.matches(old).count(), 1, "{old} in docs/xds.md");
+    assert_eq!(text.matches(old).count(), 1, "{old} in docs/clients/xds.md");
     text.replace(old, new)
 }
 

@@ -1,6 +1,6 @@
 //! The pre-migration check: what is misconfigured in a registry, or would behave differently on rs-registry.
 //!
-//! Each rule corresponds to a row of `docs/differences.md` or to a warning that a node would log. Metadata values are
+//! Each rule corresponds to a row of `docs/reference/differences.md` or to a warning that a node would log. Metadata values are
 //! never included, because they may be secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,7 +96,7 @@ pub(crate) fn instance_findings(key: &InstanceKey, registration: &Registration) 
     misconfigurations.chain(others.into_iter().flatten()).collect()
 }
 
-/// Warns if the renewal interval is too short for failover, using the three-node limits in `docs/clients.md`.
+/// Warns if the renewal interval is too short for failover, using the three-node limits in `docs/clients/clients.md`.
 fn failover_timeout(instance: &Instance) -> Option<Finding> {
     let interval_secs = instance.renewal_interval_secs;
     let max_timeout_ms = match interval_secs {
@@ -109,7 +109,7 @@ fn failover_timeout(instance: &Instance) -> Option<Finding> {
             "Spring cancels a heartbeat after the renewal interval of {interval_secs} s, so failover needs \
              client timeouts of at most {max_timeout_ms} ms"
         ),
-        "Check the client's connect-timeout and socket-timeout; see docs/clients.md.",
+        "Check the client's connect-timeout and socket-timeout; see docs/clients/clients.md.",
     ))
 }
 
@@ -282,7 +282,7 @@ impl Report {
         let finding = Finding {
             severity: Severity::Error,
             message: format!("would be rejected: {reason}"),
-            advice: "Fix the registration before you move this client; see docs/configuration.md for the limits.",
+            advice: "Fix the registration before you move this client; see docs/reference/configuration.md for the limits.",
         };
         self.insert(app, id, finding);
         self.unlisted_rejections = self.unlisted_rejections.saturating_sub(1);
@@ -347,9 +347,9 @@ impl fmt::Display for Report {
         )?;
         writeln!(
             f,
-            "  Client timeouts are not visible in the registry. Set them as docs/clients.md describes."
+            "  Client timeouts are not visible in the registry. Set them as docs/clients/clients.md describes."
         )?;
-        writeln!(f, "  For differences that this check cannot detect, see docs/differences.md.\n")?;
+        writeln!(f, "  For differences that this check cannot detect, see docs/reference/differences.md.\n")?;
         let errors = self.error_count();
         writeln!(
             f,

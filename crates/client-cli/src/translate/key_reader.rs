@@ -269,7 +269,7 @@ const REASONS: &[(&[&str], &str)] = &[
     ),
     (
         &["eureka.server.remote-region"],
-        "remote regions are not fetched; to connect two clusters, see docs/lanes.md",
+        "remote regions are not fetched; to connect two clusters, see docs/clients/lanes.md",
     ),
     (
         &[

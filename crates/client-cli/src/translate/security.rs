@@ -190,7 +190,7 @@ fn certificate_steps(topology: &Topology) -> String {
     // A shell would expand the brackets of an IPv6 address.
     let hosts = hosts.replace(['[', ']'], "");
     format!(
-        "run `rs-registry init {hosts}` and follow docs/install.md, with this file in place of \
+        "run `rs-registry init {hosts}` and follow docs/install/install.md, with this file in place of \
          the generated node.toml"
     )
 }

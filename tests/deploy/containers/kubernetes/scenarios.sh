@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the procedures of docs/kubernetes.md and of the chart's notes as printed. Start it with run.sh.
+# Runs the procedures of docs/install/kubernetes.md and of the chart's notes as printed. Start it with run.sh.
 #
 # Usage: scenarios.sh [SCENARIO...]
 # shellcheck disable=SC2317,SC2329 # Scenarios are called by name.

@@ -76,7 +76,7 @@ pub(crate) fn state_divergence(survey: &ClusterSurvey) -> Option<String> {
     })?;
     Some(format!(
         "nodes {one} and {other} have different states at log index {index}; see \"Nodes have different states\" in \
-         troubleshooting.md"
+         docs/operate/troubleshooting.md"
     ))
 }
 
