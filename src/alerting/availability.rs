@@ -1,4 +1,4 @@
-//! Application availability alerts. The rules are listed in `docs/operate/monitoring.md`.
+//! Application availability alerts. The rules are listed in `docs/reference/alerts.md`.
 //!
 //! Only the instances that are meant to serve count, so a job or a standby never lowers a severity. An instance that
 //! expires still counts as missing, so losing it does not either.

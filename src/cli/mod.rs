@@ -190,12 +190,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn upgrade_guide_lists_this_version_and_its_formats() {
+    fn manual_lists_this_version_and_its_formats() {
         let formats = StorageFormatRange::SUPPORTED;
         let row = format!("| {} | {} to {} |", env!("CARGO_PKG_VERSION"), formats.oldest(), formats.newest());
         assert!(
-            include_str!("../../docs/operate/upgrades.md").contains(&row),
-            "docs/operate/upgrades.md lacks the row {row}"
+            include_str!("../../docs/reference/storage.md").contains(&row),
+            "docs/reference/storage.md lacks the row {row}"
         );
     }
 

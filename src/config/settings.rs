@@ -353,7 +353,7 @@ pub struct Config {
     /// Webhooks to notify of instance changes: https://HOST/PATH,...
     ///
     /// Use the same value on every node; only the leader sends notifications. The config file also accepts
-    /// [[webhook]] tables with further options; see docs/clients/watch.md.
+    /// [[webhook]] tables with further options; see docs/clients/webhooks.md.
     #[arg(long, help_heading = OUTGOING, value_name = "URL,...")]
     #[serde(default)]
     pub webhook: Webhooks,

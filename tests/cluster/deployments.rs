@@ -53,7 +53,7 @@ fn documented_recipes_drain_with_tls_and_auth() {
     };
 
     let [pod, compose, unit, deploy, curl] = ["Kubernetes", "Docker Compose", "systemd", "Deploy", "curl"]
-        .map(|platform| between(PAGE, &format!("### {platform}"), "\n##"));
+        .map(|platform| PAGE.split("\n### ").find(|section| section.starts_with(platform)).expect(platform));
     let pod_hook = |name: &str| exports(pod) + between(between(pod, name, "]"), "'", "'");
     let probe = pod_hook("startupProbe:");
     assert!(!run(&probe, PASSWORD).status.success(), "the probe passed before registration");

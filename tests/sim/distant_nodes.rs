@@ -1,4 +1,4 @@
-//! Clusters whose nodes are far apart, with the settings that `docs/install/install.md` gives for that distance.
+//! Clusters whose nodes are far apart, with the settings that `docs/install/sizing.md` gives for that distance.
 
 use axum::http::Method;
 use rs_registry_core::registry::PathFaultCause;

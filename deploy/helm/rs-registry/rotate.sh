@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Takes one step of a password change or CA rotation on a release's generated Secrets, and waits until every node has
-# reloaded them. See docs/install/kubernetes.md.
+# reloaded them. See docs/operate/kubernetes-secrets.md.
 set -euo pipefail
 
 case ${2:-} in

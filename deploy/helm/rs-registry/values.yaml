@@ -117,7 +117,7 @@ podSecurityContext: {}
 securityContext: {}
 
 serviceAccount:
-  # Nodes need the account's token only to accept service account tokens; see docs/operate/identity.md.
+  # Nodes need the account's token only to accept service account tokens; see docs/operate/jwt.md.
   mountToken: false
   create: false
   # Defaults to the full name if create is set, and otherwise to the namespace's default account. Without create, the
@@ -135,7 +135,7 @@ upgradeCheck:
   # sync unless all pods become ready within 60 s, so turn it off for a sync that is the repair.
   hook: false
 
-# Run a shell instead of a node in every pod, for a restore or quorum recovery. See docs/install/kubernetes.md.
+# Run a shell instead of a node in every pod, for a restore or quorum recovery. See docs/operate/kubernetes-operations.md.
 maintenance: false
 
 # Scheduled backups, named CLUSTERNAME-TIME.backup.

@@ -1,7 +1,7 @@
 //! Checks notifications and the timeline against a world that knows which processes are alive.
 //!
 //! Processes send real commands to a state machine, each at its own moment of the default 30 s interval. The
-//! expectations are the bounds in `docs/operate/monitoring.md`, and use nothing from `src/alerting`.
+//! expectations are the bounds in `docs/reference/alerts.md`, and use nothing from `src/alerting`.
 //!
 //! `ALERT_SEEDS=2000 ALERT_FIRST_SEED=1` selects the seeds.
 

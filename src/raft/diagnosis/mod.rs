@@ -64,7 +64,7 @@ impl Consensus {
         }
         let text = format!(
             "a round trip is too long for the Raft timeouts: node {peer} responds after {} ms, and they allow {} ms; \
-             unless that node is overloaded, see \"Distant nodes\" in docs/install/install.md",
+             unless that node is overloaded, see \"Distant nodes\" in docs/install/sizing.md",
             round_trip.as_millis(),
             limit.as_millis()
         );

@@ -59,7 +59,7 @@ fn check_password(passwords: &Secret, users: &Secret, name: &str, entry: &Table)
     ensure!(
         passwords.get(name).is_none_or(|password| has_password(entry, password)),
         "the password of {name} in the Secret {} does not match its {HASH_KEY} in the Secret {}. Store the matching \
-         password, or remove the key {name:?}. To get a new one, see \"Change the passwords\" in docs/install/kubernetes.md",
+         password, or remove the key {name:?}. To get a new one, see \"Change the passwords\" in docs/operate/kubernetes-secrets.md",
         passwords.name,
         users.name
     );

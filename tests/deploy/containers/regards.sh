@@ -10,7 +10,7 @@ start_regards_service() {
     "${request[@]}" "$1/eureka/apps/RS-ADMIN" -H 'Content-Type: application/json' --data "$instance" &&
         "${request[@]}" -X PUT "$1/eureka/apps/RS-ADMIN/admin-1" &&
         [[ $("${request[@]}" "$1/eureka/apps") == *"<name>RS-ADMIN</name>"*"<status>UP</status>"* ]] &&
-        follow migrate.md REGARDS 1 | grep admin-1
+        follow regards.md "Replace Eureka in REGARDS" 1 | grep admin-1
 }
 
 check_regards_stack() {
@@ -26,7 +26,7 @@ check_regards_stack() {
 
 regards() {
     build_image
-    block migrate.md REGARDS 1 yaml >compose.yaml
+    block regards.md "Replace Eureka in REGARDS" 1 yaml >compose.yaml
     check_regards_stack
 
     install -d -o 3050 -g 1050 data

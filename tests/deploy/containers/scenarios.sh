@@ -53,27 +53,27 @@ is_registered() {
 
 build_image() {
     local command
-    command=$(grep -om1 'docker build -f [^`]*' "$root/docs/install/install.md")
+    command=$(grep -om1 'docker build -f [^`]*' "$root/docs/install/docker.md")
     eval "$command"
 }
 
 single_node() {
     local container
     build_image
-    container=$(follow install.md "Run a single node" 2)
+    container=$(follow single-node.md "Run a single node" 2)
     eventually is_healthy "$container"
     eventually register orders-1 http://127.0.0.1:8761
     docker stop "$container"
     [ "$(docker wait "$container")" = 0 ] || fail "the node did not shut down gracefully"
     docker rm --volumes "$container"
 
-    follow install.md "Run a single node" 2
+    follow single-node.md "Run a single node" 2
     eventually is_registered orders-1 http://127.0.0.1:8761
 }
 
 host_directory() {
     build_image
-    follow install.md "Run a single node" 3
+    follow single-node.md "Run a single node" 3
     eventually register orders-1 http://127.0.0.1:8761
     [ -e data/node/MARKER ] || fail "the data is not in the host's directory"
 }
@@ -86,7 +86,7 @@ confine_probes() {
 
 eureka_service() {
     build_image
-    block install.md "Replace a Eureka service" 1 yaml >compose.yaml
+    block docker.md "Replace a Eureka service" 1 yaml >compose.yaml
     confine_probes compose.yaml 127.77.0.1
     docker compose up --wait
     eventually register orders-1 http://127.0.0.1:8761
@@ -128,7 +128,7 @@ printed_commands() {
 three_tls_nodes() {
     # The script must work without a binary on the host.
     ! command -v rs-registry || fail "remove rs-registry from the PATH"
-    follow install.md "Three nodes on one machine" 1 | tee printed.txt
+    follow docker.md "Three nodes on one machine" 1 | tee printed.txt
     ! grep 'rs-registry install' printed.txt || fail "certificates.sh printed the steps for systemd"
     eval "$(printed_commands printed.txt "Start the nodes")"
     PATH=$bin:$PATH
@@ -198,7 +198,7 @@ node_directory_of_another_user() {
     fix=$(suggested_fix 65532 /etc/rs-registry "$PWD/rs-registry" timeout 60 docker run --rm \
         --volume "$PWD/rs-registry:/etc/rs-registry:ro" rs-registry serve --config /etc/rs-registry/node.toml)
     [ "$fix" = "chown -R 65532:65532 $PWD/rs-registry" ] || fail "the error and the manual disagree: $fix"
-    follow install.md "Three machines" 2
+    follow docker.md "Three machines" 2
     eventually is_healthy rs-registry
     eventually register orders-1 https://127.0.0.1:8761 --cacert operator/ca.pem --user "apps:$(cat operator/apps.password)"
 }
@@ -265,7 +265,7 @@ killed_spring_service() {
     [ -e "$application/client.jar" ] || fail "run tests/system/clients/build.sh spring first"
     java=$(realpath "$(command -v java)")
     build_image
-    block install.md "Replace a Eureka service" 1 yaml >compose.yaml
+    block docker.md "Replace a Eureka service" 1 yaml >compose.yaml
     docker compose create
     confine_probes compose.yaml "$(docker network inspect --format '{{(index .IPAM.Config 0).Subnet}}' $network)"
     docker compose up --wait

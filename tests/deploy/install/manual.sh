@@ -293,7 +293,7 @@ mkdir $work/other
 cd $work/other
 rs-registry init node5
 ssh node5 "mount --mkdir -t tmpfs tmpfs /mnt/ssd"
-eval "$(block install.md "Another disk or port" 1 | sed s/node1/node5/)"
+eval "$(block systemd.md "Another disk or port" 1 | sed s/node1/node5/)"
 sed -i /peer_listen_addr/d node5/node.toml
 hosts=node5
 follow install.md systemd 1

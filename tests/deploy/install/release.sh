@@ -38,7 +38,7 @@ for architecture in "${architectures[@]}"; do
     program=$work/$architecture/bin/rs-registry
     says=$("${emulator[@]}" "$program" --version)
     formats=$(sed -n 's/^rs-registry .* (reads formats \(.*\))$/\1/p' <<<"$says")
-    grep -qF "| $version | $formats |" docs/operate/upgrades.md || fail "docs/operate/upgrades.md has no row for the $architecture binary: $says"
+    grep -qF "| $version | $formats |" docs/reference/storage.md || fail "docs/reference/storage.md has no row for the $architecture binary: $says"
     [ -s "$work/$architecture/share/man/man1/rs-registry-serve.1.gz" ] || fail "$archive has no man pages"
     licenses=$work/$architecture/share/doc/rs-registry
     python3 tests/deploy/install/licenses.py "$(machine "$architecture")-unknown-linux-musl" "$licenses"

@@ -1,11 +1,11 @@
-//! Checks that `docs/operate/troubleshooting.md` documents every warning and error that the server logs.
+//! Checks that `docs/reference/log-messages.md` documents every warning and error that the server logs.
 
 use std::fs;
 use std::path::Path;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-const PAGE: &str = include_str!("../../../docs/operate/troubleshooting.md");
+const PAGE: &str = include_str!("../../../docs/reference/log-messages.md");
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/client-cli/src"];
 /// Stands in for the variable parts of a log message.
@@ -122,9 +122,7 @@ fn row_matches(row: &str, text: &str) -> bool {
 
 #[test]
 fn every_warning_and_error_is_documented() {
-    let (_, section) = PAGE.split_once("\n## Log lines\n").expect("log lines section");
-    let section = section.split_once("\n## ").map_or(section, |(section, _)| section);
-    let cells = section.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" |"));
+    let cells = PAGE.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" |"));
     let rows: Vec<&str> = cells.flat_map(|(cell, _)| cell.split('`').skip(1).step_by(2)).collect();
 
     let mut literals = SourceLiterals::default();
@@ -140,7 +138,7 @@ fn every_warning_and_error_is_documented() {
     let changes: Vec<String> = missing.chain(stale).collect();
     assert!(
         changes.is_empty(),
-        "update the tables in docs/operate/troubleshooting.md:\n{}",
+        "update the tables in docs/reference/log-messages.md:\n{}",
         changes.join("\n")
     );
 }

@@ -42,7 +42,10 @@ fn run_script(script: &str, node_count: u64) {
         "nodes": nodes.collect::<Value>(),
         "basePath": BASE_PATH,
         "binary": env!("CARGO_BIN_EXE_rs-registry"),
-        "manual": include_str!("../../../docs/operate/identity.md"),
+        "manual": concat!(
+            include_str!("../../../docs/operate/jwt.md"),
+            include_str!("../../../docs/operate/single-sign-on.md"),
+        ),
         "sparePorts": [free_addr().port(), free_addr().port()],
         "authFile": auth_file,
         "caFile": ca_file,

@@ -15,7 +15,7 @@ use super::listing::wait_for_up_instances;
 use super::operator::clear_retired_server;
 use super::phased_services::{HEARTBEAT_INTERVAL, PhasedInstances, SERVICES, document};
 
-const GUIDE: &str = include_str!("../../../docs/install/migrate.md");
+const GUIDE: &str = include_str!("../../../docs/install/migrate-in-place.md");
 
 /// The lines of the first code block in this language after a heading.
 fn code_block(heading: &str, language: &str) -> impl Iterator<Item = &'static str> {

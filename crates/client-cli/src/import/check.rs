@@ -282,7 +282,7 @@ impl Report {
         let finding = Finding {
             severity: Severity::Error,
             message: format!("would be rejected: {reason}"),
-            advice: "Fix the registration before you move this client; see docs/reference/configuration.md for the limits.",
+            advice: "Fix the registration before you move this client; see docs/reference/limits.md.",
         };
         self.insert(app, id, finding);
         self.unlisted_rejections = self.unlisted_rejections.saturating_sub(1);

@@ -28,8 +28,7 @@ pub(crate) fn in_place(
         ("Copy apps.json to every node, and stop and disable all Eureka servers.", "Start every node")
     };
     vec![
-        "Save this configuration as node.toml, then follow docs/install/migrate.md#replace-eureka-in-place:"
-            .to_owned(),
+        "Save this configuration as node.toml, then follow docs/install/migrate-in-place.md:".to_owned(),
         format!("  1. Save the registry: curl -f -H 'Accept: application/json' -o apps.json {source}"),
         "     Continue only if that succeeds. After a 403, or with remote regions, omit ?regions=."
             .to_owned(),
@@ -64,7 +63,7 @@ pub(crate) fn side_by_side(
         import.push_str(" --token-file TOKEN_FILE");
     }
     vec![
-        "Save this configuration as node.toml, then follow docs/install/migrate.md#migrate-side-by-side:".to_owned(),
+        "Save this configuration as node.toml, then follow docs/install/migrate-side-by-side.md:".to_owned(),
         "  1. Start every node: rs-registry serve --config node.toml".to_owned(),
         format!("  2. Keep copying from Eureka, which needs no change or restart: {import}"),
         "  3. Drain and move the clients. Then stop the import and Eureka, and remove the eureka_peer tables."

@@ -8,7 +8,7 @@ pod_urls=("https://$name-"{1,2,3}".$name-peers.default:8761")
 # follow HEADING NUMBER [PAGE]: runs a code block of the manual.
 follow() {
     local commands
-    commands=$(block "${3:-kubernetes.md}" "$1" "$2")
+    commands=$(block "${3:-kubernetes*.md}" "$1" "$2")
     # `set -e` ignores a failure in the middle of an && list, but not that of eval.
     eval "$commands"
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the procedures of docs/install/kubernetes.md on three real kubelets. Needs root, cgroup v1, micromamba, a JDK and Maven.
+# Runs the procedures of the manual's Kubernetes pages on three real kubelets. Needs root, cgroup v1, micromamba, a JDK and Maven.
 #
 # Usage: tests/deploy/containers/kubernetes/run.sh [--binary FILE] [SCENARIO...]
 #   --binary  Put this server into the image. By default, deploy/build.sh builds the static binary.

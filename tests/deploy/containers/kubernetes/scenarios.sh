@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the procedures of docs/install/kubernetes.md and of the chart's notes as printed. Start it with run.sh.
+# Runs the procedures of the manual's Kubernetes pages and of the chart's notes as printed. Start it with run.sh.
 #
 # Usage: scenarios.sh [SCENARIO...]
 # shellcheck disable=SC2317,SC2329 # Scenarios are called by name.
@@ -95,7 +95,7 @@ renew_certificate() {
         openssl x509 -req -copy_extensions copy -CA ca.pem -CAkey ca.key -days 100 -out aged.crt
     kubectl patch secret $name-auto-tls --patch "{\"data\": {\"tls.crt\": \"$(base64 -w0 aged.crt)\"}}"
     eventually served_certificates_are expiring
-    follow "Certificates and users" 1
+    follow "Generated Secrets" 1
     eventually served_certificates_are valid
 }
 
@@ -168,7 +168,7 @@ invalid_setting() {
     eventually has_restarted 1
     eventually register stored-2
 
-    eval "$(block kubernetes.md "Undo a failed upgrade" 1 | sed s/REVISION/1/)"
+    eval "$(block kubernetes-operations.md "Undo a failed upgrade" 1 | sed s/REVISION/1/)"
     assert_instances stored-1 stored-2
 }
 
@@ -243,7 +243,7 @@ backup_and_restore() {
     kubectl rollout status deployment/$name-backups
     local file
     file=$(follow Restore 2 | grep '^rs-registry-2[0-9]\{7\}T')
-    eval "$(block kubernetes.md Restore 3 | sed "s/FILE/$file/")"
+    eval "$(block kubernetes-operations.md Restore 3 | sed "s/FILE/$file/")"
     assert_fails "kubectl exec -i" kubectl exec $name-1 -- /scripts/restore
     head -c -1 registry.backup | assert_fails restore.backup kubectl exec -i $name-1 -- /scripts/restore
     [ "$(kubectl exec $name-1 -- ls /data)" = node-1 ] || fail "a failed restore changed the volume"
@@ -337,14 +337,14 @@ password_change() {
 
 add_passwords() {
     follow "Change the passwords" 1 | tee output.txt
-    diff -w <(block kubernetes.md "Change the passwords" 1 text) output.txt
+    diff -w <(block kubernetes-secrets.md "Change the passwords" 1 text) output.txt
     assert_fails "out of order" follow "Change the passwords" 1
     back_up during-change
     follow_notes "Save the generated credentials"
 }
 
 remove_old_passwords() {
-    eventually eval "$(block kubernetes.md "Change the passwords" 3 | sed s/10m/5s/)"
+    eventually eval "$(block kubernetes-secrets.md "Change the passwords" 3 | sed s/10m/5s/)"
     follow "Change the passwords" 4
 }
 

@@ -6,14 +6,15 @@ use rs_registry_testkit::test_ca::TestCa;
 use rs_registry_testkit::test_issuer::TestIssuer;
 use serde_json::json;
 
-use super::client_certificate::{CLIENT_NAME, MANUAL, start_node, tls_settings, wait_for_audit_record};
+use super::client_certificate::{CLIENT_NAME, start_node, tls_settings, wait_for_audit_record};
 use crate::clients::application::ClientProcess;
 use crate::clients::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, java};
 
 #[test]
 fn the_manual_shows_the_tested_bean() {
     let source = include_str!("src/main/java/test/client/RegistryToken.java");
-    assert!(MANUAL.contains(source.trim_start_matches("package test.client;\n\n")));
+    let manual = include_str!("../../../../docs/operate/jwt.md");
+    assert!(manual.contains(source.trim_start_matches("package test.client;\n\n")));
 }
 
 #[test]

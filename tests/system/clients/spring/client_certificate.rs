@@ -13,7 +13,7 @@ use crate::clients::application::ClientProcess;
 use crate::clients::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};
 
 pub(super) const CLIENT_NAME: &str = "orders.shop.internal";
-pub(super) const MANUAL: &str = include_str!("../../../../docs/operate/identity.md");
+const MANUAL: &str = include_str!("../../../../docs/operate/identity.md");
 /// A registration also needs permission for its secure VIP.
 const CERTIFICATE_RULE: &str = r#"
 [[certificate]]

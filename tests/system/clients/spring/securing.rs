@@ -1,4 +1,4 @@
-//! Turns on TLS and authentication under a live Spring client, as `docs/install/migrate.md` describes.
+//! Turns on TLS and authentication under a live Spring client, as `docs/operate/security.md` describes.
 
 use std::net::SocketAddr;
 
