@@ -1,9 +1,11 @@
 //! Prometheus metrics reflect cluster activity.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::{env, fs};
 
 use rs_registry_docs::documented_metrics;
-use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, until};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, repository_root, until};
 
 fn get(path: &str, addr: SocketAddr) -> u16 {
     Request::get(path).accept_json().expect(addr).status
@@ -171,4 +173,42 @@ fn exported_metrics_match_documentation() {
         }
     }
     assert_eq!(served, documented);
+}
+
+/// The descriptions in the manual are the help texts, and those name every label.
+#[test]
+fn metrics_reference_is_current() {
+    let cluster = Cluster::start_with(1, &["--eureka-peer", "http://127.0.0.1:1"]);
+    let text = Request::get("/metrics").expect(cluster.addrs()[0]).text();
+    let mut rows = BTreeSet::new();
+    let mut help = "";
+    for line in text.lines().filter(|line| line.contains("rs_registry_")) {
+        if let Some(described) = line.strip_prefix("# HELP ") {
+            help = described.split_once(' ').expect("a help text").1;
+        } else if let Some(typed) = line.strip_prefix("# TYPE ") {
+            let (name, kind) = typed.split_once(' ').expect("a type");
+            rows.insert(format!("| `{name}` | {kind} | {help} |\n"));
+        } else {
+            let labels = line.split(['{', ',']).skip(1).filter_map(|label| label.split_once("=\""));
+            for (label, _) in labels {
+                assert!(
+                    label == "le" || help.contains(&format!("`{label}`")),
+                    "{help} lacks {label} of {line}"
+                );
+            }
+        }
+    }
+    let table =
+        format!("| Metric | Type | Description |\n| --- | --- | --- |\n{}\n", String::from_iter(rows));
+
+    let path = repository_root().join("docs/reference/metrics.md");
+    let page = fs::read_to_string(&path).expect("read the metrics reference");
+    let (head, rest) = page.split_once("<!-- BEGIN GENERATED -->\n").expect("start marker");
+    let (_, tail) = rest.split_once("<!-- END GENERATED -->").expect("end marker");
+    let generated = format!("{head}<!-- BEGIN GENERATED -->\n{table}<!-- END GENERATED -->{tail}");
+    if env::var_os("UPDATE_DOCS").is_some() {
+        return fs::write(&path, generated).expect("write the metrics reference");
+    }
+    let update = "UPDATE_DOCS=1 cargo test -p rs-registry-suites --test cluster metrics_reference";
+    assert!(page == generated, "{} is stale: {update}", path.display());
 }

@@ -41,10 +41,14 @@ pub(crate) async fn metrics(State(state): State<Arc<AppState>>, headers: HeaderM
     let firing = blocking(move || monitor.evaluate_in_background().metric_series()).await.unwrap_or_default();
 
     let mut to = state.metrics.scrape();
-    to.register("build", "Build information", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
+    to.register(
+        "build",
+        "Build information, in the label `version`",
+        Info::new([("version", env!("CARGO_PKG_VERSION"))]),
+    );
     let help = "Maximum number of concurrent HTTP connections";
     to.gauge("http_connections_max", help, state.config.max_connections as u64);
-    to.gauge("readers", "Clients that fetch the registry from this node", readers as u64);
+    to.gauge("readers", "Callers that cache the registry from this node", readers as u64);
     let help = "Log lines, including audit records, dropped because stderr was blocked or failing";
     to.counter("dropped_log_lines", help, logging::dropped_lines());
     consensus(&mut to, state);
@@ -67,13 +71,15 @@ fn consensus(to: &mut Scrape, state: &AppState) {
     let (consensus, status) = (&state.consensus, state.consensus.status());
     let help = "1 if this node is ready, as reported by /readyz";
     to.gauge("ready", help, u64::from(not_ready_reason(state).is_none()));
-    to.gauge("has_leader", "1 if this node is in contact with a leader", u64::from(consensus.knows_leader()));
-    to.gauge("is_leader", "1 if this node is the leader", u64::from(status.role == Role::Leader));
+    let help = "1 if this node is in contact with a leader that reaches a quorum";
+    to.gauge("has_leader", help, u64::from(consensus.knows_leader()));
+    let help = "1 on the leader, including a partitioned one that has not heard of its successor";
+    to.gauge("is_leader", help, u64::from(status.role == Role::Leader));
     let help = "Seconds since the leader last reached a quorum, as far as this node knows";
     to.gauge("last_contact_seconds", help, status.last_contact.as_secs_f64());
     to.gauge("term", "Current Raft term", status.term);
     let format = state.state_machine.format().number();
-    to.gauge("format", "Data format version that the cluster writes", u64::from(format));
+    to.gauge("format", "Storage format that the cluster writes", u64::from(format));
     to.gauge("committed_index", "Highest log index known to be committed", status.committed_index);
     to.gauge("applied_index", "Highest log index applied on this node", state.state_machine.last_applied());
     to.gauge("snapshot_index", "Last log index included in this node's snapshot", status.snapshot_index);
@@ -83,17 +89,17 @@ fn consensus(to: &mut Scrape, state: &AppState) {
     let help = "Peers whose state diverges from this node's at the same log index; must be 0";
     to.gauge("state_deviations", help, comparison.differing.len() as u64);
     let failed = DiskPart::ALL.map(|part| (part.as_str(), u64::from(consensus.disk_failure(part).is_some())));
-    let help = "1 if writes to this part of the data directory are failing; a node that cannot write its log \
-                is unavailable";
+    let help = "1 if the disk fails, by `part`: `log`, `state` or `snapshot` is unwritable, or `files` cannot be \
+                opened. A node that cannot write its log is unavailable";
     to.gauges("disk_failed", help, "part", failed);
 }
 
 fn registry(to: &mut Scrape, state: &AppState) {
     let view = state.state_machine.view();
     let by_status = Status::ALL.map(|status| (status.as_str(), view.statuses().count(status)));
-    to.gauges("instances", "Registered instances, by status", "status", by_status);
+    to.gauges("instances", "Registered instances, by `status`", "status", by_status);
     to.gauge("quota_used_bytes", "Size of the registry as its quota counts it", view.usage().charged());
-    to.gauge("quota_bytes", "Smallest max_registry_bytes in the cluster", state.quota.max_bytes());
+    to.gauge("quota_bytes", "Smallest `max_registry_bytes` in the cluster", state.quota.max_bytes());
     to.gauge("delta_entries", "Changes in the delta", view.delta_count() as u64);
     let help = "Uncommitted registrations and deregistrations that this node shows its callers";
     to.gauge("provisional_changes", help, state.provisional.active_entries() as u64);
@@ -107,7 +113,10 @@ fn alerts(to: &mut Scrape, firing: BTreeMap<[String; 4], usize>) {
     to.gauge("troubles", "Warning and critical alerts that are not silenced", actionable);
     let series = firing.into_iter().map(|(labels, count)| (labels, ConstGauge::new(count as u64)));
     let family = LabeledFamily::from_label_sets(["kind", "severity", "application", "subject"], series);
-    to.register("alerts", "Alerts that are firing and not silenced", family);
+    let help = "Alerts that are not silenced, until their recovery is announced, by `kind`, `severity`, \
+                `application` and `subject`, which is the zone, host or site. Beyond 500 series, the last two \
+                are `(other)`";
+    to.register("alerts", help, family);
 }
 
 /// A scope in which self-preservation is active.
@@ -138,7 +147,7 @@ fn config_drift(to: &mut Scrape, state: &AppState) {
         |setting: &str| WarningKind::DRIFT.iter().any(|kind| state.metrics.warnings.contains(*kind, setting));
     let settings = state.cluster.peers.local_settings().digests;
     let series = settings.keys().map(|setting| (setting.as_str(), u64::from(differs(setting))));
-    to.gauges("config_drift", "1 if this node's setting differs from that of other nodes", "setting", series);
+    to.gauges("config_drift", "1 if this node differs from the others, by `setting`", "setting", series);
 }
 
 fn held_leases(to: &mut Scrape, state: &AppState) {
@@ -154,7 +163,9 @@ fn held_leases(to: &mut Scrape, state: &AppState) {
         ("last_instance", count(HoldCause::LastInstance)),
         ("self_preservation", count(HoldCause::SelfPreservation)),
     ];
-    to.gauges("leases_held", "Leases held past their expiry", "cause", series);
+    let help = "Leases held past their expiry, by `cause`: `node_unreachable` (which includes gaps), \
+                `node_overloaded`, `issuer_unreachable`, `last_instance` or `self_preservation`";
+    to.gauges("leases_held", help, "cause", series);
 }
 
 fn self_preservation(to: &mut Scrape, active: &[ActiveScope]) {
@@ -164,33 +175,41 @@ fn self_preservation(to: &mut Scrape, active: &[ActiveScope]) {
         let applications = active.iter().filter_map(|it| Some((it.application.as_deref()?, value(it))));
         to.gauges(name, help, "application", std::iter::once(("", cluster)).chain(applications));
     };
-    gauge("self_preservation_in_force", "1 if self-preservation is active in this scope", |_| 1);
-    gauge("self_preservation_silent", "Leases that are near or past their expiry", |it| it.overdue);
-    gauge("self_preservation_held", "Leases held past expiry by self-preservation", |it| it.held);
+    let help = "1 where self-preservation is active, by `application`. An empty one is the cluster, and \
+                `*-LANE-US` the site `us`";
+    gauge("self_preservation_in_force", help, |_| 1);
+    let help =
+        "Leases that are near or past their expiry where self-preservation is active, by `application`";
+    gauge("self_preservation_silent", help, |scope| scope.overdue);
+    let help = "Leases that self-preservation holds past their expiry, by `application`";
+    gauge("self_preservation_held", help, |scope| scope.held);
 }
 
 fn eureka_peers(to: &mut Scrape, peers: &[PeerStatus]) {
     let mut gauge = |name, help, value: fn(&PeerStatus) -> Option<u64>| {
         to.gauges(name, help, "url", peers.iter().filter_map(|peer| Some((&peer.url, value(peer)?))));
     };
-    let help = "1 if this node replicates to this Eureka server; only the leader does";
+    let help = "1 if this node replicates to a Eureka peer, as only the leader does, by `url`";
     gauge("eureka_peer_told_from_here", help, |peer| Some(peer.is_replicating.into()));
-    let help = "1 if this Eureka server accepted the last batch; reported by the replicating node only";
+    let help = "1 if a Eureka peer accepted the last batch, by `url`. Only the leader reports it";
     gauge("eureka_peer_reachable", help, |peer| peer.is_reachable.map(u64::from));
-    let help = "Instances with changes not yet replicated to this Eureka server";
+    let help = "Instances with changes not yet replicated to a Eureka peer, by `url`";
     gauge("eureka_peer_queue", help, |peer| Some(peer.queue as u64));
-    let help = "Age of the oldest change not yet replicated to this Eureka server";
+    let help =
+        "Age of the oldest change that a Eureka peer lacks, under this leader and without renewals, by `url`";
     let lag = peers.iter().map(|peer| (&peer.url, peer.lag.as_secs_f64()));
     to.gauges("eureka_peer_lag_seconds", help, "url", lag);
 
     let mut counter = |name, help, value: fn(&PeerCounts) -> u64| {
         to.counters(name, help, "url", peers.iter().map(|peer| (&peer.url, value(&peer.counts))));
     };
-    counter("eureka_peer_batches", "Batches that this Eureka server responded to", |it| it.batches);
-    counter("eureka_peer_items", "Changes and renewals sent to this Eureka server", |it| it.items);
-    counter("eureka_peer_refused", "Items rejected by this Eureka server", |it| it.rejected);
-    counter("eureka_peer_failed", "Batches that failed and will be retried", |it| it.failed);
-    let help = "Instances for which this Eureka server had a newer state";
+    counter("eureka_peer_batches", "Batches that a Eureka peer responded to, by `url`", |it| it.batches);
+    counter("eureka_peer_items", "Changes and renewals sent to a Eureka peer, by `url`", |it| it.items);
+    counter("eureka_peer_refused", "Items that a Eureka peer rejected, never retried, by `url`", |it| {
+        it.rejected
+    });
+    counter("eureka_peer_failed", "Batches that failed and will be retried, by `url`", |it| it.failed);
+    let help = "Instances for which a Eureka peer had a newer state, by `url`";
     counter("eureka_peer_adopted", help, |it| it.adopted);
 }
 

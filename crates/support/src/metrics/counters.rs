@@ -15,13 +15,15 @@ use crate::trace::{SpanCounts, Traces};
 
 metric_group! {
     pub struct Metrics {
-        /// Leader changes seen by this node, including re-elections of the same leader
+        /// Leader changes seen by this node, including the first leader after startup and re-elections
         pub leader_changes: Counter as "leader_changes",
-        /// Latency of Raft log writes, including fdatasync
+        /// Latency of Raft log writes, including queueing and fdatasync
         pub log_sync_seconds: Histogram as "log_sync_seconds",
-        /// Replication batch items received from Eureka servers and imports, by result
+        /// Replication items received from Eureka servers and imports, by `result`: `done`, `not_found` (the sender
+        /// resends the instance), `conflict` (ours is newer), `refused` (invalid) or `unavailable` (timed out)
         pub replicated: ReplicatedItems as "replicated_items",
-        /// Writes denied by the permissions of the user or token, by reason
+        /// Writes denied for lack of permission, by `reason`: `role`, `application`, `vip`, or `only_logged` in
+        /// log-only mode
         pub denied_writes: DeniedWriteCounters as "refused_writes",
         /// Requests that authenticated with a user's previous password
         pub previous_password_uses: Counter as "previous_password_uses",
@@ -49,9 +51,11 @@ metric_group! {
 
 metric_group! {
     pub struct ProposalMetrics {
-        /// Pending proposals, including batches forwarded to this node
+        /// Writes in flight; a batch that was forwarded to this node counts as one
         pub pending: Gauge as "proposals_pending",
-        /// Failed proposals, including batches forwarded to this node, by reason
+        /// Failed writes, by `reason`: `no_quorum` (not written), `unknown` (timed out and may commit), `overloaded`,
+        /// `too_new` (a member needs an upgrade), `stopped` (this node needs a restart), `client_gone` (dropped after
+        /// a disconnect) or `not_leader` (retried internally)
         pub failed: FailedProposals as "proposals_failed",
         /// Commands per batch appended to the log (leader) or forwarded to the leader (follower)
         pub batch_commands: Histogram as "batch_commands" = Histogram::for_sizes(),
@@ -66,7 +70,8 @@ metric_group! {
     pub struct OverloadMetrics {
         /// TLS handshakes and large responses that are waiting for CPU time
         pub queued: Gauge as "overload_queued",
-        /// Work that was rejected because this node was overloaded, by kind
+        /// Work that this node rejected under overload, by `kind`: `fetch`, `handshake` or `renewal`. Each overflow
+        /// of the accept queue counts as one handshake
         pub shed: ShedWork as "overload_shed",
     }
 }
@@ -96,7 +101,7 @@ metric_group! {
     pub struct AppliedCommands {
         /// Lease renewals applied on this node
         pub renewals: Counter as "renewals",
-        /// Registrations applied on this node
+        /// Registrations applied on this node, including repeats
         pub registrations: Counter as "registrations",
         /// Deregistrations applied on this node
         pub cancellations: Counter as "cancellations",
@@ -134,7 +139,8 @@ metric_group! {
     pub struct LongPollMetrics {
         /// Delta long polls currently waiting for a change
         pub held: Gauge as "held_requests",
-        /// Completed delta long polls, by outcome
+        /// Completed delta long polls, by `end`: `at_once`, `change`, `time_out`, `released` (shutdown or partition)
+        /// or `refused` (over the limit)
         pub completed: LongPollOutcomes as "holds",
     }
 }
@@ -165,7 +171,7 @@ metric_group! {
 
 metric_group! {
     pub struct ProbeMetrics {
-        /// Connections that this node opened to probe instances, by result
+        /// Probes from this node, by `result`: `accepted`, `refused`, `timed_out` or `local_error`
         pub results: ProbeResults as "probes",
         /// Leases that this node ended because of its probes
         pub expirations: Counter as "probe_expirations",
@@ -173,7 +179,7 @@ metric_group! {
         pub with_baseline: Gauge as "probe_instances_with_baseline",
         /// UP instances in probe_networks that have not accepted a probe of this node
         pub without_baseline: Gauge as "probe_instances_without_baseline",
-        /// UP instances that this node does not probe, such as those outside probe_networks
+        /// UP instances outside lanes that this node does not probe; 0 without `probe_networks`
         pub excluded: Gauge as "probe_instances_excluded",
     }
 }
@@ -191,11 +197,13 @@ metric_group! {
     pub struct XdsMetrics {
         /// Open xDS streams from gRPC clients and Envoy proxies
         pub streams: Gauge as "xds_streams",
-        /// Latency from applying a change until it is pushed to an xDS client
+        /// Latency from applying a change until it is pushed to an xDS client, including up to 20 ms of batching
         pub delay: Histogram as "xds_delay_seconds",
-        /// Responses rejected (NACKed) by xDS clients, by resource type
+        /// Responses that xDS clients rejected (NACKed), by `resources`: `clusters`, `endpoints`, `listeners` or
+        /// `others`
         pub rejected: XdsNackCounters as "xds_refused",
-        /// Instances omitted when xDS endpoints were rebuilt, by reason
+        /// Instances omitted from xDS endpoints, by `reason`: `no_address`, `no_port` or `replaced` (merged with
+        /// another)
         pub omitted: XdsOmittedInstances as "xds_left_out",
     }
 }
@@ -256,13 +264,13 @@ impl Metrics {
         self.certificates.register(&mut to);
         WebhookCounts::register(&lock(&self.webhooks), &mut to);
 
-        let help = "Raft heartbeat round-trip time, by peer; reported by the leader only";
+        let help = "Round-trip time of Raft heartbeats, by `peer`. Only an idle leader sends heartbeats";
         let round_trips = lock(&self.round_trip_seconds).clone();
         to.register("peer_round_trip_seconds", help, LabeledFamily::by("peer", round_trips));
-        let help = "Number of times a component of this node panicked and was restarted";
+        let help = "Restarts of an optional component after a panic, by `part`";
         to.register("part_panics", help, LabeledFamily::by("part", lock(&self.component_panics).clone()));
         let SpanCounts { sent, dropped } = self.traces.span_counts();
-        let help = "Trace spans sent to the collector or dropped, by outcome";
+        let help = "Trace spans, by `outcome`: `sent` or `dropped`";
         to.counters("trace_spans", help, "outcome", [("sent", sent), ("dropped", dropped)]);
         to
     }
@@ -279,9 +287,10 @@ impl PageCacheMetrics {
     fn register(&self, to: &mut Scrape) {
         let pages = [("apps", &self.apps), ("delta", &self.delta), ("app", &self.app)];
         let hits = pages.map(|(page, cache)| (page, cache.hits.get()));
-        to.counters("page_cache_hits", "Response cache hits, by page", "page", hits);
+        let help = "Reads served from an encoded response, by `page`: `apps`, `delta` or `app`";
+        to.counters("page_cache_hits", help, "page", hits);
         let misses = pages.map(|(page, cache)| (page, cache.misses.get()));
-        to.counters("page_cache_misses", "Response cache misses, by page", "page", misses);
+        to.counters("page_cache_misses", "Reads that encoded a response, by `page`", "page", misses);
     }
 }
 
@@ -311,9 +320,10 @@ impl WebhookCounts {
         let mut counter = |name, help, count: fn(&Self) -> &Counter| {
             to.counters(name, help, "url", webhooks.iter().map(|(url, counts)| (url, count(counts).get())));
         };
-        counter("webhook_events", "Events delivered to this webhook", |it| &it.events);
-        counter("webhook_failures", "Failed requests to this webhook", |it| &it.failures);
-        counter("webhook_missed", "Events dropped because they were not delivered in time", |it| &it.missed);
+        counter("webhook_events", "Events delivered to a webhook, by `url`", |it| &it.events);
+        counter("webhook_failures", "Failed requests to a webhook, by `url`", |it| &it.failures);
+        let help = "Events that a webhook missed, and gaps in the event history, by `url`";
+        counter("webhook_missed", help, |counts| &counts.missed);
     }
 }
 

@@ -80,9 +80,13 @@ impl HttpMetrics {
         let requests = self.requests().into_iter();
         let requests =
             requests.map(|(route, status, count)| ([route.to_owned(), status], ConstCounter::new(count)));
-        let help = "HTTP requests served, by route and status";
+        let help = "HTTP requests served, by `status` and `route`: `apps`, `delta`, `app`, `instance`, \
+                    `instance_by_id`, `vip`, `svip`, `server_status`, `register`, `renew`, `cancel`, \
+                    `set_status`, `remove_status`, `put_metadata`, `replicate`, `status_overrides`, \
+                    `livez`, `readyz`, `actuator`, `cluster`, `backup`, `metrics`, `dashboard`, \
+                    `instances`, `readers`, `watch`, `prometheus` or `other`";
         to.register("http_requests", help, LabeledFamily::from_label_sets(["route", "status"], requests));
-        let help = "Latency from request headers to response headers, by route";
+        let help = "Latency from request headers to response headers, without long-poll waits, by `route`";
         to.register("http_request_seconds", help, LabeledFamily::by("route", self.seconds()));
         to.register("http_connections", "Open HTTP connections", self.connections.clone());
     }
@@ -150,7 +154,8 @@ impl DnsQueryCounters {
     pub(super) fn register(&self, to: &mut Scrape) {
         let series =
             self.by_type_and_result().map(|(query_type, result, count)| ([query_type, result], count));
-        let help = "DNS queries, by record type and result";
+        let help = "DNS queries, by record `type` and `result`: `answered`, `truncated`, `empty`, \
+                    `unknown`, `refused`, `malformed`, `not_ready` or `limited`";
         to.register("dns_questions", help, LabeledFamily::from_label_sets(["type", "result"], series));
     }
 
