@@ -3,6 +3,14 @@
 //! Only the leader tracks deadlines. It proposes the expiration of leases that are due, unless
 //! a path fault or self-preservation holds them. The state machine makes the final decision, because a renewal may be
 //! committed first.
+//!
+//! The lessor and the API both get a lease's facts from `LeaseFacts::new`, and an application's health from
+//! `HealthCounter`. The lessor counts a lease of fewer than three intervals as unhealthy before it is overdue, so that
+//! the first expiry of an application that is cut off already finds it below the floor.
+//!
+//! The lessor measures in `LeaseTime`, which is monotonic and local to the leader. Everything else uses `LogTime`, so
+//! its deadlines are estimates. The two types do not convert. `Proposer::renewal_blocker` decides for both whether
+//! clients were able to renew; other time never counts against a lease.
 
 mod clock;
 mod counts;

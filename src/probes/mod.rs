@@ -5,6 +5,12 @@
 //! one. The leader starts an `investigation` of an application once a heartbeat is late, and any node does for its own
 //! `closed_connections`.
 //! [`rs_registry_core::registry::ProbeStreak`] judges the results, and `connector` has the sockets.
+//!
+//! An application's other instances are probed between two failures of a suspect, so a fault of this node's own network
+//! cannot look like evidence. The evidence travels as the reason of an `Expire`, which needs no new storage format.
+//!
+//! Other results reach `ExpiryPolicy::deadline` as a `PortStatus`. They are not replicated, so a follower's estimate
+//! can show a hold that they have overruled. `describe` and `get holds` therefore query the leader.
 
 mod clock;
 mod closed_connections;

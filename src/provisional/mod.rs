@@ -1,5 +1,13 @@
 //! Provisional changes: a node without a quorum shows its own callers the writes that it could not commit.
 //!
+//! Each registration is applied to a scratch registry to get its status, and the results are laid over the committed
+//! view. Each such overlay has a version, in a range that the process picks at random. The reader cookie carries it,
+//! so a node knows whether its delta can undo what a client has cached.
+//!
+//! After a partition, the log's entries may be older or newer than a provisional change. No clocks of different
+//! machines are compared: an entry counts as newer if it was committed after the node had caught up, or if the client's
+//! own timestamp shows that.
+//!
 //! # Invariants
 //!
 //! - **Nothing is acknowledged.** Each write is still proposed, and its response depends only on the log.

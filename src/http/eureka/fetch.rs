@@ -1,4 +1,12 @@
-//! The steps that all Eureka reads share: identify the client, wait, select a view, and respond.
+//! The steps that all Eureka reads share:
+//!
+//! 1. **Identify** the client by its cookie, or else by its address, and load what this node has delivered to it.
+//! 2. **Wait** for a long poll, or for this node to catch up with the cookie.
+//! 3. **Select** the committed or the provisional view. A large response queues first, and shares a view with the
+//!    others in the queue.
+//! 4. **Respond**, with a cookie that describes the client's cache.
+//! 5. **Record the delivery** once the socket has accepted the last byte. Drains wait for that. A delta request can
+//!    reach another worker first, so it waits briefly for the outcome of its client's full fetch.
 //!
 //! A request does not count as in flight while it waits or queues, or it could keep renewals out. Few requests do
 //! either, so those futures are boxed.

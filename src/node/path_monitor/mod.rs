@@ -3,7 +3,8 @@
 //! The leader passes their faults to its lessor immediately, and then replicates them. A follower observes only
 //! the leader, so that it knows until when that node worked if it has to replace it.
 //!
-//! Nothing can be recorded during a gap, so the first leader after it records the whole period.
+//! Nothing can be recorded during a gap, so the first leader after it records the whole period. It is stored as
+//! an outage of node 0, for which older versions apply the floor.
 
 mod tracker;
 

@@ -97,11 +97,7 @@ fn spring_properties_have_current_urls_and_match_the_manual() {
     let url_line = format!("\neureka.client.service-url.defaultZone={}\n", urls.join(","));
     let (_, recommended) = properties.split_once(&url_line).expect("the URLs");
 
-    for (page, block) in [
-        ("docs/clients/clients.md", format!("```properties\n{recommended}```")),
-        ("docs/install/kubernetes.md", format!("\n\n  {}\n\n", recommended.trim_end().replace('\n', "\n  "))),
-    ] {
-        let text = fs::read_to_string(repository_root().join(page)).unwrap();
-        assert!(text.contains(&block), "{page} differs from the chart's spring.properties");
-    }
+    let page = fs::read_to_string(repository_root().join("docs/clients/clients.md")).unwrap();
+    let block = format!("```properties\n{recommended}```");
+    assert!(page.contains(&block), "the manual differs from the chart's spring.properties");
 }

@@ -18,7 +18,9 @@ all_scenarios=(one_command credentials_last disruptions invalid_setting upgrade_
 
 one_command() {
     follow Install 1 | tee output.txt
-    diff <(block kubernetes.md Install 1 text) <(sed -n '/^NOTES:/,$p' output.txt) || fail "the manual shows other notes"
+    # The manual shows the notes up to the CLI's variables, and then an ellipsis.
+    diff <(block kubernetes.md Install 1 text | head -n -2) <(sed -n '/^NOTES:/,/RS_REGISTRY_PASSWORD_FILE/p' output.txt) ||
+        fail "the manual shows other notes"
     follow_notes "Wait for it"
     grep -xF "push $(kubectl get pod $name-1 -o 'jsonpath={.spec.containers[0].image}')" docker.log
     assert_machine_count 3
