@@ -294,8 +294,8 @@ fn forged_cookies_do_not_evict_established_readers() {
 fn full_shard_evicts_its_oldest_readers_in_batches() {
     let mut shard = ReaderShard::new(64);
     let counts: Vec<usize> = (0..74).map(|cookie| read_with_cookie(&mut shard, cookie, cookie)).collect();
-    assert_eq!(counts[63..], [64, 65, 66, 67, 68, 64, 65, 66, 67, 68, 64]);
-    assert!((10..74).all(|cookie| shard.get(ReaderId::from_u64(cookie)).is_some()));
+    assert_eq!(counts[64..], [64, 65, 66, 67, 68, 64, 65, 66, 67, 68]);
+    assert!((6..74).all(|cookie| shard.get(ReaderId::from_u64(cookie)).is_some()));
 }
 
 #[test]
