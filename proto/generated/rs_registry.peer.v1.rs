@@ -8,7 +8,9 @@ pub struct AppendRequest {
     #[prost(message, repeated, tag = "3")]
     pub entries: ::prost::alloc::vec::Vec<::rs_registry_core::encoding::message::Entry>,
     #[prost(message, optional, tag = "4")]
-    pub leader_commit: ::core::option::Option<::rs_registry_core::encoding::message::LogId>,
+    pub leader_commit: ::core::option::Option<
+        ::rs_registry_core::encoding::message::LogId,
+    >,
     /// Time since the leader last reached a quorum. Versions before 0.9.0 omit it.
     #[prost(uint64, tag = "5")]
     pub quorum_contact_age_ms: u64,
@@ -50,12 +52,16 @@ pub struct VoteRequest {
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<::rs_registry_core::encoding::message::Vote>,
     #[prost(message, optional, tag = "2")]
-    pub last_log_id: ::core::option::Option<::rs_registry_core::encoding::message::LogId>,
+    pub last_log_id: ::core::option::Option<
+        ::rs_registry_core::encoding::message::LogId,
+    >,
     #[prost(bool, tag = "3")]
     pub leadership_transfer: bool,
     /// The leader that authorized the transfer. Versions before 0.9.0 send and read only the flag.
     #[prost(message, optional, tag = "4")]
-    pub transfer_from: ::core::option::Option<::rs_registry_core::encoding::message::Vote>,
+    pub transfer_from: ::core::option::Option<
+        ::rs_registry_core::encoding::message::Vote,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteResponse {
@@ -64,16 +70,22 @@ pub struct VoteResponse {
     #[prost(bool, tag = "2")]
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
-    pub last_log_id: ::core::option::Option<::rs_registry_core::encoding::message::LogId>,
+    pub last_log_id: ::core::option::Option<
+        ::rs_registry_core::encoding::message::LogId,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SnapshotHead {
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<::rs_registry_core::encoding::message::Vote>,
     #[prost(message, optional, tag = "2")]
-    pub last_log_id: ::core::option::Option<::rs_registry_core::encoding::message::LogId>,
+    pub last_log_id: ::core::option::Option<
+        ::rs_registry_core::encoding::message::LogId,
+    >,
     #[prost(message, optional, tag = "3")]
-    pub membership: ::core::option::Option<::rs_registry_core::encoding::message::StoredMembership>,
+    pub membership: ::core::option::Option<
+        ::rs_registry_core::encoding::message::StoredMembership,
+    >,
     /// storage format of the snapshot; absent: format 1
     #[prost(uint32, tag = "4")]
     pub format: u32,
@@ -112,7 +124,9 @@ pub struct TransferLeaderRequest {
     #[prost(uint64, tag = "2")]
     pub to: u64,
     #[prost(message, optional, tag = "3")]
-    pub last_log_id: ::core::option::Option<::rs_registry_core::encoding::message::LogId>,
+    pub last_log_id: ::core::option::Option<
+        ::rs_registry_core::encoding::message::LogId,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderResponse {
@@ -124,14 +138,18 @@ pub mod transfer_leader_response {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct VoteChanged {
         #[prost(message, optional, tag = "1")]
-        pub expected: ::core::option::Option<::rs_registry_core::encoding::message::Vote>,
+        pub expected: ::core::option::Option<
+            ::rs_registry_core::encoding::message::Vote,
+        >,
         #[prost(message, optional, tag = "2")]
         pub actual: ::core::option::Option<::rs_registry_core::encoding::message::Vote>,
     }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct LogNotFlushed {
         #[prost(message, optional, tag = "1")]
-        pub expected: ::core::option::Option<::rs_registry_core::encoding::message::LogId>,
+        pub expected: ::core::option::Option<
+            ::rs_registry_core::encoding::message::LogId,
+        >,
         #[prost(message, optional, tag = "2")]
         pub actual: ::core::option::Option<::rs_registry_core::encoding::message::LogId>,
     }
@@ -171,7 +189,9 @@ pub struct Decided {
     #[prost(uint64, tag = "1")]
     pub log_index: u64,
     #[prost(message, repeated, tag = "2")]
-    pub outcomes: ::prost::alloc::vec::Vec<::rs_registry_core::encoding::message::Outcome>,
+    pub outcomes: ::prost::alloc::vec::Vec<
+        ::rs_registry_core::encoding::message::Outcome,
+    >,
     /// The entry's term, in which this node is the leader. Absent from older nodes.
     #[prost(uint64, tag = "3")]
     pub term: u64,
@@ -335,7 +355,10 @@ pub struct NodeReport {
     pub membership_index: u64,
     /// node ids and peer addresses
     #[prost(btree_map = "uint64, string", tag = "8")]
-    pub members: ::prost::alloc::collections::BTreeMap<u64, ::prost::alloc::string::String>,
+    pub members: ::prost::alloc::collections::BTreeMap<
+        u64,
+        ::prost::alloc::string::String,
+    >,
     #[prost(uint64, repeated, tag = "9")]
     pub voters: ::prost::alloc::vec::Vec<u64>,
     /// peers that responded to its last request
@@ -413,14 +436,19 @@ pub struct DescribeResponse {
     #[prost(uint32, optional, tag = "12")]
     pub max_format: ::core::option::Option<u32>,
     #[prost(btree_map = "string, bytes", tag = "13")]
-    pub setting_digests:
-        ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::bytes::Bytes>,
+    pub setting_digests: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::bytes::Bytes,
+    >,
     /// an Ed25519 public key
     #[prost(bytes = "bytes", tag = "14")]
     pub session_key: ::prost::bytes::Bytes,
     /// by issuer URL, the age of the newest token that a client has shown
     #[prost(btree_map = "string, uint64", tag = "15")]
-    pub token_ages_ms: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    pub token_ages_ms: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
     /// the leader from which it receives the log, but to which it cannot forward
     #[prost(uint64, optional, tag = "16")]
     pub unreachable_leader: ::core::option::Option<u64>,
@@ -447,7 +475,9 @@ pub struct DescribeLogRequest {
 pub struct DescribeLogResponse {
     /// absent: it has no log
     #[prost(message, optional, tag = "1")]
-    pub last_log_id: ::core::option::Option<::rs_registry_core::encoding::message::LogId>,
+    pub last_log_id: ::core::option::Option<
+        ::rs_registry_core::encoding::message::LogId,
+    >,
     /// of its last vote
     #[prost(uint64, tag = "2")]
     pub term: u64,
@@ -455,7 +485,9 @@ pub struct DescribeLogResponse {
     #[prost(bool, tag = "3")]
     pub has_forgotten: bool,
     #[prost(message, optional, tag = "4")]
-    pub membership: ::core::option::Option<::rs_registry_core::encoding::message::StoredMembership>,
+    pub membership: ::core::option::Option<
+        ::rs_registry_core::encoding::message::StoredMembership,
+    >,
     /// `committed` and `confirmed` are set only by a leader
     #[prost(bool, tag = "5")]
     pub leads: bool,
@@ -611,9 +643,15 @@ pub mod reader_fetches {
 }
 /// Generated client implementations.
 pub mod peer_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     #[derive(Debug, Clone)]
     pub struct PeerClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -644,18 +682,22 @@ pub mod peer_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PeerClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -697,27 +739,43 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/Append");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/Append",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "Append"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "Append"));
             self.inner.unary(req, path, codec).await
         }
         /// Pipelined Append. Responses arrive in request order, each once its entries are durable.
         pub async fn append_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::AppendResponse>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::AppendResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/AppendStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/AppendStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "AppendStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "AppendStream"));
             self.inner.streaming(req, path, codec).await
         }
         pub async fn vote(
@@ -727,11 +785,18 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/Vote");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/Vote",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "Vote"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "Vote"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn pre_vote(
@@ -741,25 +806,42 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/PreVote");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/PreVote",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "PreVote"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "PreVote"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn install_snapshot(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SnapshotChunk>,
-        ) -> std::result::Result<tonic::Response<super::InstallSnapshotResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::InstallSnapshotResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/InstallSnapshot");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/InstallSnapshot",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "InstallSnapshot"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "InstallSnapshot"));
             self.inner.client_streaming(req, path, codec).await
         }
         /// Reports the bytes that arrive on this connection, so that the sender can tell a slow transfer from a stalled one. The
@@ -767,31 +849,52 @@ pub mod peer_client {
         /// respond with UNIMPLEMENTED.
         pub async fn watch_progress(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::WatchProgressRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::ProgressReport>>, tonic::Status>
-        {
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::WatchProgressRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ProgressReport>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/WatchProgress");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/WatchProgress",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "WatchProgress"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "WatchProgress"));
             self.inner.streaming(req, path, codec).await
         }
         pub async fn transfer_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeaderRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransferLeaderResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::TransferLeaderResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/TransferLeader");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/TransferLeader",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "TransferLeader"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "TransferLeader"));
             self.inner.unary(req, path, codec).await
         }
         /// Forwards a follower's batches for the leader to propose. Each response is sent once its batch is committed.
@@ -805,42 +908,68 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/ForwardStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/ForwardStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "ForwardStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "ForwardStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// The log index that a linearizable read has to wait for.
         pub async fn read_index(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadIndexRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadIndexResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ReadIndexResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/ReadIndex");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/ReadIndex",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "ReadIndex"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "ReadIndex"));
             self.inner.unary(req, path, codec).await
         }
         /// Sends the newest snapshot to a node that has lost its state.
         pub async fn fetch_snapshot(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchSnapshotRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::SnapshotChunk>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SnapshotChunk>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/FetchSnapshot");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/FetchSnapshot",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "FetchSnapshot"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "FetchSnapshot"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Sent by a new node that replaces a lost one, until it has joined.
@@ -851,78 +980,131 @@ pub mod peer_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/Join");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/Join",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "Join"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "Join"));
             self.inner.unary(req, path, codec).await
         }
         /// Forwards an operator's membership change to the leader.
         pub async fn change_membership(
             &mut self,
             request: impl tonic::IntoRequest<super::MembershipChange>,
-        ) -> std::result::Result<tonic::Response<super::MembershipResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::MembershipResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/ChangeMembership");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/ChangeMembership",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "ChangeMembership"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "ChangeMembership"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns this node's client address, supported formats, cluster status and state hashes.
         pub async fn describe(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/Describe");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/Describe",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "Describe"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "Describe"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns this node's log state to a restarted peer that may have lost acknowledged entries.
         pub async fn describe_log(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeLogRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeLogResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeLogResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/DescribeLog");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/DescribeLog",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "DescribeLog"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "DescribeLog"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the clients that read from this node. Older nodes do not implement it.
         pub async fn readers(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadersResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ReadersResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/rs_registry.peer.v1.Peer/Readers");
+            let path = http::uri::PathAndQuery::from_static(
+                "/rs_registry.peer.v1.Peer/Readers",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "Readers"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "Readers"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod peer_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
     #[async_trait]
@@ -934,13 +1116,17 @@ pub mod peer_server {
         /// Server streaming response type for the AppendStream method.
         type AppendStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::AppendResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Pipelined Append. Responses arrive in request order, each once its entries are durable.
         async fn append_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::AppendStreamStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::AppendStreamStream>,
+            tonic::Status,
+        >;
         async fn vote(
             &self,
             request: tonic::Request<super::VoteRequest>,
@@ -952,11 +1138,15 @@ pub mod peer_server {
         async fn install_snapshot(
             &self,
             request: tonic::Request<tonic::Streaming<super::SnapshotChunk>>,
-        ) -> std::result::Result<tonic::Response<super::InstallSnapshotResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::InstallSnapshotResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the WatchProgress method.
         type WatchProgressStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ProgressReport, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Reports the bytes that arrive on this connection, so that the sender can tell a slow transfer from a stalled one. The
         /// request is an empty stream: the call then starts with its headers, which the transfer cannot overtake. Older nodes
@@ -964,36 +1154,53 @@ pub mod peer_server {
         async fn watch_progress(
             &self,
             request: tonic::Request<tonic::Streaming<super::WatchProgressRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::WatchProgressStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchProgressStream>,
+            tonic::Status,
+        >;
         async fn transfer_leader(
             &self,
             request: tonic::Request<super::TransferLeaderRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransferLeaderResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TransferLeaderResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the ForwardStream method.
         type ForwardStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ForwardResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Forwards a follower's batches for the leader to propose. Each response is sent once its batch is committed.
         async fn forward_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ForwardRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::ForwardStreamStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::ForwardStreamStream>,
+            tonic::Status,
+        >;
         /// The log index that a linearizable read has to wait for.
         async fn read_index(
             &self,
             request: tonic::Request<super::ReadIndexRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadIndexResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReadIndexResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the FetchSnapshot method.
         type FetchSnapshotStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::SnapshotChunk, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Sends the newest snapshot to a node that has lost its state.
         async fn fetch_snapshot(
             &self,
             request: tonic::Request<super::FetchSnapshotRequest>,
-        ) -> std::result::Result<tonic::Response<Self::FetchSnapshotStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::FetchSnapshotStream>,
+            tonic::Status,
+        >;
         /// Sent by a new node that replaces a lost one, until it has joined.
         async fn join(
             &self,
@@ -1003,17 +1210,26 @@ pub mod peer_server {
         async fn change_membership(
             &self,
             request: tonic::Request<super::MembershipChange>,
-        ) -> std::result::Result<tonic::Response<super::MembershipResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::MembershipResponse>,
+            tonic::Status,
+        >;
         /// Returns this node's client address, supported formats, cluster status and state hashes.
         async fn describe(
             &self,
             request: tonic::Request<super::DescribeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeResponse>,
+            tonic::Status,
+        >;
         /// Returns this node's log state to a restarted peer that may have lost acknowledged entries.
         async fn describe_log(
             &self,
             request: tonic::Request<super::DescribeLogRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeLogResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeLogResponse>,
+            tonic::Status,
+        >;
         /// Lists the clients that read from this node. Older nodes do not implement it.
         async fn readers(
             &self,
@@ -1041,7 +1257,10 @@ pub mod peer_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1085,7 +1304,10 @@ pub mod peer_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -1093,12 +1315,21 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/Append" => {
                     #[allow(non_camel_case_types)]
                     struct AppendSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::AppendRequest> for AppendSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::AppendRequest>
+                    for AppendSvc<T> {
                         type Response = super::AppendResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::AppendRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::append(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::append(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1127,16 +1358,24 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/AppendStream" => {
                     #[allow(non_camel_case_types)]
                     struct AppendStreamSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::AppendRequest> for AppendStreamSvc<T> {
+                    impl<T: Peer> tonic::server::StreamingService<super::AppendRequest>
+                    for AppendStreamSvc<T> {
                         type Response = super::AppendResponse;
                         type ResponseStream = T::AppendStreamStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::AppendRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::append_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::append_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1165,12 +1404,21 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/Vote" => {
                     #[allow(non_camel_case_types)]
                     struct VoteSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::VoteRequest> for VoteSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::VoteRequest>
+                    for VoteSvc<T> {
                         type Response = super::VoteResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::VoteRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VoteRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::vote(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::vote(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1199,12 +1447,21 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/PreVote" => {
                     #[allow(non_camel_case_types)]
                     struct PreVoteSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::VoteRequest> for PreVoteSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::VoteRequest>
+                    for PreVoteSvc<T> {
                         type Response = super::VoteResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::VoteRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VoteRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::pre_vote(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::pre_vote(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1233,15 +1490,25 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/InstallSnapshot" => {
                     #[allow(non_camel_case_types)]
                     struct InstallSnapshotSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::ClientStreamingService<super::SnapshotChunk> for InstallSnapshotSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::ClientStreamingService<super::SnapshotChunk>
+                    for InstallSnapshotSvc<T> {
                         type Response = super::InstallSnapshotResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::SnapshotChunk>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SnapshotChunk>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::install_snapshot(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::install_snapshot(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1270,16 +1537,26 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/WatchProgress" => {
                     #[allow(non_camel_case_types)]
                     struct WatchProgressSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::WatchProgressRequest> for WatchProgressSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::StreamingService<super::WatchProgressRequest>
+                    for WatchProgressSvc<T> {
                         type Response = super::ProgressReport;
                         type ResponseStream = T::WatchProgressStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::WatchProgressRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::WatchProgressRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::watch_progress(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::watch_progress(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1308,15 +1585,23 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/TransferLeader" => {
                     #[allow(non_camel_case_types)]
                     struct TransferLeaderSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::TransferLeaderRequest> for TransferLeaderSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::TransferLeaderRequest>
+                    for TransferLeaderSvc<T> {
                         type Response = super::TransferLeaderResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::TransferLeaderRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::transfer_leader(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::transfer_leader(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1345,16 +1630,24 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/ForwardStream" => {
                     #[allow(non_camel_case_types)]
                     struct ForwardStreamSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::ForwardRequest> for ForwardStreamSvc<T> {
+                    impl<T: Peer> tonic::server::StreamingService<super::ForwardRequest>
+                    for ForwardStreamSvc<T> {
                         type Response = super::ForwardResponse;
                         type ResponseStream = T::ForwardStreamStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::ForwardRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ForwardRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::forward_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::forward_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1383,12 +1676,21 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/ReadIndex" => {
                     #[allow(non_camel_case_types)]
                     struct ReadIndexSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ReadIndexRequest> for ReadIndexSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ReadIndexRequest>
+                    for ReadIndexSvc<T> {
                         type Response = super::ReadIndexResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ReadIndexRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadIndexRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::read_index(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::read_index(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1417,16 +1719,24 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/FetchSnapshot" => {
                     #[allow(non_camel_case_types)]
                     struct FetchSnapshotSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::ServerStreamingService<super::FetchSnapshotRequest> for FetchSnapshotSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::ServerStreamingService<super::FetchSnapshotRequest>
+                    for FetchSnapshotSvc<T> {
                         type Response = super::SnapshotChunk;
                         type ResponseStream = T::FetchSnapshotStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FetchSnapshotRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::fetch_snapshot(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::fetch_snapshot(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1455,12 +1765,21 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/Join" => {
                     #[allow(non_camel_case_types)]
                     struct JoinSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest> for JoinSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest>
+                    for JoinSvc<T> {
                         type Response = super::JoinResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::JoinRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JoinRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::join(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::join(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1489,12 +1808,21 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/ChangeMembership" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeMembershipSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::MembershipChange> for ChangeMembershipSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::MembershipChange>
+                    for ChangeMembershipSvc<T> {
                         type Response = super::MembershipResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::MembershipChange>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MembershipChange>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::change_membership(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::change_membership(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1523,12 +1851,21 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/Describe" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::DescribeRequest> for DescribeSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::DescribeRequest>
+                    for DescribeSvc<T> {
                         type Response = super::DescribeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DescribeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::describe(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::describe(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1557,15 +1894,21 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/DescribeLog" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeLogSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::DescribeLogRequest> for DescribeLogSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::DescribeLogRequest>
+                    for DescribeLogSvc<T> {
                         type Response = super::DescribeLogResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeLogRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::describe_log(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::describe_log(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1594,12 +1937,21 @@ pub mod peer_server {
                 "/rs_registry.peer.v1.Peer/Readers" => {
                     #[allow(non_camel_case_types)]
                     struct ReadersSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ReadersRequest> for ReadersSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ReadersRequest>
+                    for ReadersSvc<T> {
                         type Response = super::ReadersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ReadersRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadersRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::readers(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::readers(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1625,13 +1977,25 @@ pub mod peer_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
