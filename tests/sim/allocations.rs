@@ -1,4 +1,4 @@
-//! Budgets for the allocations of the write path, summed over a leader and two followers.
+//! Budgets for the allocations of the write path and of an idle cluster, summed over a leader and two followers.
 //!
 //! The simulation makes the batches, and so the counts, repeatable. They cover everything from routing a request to
 //! applying it, but neither the HTTP connection nor the work of other threads, such as the history's.
@@ -95,12 +95,12 @@ fn writes_stay_within_their_allocation_budgets() {
 
     let mut exceeded = Vec::new();
     for (name, total, budget) in [
-        ("allocations per first registration", first.count_total, 106),
-        ("bytes per first registration", first.bytes_total, 33_500),
-        ("allocations per repeated registration", repeated.count_total, 104),
-        ("bytes per repeated registration", repeated.bytes_total, 32_000),
-        ("allocations per renewal", renewal.count_total, 45),
-        ("bytes per renewal", renewal.bytes_total, 15_100),
+        ("allocations per first registration", first.count_total, 101),
+        ("bytes per first registration", first.bytes_total, 32_200),
+        ("allocations per repeated registration", repeated.count_total, 99),
+        ("bytes per repeated registration", repeated.bytes_total, 30_700),
+        ("allocations per renewal", renewal.count_total, 33),
+        ("bytes per renewal", renewal.bytes_total, 13_700),
         (
             "bytes per stored instance and node, with its log entry",
             retained.unsigned_abs() / NODES.len() as u64,
@@ -114,4 +114,17 @@ fn writes_stay_within_their_allocation_budgets() {
         }
     }
     assert!(exceeded.is_empty(), "over budget: {exceeded:?}");
+}
+
+/// An idle cluster only exchanges Raft heartbeats and status polls. Any new periodic work shows here.
+#[test]
+#[cfg_attr(not(tokio_unstable), ignore = "deterministic only in the build of tests/sim/run.sh")]
+fn idle_cluster_stays_within_its_allocation_budget() {
+    const IDLE_SECS: u64 = 20;
+    const BUDGET: u64 = 3_100;
+    let mut cluster = SimCluster::start();
+    let idle = measure(|| (0..IDLE_SECS * 1000).for_each(|_| cluster.step()));
+    let per_second = idle.count_total / IDLE_SECS;
+    println!("allocations per idle second: {per_second} (budget {BUDGET})");
+    assert!(per_second <= BUDGET, "over budget: {per_second}");
 }
