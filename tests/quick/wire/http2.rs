@@ -97,11 +97,21 @@ fn drain_waits_for_a_response_that_flow_control_holds_back() {
         );
         Request::put(&path).read_timeout(Duration::from_secs(60)).expect(addr).status
     };
-    let read = Request::get("/eureka/apps/delta").header("User-Agent", "a caller");
+    // Only a cookie shows that the requests come from one process.
+    let cookie_of = |request: Request| {
+        let response = request.expect(addr);
+        response
+            .header("set-cookie")
+            .and_then(|cookie| cookie.split(';').next())
+            .expect("a cookie")
+            .to_owned()
+    };
+    let delta = |cookie: &str| {
+        Request::get("/eureka/apps/delta").header("User-Agent", "a caller").header("Cookie", cookie)
+    };
+    let first_cookie = cookie_of(Request::get("/eureka/apps").header("User-Agent", "a caller"));
+    let read = delta(&cookie_of(delta(&first_cookie)));
     let mut reader = FrameConnection::open(addr, 1);
-    let first = reader.send(&read);
-    reader.open_window(first, WINDOW);
-    reader.wait_for(Frame::ends_stream);
     assert_eq!(drain("1s"), 504, "the reader has not fetched the change");
 
     let canceled = reader.send(&read);
