@@ -244,7 +244,8 @@ def check_pull_secrets(chart: Chart) -> None:
 
     # The fixture fails for a kind that is not a map, as `lookup` does for one that is forbidden.
     named = {**INSECURE, "serviceAccount": {"name": "mine"}}
-    upgraded = render_upgrade(chart, {**live_objects(chart.render(named)), "ServiceAccount": "forbidden"}, named)
+    forbidden = {**live_objects(chart.render(named)), "ServiceAccount": "forbidden"}
+    upgraded = render_upgrade(chart, forbidden, {**named, **NEW_IMAGE})
     hook = dict(pod_templates(upgraded))["config-check"]
     same("account that the deployer may not read", hook["spec"].get("serviceAccountName"), "mine")
 
