@@ -12,6 +12,8 @@ use crate::raft::NodeId;
 const UNREACHABLE_AFTER_MS: i64 = 2000;
 /// Startup grace period: a node that has been unready for less than this may still be starting.
 const NOT_READY_AFTER_MS: i64 = 15_000;
+/// For this long after a leader change, a peer's latest report may be from the election.
+const ELECTION_REPORT_AGE_MS: i64 = 3000;
 const LEADER_CHANGE_WINDOW_MS: i64 = 600_000;
 const MAX_LEADER_CHANGES: usize = 3;
 const MAX_LISTED_NODES: usize = 6;
@@ -82,8 +84,14 @@ impl ClusterHealthTracker {
     /// Returns the current alerts.
     pub(crate) fn observe(&mut self, cluster: &ClusterSnapshot, now_ms: i64) -> Vec<Alert> {
         self.track_leader(cluster.leader(), now_ms);
-        let mut alerts: Vec<Alert> =
-            cluster.nodes.iter().flat_map(|(id, node)| node_alerts(cluster, *id, node)).collect();
+        let mut alerts = Vec::new();
+        for (id, node) in &cluster.nodes {
+            let mut found = node_alerts(cluster, *id, node);
+            if *id != cluster.node_id && self.may_predate_leader(node, now_ms) {
+                found.retain(|alert| alert.kind != AlertKind::NodeNotReady);
+            }
+            alerts.extend(found);
+        }
         alerts.extend(diverged(cluster).chain(version_skew(cluster)).chain(self.leader_flapping(cluster)));
         let first_seen = |key: String| {
             let since_ms = self.first_seen_ms.get(&key).copied().unwrap_or(now_ms);
@@ -112,6 +120,12 @@ impl ClusterHealthTracker {
         unreachable.retain(|id| has_lasted(&unreachable_key(id), UNREACHABLE_AFTER_MS));
         self.unreachable = unreachable;
         alerts
+    }
+
+    /// Whether a working peer may have reported that it has no leader only because it was polled during the election.
+    fn may_predate_leader(&self, peer: &NodeSnapshot, now_ms: i64) -> bool {
+        let Some(changed_ms) = self.leader_changes_ms.back() else { return false };
+        !peer.is_unreachable && peer.leader.is_none() && now_ms - changed_ms < ELECTION_REPORT_AGE_MS
     }
 
     fn track_leader(&mut self, leader: Option<NodeId>, now_ms: i64) {
@@ -376,6 +390,26 @@ fn sentence(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_peer_is_not_blamed_for_the_election_that_has_just_ended() {
+        let following = |leader| NodeSnapshot { leader: Some(leader), ..NodeSnapshot::default() };
+        let electing =
+            NodeSnapshot { not_ready: Some("no leader known".to_owned()), ..NodeSnapshot::default() };
+        let cluster = |own, peer| ClusterSnapshot {
+            node_id: 2,
+            nodes: BTreeMap::from([(2, own), (3, peer)]),
+            ..ClusterSnapshot::default()
+        };
+        let mut tracker = ClusterHealthTracker::default();
+        assert!(tracker.observe(&cluster(following(3), following(3)), 0).is_empty());
+
+        let after_election = cluster(following(2), electing);
+        assert!(tracker.observe(&after_election, 1000).is_empty());
+        let alerts = tracker.observe(&after_election, 1000 + ELECTION_REPORT_AGE_MS);
+        let summaries: Vec<&str> = alerts.iter().map(|alert| alert.summary.as_str()).collect();
+        assert_eq!(summaries, ["Node 3 is not ready"]);
+    }
 
     #[test]
     fn not_ready_alert_separates_advice_and_does_not_name_itself_as_leader() {
