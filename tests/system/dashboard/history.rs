@@ -85,6 +85,7 @@ fn events_stay_distinct_after_a_restore() {
         &format!("--in={backup}"),
         &format!("--data-dir={}", node.spec.data_dir.display()),
         "--node-id=1",
+        "--same-name",
         &format!("--initial-cluster={}", node.spec.initial_cluster),
     ]);
     node.restart();

@@ -95,7 +95,7 @@ fn overview_reports_application_faults() {
             &["PRICING has 1 of 2 instances healthy", "1 expired", "rs-registry alert clear PRICING"],
         ),
         scenario("VIP misspelt", addr(&misspelled_vip), &["MAILER", "1 of 3", "mialer"]),
-        scenario("port off", addr(&no_port), &["MAILER", "cannot call 1 of 2", "the port is disabled"]),
+        scenario("port off", addr(&no_port), &["MAILER", "cannot use 1 of 2", "the port is disabled"]),
         scenario("bad version", addr(&bad_version), &["GEO has 1 of 3 instances healthy", "run version 2.0"]),
         scenario(
             "forgotten override",

@@ -32,7 +32,7 @@ await browse(async (page) => {
   await pictureEveryPage(page, "leader", "DEMO-ORDERS");
   await seen(page, "#health", "3 of 3 nodes");
 
-  await page.waitForFunction(() => document.querySelector("#headline").textContent.includes("degraded"), { timeout: 150_000 });
+  await page.waitForFunction(() => document.querySelector("#now-heading").textContent.includes("Warning"), { timeout: 150_000 });
   await pictureEveryPage(page, "alert", "DEMO-PAYMENTS");
   await page.waitForFunction(() => document.querySelector("#latest").textContent.includes("alert resolved"), { timeout: 150_000 });
   await pictureEveryPage(page, "resolved", "DEMO-PAYMENTS");
