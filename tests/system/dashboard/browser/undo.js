@@ -275,6 +275,9 @@ await browse(async (page, browser) => {
   await whatMayBeWrittenCanBeUndone(page, writes);
   await whatIsNotOnTheScreenIsReadAgain(page);
   await aLateAnswerReplacesNoQuestion(page, reads);
+  // The last step needs this alert, which takes longer to appear than the next drain takes to end.
+  await go(page, "#");
+  await seen(page, "#alerts li", "INVENTORY");
   await aDrainStaysInSight(page);
   await tabsLeaveEachOtherRoom(page, browser);
 }, { expected: ["status of 503"] });
