@@ -81,7 +81,10 @@ function receive(name, event) {
   alertsPage.tick(state);
   eventsPage.tick(state);
   detail.tick(state);
-  if (view !== "cluster") return;
+  if (view === "cluster") showClusterPage(state);
+}
+
+function showClusterPage(state) {
   clusterAlerts.show(state.health.alerts.filter(({ labels }) => labels.application === undefined), state.now_ms);
   plots.showInstances(state);
   plots.draw();
@@ -198,6 +201,8 @@ function choose(wanted) {
   selection.setShown(view === "instances");
   alertsPage.setShown(view === "alerts");
   eventsPage.setShown(view === "changes");
+  // Until the next event, the page would show what it had at the last visit.
+  if (view === "cluster" && lastState) showClusterPage(lastState);
 }
 
 const showInstances = () => instances.setShown(view === "instances" && application.tab === "instances");

@@ -1,5 +1,6 @@
 // Each fault of `rs-registry dev --demo` shows in the dashboard. The screenshots are for review.
 
+import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { browse, given, go, picture, seen } from "./browse.js";
@@ -33,6 +34,13 @@ await browse(async (page) => {
   await seen(page, "#health", "3 of 3 nodes");
 
   await page.waitForFunction(() => document.querySelector("#now-heading").textContent.includes("Warning"), { timeout: 150_000 });
+  const clusterAlerts = await page.evaluate(async () => {
+    const changed = new Promise((resolve) => addEventListener("hashchange", resolve, { once: true }));
+    location.hash = "#cluster";
+    await changed;
+    return document.querySelector("#cluster-alerts").textContent;
+  });
+  assert.doesNotMatch(clusterAlerts, /unreachable/, "the page opens with the alerts of its last visit");
   await pictureEveryPage(page, "alert", "DEMO-PAYMENTS");
   await page.waitForFunction(() => document.querySelector("#latest").textContent.includes("alert resolved"), { timeout: 150_000 });
   await pictureEveryPage(page, "resolved", "DEMO-PAYMENTS");
