@@ -203,14 +203,20 @@ fn eureka_peers(to: &mut Scrape, peers: &[PeerStatus]) {
     let mut counter = |name, help, value: fn(&PeerCounts) -> u64| {
         to.counters(name, help, "url", peers.iter().map(|peer| (&peer.url, value(&peer.counts))));
     };
-    counter("eureka_peer_batches", "Batches that a Eureka peer responded to, by `url`", |it| it.batches);
-    counter("eureka_peer_items", "Changes and renewals sent to a Eureka peer, by `url`", |it| it.items);
-    counter("eureka_peer_refused", "Items that a Eureka peer rejected, never retried, by `url`", |it| {
-        it.rejected
+    counter("eureka_peer_batches", "Batches that a Eureka peer responded to, by `url`", |counts| {
+        counts.batches
     });
-    counter("eureka_peer_failed", "Batches that failed and will be retried, by `url`", |it| it.failed);
+    counter("eureka_peer_items", "Changes and renewals sent to a Eureka peer, by `url`", |counts| {
+        counts.items
+    });
+    counter("eureka_peer_refused", "Items that a Eureka peer rejected, never retried, by `url`", |counts| {
+        counts.rejected
+    });
+    counter("eureka_peer_failed", "Batches that failed and will be retried, by `url`", |counts| {
+        counts.failed
+    });
     let help = "Instances for which a Eureka peer had a newer state, by `url`";
-    counter("eureka_peer_adopted", help, |it| it.adopted);
+    counter("eureka_peer_adopted", help, |counts| counts.adopted);
 }
 
 #[cfg(test)]

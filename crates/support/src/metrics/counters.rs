@@ -320,8 +320,8 @@ impl WebhookCounts {
         let mut counter = |name, help, count: fn(&Self) -> &Counter| {
             to.counters(name, help, "url", webhooks.iter().map(|(url, counts)| (url, count(counts).get())));
         };
-        counter("webhook_events", "Events delivered to a webhook, by `url`", |it| &it.events);
-        counter("webhook_failures", "Failed requests to a webhook, by `url`", |it| &it.failures);
+        counter("webhook_events", "Events delivered to a webhook, by `url`", |counts| &counts.events);
+        counter("webhook_failures", "Failed requests to a webhook, by `url`", |counts| &counts.failures);
         let help = "Events that a webhook missed, and gaps in the event history, by `url`";
         counter("webhook_missed", help, |counts| &counts.missed);
     }
