@@ -1,4 +1,4 @@
-"""Runs the selected trials concurrently. Start it with run.sh, whose namespaces clean up after it."""
+"""Runs each scenario against all targets at once. Start it with run.sh, whose namespaces clean up after it."""
 
 import argparse
 import asyncio
@@ -18,6 +18,7 @@ from targets import TARGETS
 from trial import Trial
 
 TRIAL_TIMEOUT_SECS = 90 * 60
+NETWORK_NUMBERS = itertools.count()
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -26,12 +27,20 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="benches/gameday/run.sh")
     parser.add_argument("scenarios", nargs="*", default=names, help=f"any of {', '.join(names)} (default: all)")
     parser.add_argument("--target", action="append", choices=TARGETS, help="repeatable (default: all)")
-    parser.add_argument("--jobs", type=int, default=9, help="maximum concurrent trials (default: %(default)s)")
+    parser.add_argument("--runs", type=int, default=1, help="runs of each scenario (default: %(default)s)")
+    parser.add_argument(
+        "--jobs",
+        type=int,
+        default=9,
+        help="maximum concurrent trials; the targets of one run always run together (default: %(default)s)",
+    )
     parser.add_argument("--output", type=Path, default=output, help="new directory for results and logs")
     arguments = parser.parse_args()
     for name in arguments.scenarios:
         if name not in names:
             parser.error(f'unknown scenario "{name}": choose from {", ".join(names)}')
+    if arguments.runs < 1:
+        parser.error(f"invalid --runs {arguments.runs}: use at least 1")
     if arguments.jobs < 1:
         parser.error(f"invalid --jobs {arguments.jobs}: use at least 1")
     if arguments.output.exists():
@@ -39,39 +48,57 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-async def run_trial(
-    scenario: type[Scenario], target: str, number: int, output: Path, permits: asyncio.Semaphore
-) -> Result | None:
-    """Returns None if the trial could not be measured, so that the others continue."""
-    directory = output / f"{scenario.name}-{target}"
+async def run_trial(scenario: type[Scenario], target: str, directory: Path, barrier: asyncio.Barrier) -> Result:
     directory.mkdir(parents=True)
     logger = logging.getLogger(directory.name)
     try:
-        async with permits, asyncio.timeout(TRIAL_TIMEOUT_SECS):
-            result = await Trial(scenario, target, Network(number), directory).run()
+        async with asyncio.timeout(TRIAL_TIMEOUT_SECS):
+            return await Trial(scenario, target, Network(next(NETWORK_NUMBERS)), directory, barrier).run()
     except Exception:
         logger.exception("trial failed; see the logs in %s", directory)
-        return None
-    result.save(directory.with_suffix(".json"))
-    logger.info("%d of %d calls failed", result.metrics.failed_calls, result.metrics.total_calls)
-    return result
+        raise
 
 
-async def run_trials(arguments: argparse.Namespace) -> int:
+async def run_scenario(
+    scenario: type[Scenario], targets: list[str], run: int, output: Path, permits: asyncio.Semaphore
+) -> list[Result]:
+    """Runs one trial per target. If one fails, the run has no results, so that all targets have the same runs."""
+    barrier = asyncio.Barrier(len(targets))
+    directories = [output / f"{scenario.name}-{target}-{run}" for target in targets]
+    try:
+        async with permits, asyncio.TaskGroup() as tasks:
+            trials = [
+                tasks.create_task(run_trial(scenario, target, directory, barrier))
+                for target, directory in zip(targets, directories, strict=True)
+            ]
+    except ExceptionGroup:
+        logging.error("discarding run %d of %s", run, scenario.name)
+        return []
+    results = [trial.result() for trial in trials]
+    for result, directory in zip(results, directories, strict=True):
+        result.save(directory.with_suffix(".json"))
+        logging.info(
+            "%s: %d of %d calls failed", directory.name, result.metrics.failed_calls, result.metrics.total_calls
+        )
+    return results
+
+
+async def run_scenarios(arguments: argparse.Namespace) -> int:
     output = arguments.output.resolve()
     scenarios = [scenario for scenario in SCENARIOS if scenario.name in arguments.scenarios]
     targets = [target for target in TARGETS if target in (arguments.target or TARGETS)]
-    permits = asyncio.Semaphore(arguments.jobs)
-    trials = [
-        run_trial(scenario, target, number, output, permits)
-        for number, (scenario, target) in enumerate(itertools.product(scenarios, targets))
+    permits = asyncio.Semaphore(max(1, arguments.jobs // len(targets)))
+    runs = [
+        run_scenario(scenario, targets, run, output, permits)
+        for run in range(1, arguments.runs + 1)
+        for scenario in scenarios
     ]
     logging.info("writing results and logs to %s", output)
-    results = [result for result in await asyncio.gather(*trials) if result]
-    report = render(results)
+    results_by_run = await asyncio.gather(*runs)
+    report = render([result for results in results_by_run for result in results])
     (output / "report.md").write_text(report + "\n")
     print(report)
-    return 0 if len(results) == len(trials) else 1
+    return 0 if all(results_by_run) else 1
 
 
 if __name__ == "__main__":
@@ -81,6 +108,6 @@ if __name__ == "__main__":
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s: %(message)s", datefmt="%H:%M:%S")
     try:
-        sys.exit(asyncio.run(run_trials(parse_arguments())))
+        sys.exit(asyncio.run(run_scenarios(parse_arguments())))
     except KeyboardInterrupt:
         sys.exit("interrupted")

@@ -58,7 +58,7 @@ class Network:
     def __init__(self, number: int) -> None:
         self.hosts: list[Host] = []
         self._bridge = f"gameday{number}"
-        self._subnet = f"10.77.{number}"
+        self._subnet = f"10.{77 + number // 256}.{number % 256}"
         ip(f"link add {self._bridge} address 02:00:00:00:00:fe up type bridge")
         ip(f"addr add {self._subnet}.254/24 dev {self._bridge}")
 

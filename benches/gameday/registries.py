@@ -37,11 +37,11 @@ def default_zone(hosts: list[Host]) -> str:
 
 
 class Registry(ABC):
-    def __init__(self, nodes: list[Host], directory: Path) -> None:
+    def __init__(self, nodes: list[Host], directory: Path, target: Target) -> None:
         self.nodes = nodes
         self.directory = directory
         # Settings that differ from the defaults.
-        self.settings: dict[str, object] = {}
+        self.settings = dict(target.settings)
 
     async def start_node(self, node: Host) -> None:
         await node.spawn(self.command(node), self.log_file(node))
@@ -75,14 +75,19 @@ class Registry(ABC):
         """Whether clients may start."""
 
     @abstractmethod
-    async def prepare_for_fault(self, client_count: int) -> None: ...
+    async def wait_until_steady(self, client_count: int) -> None:
+        """Waits until the registry behaves as one that has run for a long time."""
+
+    @abstractmethod
+    async def prepare_for_fault(self) -> None: ...
 
 
 class Eureka(Registry):
     def command(self, node: Host) -> list[str]:
         # This location replaces the properties in the jar, which shorten the intervals.
         properties = self.write_eureka_properties(node)
-        return [*java_command(EUREKA_JAR, self.directory), f"--spring.config.location=file:{properties}"]
+        settings = [f"--{key}={json.dumps(value)}" for key, value in self.settings.items()]
+        return [*java_command(EUREKA_JAR, self.directory), f"--spring.config.location=file:{properties}", *settings]
 
     def is_listening(self) -> bool:
         return all(http_get(f"{base_url(node)}/actuator/health") for node in self.nodes)
@@ -91,11 +96,13 @@ class Eureka(Registry):
         # The renewal threshold omits clients that register during the initial sync, whose end is only logged.
         return all("Started Eureka Server" in self.log_file(node).read_text() for node in self.nodes)
 
-    async def prepare_for_fault(self, client_count: int) -> None:
-        """Waits until self-preservation is armed but inactive, as in a long-running cluster.
+    async def wait_until_steady(self, client_count: int) -> None:
+        """Waits until self-preservation is armed but inactive, unless it is disabled.
 
         A peer that miscounted instances at startup corrects its threshold after 15 minutes.
         """
+        if not self.settings.get("eureka.server.enable-self-preservation", True):
+            return
         renewals_per_minute = 2 * (client_count + len(self.nodes))
         threshold = int(renewals_per_minute * 0.85)
         await wait_until(
@@ -103,6 +110,9 @@ class Eureka(Registry):
             lambda: all(self._is_steady(node, threshold) for node in self.nodes),
             timeout_secs=20 * 60,
         )
+
+    async def prepare_for_fault(self) -> None:
+        """Eureka's nodes have no roles."""
 
     def _is_steady(self, node: Host, threshold: int) -> bool:
         dashboard = http_get(base_url(node), accept="text/html")
@@ -112,11 +122,10 @@ class Eureka(Registry):
 
 class RsRegistry(Registry):
     def __init__(self, nodes: list[Host], directory: Path, target: Target) -> None:
-        super().__init__(nodes, directory)
+        super().__init__(nodes, directory, target)
         self._binary = os.environ["NODE_BINARY"]
         if target.is_translated:
-            self.settings = self._translate_settings()
-        self.settings |= target.settings
+            self.settings = self._translate_settings() | target.settings
         self._config = directory / "settings.toml"
         self._config.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in self.settings.items()))
         # Nodes inherit the environment.
@@ -142,7 +151,10 @@ class RsRegistry(Registry):
     def is_ready(self) -> bool:
         return all(http_get(f"{base_url(node)}/readyz") for node in self.nodes)
 
-    async def prepare_for_fault(self, client_count: int) -> None:
+    async def wait_until_steady(self, client_count: int) -> None:
+        """No threshold depends on how the cluster started."""
+
+    async def prepare_for_fault(self) -> None:
         """Makes the first node the leader, so that a scenario hits the same role in every run."""
         await wait_until("node 1 to become the leader", self._transfer_leadership)
 
@@ -160,5 +172,5 @@ class RsRegistry(Registry):
 
 def create_registry(target: Target, nodes: list[Host], directory: Path) -> Registry:
     if target.is_eureka:
-        return Eureka(nodes, directory)
+        return Eureka(nodes, directory, target)
     return RsRegistry(nodes, directory, target)

@@ -6,11 +6,11 @@ from statistics import median
 
 from results import Result, load_result
 from scenarios import SCENARIOS
-from targets import TARGETS
+from targets import TARGETS, baselines
 
 LEGEND = (
     "Each cell has the failed calls of one application: the median, and the range over applications and runs. "
-    "**Bold** means that the whole range is above that of Eureka with the same clients. "
+    "**Bold** means that the whole range is above that of a Eureka target with the same clients. "
     "† means that a caller's cache was still wrong at the end."
 )
 
@@ -19,12 +19,12 @@ def failed_calls(results: list[Result]) -> list[int]:
     return [failed for result in results for failed in result.metrics.failures_by_application.values()]
 
 
-def render_cell(results: list[Result], eureka: list[Result]) -> str:
+def render_cell(results: list[Result], baseline_cells: list[list[Result]]) -> str:
     if not results:
         return "not run"
     failed = failed_calls(results)
     cell = f"{median(failed):,.0f}"
-    if eureka and min(failed) > max(failed_calls(eureka)):
+    if any(baseline and min(failed) > max(failed_calls(baseline)) for baseline in baseline_cells):
         cell = f"**{cell}**"
     if min(failed) < max(failed):
         cell += f" ({min(failed):,}\N{EN DASH}{max(failed):,})"
@@ -43,7 +43,7 @@ def render(results: list[Result]) -> str:
         if not in_row:
             continue
         by_target = {target: [result for result in in_row if result.target == target] for target in TARGETS}
-        cells = [render_cell(by_target[target], by_target[TARGETS[target].baseline]) for target in targets]
+        cells = [render_cell(by_target[target], [by_target[name] for name in baselines(target)]) for target in targets]
         applications = len(in_row[0].metrics.failures_by_application)
         calls = in_row[0].metrics.total_calls / applications
         rows.append([f"`{scenario.name}`", str(applications), f"{calls:,.0f}", *cells])

@@ -2,7 +2,7 @@
 # Runs real Spring clients through faults against rs-registry and Eureka; see "Game day" in docs/reference/benchmarks.md.
 # Needs root, Python 3.11, a JDK and Maven. Set NODE_BINARY to an absolute path to skip the server's build.
 #
-# Usage: benches/gameday/run.sh [--target TARGET]... [--jobs N] [--output DIRECTORY] [SCENARIO...]
+# Usage: benches/gameday/run.sh [--target TARGET]... [--runs N] [--jobs N] [--output DIRECTORY] [SCENARIO...]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 PATH=$PATH:/usr/sbin

@@ -7,7 +7,24 @@ from pathlib import Path
 INIT_TEMPLATE = tomllib.loads(Path("deploy/systemd/node.toml").read_text())
 # The settings from `init` that affect callers. Probes cannot leave the network namespace of run.sh.
 INIT = {key: INIT_TEMPLATE[key] for key in ("provisional_changes", "probe_networks")}
-RECOMMENDED_PROPERTIES = Path("deploy/helm/rs-registry/spring.properties").read_text()
+TUNED_EUREKA: dict[str, object] = {
+    "eureka.server.use-read-only-response-cache": False,
+    "eureka.server.eviction-interval-timer-in-ms": 1000,
+    "eureka.server.enable-self-preservation": False,
+}
+
+
+def read_properties(path: Path) -> dict[str, str]:
+    lines = [line for line in path.read_text().splitlines() if line and not line.startswith("#")]
+    return dict(line.split("=", 1) for line in lines)
+
+
+RECOMMENDED_CLIENTS = read_properties(Path("deploy/helm/rs-registry/spring.properties"))
+ONE_SECOND_CLIENTS = RECOMMENDED_CLIENTS | {
+    "eureka.instance.lease-renewal-interval-in-seconds": "1",
+    "eureka.instance.lease-expiration-duration-in-seconds": "3",
+    "eureka.client.registry-fetch-interval-seconds": "1",
+}
 
 
 @dataclass
@@ -15,25 +32,31 @@ class Target:
     is_eureka: bool = False
     is_translated: bool = False
     settings: dict[str, object] = field(default_factory=dict)
-    has_recommended_clients: bool = False
-
-    @property
-    def baseline(self) -> str:
-        """The Eureka target with the same clients."""
-        return "eureka-recommended" if self.has_recommended_clients else "eureka"
-
-    def client_properties(self) -> list[str]:
-        if not self.has_recommended_clients:
-            return []
-        return [line for line in RECOMMENDED_PROPERTIES.splitlines() if line and not line.startswith("#")]
+    client_properties: dict[str, str] = field(default_factory=dict)
 
 
 TARGETS = {
     "eureka": Target(is_eureka=True),
+    "tuned-eureka": Target(is_eureka=True, settings=TUNED_EUREKA),
     "default": Target(),
     "translated": Target(is_translated=True),
     "no-probes": Target(settings={**INIT, "probe_networks": []}),
     "init": Target(settings=INIT),
-    "eureka-recommended": Target(is_eureka=True, has_recommended_clients=True),
-    "recommended": Target(settings=INIT, has_recommended_clients=True),
+    "eureka-recommended": Target(is_eureka=True, client_properties=RECOMMENDED_CLIENTS),
+    "tuned-eureka-recommended": Target(is_eureka=True, settings=TUNED_EUREKA, client_properties=RECOMMENDED_CLIENTS),
+    "recommended": Target(settings=INIT, client_properties=RECOMMENDED_CLIENTS),
+    "tuned-eureka-one-second": Target(is_eureka=True, settings=TUNED_EUREKA, client_properties=ONE_SECOND_CLIENTS),
+    "one-second": Target(settings=INIT, client_properties=ONE_SECOND_CLIENTS),
 }
+
+
+def baselines(name: str) -> list[str]:
+    """The Eureka targets that an rs-registry target is compared with: those with the same clients."""
+    target = TARGETS[name]
+    if target.is_eureka:
+        return []
+    return [
+        other_name
+        for other_name, other in TARGETS.items()
+        if other.is_eureka and other.client_properties == target.client_properties
+    ]

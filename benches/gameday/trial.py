@@ -26,8 +26,12 @@ FLEET_STARTUP_PERMITS = asyncio.Semaphore(3)
 
 
 class Trial:
-    def __init__(self, scenario: type[Scenario], target: str, network: Network, directory: Path) -> None:
+    def __init__(
+        self, scenario: type[Scenario], target: str, network: Network, directory: Path, barrier: asyncio.Barrier
+    ) -> None:
+        """All trials that share `barrier` inject their fault at the same moment, and so run under the same load."""
         self._target = target
+        self._barrier = barrier
         self._network = network
         self._logger = logging.getLogger(directory.name)
         self._log = EventLog(directory / "events.log")
@@ -35,7 +39,7 @@ class Trial:
         nodes = [network.add_host() for _ in range(3)]
         self._registry = create_registry(TARGETS[target], nodes, directory)
         self._fleet = Fleet(default_zone(nodes), directory, self._log, self._tasks)
-        self._fleet.properties = TARGETS[target].client_properties()
+        self._fleet.properties = [f"{key}={value}" for key, value in TARGETS[target].client_properties.items()]
         self._scenario = scenario(network, self._registry, self._fleet)
 
     async def run(self) -> Result:
@@ -64,9 +68,13 @@ class Trial:
     async def _warm_up(self) -> None:
         self._logger.info("warming up")
         await wait_until("a baseline without failed calls", self._has_clean_baseline)
-        await self._registry.prepare_for_fault(self._fleet.registered_count())
+        await self._registry.wait_until_steady(self._fleet.registered_count())
+        # The other trials may need many more minutes, in which the leader could change.
+        await self._barrier.wait()
+        await self._registry.prepare_for_fault()
         # A new leader restarts the leases. One more heartbeat makes them expire as they usually would.
         await asyncio.sleep(FETCH_INTERVAL_SECS)
+        await self._barrier.wait()
 
     def _has_clean_baseline(self) -> bool:
         now = time.time()
