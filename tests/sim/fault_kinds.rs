@@ -50,6 +50,7 @@ pub enum FaultKind {
     SlowNetwork,
     /// Each connection to the node delivers this many bytes per millisecond. Only for scripts: the other faults assume
     /// that a connected node gets the log.
+    #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "used only with injected bugs"))]
     LimitRate(TargetNodes, usize),
     ShiftWallClock(TargetNodes, i64),
     /// Restarts the process with an empty disk.
