@@ -94,7 +94,10 @@ impl SimClient {
 
     /// Re-registers with new details every few seconds, and immediately on a node that was just paused.
     /// After a timeout it sends different details to the next node.
-    pub async fn update_repeatedly(mut self) {
+    ///
+    /// No node can recall a write that it forwarded just before the timeout. Before it sends newer details, the client
+    /// therefore waits for `forwarding_delay`, the time that such a write needs to reach a distant leader.
+    pub async fn update_repeatedly(mut self, forwarding_delay: Duration) {
         loop {
             self.reported =
                 ReportedDetails { since_ms: self.epoch_ms(), ..ReportedDetails::random(&mut self.rng) };
@@ -103,6 +106,8 @@ impl SimClient {
                 while self.now_ms() < until_ms && !self.switch_to_paused_node() {
                     self.renew_for(Duration::from_millis(500)).await;
                 }
+            } else if !forwarding_delay.is_zero() {
+                tokio::time::sleep(forwarding_delay).await;
             }
         }
     }

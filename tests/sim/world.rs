@@ -145,7 +145,7 @@ pub fn run(scenario: &Scenario) -> RunResult {
     let neighbor = (topology != Topology::SingleNode
         && faults.includes(|kind| kind == FaultKind::SwapClusters))
     .then(|| new_cluster(NEIGHBOR_NODES, &neighbor_settings, InvariantChecker::new(limits, None)));
-    let clients = clients(&context, &mut rng);
+    let clients = clients(&context, scenario.round_trip_ms, &mut rng);
     if let Some(neighbor) = &neighbor {
         let context = ClientContext {
             nodes: NEIGHBOR_NODES.to_vec(),
@@ -238,14 +238,16 @@ fn hosts(
     nodes.iter().map(|id| SimHost::new(*id, nodes, network, rng.random(), bug, settings)).collect()
 }
 
-fn clients(context: &ClientContext, rng: &mut StdRng) -> Runtime {
+fn clients(context: &ClientContext, round_trip_ms: u64, rng: &mut StdRng) -> Runtime {
     let runtime = paused_runtime(rng.random());
+    let forwarding_delay = Duration::from_millis(round_trip_ms / 2);
     let mut client = |id: &str| SimClient::new(id, context, rng.random());
     for index in 0..4 {
         runtime.spawn(client(&format!("{STEADY_PREFIX}-{index}")).renew_forever());
         runtime.spawn(client(&format!("crashing-{index}")).crash_sometimes());
-        runtime.spawn(client(&format!("news-{index}")).update_repeatedly());
-        runtime.spawn(client(&format!("{LATE_DISCONNECT_PREFIX}-{index}")).update_repeatedly());
+        runtime.spawn(client(&format!("news-{index}")).update_repeatedly(forwarding_delay));
+        // These do not wait, so their stale writes can win, and their next heartbeats must repair that.
+        runtime.spawn(client(&format!("{LATE_DISCONNECT_PREFIX}-{index}")).update_repeatedly(Duration::ZERO));
     }
     for index in 0..2 {
         runtime.spawn(client(&format!("last-moment-{index}")).renew_near_expiry());
