@@ -102,6 +102,10 @@ scp() {
 # The application is a Spring client that starts when its input says so.
 java() {
     local zone
+    if [[ " $* " != *" -jar "* ]]; then
+        command java "$@"
+        return
+    fi
     zone=$(block install.md "Connect a Spring application" 1 properties | cut -d= -f2)
     command java -Deureka.instance.lease-renewal-interval-in-seconds=5 \
         -Dlogging.level.com.netflix.discovery.DiscoveryClient=debug "$@" 10.93.0.254 "$zone" 1000 \
@@ -190,7 +194,7 @@ await_heartbeats
 echo "manual: $(heartbeats) heartbeats, and none failed"
 
 for step in 1 2 3; do
-    follow security.md "Rotate the CA" $step
+    follow security.md "Rotate the CA" $step | tee $work/rotation.log
     follow install.md systemd 1
     for host in $hosts; do
         eventually serves_current_certificate "$host"
@@ -201,7 +205,8 @@ for step in 1 2 3; do
     if [ $step -eq 2 ]; then
         eval "$(block install.md "Connect a Spring application" 1 | tail -n 1)"
     else
-        follow install.md "Connect a Spring application" 1
+        # During a rotation, the manual defers to the commands that init prints.
+        eval "$(sed -n '/cacerts/,/-jar app.jar/p' $work/rotation.log)"
     fi
     sleep 1
     await_heartbeats
