@@ -61,11 +61,13 @@ pub struct ClientContext {
     /// The paused node that clients should send their updates to, or 0 for none.
     pub paused_node: Arc<AtomicU64>,
     pub checker: InvariantChecker,
+    /// Between distant nodes; 0 in a local network.
+    pub round_trip_ms: u64,
 }
 
 impl SimClient {
     pub fn new(id: &str, context: &ClientContext, seed: u64) -> Self {
-        let ClientContext { nodes, outbox, now_ms, paused_node, checker } = context.clone();
+        let ClientContext { nodes, outbox, now_ms, paused_node, checker, .. } = context.clone();
         let mut rng = StdRng::seed_from_u64(seed);
         let duration_s = rng.random_range(5..=10);
         let node_index = rng.random_range(0..nodes.len());

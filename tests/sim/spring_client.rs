@@ -31,6 +31,9 @@ const ATTEMPTS: usize = 3;
 /// The real supervisor allows a task one interval. The nodes' write timeout is not scaled, and a 503 never takes that
 /// long in real time, so this applies to each attempt and exceeds the write timeout.
 const SUPERVISOR_TIMEOUT: Duration = Duration::from_millis(2500);
+/// Distant nodes need this many round trips longer to detect a frozen node. That time is not scaled either, and an
+/// undetected freeze never outlasts the real supervisor's 30 s.
+const ROUND_TRIPS_PER_FREEZE_DETECTION: u64 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallError {
@@ -141,7 +144,7 @@ impl SpringTransport {
             self.generation += u64::from(is_new);
             let read_deadline_ms = self.now_ms() + READ_TIMEOUT_MS;
             let mut response = self.send(&client, method.clone(), path, body);
-            match timeout(SUPERVISOR_TIMEOUT, &mut response).await {
+            match timeout(self.supervisor_timeout(), &mut response).await {
                 Ok(Ok(response)) if response.status < 500 => {
                     let cookie = set_cookie(&response).or(client.cookie);
                     if let Some((jars, cookie)) = self.jars.as_mut().zip(cookie.clone()) {
@@ -159,6 +162,11 @@ impl SpringTransport {
             }
         }
         Err(CallError::Failed)
+    }
+
+    fn supervisor_timeout(&self) -> Duration {
+        let detection_delay_ms = ROUND_TRIPS_PER_FREEZE_DETECTION * self.context.round_trip_ms;
+        SUPERVISOR_TIMEOUT + Duration::from_millis(detection_delay_ms)
     }
 
     fn run_timers(&mut self) {

@@ -126,6 +126,7 @@ pub fn run(scenario: &Scenario) -> RunResult {
         now_ms: now_ms.clone(),
         paused_node: paused_node.clone(),
         checker: checker.clone(),
+        round_trip_ms: scenario.round_trip_ms,
     };
     let faults = FaultInjector::new(rng.random(), scenario, network.clone(), checker.clone(), paused_node);
     let mut new_cluster = |nodes, settings: &[_], checker| SimCluster {
@@ -145,7 +146,7 @@ pub fn run(scenario: &Scenario) -> RunResult {
     let neighbor = (topology != Topology::SingleNode
         && faults.includes(|kind| kind == FaultKind::SwapClusters))
     .then(|| new_cluster(NEIGHBOR_NODES, &neighbor_settings, InvariantChecker::new(limits, None)));
-    let clients = clients(&context, scenario.round_trip_ms, &mut rng);
+    let clients = clients(&context, &mut rng);
     if let Some(neighbor) = &neighbor {
         let context = ClientContext {
             nodes: NEIGHBOR_NODES.to_vec(),
@@ -238,9 +239,9 @@ fn hosts(
     nodes.iter().map(|id| SimHost::new(*id, nodes, network, rng.random(), bug, settings)).collect()
 }
 
-fn clients(context: &ClientContext, round_trip_ms: u64, rng: &mut StdRng) -> Runtime {
+fn clients(context: &ClientContext, rng: &mut StdRng) -> Runtime {
     let runtime = paused_runtime(rng.random());
-    let forwarding_delay = Duration::from_millis(round_trip_ms / 2);
+    let forwarding_delay = Duration::from_millis(context.round_trip_ms / 2);
     let mut client = |id: &str| SimClient::new(id, context, rng.random());
     for index in 0..4 {
         runtime.spawn(client(&format!("{STEADY_PREFIX}-{index}")).renew_forever());
