@@ -141,6 +141,38 @@ fn frozen_node_is_detected_before_a_three_second_lease_expires() {
     }
 }
 
+/// Stops three of five nodes for long enough that the leader pauses its heartbeats. Returns the recorded faults of
+/// the remaining follower.
+fn faults_of_survivor(round_trip_ms: u64, survivor_freezes: bool) -> usize {
+    let mut cluster = start(5, round_trip_ms, 1);
+    let leader = cluster.leader();
+    let survivor = leader % 5 + 1;
+    let stopped: Vec<NodeId> = (1..=5).filter(|id| ![leader, survivor].contains(id)).collect();
+    for id in &stopped {
+        cluster.node(*id).kill();
+    }
+    cluster.run_secs(15);
+    if survivor_freezes {
+        cluster.freeze(survivor);
+    }
+    cluster.run_secs(5);
+    for id in &stopped {
+        cluster.node(*id).start();
+    }
+    cluster.run_secs(10);
+    let outage = PathFaultCause::NodeUnreachable(survivor);
+    cluster
+        .with_registry(|registry| registry.path_faults().iter().filter(|fault| fault.cause == outage).count())
+}
+
+#[test]
+fn leader_without_a_quorum_blames_a_follower_only_if_it_is_frozen() {
+    for round_trip_ms in [0, 200, 400] {
+        assert_eq!(faults_of_survivor(round_trip_ms, false), 0, "{round_trip_ms} ms, healthy");
+        assert_eq!(faults_of_survivor(round_trip_ms, true), 1, "{round_trip_ms} ms, frozen");
+    }
+}
+
 /// To the leader, an overloaded node looks the same as a distant one.
 #[test]
 fn slow_node_does_not_delay_the_detection_of_another() {

@@ -78,7 +78,7 @@ impl PathMonitor {
     async fn track_faults(&self) {
         let BackgroundTasks { config, consensus, state_machine, proposer, peers, lessor, .. } = &self.node;
         let mut tracker = FaultTracker::new(config.path_hold_limits());
-        // The term in which this node leads, and since when.
+        // The term in which this node leads, and since when it has sent heartbeats without a pause.
         let mut leadership: Option<(u64, Instant)> = None;
         let mut gap_detector = GapDetector::default();
         let mut last_tick = Instant::now();
@@ -106,6 +106,11 @@ impl PathMonitor {
                 if is_leader {
                     gap_since_ms = self.unrecorded_gap(&gap_detector, now_ms).or(gap_since_ms);
                 }
+            }
+            if let Some((_, sending_since)) = &mut leadership
+                && consensus.withholds_heartbeats()
+            {
+                *sending_since = now;
             }
             let mut observations = self.observe_nodes(&status, leadership.map(|(_, since)| since));
             if is_continuous && accepts_renewals {
@@ -167,11 +172,11 @@ impl PathMonitor {
     fn observe_nodes(
         &self,
         status: &RaftStatus,
-        leads_since: Option<Instant>,
+        sending_since: Option<Instant>,
     ) -> BTreeMap<Dependency, Observation> {
         let mut observations = BTreeMap::new();
         for id in status.nodes.keys().copied() {
-            let observation = match leads_since {
+            let observation = match sending_since {
                 Some(since) => self.observe_member(id, status, since),
                 None if status.leader_id == Some(id) => Observation::Working { age: status.last_contact },
                 None => Observation::Unknown,
@@ -193,7 +198,7 @@ impl PathMonitor {
         urls
     }
 
-    fn observe_member(&self, id: NodeId, status: &RaftStatus, leads_since: Instant) -> Observation {
+    fn observe_member(&self, id: NodeId, status: &RaftStatus, sending_since: Instant) -> Observation {
         let overloaded =
             Observation::Broken { cause: PathFaultCause::NodeOverloaded(id), age: Duration::ZERO };
         if id == status.node_id {
@@ -216,8 +221,8 @@ impl PathMonitor {
             }
             return Observation::Working { age: age.max(lock(&self.polled_at).elapsed()) };
         }
-        // A new leader needs time to collect its first responses.
-        if leads_since.elapsed() < unresponsive_after {
+        // A leader that has only begun or resumed its heartbeats needs time to collect the responses.
+        if sending_since.elapsed() < unresponsive_after {
             return Observation::Unknown;
         }
         Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age: unresponsive_after }

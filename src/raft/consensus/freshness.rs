@@ -78,7 +78,7 @@ impl Consensus {
 
     /// Whether this leader must skip a heartbeat. Once it has lost its quorum, it sends them only in alternate
     /// periods. Otherwise, a follower that it still reaches would never vote for another candidate.
-    pub(in crate::raft) fn withholds_heartbeats(&self) -> bool {
+    pub(crate) fn withholds_heartbeats(&self) -> bool {
         // One leader lease, plus the longest election timeout, plus the time until a vote request arrives.
         let period = self.leader_lease * 2 + self.election_timing.max_campaign_time();
         let delay = QUORUM_LOSS_DELAY.max(period);
