@@ -230,6 +230,27 @@ fn lost_leader_is_replaced_in_one_election() {
     }
 }
 
+/// A vote request waits for its candidate's sync, which here outlasts the candidate's turn.
+#[test]
+fn lost_leader_is_replaced_in_one_election_on_slow_disks() {
+    for (round_trip_ms, seed) in [(115, 1), (200, 2), (200, 3), (200, 4), (400, 5)] {
+        let mut cluster = start(3, round_trip_ms, seed);
+        let first_term = term(&mut cluster);
+        let lost = cluster.leader();
+        for id in 1..=3 {
+            cluster.node(id).disk.set_sync_latency(900);
+        }
+        cluster.freeze(lost);
+        cluster.run_secs(12);
+        for survivor in (1..=3).filter(|id| *id != lost) {
+            let status = cluster.node(survivor).status().expect("a running node");
+            let case = format!("{round_trip_ms} ms, seed {seed}, node {survivor}");
+            assert_eq!(status.term, first_term + 1, "{case}");
+            assert!(status.leader_id.is_some(), "{case}");
+        }
+    }
+}
+
 #[test]
 fn round_trip_beyond_the_timeouts_raises_a_warning() {
     let mut cluster = ScriptedCluster::start_apart(3, 350, 1, &[]);

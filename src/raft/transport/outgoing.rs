@@ -338,20 +338,19 @@ impl RaftNetworkV2<TypeConfig> for Network {
         if self.factory.election_timing.is_election_in_flight() {
             return Err(network_error("the previous election is still in flight"));
         }
+        // Random timeouts separate candidates only if they differ by more than a round trip, so distant ones take
+        // turns. An earlier candidate then rejects this request, however long it needs to sync its own vote.
+        let rank = self.factory.links.connections().range(..self.factory.node_id).count();
+        let delay = self.distance().campaign_allowance() * rank as u32;
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
         let message = rpc::vote_request_to_message(&request);
         let response =
             self.call(message, self.timeout_with_connect(&option), |mut client, request| async move {
                 client.pre_vote(request).await
             });
-        let response = rpc::vote_response_from_message(response.await?).map_err(malformed)?;
-        // Random timeouts separate candidates only if they differ by more than the transit time of a vote request, so
-        // distant ones take turns. Raft ignores the response if another candidate's vote request arrives meanwhile.
-        let rank = self.factory.links.connections().range(..self.factory.node_id).count();
-        let delay = self.distance().campaign_allowance() * rank as u32;
-        if response.vote_granted && !delay.is_zero() {
-            tokio::time::sleep(delay).await;
-        }
-        Ok(response)
+        rpc::vote_response_from_message(response.await?).map_err(malformed)
     }
 
     async fn full_snapshot(
