@@ -24,6 +24,8 @@ ONE_SECOND_CLIENTS = RECOMMENDED_CLIENTS | {
     "eureka.instance.lease-renewal-interval-in-seconds": "1",
     "eureka.instance.lease-expiration-duration-in-seconds": "3",
     "eureka.client.registry-fetch-interval-seconds": "1",
+    # Spring interrupts a request after one interval, and fails over only if the request times out before that.
+    **{key: "500" for key in RECOMMENDED_CLIENTS if key.endswith("-timeout")},
 }
 
 
