@@ -40,11 +40,14 @@ pub use token_need::TokenNeed;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tracked_lease::LeaseDiscovery;
 
-use crate::raft::propose::{Proposer, RenewalBlocker, SLOW_WRITE_THRESHOLD, Submission};
+use crate::raft::propose::{FLUSH_INTERVAL, Proposer, RenewalBlocker, SLOW_WRITE_THRESHOLD, Submission};
 use crate::state_machine::StateObserver;
 
 /// How often the lease clock advances. Pulses that a starved process misses are not counted.
 const PULSE_INTERVAL: Duration = Duration::from_millis(50);
+/// A renewed lease starts this much later, because the next heartbeat may wait a flush interval longer than this one
+/// did. After one timeout, Spring sends that heartbeat just as a lease of three intervals ends.
+const RENEWAL_MARGIN_MS: u64 = FLUSH_INTERVAL.as_millis() as u64 * 3 / 2;
 /// Leases taken over per batch. Log entries cannot be applied while a batch runs.
 const TAKEOVER_BATCH_SIZE: usize = 2000;
 /// Minimum interval between entries that only advance log time.
@@ -198,6 +201,7 @@ impl StateObserver for Lessor {
         if !changes.is_empty() {
             state.last_write = Some(now);
         }
+        let started = now.plus_ms(RENEWAL_MARGIN_MS);
         for change in changes {
             match change {
                 // Not every update renews the lease.
@@ -212,12 +216,12 @@ impl StateObserver for Lessor {
                 Change::Put { key, registration, .. } => {
                     let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
                     let discovery = state.discovery_of_write(lease);
-                    state.deadlines.put(key, lease, profile, discovery, now);
+                    state.deadlines.put(key, lease, profile, discovery, started);
                 }
                 Change::Renewed { key, lease, .. } => {
                     let discovery = state.discovery_of_write(lease);
                     if matches!(state.take_over, TakeoverProgress::Done) || state.deadlines.contains(key) {
-                        state.deadlines.renew(key, lease, discovery, now);
+                        state.deadlines.renew(key, lease, discovery, started);
                     } else if discovery == LeaseDiscovery::Renewed {
                         state.renewed_early.insert(key.clone());
                     }

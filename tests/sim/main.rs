@@ -21,6 +21,7 @@ mod availability;
 mod bug_injection;
 mod caller_model;
 mod client;
+mod client_backoff;
 mod committed;
 mod corruption;
 mod disk;

@@ -19,6 +19,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub use batch_queue::Batcher;
+pub(crate) use batch_queue::FLUSH_INTERVAL;
 use batch_queue::{BatchQueue, FlushSchedule};
 pub use client_token::ClientToken;
 pub use renewal_blocker::{RenewalBlocker, SLOW_WRITE_THRESHOLD};
