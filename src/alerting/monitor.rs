@@ -346,8 +346,12 @@ impl HealthMonitor {
     async fn record_quorum_losses(&self, proposer: &Proposer) {
         let mut detector = GapDetector::default();
         let mut unrecorded_ms = None;
+        // A new cluster has no earlier term from which to date a loss, so the first poll must see its first leader.
+        self.consensus.wait_until_caught_up().await;
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            sleep(TICK).await;
+            ticks.tick().await;
             let status = self.consensus.status();
             let ended_loss_ms =
                 detector.poll(&self.consensus, &status, self.machine.log_clock(), &self.wall_clock);
