@@ -123,7 +123,11 @@ fn requests_and_cache_hits_are_counted_on_serving_node() {
     // This connection, plus any that the node has not yet noticed are closed.
     assert!((1.0..=3.0).contains(&values.value("rs_registry_http_connections")), "{values:#?}");
     if cfg!(target_os = "linux") {
-        for name in ["process_cpu_seconds_total", "process_resident_memory_bytes", "process_open_fds"] {
+        // The kernel reports CPU time in ticks of 10 ms, and an optimized server may not have used one yet.
+        wait_for_metrics(addr, "CPU time is counted", |values| {
+            values.value("process_cpu_seconds_total") > 0.0
+        });
+        for name in ["process_resident_memory_bytes", "process_open_fds"] {
             assert!(values.value(name) > 0.0, "{name}");
         }
         assert_eq!(values.value("process_start_time_seconds"), before.value("process_start_time_seconds"));
