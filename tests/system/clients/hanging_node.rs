@@ -1,8 +1,7 @@
 //! Tests clients against a frozen node, which accepts connections but never responds.
 //!
 //! With default timeouts, some clients wait longer than their lease lasts. This test uses the timeouts
-//! recommended in `docs/clients/clients.md` and JHipster's renewal interval. The clients are mostly idle, so they
-//! share one cluster.
+//! that the manual recommends and JHipster's renewal interval. The clients are mostly idle, so they share one cluster.
 
 use std::process::Command;
 use std::thread;
@@ -16,7 +15,8 @@ use super::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transpo
 use super::registry_view;
 use super::spring::REST_CLIENT;
 
-const MANUAL: &str = include_str!("../../../docs/clients/clients.md");
+const SPRING_PAGE: &str = include_str!("../../../docs/clients/clients.md");
+const OTHER_CLIENTS_PAGE: &str = include_str!("../../../docs/clients/other-clients.md");
 /// Netflix's client cancels a heartbeat after this interval, even if it has not tried every node.
 const RENEWAL_SECS: u32 = 5;
 const LEASE_SECS: u32 = 15;
@@ -36,8 +36,8 @@ const SPRING_TRANSPORTS: [(&str, Transport, &str); 3] = [
 fn clients_keep_their_leases_while_a_node_hangs() {
     let mut cluster = Cluster::start(3);
     let mut applications: Vec<(String, ClientProcess)> = Vec::new();
-    let connect_timeout_ms = recommended_ms("eureka.client.timeout.connect-timeout=");
-    let socket_timeout_ms = recommended_ms("eureka.client.timeout.socket-timeout=");
+    let connect_timeout_ms = recommended_ms(SPRING_PAGE, "eureka.client.timeout.connect-timeout=");
+    let socket_timeout_ms = recommended_ms(SPRING_PAGE, "eureka.client.timeout.socket-timeout=");
     for (line, transport, prefix) in SPRING_TRANSPORTS {
         let settings = [
             format!("-D{prefix}.connect-timeout={connect_timeout_ms}"),
@@ -50,7 +50,7 @@ fn clients_keep_their_leases_while_a_node_hangs() {
     }
     let mut node_js = javascript("full");
     node_js
-        .env("TIMEOUT_MS", recommended_ms("...options, timeout: "))
+        .env("TIMEOUT_MS", recommended_ms(OTHER_CLIENTS_PAGE, "...options, timeout: "))
         .env("FETCH_SECS", RENEWAL_SECS.to_string());
     applications.push(("JS".to_owned(), start(&cluster, "JS", node_js)));
 
@@ -84,10 +84,9 @@ fn clients_keep_their_leases_while_a_node_hangs() {
     }
 }
 
-/// Returns the number that follows `prefix` in the manual.
-fn recommended_ms(prefix: &str) -> &'static str {
-    let (_, rest) =
-        MANUAL.split_once(prefix).unwrap_or_else(|| panic!("docs/clients/clients.md lacks {prefix}"));
+/// Returns the number that follows `prefix` in a page of the manual.
+fn recommended_ms(page: &'static str, prefix: &str) -> &'static str {
+    let (_, rest) = page.split_once(prefix).unwrap_or_else(|| panic!("the page lacks {prefix}"));
     rest.split_whitespace().next().expect("a value should follow the prefix")
 }
 
