@@ -49,7 +49,8 @@ fn fill_disk(name: &str, target: FaultTarget) {
     disks[index].fill(0);
     wait_until_unready(addr, NO_SPACE);
 
-    // Restarted on a full disk, the node must either exit with ENOSPC or report it on `/readyz`.
+    // Restarted on a full disk, the node must either exit with ENOSPC or report it on `/readyz`. It can be ready first,
+    // until its log has used up whatever space the restart freed.
     cluster.nodes[index].kill();
     cluster.nodes[index].start();
     until("the restarted node reports the full disk", || {
@@ -60,8 +61,8 @@ fn fill_disk(name: &str, target: FaultTarget) {
             return Ok(());
         }
         let ready = Request::get("/readyz").send(addr).map_err(|error| error.to_string())?;
-        assert_eq!(ready.status, 503, "{}", ready.text());
-        ready.text().contains(NO_SPACE).then_some(()).ok_or_else(|| ready.text())
+        let is_reported = ready.status == 503 && ready.text().contains(NO_SPACE);
+        is_reported.then_some(()).ok_or_else(|| format!("{} {}", ready.status, ready.text()))
     });
     disks[index].free();
     cluster.nodes[index].restart();
