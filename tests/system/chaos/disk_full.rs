@@ -16,6 +16,7 @@ use super::run;
 use super::withdrawn::{FaultTarget, assert_withdrawn, wait_until_ready_with_warning, wait_until_unready};
 
 const NO_SPACE: &str = "No space left on device (os error 28)";
+const WITHDREW: &str = "node withdrew from the cluster";
 
 #[test]
 #[ignore = "takes minutes: tests/system/chaos/run.sh"]
@@ -52,6 +53,7 @@ fn fill_disk(name: &str, target: FaultTarget) {
     // Restarted on a full disk, the node must either exit with ENOSPC or report it on `/readyz`. It can be ready first,
     // until its log has used up whatever space the restart freed.
     cluster.nodes[index].kill();
+    let earlier_withdrawals = cluster.nodes[index].log().matches(WITHDREW).count();
     cluster.nodes[index].start();
     until("the restarted node reports the full disk", || {
         if !cluster.nodes[index].is_running() {
@@ -60,7 +62,10 @@ fn fill_disk(name: &str, target: FaultTarget) {
             assert!(last.starts_with("rs-registry: ") && last.contains(NO_SPACE), "{last}");
             return Ok(());
         }
+        let has_withdrawn = cluster.nodes[index].log().matches(WITHDREW).count() > earlier_withdrawals;
         let ready = Request::get("/readyz").send(addr).map_err(|error| error.to_string())?;
+        let is_still_writing = ready.status == 200 && !has_withdrawn;
+        assert!(ready.status == 503 || is_still_writing, "{} {}", ready.status, ready.text());
         let is_reported = ready.status == 503 && ready.text().contains(NO_SPACE);
         is_reported.then_some(()).ok_or_else(|| format!("{} {}", ready.status, ready.text()))
     });
