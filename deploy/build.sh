@@ -24,7 +24,7 @@ build() {
     if [ "$1" = amd64 ]; then
         # Where it may be anywhere in memory, a binary has half a megabyte of relocations, or packed next to nothing.
         flags+=(-C "link-arg=-Wl,-z,pack-relative-relocs")
-        # At the default level, this binary exceeds the size limit. Profile-guided optimization offsets the lost speed.
+        # At the default level, this binary exceeds the size limit, with or without a profile.
         [ "${PGO:-}" != 1 ] || variables=(CARGO_PROFILE_DIST_OPT_LEVEL=s)
     else
         # Linux on ARM64 has pages of 4, 16 or 64 KiB, and jemalloc runs with those that it was built for and smaller ones.
