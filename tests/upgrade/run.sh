@@ -9,7 +9,7 @@ cd "$(dirname "$0")/../.."
 . tests/harness/suite.sh
 
 # Oldest first. Add the commit of each new release.
-all_releases=(d99bf53 3156618 40fcfd8 6c06c7b 4d66404 3044791 75e5283 0d72b4e 17ab3c6)
+all_releases=(d99bf53 3156618 40fcfd8 6c06c7b 4d66404 3044791 75e5283 0d72b4e 17ab3c6 aba3a57)
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/releases"
 
 run=true

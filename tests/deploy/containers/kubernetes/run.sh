@@ -9,7 +9,7 @@ here=tests/deploy/containers/kubernetes
 
 # The later scripts share their files through this directory.
 export CONTAINERS_DIR=$PWD/target/kubernetes
-export PREVIOUS_RELEASE=17ab3c6
+export PREVIOUS_RELEASE=aba3a57
 
 if [ "${1:-}" = --binary ]; then
     binary=$(realpath "$2")
