@@ -72,10 +72,11 @@ pub struct Config {
     #[serde(default)]
     pub additional_members: Option<InitialCluster>,
 
-    /// Bootstrap only once every listed member has responded as empty, instead of a majority after 5 s
+    /// Bootstrap only once every listed member has responded as empty
     ///
-    /// This keeps two nodes that lost their disks from starting an empty registry while the third is down.
-    #[arg(long, help_heading = CLUSTER, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]
+    /// With false, a majority suffices after 5 s, so two nodes that lost their disks start an empty registry while
+    /// the third is down.
+    #[arg(long, help_heading = CLUSTER, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = true)]
     pub bootstrap_requires_all: bool,
 
     /// Saved /eureka/apps response or Eureka URL to import once, when the cluster bootstraps
@@ -298,7 +299,7 @@ pub struct Config {
     pub probe_networks: CommaList<ProbeNetwork>,
 
     /// Without a quorum, show this node's callers the registrations and deregistrations that it could not commit
-    #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]
+    #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = true)]
     pub provisional_changes: bool,
 
     /// Maximum time in milliseconds that a provisional change lasts after the quorum has returned
