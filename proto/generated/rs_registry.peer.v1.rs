@@ -461,6 +461,9 @@ pub struct DescribeResponse {
     /// its own setting
     #[prost(uint64, optional, tag = "19")]
     pub max_registry_bytes: ::core::option::Option<u64>,
+    /// how many empty nodes its configuration needs for a bootstrap; absent: it only joins
+    #[prost(uint32, optional, tag = "20")]
+    pub bootstrap_quorum: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeLogRequest {

@@ -25,6 +25,11 @@ impl Config {
         self.join || self.auto_join || self.replaces.is_some()
     }
 
+    /// A node without cluster settings has no peers, and any process that reached its peer port could join it.
+    pub fn has_peer_port(&self) -> bool {
+        !self.uses_single_node_defaults
+    }
+
     /// The nodes of `initial_cluster`, including this one, and of `additional_members`.
     pub fn known_members(&self) -> impl Iterator<Item = (&u64, &HostPort)> {
         let additional = self.additional_members.iter().flat_map(|members| members.iter());
@@ -53,7 +58,7 @@ impl Config {
         if self.data_dir.as_os_str().is_empty() {
             return Err(ConfigViolation { key: "data_dir", problem: "is empty; specify a directory".into() });
         }
-        if self.peer_addr == HostPort::from(self.http_addr) {
+        if self.has_peer_port() && self.peer_addr == HostPort::from(self.http_addr) {
             let problem =
                 format!("{} is also http_addr; clients and peers need separate ports", self.peer_addr);
             return Err(ConfigViolation { key: "peer_addr", problem });

@@ -67,13 +67,7 @@ impl Config {
     #[cfg(test)]
     pub fn single_node(data_dir: &std::path::Path) -> Self {
         let data_dir = data_dir.display().to_string();
-        let flags = ConfigFlags::from_pairs([
-            ("node_id", "1"),
-            ("data_dir", data_dir.as_str()),
-            ("http_addr", "127.0.0.1:1"),
-            ("peer_addr", "127.0.0.1:2"),
-            ("initial_cluster", "1=127.0.0.1:2"),
-        ]);
+        let flags = ConfigFlags::from_pairs([("data_dir", data_dir.as_str()), ("http_addr", "127.0.0.1:1")]);
         Self::load(&flags, None, []).expect("settings")
     }
 }

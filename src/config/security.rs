@@ -19,14 +19,19 @@ pub enum AuditLevel {
     All,
 }
 
-/// A listener that other hosts can reach, and that lacks TLS or authentication.
+/// A listener that lacks the TLS or authentication that it needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnprotectedListener {
     pub setting: &'static str,
     pub addr: String,
+    /// Why it needs protection.
+    pub risk: &'static str,
     /// The settings that would protect it.
     pub missing: String,
 }
+
+const REMOTE_ACCESS: &str = "is reachable from other hosts";
+const AUTH_BYPASS: &str = "lets any process on this host join the cluster, regardless of auth_file";
 
 impl Config {
     /// Returns the unprotected listeners if `insecure` allows them, and otherwise fails, naming all missing
@@ -35,34 +40,47 @@ impl Config {
         &self,
         peer_listener: Option<SocketAddr>,
     ) -> anyhow::Result<Vec<UnprotectedListener>> {
-        let clients = missing(&[
-            ("tls_cert_file and tls_key_file", self.client_tls().is_some()),
-            ("auth_file", self.auth_file.is_some()),
-        ]);
-        let peers = missing(&[(
-            "peer_tls_cert_file, peer_tls_key_file and peer_tls_ca_file",
-            self.peer_tls().is_some(),
-        )]);
-        let mut unprotected = Vec::new();
-        for (setting, addr, missing) in
-            [("http_addr", Some(self.http_addr), clients), ("peer_addr", peer_listener, peers)]
-        {
-            if !missing.is_empty() && !addr.is_some_and(|addr| addr.ip().is_loopback()) {
-                let addr = addr.map_or_else(|| self.peer_addr.to_string(), |addr| addr.to_string());
-                unprotected.push(UnprotectedListener { setting, addr, missing });
-            }
-        }
+        let listeners = [self.unprotected_client_listener(), self.unprotected_peer_listener(peer_listener)];
+        let unprotected: Vec<UnprotectedListener> = listeners.into_iter().flatten().collect();
         if self.insecure || unprotected.is_empty() {
             return Ok(unprotected);
         }
-        let problems = unprotected.iter().map(|UnprotectedListener { setting, addr, missing }| {
-            format!("{setting}: {addr} is reachable from other hosts; set {missing}")
+        let problems = unprotected.iter().map(|UnprotectedListener { setting, addr, risk, missing }| {
+            format!("{setting}: {addr} {risk}; set {missing}")
         });
         anyhow::bail!(
             "{} (see docs/operate/security.md), or set insecure (RS_REGISTRY_INSECURE=true) to allow unprotected reads \
              and writes",
             problems.collect::<Vec<_>>().join("; ")
         )
+    }
+
+    fn unprotected_client_listener(&self) -> Option<UnprotectedListener> {
+        let missing = missing(&[
+            ("tls_cert_file and tls_key_file", self.client_tls().is_some()),
+            ("auth_file", self.auth_file.is_some()),
+        ]);
+        if missing.is_empty() || self.http_addr.ip().is_loopback() {
+            return None;
+        }
+        let addr = self.http_addr.to_string();
+        Some(UnprotectedListener { setting: "http_addr", addr, risk: REMOTE_ACCESS, missing })
+    }
+
+    fn unprotected_peer_listener(&self, listener: Option<SocketAddr>) -> Option<UnprotectedListener> {
+        if !self.has_peer_port() || self.peer_tls().is_some() {
+            return None;
+        }
+        let is_loopback = listener.is_some_and(|addr| addr.ip().is_loopback());
+        if is_loopback && self.auth_file.is_none() {
+            return None;
+        }
+        Some(UnprotectedListener {
+            setting: "peer_addr",
+            addr: listener.map_or_else(|| self.peer_addr.to_string(), |addr| addr.to_string()),
+            risk: if is_loopback { AUTH_BYPASS } else { REMOTE_ACCESS },
+            missing: "peer_tls_cert_file, peer_tls_key_file and peer_tls_ca_file".to_owned(),
+        })
     }
 
     /// The files for the client port, or `None` if TLS is disabled.

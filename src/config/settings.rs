@@ -74,8 +74,8 @@ pub struct Config {
 
     /// Bootstrap only once every listed member has responded as empty
     ///
-    /// With false, a majority suffices after 5 s, so two nodes that lost their disks start an empty registry while
-    /// the third is down.
+    /// A node that lists only itself waits 7 s for a call from an existing cluster. With false, that node does not
+    /// wait, and a majority suffices after 5 s: nodes that lost their disks can then start an empty registry.
     #[arg(long, help_heading = CLUSTER, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = true)]
     pub bootstrap_requires_all: bool,
 
@@ -193,7 +193,7 @@ pub struct Config {
     #[serde(default)]
     pub auth_file: Option<PathBuf>,
 
-    /// Allow client and peer listeners on non-loopback addresses without TLS and authentication
+    /// Allow non-loopback listeners without TLS and authentication, and auth_file without peer TLS
     #[arg(long, help_heading = SECURITY, value_name = "true|false", action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", default_value_t = false)]
     pub insecure: bool,
 

@@ -71,8 +71,8 @@ pub enum HttpError {
     Overloaded,
     #[error("this node has no registry data yet")]
     NoData,
-    #[error("this node has not caught up with the cluster since it started")]
-    NotCaughtUp,
+    #[error("{0}")]
+    NotServing(&'static str),
     #[error("the client has already read a newer version from another node")]
     BehindClient,
     #[error(transparent)]
@@ -129,7 +129,7 @@ impl HttpError {
             | HttpError::NoLeader
             | HttpError::Overloaded
             | HttpError::NoData
-            | HttpError::NotCaughtUp
+            | HttpError::NotServing(_)
             | HttpError::BehindClient => unavailable(),
         }
     }

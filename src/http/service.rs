@@ -37,8 +37,7 @@ impl HttpService {
 
     /// Why this node does not serve xDS at all, or `None` if it does.
     pub fn xds_unavailable_reason(&self) -> Option<&'static str> {
-        let is_serving = self.state.serving.current().serves(ClientKind::Streaming);
-        (!is_serving).then_some("this node is not caught up, or is shutting down")
+        self.state.serving.current().rejection(ClientKind::Streaming)
     }
 
     /// Why this node does not accept a new xDS stream, or `None` if it does.

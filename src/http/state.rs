@@ -58,7 +58,7 @@ pub struct AppState {
     pub write_permissions: WriteAuthorizer,
     /// Decides which kinds of clients this node serves.
     pub serving: Arc<ServingMonitor>,
-    /// Stays empty unless `provisional_changes` is set.
+    /// Stays empty if `provisional_changes` is off.
     pub provisional: Arc<ProvisionalChanges>,
     pub readers: Arc<ReaderTracker>,
     pub health: Arc<HealthMonitor>,
@@ -128,7 +128,7 @@ impl AppState {
         let changes = provisional.clone();
         let readers = ReaderTracker::new(move || view_source.view(), has_run_before);
         let readers = Arc::new(readers.with_provisional_changes(move |key| changes.has_change(key)));
-        let serving = Arc::new(ServingMonitor::from_consensus(consensus.clone()));
+        let serving = Arc::new(ServingMonitor::from_consensus(consensus.clone(), cluster.peers.clone()));
         let audit = AuditLog::new(config.audit);
         let client_writes = AuditedProposer::new(proposer.clone(), audit);
         let subscriptions = SubscriptionState {

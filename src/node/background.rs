@@ -132,8 +132,10 @@ impl BackgroundTasks {
         tasks.spawn(sync_peers_with_membership(consensus.clone(), peers.clone()).boxed());
         tasks.spawn(check_forwarding(consensus.clone(), peers.clone()).boxed());
         tasks.spawn(log_readiness_blockers(consensus.clone(), peers.clone()).boxed());
-        let address = self.config.peer_addr.to_string();
-        tasks.spawn(async move { consensus.reconcile_peer_address(&peers, &address).await }.boxed());
+        if self.config.has_peer_port() {
+            let address = self.config.peer_addr.to_string();
+            tasks.spawn(async move { consensus.reconcile_peer_address(&peers, &address).await }.boxed());
+        }
     }
 
     async fn upgrade_format(self) {

@@ -86,7 +86,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
     };
     security::check_listen_addresses(&config, peer_addr)?;
     let http_listener = listen(config.http_addr).await.context("http_addr")?;
-    let peer_listener = listen(peer_addr).await.context("peer_addr")?;
+    let peer_listener = listen_for_peers(peer_addr).await?;
     let dns_sockets = listen_for_dns(&config).await?;
     let started = Node::start(&config, http_listener, peer_listener).await;
     let mut node = started.map_err(|error| data_dir::with_corruption_remedy(error, &config))?;
@@ -96,7 +96,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
     tracing::info!(
         node = config.node_id,
         http = %config.http_addr,
-        peer = %config.peer_addr,
+        peer = config.has_peer_port().then_some(config.peer_addr.as_str()),
         data_dir = %config.data_dir.display(),
         version = env!("CARGO_PKG_VERSION"),
         "serving"
@@ -144,7 +144,7 @@ struct Node {
 impl Node {
     /// Loads certificates and credentials, opens the data directory, starts the core, and then starts the
     /// peer and client servers.
-    async fn start(config: &Config, http: TcpListener, peer: TcpListener) -> anyhow::Result<Self> {
+    async fn start(config: &Config, http: TcpListener, peer: Option<TcpListener>) -> anyhow::Result<Self> {
         let mut file_tasks = JoinSet::new();
         let metrics = Arc::new(Metrics::with_traces(traces(config)?));
         let (peer_tls, peer_tls_watcher) = security::peer_tls(config, &metrics)?.unzip();
@@ -205,9 +205,12 @@ impl Node {
 
         let (stop_peers, _) = watch::channel(false);
         let peers_stopped = shutdown_signal(&stop_peers);
-        let peers = match peer_tls {
-            None => core.serve_peers(TcpIncoming::from(peer).with_nodelay(Some(true)), peers_stopped),
-            Some(tls) => core.serve_peers(peer_connections::incoming(peer, tls), peers_stopped),
+        let peers = match (peer, peer_tls) {
+            (None, _) => tokio::spawn(peers_stopped.boxed()),
+            (Some(peer), None) => {
+                core.serve_peers(TcpIncoming::from(peer).with_nodelay(Some(true)), peers_stopped)
+            }
+            (Some(peer), Some(tls)) => core.serve_peers(peer_connections::incoming(peer, tls), peers_stopped),
         };
         let (stop_http, _) = watch::channel(false);
         let http_stopped = shutdown_signal(&stop_http);
@@ -355,6 +358,11 @@ fn bind_dual_stack(addr: SocketAddr) -> std::io::Result<TcpListener> {
     socket.listen(http::LISTEN_BACKLOG)
 }
 
+pub(crate) async fn listen_for_peers(addr: Option<SocketAddr>) -> anyhow::Result<Option<TcpListener>> {
+    let Some(addr) = addr else { return Ok(None) };
+    listen(addr).await.map(Some).context("peer_addr")
+}
+
 /// Binds `dns_addr` if it is set.
 pub(crate) async fn listen_for_dns(config: &Config) -> anyhow::Result<Option<dns::DnsSockets>> {
     let Some(addr) = config.dns_addr else { return Ok(None) };
@@ -364,7 +372,7 @@ pub(crate) async fn listen_for_dns(config: &Config) -> anyhow::Result<Option<dns
 }
 
 /// systemd starts a node at boot, perhaps before DNS works, and gives up after a few quick exits.
-async fn await_peer_listen_addr(config: &Config) -> anyhow::Result<SocketAddr> {
+async fn await_peer_listen_addr(config: &Config) -> anyhow::Result<Option<SocketAddr>> {
     const RETRY_INTERVAL: Duration = Duration::from_secs(5);
     loop {
         match peer_listen_addr(config).await {
@@ -377,14 +385,18 @@ async fn await_peer_listen_addr(config: &Config) -> anyhow::Result<SocketAddr> {
     }
 }
 
-/// The address to bind for peer traffic: `peer_listen_addr` if set, otherwise the resolved `peer_addr`.
-pub(crate) async fn peer_listen_addr(config: &Config) -> anyhow::Result<SocketAddr> {
+/// The address to bind for peer traffic: `peer_listen_addr` if set, otherwise the resolved `peer_addr`. `None` if the
+/// node has no peer port.
+pub(crate) async fn peer_listen_addr(config: &Config) -> anyhow::Result<Option<SocketAddr>> {
+    if !config.has_peer_port() {
+        return Ok(None);
+    }
     if let Some(addr) = config.peer_listen_addr {
-        return Ok(addr);
+        return Ok(Some(addr));
     }
     let addr = config.peer_addr.to_string();
     let mut resolved = tokio::net::lookup_host(&addr).await.with_context(|| {
         format!("cannot resolve peer_addr {addr}; set peer_listen_addr if the name does not resolve yet")
     })?;
-    resolved.next().with_context(|| format!("peer_addr {addr} did not resolve to any address"))
+    resolved.next().map(Some).with_context(|| format!("peer_addr {addr} did not resolve to any address"))
 }

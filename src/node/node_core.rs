@@ -17,7 +17,6 @@ use super::initial_import::InitialImporter;
 use super::initial_source::InitialSource;
 use super::path_monitor::PathMonitor;
 use super::quota_monitor::monitor_quota;
-use super::rejoin_check::bootstrap_nodes;
 use super::supervisor::{TaskSupervisor, first_panic, unexpected_exit};
 use crate::auth::IssuerActivity;
 use crate::config::Config;
@@ -357,7 +356,7 @@ pub(super) async fn bootstrap_or_join(
     importer: Option<InitialImporter>,
 ) -> anyhow::Result<()> {
     let caught_up = consensus.wait_until_caught_up().map(Ok);
-    let admission = run_admission(&consensus, &peers, &config.data_dir, bootstrap_nodes(&config)).err_into();
+    let admission = run_admission(&consensus, &peers, &config).err_into();
     tokio::try_join!(caught_up, admission, enter_cluster(&consensus, &peers, &config, importer)).map(drop)
 }
 

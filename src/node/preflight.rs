@@ -12,7 +12,7 @@ use rs_registry_support::trace::Traces;
 
 use super::initial_source::InitialSource;
 use super::security::peer_tls;
-use super::{dry_start, listen, listen_for_dns, peer_listen_addr, security, traces};
+use super::{dry_start, listen, listen_for_dns, listen_for_peers, peer_listen_addr, security, traces};
 use crate::auth::Authenticator;
 use crate::config::{Config, HostPort};
 use crate::outgoing::eureka_peers::EurekaPeers;
@@ -77,8 +77,9 @@ pub async fn preflight(config: &Config) -> PreflightReport {
             if !is_running {
                 // Hold both listeners, as a node does, to detect a port conflict between them.
                 let http = listen(config.http_addr).await.context("http_addr");
-                let peer = listen(peer_addr).await.context("peer_addr");
-                problems.extend([http, peer].into_iter().filter_map(Result::err));
+                let peer = listen_for_peers(peer_addr).await;
+                problems.extend(http.err());
+                problems.extend(peer.err());
                 problems.extend(listen_for_dns(config).await.err());
             }
         }
@@ -171,6 +172,7 @@ mod tests {
             ("auth_file", "/no/such/auth.toml"),
             ("tls_cert_file", "/no/such/cert.pem"),
             ("tls_key_file", "/no/such/node.key"),
+            ("insecure", "true"),
         ];
         let reported = problems(&config(dir.path(), &overrides)).await;
         assert_eq!(reported.len(), 4, "{reported:#?}");
@@ -213,7 +215,8 @@ mod tests {
         // Not even root can create a file in these.
         let parent = if cfg!(target_os = "linux") { "/proc" } else { "/dev/null" };
         let data_dir = Path::new(parent).join("node");
-        let reported = problems(&config(&data_dir, &[("auth_file", "/no/such/auth.toml")])).await;
+        let overrides = [("auth_file", "/no/such/auth.toml"), ("insecure", "true")];
+        let reported = problems(&config(&data_dir, &overrides)).await;
         assert_eq!(reported.len(), 2, "{reported:#?}");
         assert!(
             reported[0].contains("/no/such/auth.toml")

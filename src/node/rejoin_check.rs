@@ -18,15 +18,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Peer addresses by node ID.
 type Members = BTreeMap<NodeId, String>;
 
-/// `None` if the node may only join an existing cluster.
-pub(super) fn bootstrap_nodes(config: &Config) -> Option<BootstrapNodes> {
-    (!config.joins_existing_cluster()).then(|| BootstrapNodes {
-        founders: config.initial_cluster.keys().copied().collect(),
-        all: config.known_members().map(|(id, _)| *id).collect(),
-        requires_all: config.bootstrap_requires_all,
-    })
-}
-
 /// Maintains the node warning, and logs each new text. Runs until dropped.
 pub(super) async fn warn_about_stale_lists(config: Config, consensus: Consensus, metrics: Arc<Metrics>) {
     let mut previous = None;
@@ -57,13 +48,14 @@ fn rejoin_warning(config: &Config, mut others: Members, voters: usize) -> Option
     }
     let lists_a_member =
         config.known_members().any(|(id, listed)| others.get(id).is_some_and(|addr| addr == listed.as_str()));
-    let consequence = if bootstrap_nodes(config).is_some_and(|nodes| nodes.can_split_cluster(voters)) {
-        "could bootstrap a second cluster"
-    } else if !lists_a_member {
-        "would not find its cluster"
-    } else {
-        return None;
-    };
+    let consequence =
+        if BootstrapNodes::from_config(config).is_some_and(|nodes| nodes.can_split_cluster(voters)) {
+            "could bootstrap a second cluster"
+        } else if !lists_a_member {
+            "would not find its cluster"
+        } else {
+            return None;
+        };
     Some(format!("after a disk loss, this node {consequence}; {}", remedy(config, others)))
 }
 
@@ -127,7 +119,8 @@ mod tests {
             (THREE, false, "1=a:1"),
             (THREE, false, "1=a:1,2=b:1,7=g:1"),
             (THREE, false, "1=a:1,2=b:1,3=moved:1"),
-            (THREE, true, "1=a:1,2=b:1,3=c:1,4=d:1,5=e:1"),
+            (THREE, false, "1=a:1,2=b:1,3=c:1,4=d:1,5=e:1"),
+            (THREE, true, "1=a:1,2=b:1,3=c:1,4=d:1,5=e:1,6=f:1,7=g:1"),
         ] {
             assert_eq!(warning(&config(listed, join), voters), None, "{listed} in {voters}");
         }
@@ -138,7 +131,7 @@ mod tests {
         for (listed, join, voters, consequence) in [
             ("1=a:1", false, THREE, "second cluster"),
             ("1=a:1", true, THREE, "not find"),
-            (THREE, false, "1=a:1,2=b:1,3=c:1,4=d:1,5=e:1", "second cluster"),
+            (THREE, false, "1=a:1,2=b:1,3=c:1,4=d:1,5=e:1,6=f:1,7=g:1", "second cluster"),
             (THREE, false, "1=a:1,4=b:1,5=c:1", "not find"),
             (THREE, false, "1=a:1,2=x:1,3=y:1", "not find"),
         ] {

@@ -65,8 +65,8 @@ pub(crate) fn peer_tls(
 
 /// Fails, naming the missing settings, if a port would be exposed without protection. `dns_addr` only
 /// causes a warning because DNS has no authentication.
-pub(crate) fn check_listen_addresses(config: &Config, peer_addr: SocketAddr) -> anyhow::Result<()> {
-    for UnprotectedListener { setting, addr, missing } in config.check_listeners(Some(peer_addr))? {
+pub(crate) fn check_listen_addresses(config: &Config, peer_addr: Option<SocketAddr>) -> anyhow::Result<()> {
+    for UnprotectedListener { setting, addr, missing, .. } in config.check_listeners(peer_addr)? {
         tracing::warn!(
             target: "rs_registry::node::port_security", setting,
             %addr,
@@ -107,7 +107,7 @@ mod tests {
         [("peer_tls_cert_file", "c"), ("peer_tls_key_file", "k"), ("peer_tls_ca_file", "a")];
 
     fn error(peer_addr: &str, extra_flags: &[(&str, &str)]) -> Option<String> {
-        check_listen_addresses(&config(extra_flags), peer_addr.parse().unwrap())
+        check_listen_addresses(&config(extra_flags), Some(peer_addr.parse().unwrap()))
             .err()
             .map(|error| error.to_string())
     }
@@ -125,9 +125,21 @@ mod tests {
         assert!(both.contains("auth_file"), "{both}");
         let auth = error(LOOPBACK, &[&http[..], &TLS].concat()).unwrap();
         assert!(auth.contains("auth_file") && !auth.contains("tls_cert_file"), "{auth}");
-        let tls = error(LOOPBACK, &[http[0], ("auth_file", "f")]).unwrap();
+        let tls = error(LOOPBACK, &[&http[..], &PEER_TLS, &[("auth_file", "f")]].concat()).unwrap();
         assert!(tls.contains("tls_cert_file") && !tls.contains("auth_file"), "{tls}");
-        assert_eq!(error(LOOPBACK, &[&http[..], &TLS, &[("auth_file", "f")]].concat()), None);
+        assert_eq!(error(LOOPBACK, &[&http[..], &TLS, &PEER_TLS, &[("auth_file", "f")]].concat()), None);
+    }
+
+    #[test]
+    fn auth_file_needs_peer_tls_on_loopback_too() {
+        let auth = [("auth_file", "f")];
+        let bypass = error(LOOPBACK, &auth).unwrap();
+        assert!(bypass.starts_with("peer_addr: [::1]:9761 lets any process"), "{bypass}");
+        assert!(bypass.contains("peer_tls_ca_file") && bypass.contains("insecure"), "{bypass}");
+        assert_eq!(error(LOOPBACK, &[&auth[..], &PEER_TLS].concat()), None);
+        assert_eq!(error(LOOPBACK, &[auth[0], ("insecure", "true")]), None);
+        let single_node = Config::load(&ConfigFlags::from_pairs(auth), None, []).expect("valid config");
+        assert_eq!(single_node.check_listeners(None).unwrap(), []);
     }
 
     #[test]

@@ -167,8 +167,8 @@ mod tests {
         let mut config = Config::single_node(dir.path());
         config.webhook = format!("http://{}/", hook.local_addr().unwrap()).parse().unwrap();
         tokio::spawn(receive_events(hook, events));
-        let (http, peer) = (listen(any_port).await.unwrap(), listen(any_port).await.unwrap());
-        let mut node = Node::start(&config, http, peer).await.unwrap();
+        let http = listen(any_port).await.unwrap();
+        let mut node = Node::start(&config, http, None).await.unwrap();
         let sockets = dns::DnsSockets::bind(any_port).await.unwrap();
         let dns_addr = sockets.local_addr().unwrap();
         node.serve_dns(&config, sockets);
@@ -208,8 +208,8 @@ mod tests {
     async fn node(dir: &std::path::Path) -> Node {
         let config = Config::single_node(dir);
         let any_port = "127.0.0.1:0".parse().unwrap();
-        let (http, peer) = (listen(any_port).await.unwrap(), listen(any_port).await.unwrap());
-        Node::start(&config, http, peer).await.unwrap()
+        let http = listen(any_port).await.unwrap();
+        Node::start(&config, http, None).await.unwrap()
     }
 
     #[tokio::test(flavor = "multi_thread")]

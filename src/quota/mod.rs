@@ -235,6 +235,32 @@ impl RegistryQuota {
     }
 }
 
+/// The text has no usage figures, because a joining node logs each new text.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "its max_registry_bytes, {:.1} MiB, would become the quota of the whole cluster, and leaves no room for new \
+     registrations. Give it as much memory as the other nodes, or raise that setting to {:.1} MiB",
+    mebibytes(*quota),
+    mebibytes(*enforced)
+)]
+pub(crate) struct QuotaTooSmall {
+    quota: u64,
+    enforced: u64,
+}
+
+/// Checks that a new member's `quota` does not make the cluster reject writes that the `enforced` one allows.
+///
+/// A quota within the margin of the enforced one always passes, so that a full cluster can replace a node: the default
+/// depends on the machine's memory, which differs slightly between machines of one type.
+pub(crate) fn check_new_member_quota(view: &View, enforced: u64, quota: u64) -> Result<(), QuotaTooSmall> {
+    let is_similar = quota >= enforced - enforced / MARGIN_DIVISOR;
+    let largest = view.largest_application().map(|(_, usage)| usage).unwrap_or_default();
+    if is_similar || GrowthKind::NewApplication.fits(view.usage(), largest, quota) {
+        return Ok(());
+    }
+    Err(QuotaTooSmall { quota, enforced })
+}
+
 fn registered_document<'v>(view: &'v View, key: &InstanceKey) -> Option<&'v EncodedInstance> {
     Some(&view.application(&key.app)?.instance(key.id.as_str())?.registration().instance)
 }

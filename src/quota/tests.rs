@@ -209,3 +209,25 @@ fn warning_precedes_the_first_rejection() {
         assert_eq!(fixture.used_percent(), expected_percent);
     }
 }
+
+#[test]
+fn new_member_may_lower_the_quota_only_while_the_registry_can_grow() {
+    let mut fixture = Fixture::new();
+    let admits = |fixture: &Fixture, quota| check_new_member_quota(&fixture.view, MAX_BYTES, quota).is_ok();
+    assert!(admits(&fixture, MAX_BYTES / 4));
+    let mut id = 0;
+    while fixture.view.usage().charged() < MAX_BYTES / 2 {
+        fixture.register("ORDERS", id, 1000).unwrap();
+        id += 1;
+    }
+    assert!(admits(&fixture, MAX_BYTES / 100 * 70));
+    // Above the usage, but the application could not grow.
+    assert!(!admits(&fixture, MAX_BYTES / 100 * 55));
+    assert!(!admits(&fixture, MAX_BYTES / 4));
+
+    while fixture.register("ORDERS", id, 1000).is_ok() {
+        id += 1;
+    }
+    assert!(admits(&fixture, MAX_BYTES) && admits(&fixture, MAX_BYTES / 100 * 96));
+    assert!(!admits(&fixture, MAX_BYTES / 100 * 94));
+}

@@ -16,7 +16,7 @@ use tonic::service::Interceptor;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::config::Config;
-use crate::raft::identity::SENDER_HEADER;
+use crate::raft::identity::{CLUSTER_ID_HEADER, SENDER_HEADER};
 use crate::raft::peer::forward_response::Result as ForwardResult;
 use crate::raft::peer::peer_server::{Peer, PeerServer};
 use crate::raft::peer::{self};
@@ -40,7 +40,6 @@ pub struct PeerService {
     readers: Arc<ReaderTracker>,
     http_addr: String,
     max_format: StorageFormat,
-    max_registry_bytes: u64,
 }
 
 impl PeerService {
@@ -60,7 +59,6 @@ impl PeerService {
             readers,
             http_addr: config.advertised_http_addr().to_string(),
             max_format: config.highest_format(),
-            max_registry_bytes: config.max_registry_bytes,
         }
     }
 
@@ -213,7 +211,7 @@ impl Peer for PeerService {
     }
 
     async fn join(&self, request: Request<peer::JoinRequest>) -> RpcResult<peer::JoinResponse> {
-        Ok(Response::new(self.consensus.handle_join(request.into_inner()).await))
+        Ok(Response::new(self.consensus.handle_join(&self.peers, request.into_inner()).await))
     }
 
     async fn change_membership(
@@ -238,6 +236,9 @@ impl Peer for PeerService {
     }
 
     async fn describe(&self, request: Request<peer::DescribeRequest>) -> RpcResult<peer::DescribeResponse> {
+        if request.metadata().contains_key(CLUSTER_ID_HEADER) {
+            self.consensus.record_member_call(&self.peers, request.get_ref());
+        }
         self.peers.record_caller(request.get_ref());
         let hashes = self.machine.state_hashes();
         let (checkpoints, unconfirmed_checkpoints) = hashes
@@ -275,7 +276,8 @@ impl Peer for PeerService {
             // Without it, a leader before 0.10.0 would mistake a quorum loss for a stop of all nodes.
             first_term: self.consensus.first_term(),
             restart_downtime_ms: None,
-            max_registry_bytes: Some(self.max_registry_bytes),
+            max_registry_bytes: Some(self.consensus.max_registry_bytes),
+            bootstrap_quorum: self.consensus.bootstrap_quorum().map(|quorum| quorum as u32),
         }))
     }
 

@@ -1,14 +1,14 @@
 //! The node's serving state: the single source of truth for which kinds of clients it may serve.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rs_registry_support::runtime::lock;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::raft::Consensus;
+use crate::raft::{Consensus, Leader, Peers};
 
 /// How often the serving state is recomputed.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
@@ -25,8 +25,12 @@ pub enum ServingState {
     /// The node has restarted and may still list instances that deregistered while it was down.
     CatchingUp,
     Current,
-    /// The node lost contact with the leader or fell behind, and has not caught up since. Other nodes have newer data.
+    /// The node lost contact with the leader or fell behind, and has not caught up since. Other nodes may have newer data.
     Stale,
+    /// The node is stale, and knows that other nodes have a leader. A client that got a response here would never move.
+    Outdated,
+    /// The node is no longer a member, so its data will never change again.
+    Removed,
     /// The node has had no leader for so long that other nodes probably have none either.
     Isolated,
     /// The process is shutting down.
@@ -55,6 +59,30 @@ pub struct ServingInputs {
     pub is_behind: bool,
     /// Time since the last leader contact, or since startup if there was none.
     pub since_leader_contact: Duration,
+    /// Whether this node is in contact with another node that leads.
+    pub follows_leader: bool,
+    /// Whether a peer reports a leader, and has done so since this node became stale.
+    pub peer_reports_leader: bool,
+    /// See [`Consensus::is_removed`].
+    pub is_removed: bool,
+}
+
+impl ServingInputs {
+    fn sample(consensus: &Consensus, peers: &Peers) -> Self {
+        let freshness = consensus.freshness();
+        // An earlier report may describe the leader that this node has lost.
+        let report_delay = STALE_AFTER.max(consensus.max_leader_report_age());
+        Self {
+            has_state: consensus.has_state(),
+            was_caught_up: consensus.was_caught_up(),
+            is_caught_up: consensus.caught_up(),
+            is_behind: consensus.is_behind(),
+            since_leader_contact: freshness.last_contact,
+            follows_leader: freshness.knows_leader && consensus.leader() != Leader::ThisNode,
+            peer_reports_leader: peers.reports_leader(freshness.last_contact.saturating_sub(report_delay)),
+            is_removed: consensus.is_removed(peers),
+        }
+    }
 }
 
 /// Tracks this node's serving state and notifies waiters when it changes.
@@ -70,18 +98,48 @@ impl ServingState {
     /// Whether this node serves `kind`. Stale data is better than none, unless another node has newer data.
     pub fn serves(self, kind: ClientKind) -> bool {
         match self {
-            Self::Empty => false,
+            Self::Empty | Self::Outdated | Self::Removed => false,
             Self::CatchingUp => kind == ClientKind::Polling,
             Self::Stale | Self::Stopping => kind != ClientKind::Streaming,
             Self::Current | Self::Isolated => true,
         }
     }
 
-    fn next(self, freshness: ServingInputs, is_stopping: bool) -> Self {
-        let ServingInputs { has_state, was_caught_up, is_caught_up, is_behind, since_leader_contact } =
-            freshness;
+    /// Why this node does not serve `kind`, or `None` if it does.
+    pub fn rejection(self, kind: ClientKind) -> Option<&'static str> {
+        if self.serves(kind) {
+            return None;
+        }
+        Some(match self {
+            Self::Empty => "this node has no registry data yet",
+            Self::CatchingUp => "this node has not caught up with the cluster since it started",
+            Self::Outdated => "this node's data is stale, and other nodes have a leader",
+            Self::Removed => "this node is not a cluster member",
+            Self::Stale | Self::Stopping | Self::Current | Self::Isolated => {
+                "this node is not caught up, or is shutting down"
+            }
+        })
+    }
+
+    fn next(self, inputs: ServingInputs, is_stopping: bool) -> Self {
+        let ServingInputs {
+            has_state,
+            was_caught_up,
+            is_caught_up,
+            is_behind,
+            since_leader_contact,
+            follows_leader,
+            peer_reports_leader,
+            is_removed,
+        } = inputs;
+        let is_recovering = self == Self::Outdated && !is_caught_up;
         if !has_state {
             Self::Empty
+        } else if is_removed || (self == Self::Removed && since_leader_contact >= STALE_AFTER) {
+            // The removal still holds once the peers that reported it are unreachable.
+            Self::Removed
+        } else if peer_reports_leader || (follows_leader && (is_behind || is_recovering)) {
+            Self::Outdated
         } else if !was_caught_up && since_leader_contact < ISOLATED_AFTER {
             Self::CatchingUp
         } else if is_stopping {
@@ -110,14 +168,8 @@ impl ServingMonitor {
         }
     }
 
-    pub fn from_consensus(consensus: Consensus) -> Self {
-        Self::new(move || ServingInputs {
-            has_state: consensus.has_state(),
-            was_caught_up: consensus.was_caught_up(),
-            is_caught_up: consensus.caught_up(),
-            is_behind: consensus.is_behind(),
-            since_leader_contact: consensus.last_contact(),
-        })
+    pub fn from_consensus(consensus: Consensus, peers: Arc<Peers>) -> Self {
+        Self::new(move || ServingInputs::sample(&consensus, &peers))
     }
 
     /// Refreshes the serving state periodically, until the future is dropped.
@@ -189,7 +241,42 @@ mod tests {
         is_caught_up: true,
         is_behind: false,
         since_leader_contact: Duration::ZERO,
+        follows_leader: false,
+        peer_reports_leader: false,
+        is_removed: false,
     };
+    const KINDS: [ClientKind; 3] = [ClientKind::Polling, ClientKind::NoFailover, ClientKind::Streaming];
+
+    #[test]
+    fn stale_node_serves_only_while_no_peer_reports_a_leader() {
+        use ServingState::{CatchingUp, Isolated, Outdated, Stale};
+        let cut_off = ServingInputs { peer_reports_leader: true, ..HEALTHY };
+        for state in [Stale, Isolated, CatchingUp] {
+            assert_eq!(states(state, cut_off, &[6, 60]), [Outdated, Outdated]);
+        }
+        assert_eq!(KINDS.map(|kind| Outdated.serves(kind)), [false; 3]);
+        assert_eq!(states(Outdated, HEALTHY, &[6, 60]), [Stale, Isolated]);
+    }
+
+    #[test]
+    fn follower_that_falls_behind_is_outdated_until_it_has_caught_up() {
+        use ServingState::{CatchingUp, Current, Empty, Outdated};
+        let following = ServingInputs { follows_leader: true, ..HEALTHY };
+        let lagging = ServingInputs { is_caught_up: false, ..following };
+        assert_eq!(Current.next(ServingInputs { is_behind: true, ..following }, false), Outdated);
+        assert_eq!(Outdated.next(lagging, false), Outdated);
+        assert_eq!(Outdated.next(following, false), Current);
+        assert_eq!(Current.next(lagging, false), Current);
+        assert_eq!(Empty.next(ServingInputs { was_caught_up: false, ..lagging }, false), CatchingUp);
+    }
+
+    #[test]
+    fn removed_node_serves_again_only_if_a_leader_takes_it_back() {
+        use ServingState::{Current, Removed};
+        assert_eq!(Current.next(ServingInputs { is_removed: true, ..HEALTHY }, false), Removed);
+        assert_eq!(KINDS.map(|kind| Removed.serves(kind)), [false; 3]);
+        assert_eq!(states(Removed, HEALTHY, &[6, 60, 0]), [Removed, Removed, Current]);
+    }
 
     #[test]
     fn stays_current_through_election_but_not_partition() {
@@ -246,8 +333,7 @@ mod tests {
     fn stopping_node_serves_all_but_streaming_clients() {
         let stopping = ServingState::Current.next(HEALTHY, true);
         assert_eq!(stopping, ServingState::Stopping);
-        let served = [ClientKind::Polling, ClientKind::NoFailover, ClientKind::Streaming]
-            .map(|kind| stopping.serves(kind));
+        let served = KINDS.map(|kind| stopping.serves(kind));
         assert_eq!(served, [true, true, false]);
     }
 }

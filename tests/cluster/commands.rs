@@ -127,7 +127,7 @@ fn config_check_shows_settings_with_sources() {
     assert!(line("node_id").ends_with("flag --node-id"), "{effective_config}");
     assert!(line("lease_tick_ms").contains("250"), "{effective_config}");
     assert!(effective_config.ends_with("a node can start with these settings\n"), "{effective_config}");
-    let settings_only = ["--settings-only", "--auth-file=/no/such/auth.toml"];
+    let settings_only = ["--settings-only", "--insecure", "--auth-file=/no/such/auth.toml"];
     let settings_only: Vec<&str> = check.iter().copied().chain(settings_only).collect();
     assert!(run_ok(&settings_only).ends_with("files, directories and ports were not checked\n"));
     assert!(
@@ -256,7 +256,9 @@ fn a_short_password_causes_a_warning_and_works() {
     let auth_file = dir.path().join("auth.toml");
     write_auth_file(&auth_file, "admin");
     let cluster = Cluster::start_prepared(1, |specs| {
-        specs[0].extra_flags.extend(["--auth-file".to_owned(), auth_file.display().to_string()]);
+        specs[0]
+            .extra_flags
+            .extend(["--insecure".to_owned(), format!("--auth-file={}", auth_file.display())]);
         specs[0].credentials = basic("admin", "admin");
     });
     let addr = cluster.nodes[0].spec.http;

@@ -56,6 +56,7 @@ mod single_node;
 mod sites;
 mod slow_link;
 mod snapshot;
+mod stale_nodes;
 mod stalled_log;
 mod start_errors;
 mod surface;

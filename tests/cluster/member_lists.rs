@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Node, Request, TestDir, free_addr, run_ok, until};
+use rs_registry_testkit::{Cluster, Node, Request, TestDir, free_addr, run_err, run_ok, until};
 
 use super::data_loss::{LONG_SILENCE, has_instance, register, wipe_data_dir};
 
@@ -11,6 +11,81 @@ use super::data_loss::{LONG_SILENCE, has_instance, register, wipe_data_dir};
 fn list_with_typo(cluster: &Cluster, index: usize) -> String {
     let spec = &cluster.nodes[index].spec;
     spec.initial_cluster.replace(&spec.peer.to_string(), &free_addr().to_string())
+}
+
+fn bootstrap_requires_all(value: bool) -> (String, String) {
+    ("RS_REGISTRY_BOOTSTRAP_REQUIRES_ALL".to_owned(), value.to_string())
+}
+
+/// Starts node 1 alone, with the default that the harness overrides for one node. Nodes 2 and 3 then join as learners.
+fn founder_with_two_learners() -> Cluster {
+    let mut cluster = Cluster::configure_in(TestDir::temporary(), 3, |specs| {
+        specs[0].initial_cluster = format!("1={}", specs[0].peer);
+        specs[0].environment.push(bootstrap_requires_all(true));
+        specs[1..].iter_mut().for_each(|spec| spec.extra_flags = vec!["--auto-join".to_owned()]);
+    });
+    // The calls of nodes that only want to join must not prevent the bootstrap.
+    cluster.start_nodes();
+    register(&cluster.nodes[0], "first");
+    cluster
+}
+
+/// Restarts node 1 with the other members in its configuration, and promotes them.
+fn grow(cluster: &mut Cluster) {
+    let others = format!("2={},3={}", cluster.nodes[1].spec.peer, cluster.nodes[2].spec.peer);
+    cluster.nodes[0].spec.extra_flags = vec![format!("--additional-members={others}")];
+    cluster.nodes[0].restart();
+    let urls = format!("--urls=http://{}", cluster.nodes[0].spec.http);
+    run_ok(&["cluster", "wait-healthy", &urls]);
+    for id in ["2", "3"] {
+        run_ok(&["cluster", "promote", id, &urls]);
+    }
+}
+
+#[test]
+fn promotion_is_rejected_while_a_member_could_bootstrap_a_second_cluster() {
+    let mut cluster = founder_with_two_learners();
+    let urls = format!("--urls=http://{}", cluster.nodes[0].spec.http);
+    let error = run_err(&["cluster", "promote", "2", &urls]);
+    assert!(
+        error.contains("node 1 lists too few members") && error.contains("additional_members"),
+        "{error}"
+    );
+
+    // The leader also checks the other members.
+    let learner = &mut cluster.nodes[2];
+    let all = std::mem::replace(&mut learner.spec.initial_cluster, format!("3={}", learner.spec.peer));
+    learner.spec.extra_flags.clear();
+    learner.restart();
+    cluster.nodes[0].spec.extra_flags = vec!["--join".to_owned()];
+    cluster.nodes[0].restart();
+    run_ok(&["cluster", "wait-healthy", &urls]);
+    let error = run_err(&["cluster", "promote", "2", &urls]);
+    assert!(error.contains("node 3 lists too few members"), "{error}");
+
+    cluster.nodes[2].spec.initial_cluster = all;
+    cluster.nodes[2].restart();
+    grow(&mut cluster);
+}
+
+#[test]
+fn grown_founder_that_lists_only_itself_rejoins_after_a_disk_loss() {
+    let mut cluster = founder_with_two_learners();
+    grow(&mut cluster);
+    cluster.nodes[0].spec.extra_flags.clear();
+    assert!(cluster.nodes[0].terminate().success());
+    wipe_data_dir(&cluster.nodes[0]);
+    cluster.leader();
+
+    // Without a delay, a call from the leader could arrive before the bootstrap by chance.
+    cluster.nodes[1..].iter().for_each(Node::pause);
+    cluster.nodes[0].start();
+    cluster.nodes[0].wait_unready("waits a few seconds for a call");
+    thread::sleep(Duration::from_secs(1));
+    cluster.nodes[1..].iter().for_each(Node::resume);
+    cluster.nodes[0].wait_ready();
+    assert!(has_instance(&cluster.nodes[0], "first"));
+    cluster.assert_states_equal();
 }
 
 #[test]
@@ -45,6 +120,7 @@ fn first_entry_of_an_abandoned_bootstrap_does_not_enter_the_cluster() {
     let correct = cluster.nodes[0].spec.initial_cluster.clone();
     let wrong = list_with_typo(&cluster, 2);
     cluster.nodes[0].spec.initial_cluster.clone_from(&wrong);
+    cluster.nodes[0].spec.environment.push(bootstrap_requires_all(false));
     // Node 2 responds as empty, but does not vote.
     cluster.nodes[1].spec.extra_flags = vec!["--join".to_owned()];
     cluster.nodes[..2].iter_mut().for_each(Node::start);
@@ -55,6 +131,7 @@ fn first_entry_of_an_abandoned_bootstrap_does_not_enter_the_cluster() {
     cluster.nodes.iter_mut().for_each(Node::kill);
 
     cluster.nodes[1].spec.extra_flags.clear();
+    cluster.nodes[1..].iter_mut().for_each(|node| node.spec.environment.push(bootstrap_requires_all(false)));
     cluster.nodes[1..].iter_mut().for_each(Node::start);
     cluster.nodes[1].wait_ready();
     register(&cluster.nodes[1], "first");
@@ -69,14 +146,8 @@ fn first_entry_of_an_abandoned_bootstrap_does_not_enter_the_cluster() {
 }
 
 #[test]
-fn two_empty_nodes_wait_for_the_third_if_a_bootstrap_requires_all() {
-    let mut cluster = Cluster::configure_in(TestDir::temporary(), 3, |specs| {
-        for spec in specs {
-            spec.extra_flags = vec!["--bootstrap-requires-all=true".to_owned()];
-        }
-    });
-    cluster.nodes.iter_mut().for_each(Node::start);
-    cluster.nodes.iter_mut().for_each(Node::wait_ready);
+fn two_empty_nodes_wait_for_the_third() {
+    let mut cluster = Cluster::start(3);
     register(&cluster.nodes[2], "first");
     cluster.nodes.iter_mut().for_each(Node::kill);
 

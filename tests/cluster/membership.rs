@@ -19,7 +19,7 @@ fn start_joining_node(cluster: &Cluster, id: u64) -> Node {
 }
 
 /// Creates a non-member node without starting it.
-fn joining_node(cluster: &Cluster, id: u64, flag: &str) -> Node {
+pub fn joining_node(cluster: &Cluster, id: u64, flag: &str) -> Node {
     let peer = free_addr();
     let others = cluster.nodes.iter().map(|node| format!("{}={}", node.spec.id, node.spec.peer));
     let all: Vec<String> = others.chain([format!("{id}={peer}")]).collect();
@@ -36,7 +36,7 @@ fn joining_node(cluster: &Cluster, id: u64, flag: &str) -> Node {
 }
 
 /// Runs `rs-registry cluster`. Returns stdout on success and stderr on failure.
-fn cluster_command(contact: &Node, arguments: &[&str]) -> Result<String, String> {
+pub fn cluster_command(contact: &Node, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(&*SERVER)
         .args(["cluster", "--urls", &format!("http://{}", contact.spec.http)])
         .args(arguments)
@@ -475,7 +475,7 @@ fn members_api_requires_json_to_prevent_csrf() {
 }
 
 /// Builds the spec for a node that replaces a member of a three-node cluster.
-fn replacement(cluster: &Cluster, id: u64, replaces: u64) -> NodeSpec {
+pub fn replacement(cluster: &Cluster, id: u64, replaces: u64) -> NodeSpec {
     let peer = free_addr();
     let others = cluster.nodes.iter().filter(|node| ![id, replaces].contains(&node.spec.id));
     let others = others.map(|node| format!("{}={}", node.spec.id, node.spec.peer));

@@ -1,4 +1,4 @@
-//! With `provisional_changes`, a node without a quorum shows its callers the writes that it rejects.
+//! A node without a quorum shows its callers the writes that it rejects.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::thread;
@@ -12,7 +12,6 @@ use serde_json::json;
 use super::dns;
 use super::drain::{self, PollingReader};
 
-const ENABLED: [&str; 2] = ["--provisional-changes", "true"];
 const HEADER: &str = "X-Registry-Provisional";
 
 fn orders(id: &str) -> Document {
@@ -60,18 +59,18 @@ fn forces_full_fetch(delta: &Response) -> bool {
 }
 
 #[test]
-fn survivor_that_is_restarted_with_the_setting_shows_a_replacement_and_commits_nothing() {
-    let mut cluster = Cluster::start(3);
+fn survivor_that_is_restarted_with_the_default_shows_a_replacement_and_commits_nothing() {
+    let mut cluster = Cluster::start_with(3, &["--provisional-changes=false"]);
     let survivor = lose_quorum(&mut cluster);
     let addr = cluster.addrs()[survivor];
     let new = orders("new").set("ipAddr", json!("10.0.0.2"));
     assert_eq!(new.register().expect(addr).status, 503);
-    assert_eq!(listed(addr), ["old"], "the setting is off by default");
+    assert_eq!(listed(addr), ["old"], "the setting is off");
 
     let dns_addr = free_addr();
     let node = &mut cluster.nodes[survivor];
     node.terminate();
-    node.spec.extra_flags.extend(["--provisional-changes=true".to_owned(), format!("--dns-addr={dns_addr}")]);
+    node.spec.extra_flags = vec![format!("--dns-addr={dns_addr}")];
     node.start();
     wait_until_isolated(addr);
     assert_eq!(new.register().expect(addr).status, 503);
@@ -121,7 +120,7 @@ fn survivor_that_is_restarted_with_the_setting_shows_a_replacement_and_commits_n
 
 #[test]
 fn follower_of_a_leader_without_a_quorum_is_isolated_until_the_quorum_returns() {
-    let mut cluster = Cluster::start_with(5, &ENABLED);
+    let mut cluster = Cluster::start(5);
     orders("old").register().expect_eventually(cluster.addrs()[0], 204);
     cluster.wait_converged();
     let leader = cluster.leader();
@@ -148,7 +147,7 @@ fn follower_of_a_leader_without_a_quorum_is_isolated_until_the_quorum_returns() 
 
 #[test]
 fn provisional_changes_release_long_polls_and_block_only_their_own_drains() {
-    let mut cluster = Cluster::start_with(3, &ENABLED);
+    let mut cluster = Cluster::start(3);
     let drained = drain::register(cluster.addrs()[0]);
     let survivor = lose_quorum(&mut cluster);
     let addr = cluster.addrs()[survivor];

@@ -272,7 +272,7 @@ fn cookie_that_a_proxy_hands_to_another_client_shortens_no_delta_and_credits_no_
 
 #[test]
 fn long_poll_is_held_even_if_the_client_never_makes_the_full_fetch_that_it_owes() {
-    let cluster = Cluster::start_with(1, &["--provisional-changes=true"]);
+    let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     register(addr);
     // More clients than one address is offered cookies for.

@@ -10,20 +10,11 @@ use std::{fs, thread};
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa};
 use rs_registry_testkit::{
-    Document, Request, SERVER, ServerProcess, StopOnDrop, TestDir, applications, free_addr, is_free, run,
-    run_err, run_ok, until,
+    Document, Request, SERVER, ServerProcess, StopOnDrop, TestDir, applications, free_addr, run, run_err,
+    run_ok, until,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
-
-/// A client address, and the default peer address that follows from it.
-fn free_addr_pair() -> (SocketAddr, SocketAddr) {
-    until("both ports are free", || {
-        let http = free_addr();
-        let peer = SocketAddr::new(http.ip(), http.port() + 1000);
-        is_free(peer).then_some((http, peer)).ok_or_else(|| format!("{peer} is in use"))
-    })
-}
 
 /// Runs `serve` in `dir`, with these `RS_REGISTRY_*` variables and no inherited ones.
 fn serve(dir: &Path, variables: &[(&str, String)]) -> ServerProcess {
@@ -54,7 +45,7 @@ fn wait_exit(mut node: ServerProcess, code: i32) -> String {
 #[test]
 fn default_node_persists_its_registry_and_logs_where() {
     let dir = TestDir::temporary();
-    let (http, _) = free_addr_pair();
+    let http = free_addr();
     let mut node = serve_with_defaults(dir.path(), http);
     wait_ready(&mut node, http);
     let instance = Document::new("ORDERS", "orders-1");
@@ -66,18 +57,44 @@ fn default_node_persists_its_registry_and_logs_where() {
         log.lines().any(|line| parts.iter().all(|part| line.contains(part))).then_some(()).ok_or(log)
     });
 
-    // Another client port also changes the peer port.
     drop(node);
-    let (http, _) = free_addr_pair();
+    let http = free_addr();
     let mut node = serve_with_defaults(dir.path(), http);
     wait_ready(&mut node, http);
     assert_eq!(instance.renew().expect(http).status, 200);
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn default_node_listens_only_for_clients_and_adds_no_member() {
+    let dir = TestDir::temporary();
+    let http = free_addr();
+    let mut node = serve_with_defaults(dir.path(), http);
+    wait_ready(&mut node, http);
+    assert_eq!(listening_ports(node.process.child.id()), [http.port()]);
+    let error = run_err(&["cluster", "add-learner", "2=127.0.0.1:1", &format!("--urls=http://{http}")]);
+    assert!(error.contains("no cluster settings"), "{error}");
+}
+
+fn listening_ports(pid: u32) -> Vec<u16> {
+    const LISTEN: &str = "0A";
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).unwrap();
+    let targets: Vec<_> = descriptors.filter_map(|entry| fs::read_link(entry.unwrap().path()).ok()).collect();
+    let mut ports = Vec::new();
+    for line in fs::read_to_string(format!("/proc/{pid}/net/tcp")).unwrap().lines() {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        if fields[3] == LISTEN && targets.contains(&format!("socket:[{}]", fields[9]).into()) {
+            let (_, port) = fields[1].split_once(':').unwrap();
+            ports.push(u16::from_str_radix(port, 16).unwrap());
+        }
+    }
+    ports
+}
+
+#[test]
 fn default_node_is_restored_without_settings() {
     let dir = TestDir::temporary();
-    let (http, _) = free_addr_pair();
+    let http = free_addr();
     let mut node = serve_with_defaults(&dir.path().join("old"), http);
     wait_ready(&mut node, http);
     let instance = Document::new("ORDERS", "orders-1").lease_secs(600);
@@ -128,6 +145,10 @@ fn config_check_rejects_placeholders_and_unprotected_listeners() {
             format!("--http-addr=0.0.0.0:{port} {member} --peer-listen-addr=0.0.0.0:{peer_port}"),
             &["auth_file", "peer_tls_ca_file"],
         ),
+        (
+            format!("--http-addr={http} {member} --auth-file=auth.toml"),
+            &["regardless of auth_file", "insecure"],
+        ),
     ] {
         for mode in ["", "--settings-only"] {
             let line = format!("config check --data-dir={} {settings} {mode}", dir.path().display());
@@ -161,10 +182,9 @@ fn config_check_hides_the_password_in_initial_registry() {
 fn default_node_grows_into_three_under_heartbeats() {
     const INSTANCES: usize = 10;
     let dir = TestDir::temporary();
-    let (http, default_peer) = free_addr_pair();
+    let http = free_addr();
     let https = [http, free_addr(), free_addr()];
-    // Node 1 still reaches itself at its old address, as it does when it listens on 0.0.0.0.
-    let listeners = [default_peer, free_addr(), free_addr()];
+    let listeners = [free_addr(), free_addr(), free_addr()];
     let peers = listeners.map(|addr| format!("localhost:{}", addr.port()));
     let node_dir = |id: usize| dir.path().join(id.to_string());
     let start_member = |id: usize| {
@@ -270,7 +290,7 @@ fn health(dir: &Path, flags: &[&str], variables: &[(&str, &str)]) -> Result<(), 
 #[test]
 fn health_uses_the_variables_of_the_node_unless_it_has_urls() {
     let dir = TestDir::temporary();
-    let (http, _) = free_addr_pair();
+    let http = free_addr();
     let mut node = serve_with_defaults(dir.path(), http);
     wait_ready(&mut node, http);
     let addr = http.to_string();
@@ -287,7 +307,7 @@ fn health_uses_the_variables_of_the_node_unless_it_has_urls() {
 #[test]
 fn health_reads_a_config_file_with_tls_and_a_base_path() {
     let dir = TestDir::temporary();
-    let (http, _) = free_addr_pair();
+    let http = free_addr();
     let files = CertFiles::issue(&TestCa::new(), dir.path(), "node");
     let config = format!(
         "http_addr = '{http}'\nhttp_base_path = '/registry'\ntls_cert_file = '{}'\ntls_key_file = '{}'\n",

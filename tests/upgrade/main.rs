@@ -3,6 +3,7 @@
 //!
 //! `tests/upgrade/run.sh` builds each release and runs these tests against it; they are ignored otherwise.
 
+mod init_files;
 mod mixed;
 mod requests;
 mod rolling;

@@ -105,9 +105,12 @@ fn upgraded_node_reports_only_real_configuration_drift() {
     let mut cluster = Cluster::start_prepared(5, |specs| {
         specs.iter_mut().for_each(|spec| spec.binary = NodeBinary::Released);
     });
+    // The previous defaults, which differ from today's.
+    let unchanged = ["--provisional-changes=false", "--bootstrap-requires-all=false"].map(str::to_owned);
+    cluster.nodes[1].spec.extra_flags.extend(unchanged.clone());
     cluster.nodes[1].restart_with(NodeBinary::Current);
     // The real difference shows when the comparison has run.
-    cluster.nodes[2].spec.extra_flags.push("--provisional-changes=true".to_owned());
+    cluster.nodes[2].spec.extra_flags.push(unchanged[1].clone());
     cluster.nodes[2].restart_with(NodeBinary::Current);
     let drift = until("node 3 reports drift", || {
         let metrics = Request::get("/metrics").expect(cluster.nodes[2].spec.http).text();

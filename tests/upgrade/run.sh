@@ -79,9 +79,9 @@ $run || exit 0
 
 for release in "${releases[@]}"; do
     echo "upgrade: testing from $release"
-    # Older releases lack some routes.
+    # Older releases lack some routes and commands.
     skipped=()
-    [ "$release" = "${all_releases[-1]}" ] || skipped=(--skip requests::)
+    [ "$release" = "${all_releases[-1]}" ] || skipped=(--skip requests:: --skip init_files::)
     TEST_TIMERS=production RELEASED_BINARY="$cache/$release/rs-registry" \
         run_tests "" -p rs-registry-suites --test upgrade -- --include-ignored --nocapture --test-threads=1 \
         "${skipped[@]}" "${filters[@]}"

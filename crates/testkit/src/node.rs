@@ -142,6 +142,10 @@ impl NodeSpec {
         // A debug build under load can exceed the default timeout, which is tuned to Eureka's short one.
         command.env("RS_REGISTRY_REPLICATION_TIMEOUT_MS", "15000");
         command.envs(self.timers.variables().iter().copied());
+        // Otherwise, every test with one node would begin by waiting for a cluster that it may have grown into.
+        if !self.initial_cluster.contains(',') {
+            command.env("RS_REGISTRY_BOOTSTRAP_REQUIRES_ALL", "false");
+        }
         // Releases up to 0.8.0 can deadlock with several workers.
         let threads = if self.binary == NodeBinary::Released { Some(1) } else { self.threads };
         if let Some(threads) = threads {

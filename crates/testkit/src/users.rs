@@ -41,8 +41,9 @@ pub fn write_auth_file(file: &Path, password: &str) {
     fs::write(file, users.concat() + &token).expect("write auth file");
 }
 
-/// Sets a node's auth file and makes the harness authenticate as `admin`.
+/// Sets a node's auth file, waives peer TLS, and makes the harness authenticate as `admin`.
 pub fn enable_auth(spec: &mut NodeSpec, file: &Path) {
+    spec.environment.push(("RS_REGISTRY_INSECURE".to_owned(), "true".to_owned()));
     spec.extra_flags.extend(["--auth-file".to_owned(), file.display().to_string()]);
     spec.credentials.authorization = basic("admin", PASSWORD).authorization;
 }

@@ -52,8 +52,10 @@ impl Config {
         // Lossy extraction converts strings from flags and variables to numbers.
         let config: Config =
             sources.extract_lossy().map_err(|error| ConfigError::from_figment(error, &sources, &settings))?;
+        let config =
+            Self { uses_single_node_defaults: cluster_key.is_none(), source_warnings: warnings, ..config };
         config.validate().map_err(|violation| ConfigError::from_violation(violation, &sources, &settings))?;
-        Ok(Self { uses_single_node_defaults: cluster_key.is_none(), source_warnings: warnings, ..config })
+        Ok(config)
     }
 }
 

@@ -4,7 +4,6 @@
 //! these defaults it would bootstrap a cluster of its own and serve an empty registry.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use clap::Command;
 use figment::Figment;
@@ -26,8 +25,8 @@ pub(super) const REPLACEABLE_DEFAULTS: [(&str, &str, &str); 2] = [
     ("http_addr", "127.0.0.1:8761", "RS_REGISTRY_DEFAULT_HTTP_ADDR"),
 ];
 
-/// The peer port follows the client port, so that several single nodes can share a host.
-const PEER_PORT_OFFSET: u16 = 1000;
+/// Raft's membership needs an address for every node. A single node never listens on it.
+const PEER_ADDR: &str = "127.0.0.1:9761";
 
 /// The first cluster setting among those that the user has `given`.
 pub(super) fn cluster_key(given: &Figment) -> Option<&'static str> {
@@ -50,17 +49,10 @@ pub(super) fn with_defaults(
             None => default(key, value),
         });
     }
-    // An invalid http_addr is reported when the settings are parsed.
-    let http_port = given.extract_inner::<SocketAddr>("http_addr").map_or(0, |addr| addr.port());
-    let peer_port = http_port.checked_add(PEER_PORT_OFFSET).unwrap_or_else(|| http_port - PEER_PORT_OFFSET);
-    let peer_addr = format!("127.0.0.1:{peer_port}");
-    if http_port == 0 {
-        given = given.join(default("peer_listen_addr", "127.0.0.1:0"));
-    }
     given
         .join(default("node_id", "1"))
-        .join(default("peer_addr", &peer_addr))
-        .join(default("initial_cluster", &format!("1={peer_addr}")))
+        .join(default("peer_addr", PEER_ADDR))
+        .join(default("initial_cluster", &format!("1={PEER_ADDR}")))
 }
 
 /// Fails, listing every missing setting, unless the member that `cluster_key` implies is fully configured.

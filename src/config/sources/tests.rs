@@ -162,16 +162,15 @@ fn no_cluster_settings_make_a_single_node() {
     assert_eq!(config.initial_cluster.to_string(), "1=127.0.0.1:9761");
     assert!(!Config::load(&flags(&[]), None, []).expect("valid config").uses_single_node_defaults);
 
-    for (key, value, peer_addr) in [
-        ("http_addr", "0.0.0.0:8080", "127.0.0.1:9080"),
-        ("http_addr", "localhost:65000", "127.0.0.1:64000"),
-        ("data_dir", "/data", "127.0.0.1:9761"),
-        ("insecure", "true", "127.0.0.1:9761"),
-        ("initial_registry", "apps.json", "127.0.0.1:9761"),
+    for (key, value) in [
+        ("http_addr", "0.0.0.0:8080"),
+        ("http_addr", "127.0.0.1:9761"),
+        ("data_dir", "/data"),
+        ("insecure", "true"),
+        ("initial_registry", "apps.json"),
     ] {
         let config = Config::load(&ConfigFlags::from_pairs([(key, value)]), None, []).expect("valid config");
-        assert!(config.uses_single_node_defaults, "{key}");
-        assert_eq!((config.peer_addr.as_str(), config.peer_listen_addr), (peer_addr, None));
+        assert!(config.uses_single_node_defaults && !config.has_peer_port(), "{key}");
     }
 }
 

@@ -66,16 +66,7 @@ fn not_ready_for_reads_reason(state: &AppState) -> Option<String> {
     if let Some(reason) = state.consensus.not_ready_reason_ignoring_quorum() {
         return Some(reason);
     }
-    if !state.serving.current().serves(ClientKind::Polling) {
-        return Some("this node has no registry data yet".to_owned());
-    }
-    // A removed node has no leader either, but its data will never be updated again.
-    let status = state.consensus.status();
-    let is_removed = !status.nodes.contains_key(&status.node_id)
-        || readiness_blockers(&state.consensus, &state.cluster.peers)
-            .iter()
-            .any(|blocker| blocker.kind == BlockerKind::Removed);
-    is_removed.then(|| "this node is not a cluster member".to_owned())
+    state.serving.current().rejection(ClientKind::Polling).map(str::to_owned)
 }
 
 /// Formats the reason, followed by one line per readiness blocker.

@@ -37,9 +37,9 @@ pub(crate) async fn prometheus(
     for (name, values) in query.parameters().pairs() {
         filter.add(&name, &values).map_err(|error| ApiError::InvalidFilter(error.to_string()))?;
     }
-    if !state.serving.current().serves(ClientKind::NoFailover) {
+    if let Some(reason) = state.serving.current().rejection(ClientKind::NoFailover) {
         // Prometheus keeps its targets on an error, but would accept an empty or stale list.
-        return Err(HttpError::NotCaughtUp.into());
+        return Err(HttpError::NotServing(reason).into());
     }
     let encoder = TargetEncoder { machine: state.state_machine.clone(), filter, last: None };
     let (first, rest) = scan(&state, move || encoder.next_chunk()).await?;

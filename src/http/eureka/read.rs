@@ -59,16 +59,16 @@ pub(crate) async fn secure_vip(path: PathNames, mut fetch: Fetch) -> Result<Http
 
 /// Waits until this node can satisfy the request's `?consistency=`: `local` (the default) or `linearizable`.
 ///
-/// A node that has never had any data rejects local reads, because clients would trust an empty registry.
+/// A node rejects local reads if it has no data, or knows that its data is stale, because clients trust any response.
 pub(crate) async fn ensure_consistency(
     state: &AppState,
     parameters: &QueryParameters<'_>,
 ) -> Result<(), HttpError> {
     match parameters.first(CONSISTENCY).as_deref() {
-        None | Some("local") if !state.serving.current().serves(ClientKind::Polling) => {
-            Err(HttpError::NoData)
-        }
-        None | Some("local") => Ok(()),
+        None | Some("local") => match state.serving.current().rejection(ClientKind::Polling) {
+            Some(reason) => Err(HttpError::NotServing(reason)),
+            None => Ok(()),
+        },
         Some("linearizable") => {
             Box::pin(state.linearizer.wait()).await?;
             if state.state_machine.import_gate().is_open() { Ok(()) } else { Err(HttpError::NoData) }

@@ -66,12 +66,13 @@ pub struct BootstrapNodes {
 }
 
 impl BootstrapNodes {
-    /// Whether a cluster with this many voters survives a disk loss that leaves enough of these nodes empty
-    /// to bootstrap a second cluster beside it.
+    /// How many of these nodes must be empty for a bootstrap.
+    pub fn quorum(&self) -> usize {
+        self.required_responses(&self.all)
+    }
+
     pub fn can_split_cluster(&self, voters: usize) -> bool {
-        // With fewer than three voters, the other members still have the data.
-        let tolerated_losses = (voters.saturating_sub(1) / 2).max(1);
-        tolerated_losses >= self.required_responses(&self.all)
+        can_split_cluster(self.quorum(), voters)
     }
 
     fn required_responses(&self, nodes: &BTreeSet<NodeId>) -> usize {
@@ -81,6 +82,14 @@ impl BootstrapNodes {
     fn are_enough(&self, nodes: &BTreeSet<NodeId>, is_empty: impl Fn(NodeId) -> bool) -> bool {
         nodes.iter().filter(|id| is_empty(**id)).count() >= self.required_responses(nodes)
     }
+}
+
+/// Whether a cluster with this many voters survives a disk loss that leaves enough nodes empty to bootstrap a second
+/// cluster beside it.
+pub fn can_split_cluster(bootstrap_quorum: usize, voters: usize) -> bool {
+    // With fewer than three voters, the other members still have the data.
+    let tolerated_losses = (voters.saturating_sub(1) / 2).max(1);
+    tolerated_losses >= bootstrap_quorum
 }
 
 /// The starting node. Read its log after the responses arrive: they may be the result of its own vote.

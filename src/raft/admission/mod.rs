@@ -8,6 +8,9 @@
 //!   [`AdmissionState::Rebuilding`]. A new member does the same, because it cannot tell that it is new.
 //! - An empty founder bootstraps if a majority has responded as empty, and no peer reports a cluster or a
 //!   different list of founders. `bootstrap_requires_all` raises that majority to every listed node.
+//! - A member of an existing cluster that calls an empty node becomes one of its peers, even if it is not listed. A
+//!   founder that lists only itself waits for such a call, because it may have grown into a cluster before it lost
+//!   its disk.
 //!
 //! `decision` has the rules, `probe` the requests, and this module executes the decisions. A loss is stored
 //! before it takes effect, so that a restart cannot hide it. `docs/internals/architecture.md` has the safety argument.
@@ -15,7 +18,7 @@
 pub mod decision;
 mod probe;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -29,9 +32,11 @@ use openraft::RaftState;
 use rs_registry_core::cluster::ClusterId;
 use tokio::time::Instant;
 
+use crate::config::Config;
 use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::Consensus;
-use crate::raft::peers::Peers;
+use crate::raft::peers::{POLL_INTERVAL, Peers};
+use crate::raft::rpc::peer::DescribeRequest;
 use crate::raft::types::{NodeId, TypeConfig, position};
 use crate::state_machine::LogPosition;
 use crate::storage::{RequiredLog, RequiredLogError};
@@ -44,7 +49,11 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const CAMPAIGN_DEFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an empty majority waits for the other nodes, any of which may hold an existing cluster's data.
 const BOOTSTRAP_DELAY: Duration = Duration::from_secs(5);
+/// How long a founder that lists only itself waits to be called. Every member polls it at least once in that time.
+const SOLE_FOUNDER_DELAY: Duration = POLL_INTERVAL.saturating_add(Duration::from_secs(2));
 
+const AWAITING_CALL: &str = "this node is empty and lists no other member, so it waits a few seconds for a call from \
+    an existing cluster before it bootstraps a new one";
 const NO_CLUSTER_TO_JOIN: &str = "this node is empty and may only join a cluster, but no listed node reports one. \
     Start the members, or list them in initial_cluster. If all data is lost, see \"Start empty\" in docs/operate/backup.md: remove \
     join, auto_join and replaces on every node";
@@ -55,10 +64,18 @@ const NO_CLUSTER_TO_JOIN: &str = "this node is empty and may only join a cluster
 pub async fn run_admission(
     consensus: &Consensus,
     peers: &Peers,
-    data_dir: &Path,
-    bootstrap: Option<BootstrapNodes>,
+    config: &Config,
 ) -> Result<(), RequiredLogError> {
-    let task = AdmissionTask { consensus, peers, data_dir, bootstrap, started_at: Instant::now() };
+    let task = AdmissionTask {
+        consensus,
+        peers,
+        data_dir: &config.data_dir,
+        bootstrap: BootstrapNodes::from_config(config),
+        awaits_call: config.has_peer_port()
+            && config.bootstrap_requires_all
+            && config.known_members().count() == 1,
+        started_at: Instant::now(),
+    };
     tokio::select! {
         biased;
         result = task.run() => result?,
@@ -75,6 +92,8 @@ struct AdmissionTask<'a> {
     peers: &'a Peers,
     data_dir: &'a Path,
     bootstrap: Option<BootstrapNodes>,
+    /// Whether [`SOLE_FOUNDER_DELAY`] applies.
+    awaits_call: bool,
     started_at: Instant,
 }
 
@@ -170,8 +189,12 @@ impl AdmissionTask<'_> {
     }
 
     async fn allow_bootstrap(&self, responses: &PeerLogs) {
-        if self.founder_mismatch(responses).is_some() {
+        if self.founder_mismatch(responses).is_some() || self.unlisted_caller().is_some() {
             return self.wait(responses).await;
+        }
+        if self.awaits_call && self.started_at.elapsed() < SOLE_FOUNDER_DELAY {
+            self.consensus.blockers().set_unlogged(BlockerKind::CannotBootstrap, AWAITING_CALL.to_owned());
+            return tokio::time::sleep(PROBE_INTERVAL).await;
         }
         self.consensus.blockers().clear(BlockerKind::CannotBootstrap);
         let peer_ids = self.peers.connections().into_keys();
@@ -236,9 +259,10 @@ impl AdmissionTask<'_> {
             AdmissionState::Probing if self.bootstrap.is_none() => {
                 (self.started_at.elapsed() > BOOTSTRAP_DELAY).then(|| NO_CLUSTER_TO_JOIN.to_owned())
             }
-            AdmissionState::Probing => {
-                self.founder_mismatch(responses).or_else(|| self.missing_responses(responses))
-            }
+            AdmissionState::Probing => self
+                .founder_mismatch(responses)
+                .or_else(|| self.unlisted_caller())
+                .or_else(|| self.missing_responses(responses)),
             AdmissionState::Founding => self.founder_mismatch(responses),
             _ => None,
         };
@@ -246,6 +270,21 @@ impl AdmissionTask<'_> {
             Some(reason) => self.consensus.blockers().set(BlockerKind::CannotBootstrap, reason),
             None => self.consensus.blockers().clear(BlockerKind::CannotBootstrap),
         }
+    }
+
+    /// Describes the first peer that [`Consensus::record_member_call`] has added.
+    fn unlisted_caller(&self) -> Option<String> {
+        let nodes = self.bootstrap.as_ref()?;
+        if !self.consensus.is_probing_without_log() {
+            return None;
+        }
+        let (id, connection) =
+            self.peers.connections().into_iter().find(|(id, _)| !nodes.all.contains(id))?;
+        Some(format!(
+            "this node is empty, and node {id} at {} has called it as a member of an existing cluster. Check the \
+             connection to that node. To start an empty registry instead, stop that node and restart this one",
+            connection.addr()
+        ))
     }
 
     /// Names the nodes whose responses `bootstrap_requires_all` still needs.
@@ -348,6 +387,18 @@ impl Consensus {
         let last_log = self.last_log_and_term().await.and_then(|(last_log, _)| last_log);
         let required_log = required_log.map(|RequiredLog { term, index }| LogPosition { term, index });
         self.set_admission(AdmissionState::initial(last_log, required_log));
+    }
+
+    /// Lets an empty node probe a caller that has a cluster ID, and therefore has this node in its cluster.
+    pub(in crate::raft) fn record_member_call(&self, peers: &Peers, caller: &DescribeRequest) {
+        let is_unknown = caller.node_id != self.node_id() && peers.connection(caller.node_id).is_none();
+        if is_unknown && self.is_probing_without_log() {
+            peers.merge(BTreeMap::from([(caller.node_id, caller.peer_addr.clone())]));
+        }
+    }
+
+    fn is_probing_without_log(&self) -> bool {
+        self.admission.state() == AdmissionState::Probing && !self.has_first_entry()
     }
 
     /// Waits until this node accepts log entries.

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::{AdmissionState, Consensus};
 use crate::config::Config;
+use crate::raft::admission::decision::BootstrapNodes;
 use crate::raft::blockers::BlockerKind;
 use crate::raft::types::{NodeId, RaftEntry, RaftMembership};
 
@@ -25,6 +26,8 @@ const CALLER_TTL: Duration = Duration::from_secs(2);
 pub(super) struct FounderLists {
     /// `None` if this node may only join.
     configured: Option<String>,
+    /// See [`BootstrapNodes::quorum`].
+    bootstrap_quorum: Option<usize>,
     /// The lists in incoming probes. With a wrong address for a peer, this node gets no response from it.
     callers: Mutex<BTreeMap<NodeId, (String, Instant)>>,
 }
@@ -32,7 +35,19 @@ pub(super) struct FounderLists {
 impl FounderLists {
     pub(super) fn new(config: &Config) -> Self {
         let configured = (!config.joins_existing_cluster()).then(|| config.initial_cluster.to_string());
-        Self { configured, callers: Mutex::default() }
+        let bootstrap_quorum = BootstrapNodes::from_config(config).map(|nodes| nodes.quorum());
+        Self { configured, bootstrap_quorum, callers: Mutex::default() }
+    }
+}
+
+impl BootstrapNodes {
+    /// `None` if the node may only join an existing cluster.
+    pub fn from_config(config: &Config) -> Option<Self> {
+        (!config.joins_existing_cluster()).then(|| Self {
+            founders: config.initial_cluster.keys().copied().collect(),
+            all: config.known_members().map(|(id, _)| *id).collect(),
+            requires_all: config.bootstrap_requires_all,
+        })
     }
 }
 
@@ -60,6 +75,11 @@ impl Consensus {
             None => self.founders.configured.clone(),
             Some(log_id) => (log_id.index == 0).then(|| format_members(stored.membership())),
         }
+    }
+
+    /// How many empty nodes this node's configuration needs for a bootstrap; `None` if it may only join.
+    pub(in crate::raft) fn bootstrap_quorum(&self) -> Option<usize> {
+        self.founders.bootstrap_quorum
     }
 
     pub(in crate::raft) fn has_first_entry(&self) -> bool {

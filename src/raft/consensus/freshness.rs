@@ -46,14 +46,24 @@ impl Consensus {
         let (leader, quorum_ack_age) =
             self.raft_metrics.read(|metrics| (Leader::from_metrics(metrics), quorum_ack_age(metrics)));
         let has_leader = self.unless_log_failed(leader) != Leader::Unknown;
-        // The quorum can change to a more distant one at any time.
-        let contact_timeout = self.leader_lease * 3 / 2 + self.links.farthest().round_trip();
+        let contact_timeout = self.contact_timeout();
         let Some(age) = quorum_ack_age else {
             let knows_leader = has_leader && self.contact.follows_working_leader(contact_timeout);
             return Freshness { last_contact: self.contact.since_last_contact(), knows_leader };
         };
         self.contact.record_quorum_ack(age);
         Freshness { last_contact: age, knows_leader: has_leader && age <= contact_timeout }
+    }
+
+    fn contact_timeout(&self) -> Duration {
+        // The quorum can change to a more distant one at any time.
+        self.leader_lease * 3 / 2 + self.links.farthest().round_trip()
+    }
+
+    /// For how long after its last contact with a quorum a leader can still be reported: it may reach a follower for
+    /// one timeout, and that follower believes it for another.
+    pub fn max_leader_report_age(&self) -> Duration {
+        self.contact_timeout() * 2
     }
 
     /// For how long other nodes may have acknowledged writes that this node has not applied.

@@ -91,6 +91,8 @@ pub struct Consensus {
     /// `election_timeout_max_ms`: for this long after a heartbeat, a follower votes for no other candidate.
     pub(super) leader_lease: Duration,
     pub(super) heartbeat_interval: Duration,
+    /// This node's own setting.
+    pub(super) max_registry_bytes: u64,
 }
 
 impl Consensus {
@@ -173,6 +175,7 @@ impl Consensus {
             node_id: config.node_id,
             leader_lease: Duration::from_millis(config.election_timeout_max_ms),
             heartbeat_interval: Duration::from_millis(config.heartbeat_interval_ms),
+            max_registry_bytes: config.max_registry_bytes,
         })
     }
 

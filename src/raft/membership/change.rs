@@ -21,9 +21,6 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a change waits for a leader, and how often it checks for one.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a new node may take to respond, and how often it is probed.
-const NODE_START_TIMEOUT: Duration = Duration::from_secs(3);
-const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const CHANGE_IN_PROGRESS: &str = "another membership change is in progress; retry when it completes";
 
 impl Consensus {
@@ -99,6 +96,10 @@ impl Consensus {
             return Err(MembershipError::NoLeader);
         }
         self.wait_for_first_commit().await;
+        // Before the confirmation, which must directly precede the change.
+        if let Ok(MembershipAction::AddVoter(_)) = plan_change(&self.status(), change) {
+            self.check_member_lists(peers).await?;
+        }
         let planned = self.confirm_plan(CONFIRM_TIMEOUT, |status| plan_change(status, change)).await;
         if self.leader() != Leader::ThisNode {
             return Err(MembershipError::NoLeader);
@@ -115,7 +116,7 @@ impl Consensus {
                 );
             }
             MembershipAction::AddLearner(node_id, peer_addr) => {
-                self.check_node_reachable(peers, node_id, &peer_addr, "start it with --join first").await?;
+                self.check_new_member(peers, node_id, &peer_addr, "start it with --join first").await?;
                 let node = Node { peer_addr: peer_addr.clone() };
                 await_commit(self.raft.add_learner(node_id, node, false)).await?;
                 format!("node {node_id} at {peer_addr} was added as a learner and is catching up")
@@ -207,32 +208,6 @@ impl Consensus {
         let metrics = self.raft_metrics.snapshot();
         metrics.membership_config == metrics.committed_membership_config
             && metrics.membership_config.membership().get_joint_config().len() == 1
-    }
-
-    /// Checks that the node is reachable at `peer_addr`. Retries briefly, because it may have just started.
-    async fn check_node_reachable(
-        &self,
-        peers: &Peers,
-        node_id: NodeId,
-        peer_addr: &str,
-        remedy: &str,
-    ) -> Result<(), MembershipError> {
-        let deadline = Instant::now() + NODE_START_TIMEOUT;
-        loop {
-            match peers.describe_at(node_id, peer_addr).await {
-                Ok(description) => {
-                    let checked = description.formats.check("the cluster", self.machine().format());
-                    return checked
-                        .map_err(|error| MembershipError::Rejected(format!("node {node_id}: {error}")));
-                }
-                Err(_) if Instant::now() < deadline => tokio::time::sleep(PROBE_INTERVAL).await,
-                Err(error) => {
-                    return Err(MembershipError::Rejected(format!(
-                        "node {node_id} of this cluster is unreachable at {peer_addr} ({error}); {remedy}"
-                    )));
-                }
-            }
-        }
     }
 
     /// Checks the result of a transfer on the node that forwarded it: a leader that runs an older version

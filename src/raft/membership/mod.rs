@@ -1,11 +1,12 @@
 //! Membership changes: operator requests, auto-join, and replacement of a lost node.
 //!
 //! `message` defines the requests, `rules` validates them, `confirm` checks that the nodes they need are running,
-//! and `change` executes them.
+//! `member_checks` checks the nodes' configurations, and `change` executes the requests.
 
 mod change;
 mod confirm;
 mod join;
+mod member_checks;
 mod message;
 mod replace;
 mod rules;
@@ -46,6 +47,15 @@ impl Consensus {
     /// Sets the peers to the other members, if this node is a member.
     pub fn update_peers(&self, peers: &Peers) {
         self.set_peers(peers, self.raft_metrics.read(member_addresses));
+    }
+
+    /// Whether the latest known membership lacks this node. A leader stops replicating to a node that it has removed, so
+    /// often only the peers' reports show this.
+    pub fn is_removed(&self, peers: &Peers) -> bool {
+        let stored = self.raft_metrics.read(|metrics| metrics.membership_config.clone());
+        let Some(log_id) = stored.log_id() else { return false };
+        stored.membership().get_node(&self.node_id()).is_none()
+            || peers.reports_removal(self.node_id(), log_id.index)
     }
 
     fn set_peers(&self, peers: &Peers, members: BTreeMap<NodeId, String>) {

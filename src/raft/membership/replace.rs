@@ -1,6 +1,7 @@
 //! Replaces a lost node with a new one. The leader adds the new node as a learner and, once it has caught up,
 //! promotes it and removes the lost node in one joint consensus change (Raft thesis, §4.3).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_core::cluster::StorageFormatRange;
@@ -86,12 +87,13 @@ pub async fn replace_lost_node(consensus: &Consensus, peers: &Peers, peer_addr: 
 
 impl Consensus {
     /// Handles a join request on the leader by advancing the replacement one step.
-    pub async fn handle_join(&self, request: peer::JoinRequest) -> peer::JoinResponse {
+    pub async fn handle_join(&self, peers: &Arc<Peers>, request: peer::JoinRequest) -> peer::JoinResponse {
+        let peers = peers.clone();
         let result = match self.leader() {
             Leader::ThisNode if self.knows_leader() => {
                 let outcome = self
                     .change_queue
-                    .run(move |consensus| async move { consensus.advance_replacement(request).await })
+                    .run(move |consensus| async move { consensus.advance_replacement(&peers, request).await })
                     .await;
                 outcome.unwrap_or_else(|error| JoinResult::NotYet(MembershipError::from(error).to_string()))
             }
@@ -100,7 +102,7 @@ impl Consensus {
         peer::JoinResponse { result: Some(result) }
     }
 
-    async fn advance_replacement(&self, request: peer::JoinRequest) -> JoinResult {
+    async fn advance_replacement(&self, peers: &Peers, request: peer::JoinRequest) -> JoinResult {
         let peer::JoinRequest { node_id, peer_addr, replaces, oldest_format, newest_format } = request;
         let formats = StorageFormatRange::from_stored(oldest_format, newest_format);
         if let Err(error) = formats.check("the cluster", self.machine().format()) {
@@ -122,6 +124,11 @@ impl Consensus {
             }
             ReplacementStep::Wait(reason) => return JoinResult::NotYet(reason),
             ReplacementStep::AddLearner => {
+                if let Err(error) =
+                    self.check_new_member(peers, node_id, &peer_addr, "check its peer_addr").await
+                {
+                    return JoinResult::Refused(error.to_string());
+                }
                 tracing::info!(node_id, replaces, peer_addr, "adding replacement node as a learner");
                 await_commit(self.raft.add_learner(node_id, Node { peer_addr }, false)).await
             }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use callers::DescribeCallers;
+pub(in crate::raft) use polling::POLL_INTERVAL;
 pub use polling::{PeerDescription, PeerPollResult, SharedSettings};
 use readers::MaxPollInterval;
 pub use readers::{

@@ -21,7 +21,7 @@ use crate::raft::types::NodeId;
 use crate::state_machine::{Checkpoint, STATE_HASH_VERSION, StateHashes};
 
 /// Poll interval while all peers are ready.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
+pub(in crate::raft) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const FAST_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of polling a peer.
@@ -126,6 +126,7 @@ impl Peers {
     async fn poll(&self, peers: impl IntoIterator<Item = (NodeId, PeerConnection)>) {
         const POLL_TIMEOUT: Duration = CONNECT_TIMEOUT.saturating_add(DESCRIBE_TIMEOUT);
         let describe_request = self.describe_request();
+        let sent_at = Instant::now();
         let polls = peers.into_iter().map(|(id, connection)| {
             let request = describe_request.clone();
             async move {
@@ -135,7 +136,7 @@ impl Peers {
             }
         });
         for (id, connection, response) in join_all(polls).await {
-            self.record_result(id, &connection, response);
+            self.record_result(id, &connection, response, sent_at);
         }
     }
 
@@ -144,6 +145,7 @@ impl Peers {
         id: NodeId,
         connection: &PeerConnection,
         response: Result<PeerDescription, Status>,
+        sent_at: Instant,
     ) {
         let result = PeerPollResult::new(&response, id, connection.addr());
         if !result.is_ready() {
@@ -151,7 +153,7 @@ impl Peers {
         }
         let leader_id = result.report().and_then(|report| report.leader_id);
         if leader_id.is_some_and(|leader_id| leader_id != self.describe_request().node_id) {
-            lock(&self.leader_reported_at).insert(id, Instant::now());
+            lock(&self.leader_reported_at).insert(id, sent_at);
         } else {
             lock(&self.leader_reported_at).remove(&id);
         }
@@ -192,9 +194,17 @@ impl Peers {
         lock(&self.peer_fault_at).elapsed()
     }
 
-    /// Whether a peer's latest poll, within `max_age`, reported that another node is the leader.
+    /// Whether a peer's latest poll, sent within `max_age`, reported that another node is the leader.
     pub fn reports_leader(&self, max_age: Duration) -> bool {
         lock(&self.leader_reported_at).values().any(|reported_at| reported_at.elapsed() < max_age)
+    }
+
+    /// Whether a peer's latest poll reported a membership that is later than `index`, and lacks node `id`.
+    pub(in crate::raft) fn reports_removal(&self, id: NodeId, index: u64) -> bool {
+        let results = lock(&self.poll_results);
+        let latest =
+            results.values().filter_map(PeerPollResult::report).max_by_key(|report| report.membership_index);
+        latest.is_some_and(|report| report.membership_index > index && !report.members.contains_key(&id))
     }
 
     /// Whether the peer had this warning when it was last polled.
@@ -255,6 +265,8 @@ pub struct PeerDescription {
     pub quorum_alerts: Vec<String>,
     /// `None` for older versions.
     pub max_registry_bytes: Option<u64>,
+    /// How many empty nodes the peer's configuration needs for a bootstrap; `None` if it may only join.
+    pub bootstrap_quorum: Option<usize>,
     /// How long the response took, not counting a new connection.
     pub round_trip: Duration,
 }
@@ -342,6 +354,7 @@ pub(crate) async fn describe(
         unreachable_leader: response.unreachable_leader,
         quorum_alerts: response.quorum_alerts,
         max_registry_bytes: response.max_registry_bytes,
+        bootstrap_quorum: response.bootstrap_quorum.map(|quorum| quorum as usize),
         round_trip: sent_at.elapsed(),
         http_addr: response.http_addr,
         version: response.version,

@@ -37,6 +37,9 @@ async fn stream_without_requests_times_out_and_frees_its_slot() {
         is_caught_up: true,
         is_behind: false,
         since_leader_contact: silence,
+        follows_leader: true,
+        peer_reports_leader: false,
+        is_removed: false,
     };
     let serving = Arc::new(ServingMonitor::new(move || current));
     let service = XdsService::new(machine, Arc::new(readers), serving, 1, usize::MAX);

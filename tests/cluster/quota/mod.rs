@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use rs_registry_testkit::arbitrary::noise;
 use rs_registry_testkit::{
-    Cluster, Document, MetricSamples, Request, Response, StopOnDrop, TestDir, Timers, applications, run,
-    run_err, run_ok, until,
+    Cluster, Document, MetricSamples, Node, Request, Response, StopOnDrop, TestDir, Timers, applications,
+    run, run_err, run_ok, until,
 };
 use serde_json::{Value, json};
+
+use super::membership::{cluster_command, joining_node, replacement};
 
 const LEASE_SECS: u32 = 3600;
 
@@ -129,6 +131,36 @@ fn largest_node_enforces_the_smallest_quota_even_while_that_node_is_down() {
     cluster.nodes[2].start();
     wait_for_quota(|quota| quota > f64::from(2 << 20));
     assert_eq!(rejected.expect_available(addr).status, 204);
+}
+
+#[test]
+fn full_cluster_admits_only_nodes_with_a_similar_quota() {
+    const TOO_SMALL: &str = "its max_registry_bytes, 1.0 MiB, would become the quota of the whole cluster";
+    let mut cluster = Cluster::start_with(3, &["--max-registry-bytes=4MiB"]);
+    let addr = cluster.addrs()[0];
+    fill(|number| large("RUNAWAY", number).register().expect_available(addr));
+    let with_quota = |mut node: Node, quota: &str| {
+        node.spec.extra_flags.push(format!("--max-registry-bytes={quota}"));
+        node.start();
+        node
+    };
+
+    let waiting = with_quota(joining_node(&cluster, 4, "--join"), "1MiB");
+    waiting.wait_for_log("serving");
+    let member = format!("4={}", waiting.spec.peer);
+    let error = cluster_command(&cluster.nodes[0], &["add-learner", &member]).unwrap_err();
+    assert!(error.contains(TOO_SMALL), "{error}");
+    drop(waiting);
+    with_quota(joining_node(&cluster, 5, "--auto-join"), "1MiB").wait_unready(TOO_SMALL);
+    cluster.nodes[2].kill();
+    with_quota(Node::new(replacement(&cluster, 6, 3)), "1MiB").wait_unready(TOO_SMALL);
+    assert_eq!(Document::new("ORDERS", "orders-1").register().expect_available(addr).status, 204);
+
+    let _similar = with_quota(Node::new(replacement(&cluster, 7, 3)), "4000KiB");
+    until("node 7 has replaced node 3", || {
+        let voters = Request::get("/api/cluster").expect(addr).value()["voters"].clone();
+        (voters == json!([1, 2, 7])).then_some(()).ok_or(voters.to_string())
+    });
 }
 
 #[test]

@@ -28,6 +28,7 @@ fn start_node(issued: &IssuedCert, files: &[(&str, &str)]) -> Cluster {
     for (flag, contents) in files {
         add_file(&mut node.spec, flag, contents);
     }
+    node.spec.extra_flags.push("--insecure".to_owned());
     node.start();
     node.wait_for_log("\"serving\"");
     cluster

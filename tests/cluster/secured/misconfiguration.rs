@@ -202,9 +202,10 @@ fn drift_names_the_node_and_the_setting() {
 }
 
 #[test]
-fn drift_covers_opt_in_settings_but_not_local_ones() {
+fn drift_covers_guarantees_but_not_local_ones() {
     let cluster = Cluster::start_prepared(3, |specs| {
-        let flags = ["--provisional-changes=true", "--bootstrap-requires-all=true", "--max-connections=500"];
+        let flags =
+            ["--provisional-changes=false", "--bootstrap-requires-all=false", "--max-connections=500"];
         specs[..2].iter_mut().for_each(|spec| spec.extra_flags = flags.map(str::to_owned).into());
     });
     until_alerts(&cluster.nodes[0].spec, "config_drift", "both differences are reported", |text| {

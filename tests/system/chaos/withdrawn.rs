@@ -28,8 +28,8 @@ impl FaultTarget {
     }
 }
 
-/// Waits until a node has withdrawn and reports `reason`. Then asserts that it still serves reads, that it
-/// rejects writes, and that the other nodes stay available.
+/// Waits until a node has withdrawn and reports `reason`. Then asserts that it sends its callers to the
+/// other nodes, and that the other nodes stay available.
 pub fn assert_withdrawn(cluster: &Cluster, index: usize, load: &RegistrationLoad, reason: &str) {
     let addr = cluster.addrs()[index];
     wait_until_unready(addr, reason);
@@ -47,8 +47,7 @@ pub fn assert_withdrawn(cluster: &Cluster, index: usize, load: &RegistrationLoad
         |line: &&str| line.contains("\"ERROR\"") && line.contains(reason) && line.contains("rs_registry");
     assert!(log.lines().any(|line| is_reported(&line)), "no error log line contains {reason}: {log}");
 
-    let read = Request::get("/eureka/apps").accept_json().expect(addr);
-    assert_eq!((read.status, read.header("x-registry-known-leader")), (200, Some("false")));
+    Request::get("/eureka/apps").expect_eventually(addr, 503);
     assert_unavailable(&Request::get("/eureka/apps?consistency=linearizable"), addr);
     assert_unavailable(&Document::new("DISK", "refused").register(), addr);
     assert_others_stay_available(cluster, index, load);

@@ -45,8 +45,8 @@ pub(crate) async fn watch(
     let is_single_request = arrival.connection.is_single_request();
     let rejection = if state.serving.is_stopping() {
         Some("this node is shutting down")
-    } else if !state.serving.current().serves(ClientKind::Polling) {
-        Some("this node has no registry data yet")
+    } else if let Some(reason) = state.serving.current().rejection(ClientKind::Polling) {
+        Some(reason)
     } else {
         is_single_request.then_some("max_connections is almost reached")
     };

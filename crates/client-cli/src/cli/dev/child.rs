@@ -62,6 +62,8 @@ pub(crate) fn command(executable: &Path, node: &NodePlan, all: &[NodePlan], data
         .args(["--peer-addr", &node.peer.to_string()])
         .args(["--initial-cluster", &cluster.join(",")])
         .args(["--log-format", "human"])
+        // Waives peer TLS if there is an auth file, and client TLS beyond loopback.
+        .arg("--insecure")
         // The pipe closes no matter how this process exits, which stops the node.
         .arg("--stop-on-stdin-eof")
         .stdin(Stdio::piped())
@@ -70,8 +72,9 @@ pub(crate) fn command(executable: &Path, node: &NodePlan, all: &[NodePlan], data
         // Use a separate process group so that Ctrl-C in a terminal reaches only the supervisor.
         .process_group(0)
         .kill_on_drop(true);
-    if !node.http.ip().is_loopback() {
-        command.arg("--insecure");
+    if all.len() == 1 {
+        // Its layout is fixed, so there is no grown cluster to wait for.
+        command.arg("--bootstrap-requires-all=false");
     }
     command
 }

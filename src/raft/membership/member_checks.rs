@@ -1,0 +1,85 @@
+//! Checks the configurations of the nodes that a membership change affects, which only those nodes can report.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::message::MembershipError;
+use crate::quota::check_new_member_quota;
+use crate::raft::admission::decision::can_split_cluster;
+use crate::raft::consensus::Consensus;
+use crate::raft::peers::{PeerDescription, Peers};
+use crate::raft::types::NodeId;
+
+/// How long a new node may take to respond, and how often it is probed.
+const NODE_START_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+
+impl Consensus {
+    /// Checks that the node is reachable at `peer_addr`. Retries briefly, because it may have just started.
+    pub(super) async fn check_node_reachable(
+        &self,
+        peers: &Peers,
+        node_id: NodeId,
+        peer_addr: &str,
+        remedy: &str,
+    ) -> Result<PeerDescription, MembershipError> {
+        let deadline = Instant::now() + NODE_START_TIMEOUT;
+        loop {
+            match peers.describe_at(node_id, peer_addr).await {
+                Ok(description) => {
+                    let checked = description.formats.check("the cluster", self.machine().format());
+                    checked.map_err(|error| MembershipError::Rejected(format!("node {node_id}: {error}")))?;
+                    return Ok(description);
+                }
+                Err(_) if Instant::now() < deadline => tokio::time::sleep(PROBE_INTERVAL).await,
+                Err(error) => {
+                    return Err(MembershipError::Rejected(format!(
+                        "node {node_id} of this cluster is unreachable at {peer_addr} ({error}); {remedy}"
+                    )));
+                }
+            }
+        }
+    }
+
+    /// Checks that a node can become a learner: it is reachable, and its quota has room for the registry.
+    pub(super) async fn check_new_member(
+        &self,
+        peers: &Peers,
+        node_id: NodeId,
+        peer_addr: &str,
+        remedy: &str,
+    ) -> Result<(), MembershipError> {
+        let description = self.check_node_reachable(peers, node_id, peer_addr, remedy).await?;
+        let Some(quota) = description.max_registry_bytes else { return Ok(()) };
+        let peer_quotas = peers.quotas().into_iter().map(|(_, quota)| quota);
+        let enforced = peer_quotas.fold(self.max_registry_bytes, u64::min);
+        check_new_member_quota(&self.machine().view(), enforced, quota)
+            .map_err(|error| MembershipError::Rejected(format!("node {node_id} cannot join: {error}")))
+    }
+
+    /// Checks that with one more voter, no member could bootstrap a second cluster after a disk loss.
+    ///
+    /// Members that are down are skipped: their configuration is unknown until they start again, and the promotion
+    /// may be their replacement.
+    pub(super) async fn check_member_lists(&self, peers: &Peers) -> Result<(), MembershipError> {
+        let status = self.status();
+        let mut quorums = vec![(status.node_id, self.bootstrap_quorum())];
+        for (id, node) in &status.nodes {
+            if *id != status.node_id && status.is_responsive(*id) {
+                let description = self.check_node_reachable(peers, *id, &node.peer_addr, "try again").await?;
+                quorums.push((*id, description.bootstrap_quorum));
+            }
+        }
+        for (id, quorum) in quorums {
+            if quorum.is_some_and(|quorum| can_split_cluster(quorum, status.voters.len() + 1)) {
+                return Err(MembershipError::Rejected(format!(
+                    "node {id} lists too few members, so it could bootstrap a second cluster after a disk loss. Add \
+                     the members that its initial_cluster lacks to its additional_members, as `init` and the Helm \
+                     chart do for you. Then restart node {id}, and try again"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
