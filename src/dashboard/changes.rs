@@ -327,7 +327,7 @@ fn row(event: &Event) -> ChangeRow {
         application_count: usize::from(!event.app.is_empty()),
         applications: Vec::new(),
         who: non_empty(&event.who),
-        reason: non_empty(&redact_text(&event.reason)),
+        reason: non_empty(&event.reason),
         repeats: repeats.map(|repeats| repeats.count),
         last_heartbeat_ms: event.last_heartbeat_ms,
         until_ms: event.until_ms,
@@ -365,9 +365,8 @@ pub(super) fn api_diff(diff: &InstanceDiff) -> api::InstanceDiff {
     let fields = diff.fields.iter().cloned().map(|field| FieldDiff {
         name: field.name,
         is_metadata: field.is_metadata,
-        // Earlier versions stored values with fewer redactions.
-        old: field.old.map(|value| redact_text(&value).into_owned()),
-        new: field.new.map(|value| redact_text(&value).into_owned()),
+        old: field.old,
+        new: field.new,
     });
     api::InstanceDiff {
         status: non_empty(&diff.old_status).zip(non_empty(&diff.new_status)),

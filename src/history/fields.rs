@@ -1,8 +1,12 @@
-//! Field-level diffs between two instance documents.
+//! Field-level diffs between two instance documents, and the redaction of stored text.
 
-use rs_registry_core::registry::{EncodedInstance, Instance, Port, Registration, redact_value};
+use std::borrow::Cow;
 
-use super::message::FieldChange;
+use rs_registry_core::registry::{
+    EncodedInstance, Instance, Port, Registration, redact_prefix, redact_text, redact_value,
+};
+
+use super::message::{Event, FieldChange};
 
 /// Maximum number of changed fields recorded per event.
 const MAX_CHANGED_FIELDS: usize = 8;
@@ -38,6 +42,21 @@ pub(crate) fn truncate(text: &str) -> String {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.into(),
     }
+}
+
+/// Events outlive the version that stored them, so reads apply the current redaction again.
+pub(super) fn redact_stored(mut event: Event) -> Event {
+    let fields = event.diff.iter_mut().flat_map(|diff| &mut diff.fields);
+    let values = fields.flat_map(|field| [&mut field.old, &mut field.new]).flatten();
+    let summary = event.alert.as_mut().map(|alert| &mut alert.summary);
+    for text in values.chain(summary).chain([&mut event.reason, &mut event.version, &mut event.zone]) {
+        if let Some(prefix) = text.strip_suffix('…') {
+            *text = format!("{}…", redact_prefix(prefix));
+        } else if let Cow::Owned(redacted) = redact_text(text) {
+            *text = redacted;
+        }
+    }
+    event
 }
 
 fn fields(instance: &Instance) -> [(&'static str, Option<String>); 9] {

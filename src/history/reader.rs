@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use rs_registry_support::runtime::lock;
 
 use super::collapse::WINDOW_MS;
+use super::fields::redact_stored;
 use super::message::{Checkpoint, Event, EventKind, Gap, Segment};
 use super::segment::scan;
 use super::store::newest_checkpoint;
@@ -102,7 +103,7 @@ impl HistoryReader {
         gaps
     }
 
-    /// Visits the events in `range` in reverse log order.
+    /// Visits the events in `range` in reverse log order, with secrets redacted.
     pub(crate) fn read(&mut self, range: EventRange<'_>, mut visit: impl FnMut(Event) -> ControlFlow<()>) {
         let range = EventRange { since_ms: range.since_ms.max(self.since_ms), ..range };
         let contents = self.contents.clone();
@@ -129,7 +130,7 @@ impl HistoryReader {
             }
             events.sort_by_key(|event| event.seq);
             while let Some(event) = events.pop_if(|event| event.seq >= segment.first_seq) {
-                if visit(event).is_break() {
+                if visit(redact_stored(event)).is_break() {
                     return;
                 }
             }
@@ -138,7 +139,7 @@ impl HistoryReader {
             }
         }
         events.sort_by_key(|event| event.seq);
-        let _ = events.into_iter().rev().try_for_each(visit);
+        let _ = events.into_iter().rev().map(redact_stored).try_for_each(visit);
     }
 
     /// The new start of the history, if the writer has evicted `segment` since this reader was created. It deletes a

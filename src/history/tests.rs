@@ -14,7 +14,7 @@ use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 use tempfile::TempDir;
 
 use super::collapse::{DAY_MS, WINDOW_MS};
-use super::message::{Event, EventKind, InstanceCounts};
+use super::message::{Event, EventKind, FieldChange, InstanceCounts, InstanceDiff};
 use super::store::Store;
 use super::*;
 use crate::state_machine::{EntryContent, LogPosition, StateMachine, StateObserver};
@@ -288,6 +288,36 @@ fn reader(store: &Store, settings: &HistorySettings) -> HistoryReader {
     let contents = store.contents();
     let now_ms = contents.at_ms;
     HistoryReader::new(settings, contents.into(), None, now_ms, Arc::default())
+}
+
+#[test]
+fn secrets_in_stored_events_are_redacted_on_read() {
+    let event = |text: &str| {
+        let value = Some(text.to_owned());
+        let field = FieldChange { name: "db".to_owned(), is_metadata: true, old: value.clone(), new: value };
+        let diff = Some(InstanceDiff { fields: vec![field], ..InstanceDiff::default() });
+        let kind = EventKind::Metadata.into();
+        Event {
+            seq: 1 << ORDINAL_BITS,
+            at_ms: EPOCH_MS,
+            kind,
+            reason: text.to_owned(),
+            diff,
+            ..Event::default()
+        }
+    };
+    for (stored, expected) in [
+        (r#"{"password":"hunter2"}"#, r#"{"password":"******"}"#),
+        ("app:hunter2@tcp(db)/orders", "******@tcp(db)/orders"),
+        ("postgres://******@un/ter2@db", "postgres://******@db"),
+        ("postgres://app:hun/te…", "postgres://******…"),
+        ("https://orders:8443/a/long/pa…", "https://orders:8443/a/long/pa…"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let settings = settings(dir.path(), MIB);
+        let log = TestLog(vec![(AppliedPosition { index: 1, at_ms: EPOCH_MS }, vec![event(stored)])]);
+        assert_eq!(read(&mut reader(&log.store(&settings), &settings), EventRange::ALL), [event(expected)]);
+    }
 }
 
 #[test]

@@ -224,9 +224,9 @@ fn tls_socket_match() -> TransportSocketMatch {
     }
 }
 
-pub(crate) fn string_struct<'t>(pairs: impl IntoIterator<Item = (&'t str, &'t str)>) -> Struct {
-    let text = |(name, text): (&str, &str)| (name.to_owned(), Value { string_value: text.to_owned() });
-    Struct { fields: pairs.into_iter().map(text).collect() }
+pub(crate) fn string_struct<'t>(pairs: impl IntoIterator<Item = (&'t str, impl Into<String>)>) -> Struct {
+    let fields = pairs.into_iter().map(|(name, text)| (name.to_owned(), Value { string_value: text.into() }));
+    Struct { fields: fields.collect() }
 }
 
 const CONNECTION_MANAGER_TYPE_URL: &str =

@@ -9,7 +9,7 @@ use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 
 use prost::Message;
-use rs_registry_core::registry::{EncodedInstance, Endpoint, Host, Registration, Status};
+use rs_registry_core::registry::{EncodedInstance, Endpoint, Host, Registration, Status, redact_value};
 
 use super::clusters::{TLS_KEY, VERSION_KEY, string_struct};
 use super::message::lb_endpoint::HealthStatus;
@@ -189,9 +189,8 @@ fn eligible_instances<'r>(
     (eligible_instances, skipped)
 }
 
-/// Returns the endpoint metadata for subset routing: the instance's metadata and zone. Keys that contain a
-/// dot are skipped, because they are application settings and may be secret, like Spring Boot Admin's
-/// `user.password`.
+/// Returns the endpoint metadata for subset routing: the instance's metadata and zone, with secrets
+/// redacted. Keys that contain a dot are skipped, because they are application settings.
 fn metadata(instance: &EligibleInstance<'_>) -> Metadata {
     let EligibleInstance { document, has_tls, .. } = *instance;
     let is_subset_key = |(name, value): &(&str, &str)| {
@@ -200,8 +199,8 @@ fn metadata(instance: &EligibleInstance<'_>) -> Metadata {
     let pairs = document.metadata().map(|(name, value)| (name, value.trim()));
     let zone = document.zone().map(|zone| ("zone", zone));
     let version = document.version().map(|version| (VERSION_KEY, version));
-    let lb_metadata =
-        string_struct(pairs.filter(is_subset_key).take(MAX_METADATA_ENTRIES).chain(zone).chain(version));
+    let pairs = pairs.filter(is_subset_key).take(MAX_METADATA_ENTRIES).chain(zone).chain(version);
+    let lb_metadata = string_struct(pairs.map(|(name, value)| (name, redact_value(name, value))));
     let in_namespace = |filter: &str, metadata| (filter.to_owned(), metadata);
     let mut filter_metadata = BTreeMap::new();
     filter_metadata.extend((!lb_metadata.fields.is_empty()).then(|| in_namespace(LB_NAMESPACE, lb_metadata)));

@@ -1,5 +1,5 @@
 //! `GET /api/prometheus`: instances as targets for Prometheus `http_sd_configs`. The labels match those of
-//! `eureka_sd_configs`, so existing relabeling rules keep working.
+//! `eureka_sd_configs`, so existing relabeling rules keep working. Secrets are redacted.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -99,7 +99,7 @@ impl TargetEncoder {
 }
 
 fn group(app: &AppName, id: &InstanceId, registration: &Registration) -> TargetGroup {
-    let instance = registration.instance.decode();
+    let instance = registration.instance.decode().redacted();
     let mut labels = BTreeMap::from([
         ("instance".to_owned(), id.to_string()),
         ("__meta_eureka_app_name".to_owned(), app.to_string()),

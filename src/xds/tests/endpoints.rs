@@ -116,6 +116,23 @@ fn envoy_gets_metadata_for_subset_routing() {
 }
 
 #[test]
+fn secrets_in_subset_metadata_are_redacted() {
+    let entries = [
+        ("password", "hunter2", "******"),
+        ("db", r#"{"password":"hunter2"}"#, r#"{"password":"******"}"#),
+        ("dsn", "app:hunter2@tcp(db)/orders", "******@tcp(db)/orders"),
+        ("owner", "ann@example.com", "ann@example.com"),
+        ("version", "orders:2.0@canary", "orders:2.0@canary"),
+    ];
+    for (name, value, expected) in entries {
+        let view = view(&[XdsTestInstance::new("1", "10.0.0.1").with(name, value)]);
+        let endpoint = assignment(&view, &client("", false), "a").endpoints[0].lb_endpoints[0].clone();
+        let fields = &endpoint.metadata.expect("metadata").filter_metadata["envoy.lb"].fields;
+        assert_eq!(fields[name].string_value, expected);
+    }
+}
+
+#[test]
 fn version_and_zone_are_exempt_from_the_metadata_limits() {
     let filler = (0..40).map(|number| &*format!("key{number}").leak());
     let sample = filler.fold(XdsTestInstance::new("1", "10.0.0.1"), |sample, key| sample.with(key, "x"));

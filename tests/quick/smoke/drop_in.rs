@@ -113,9 +113,11 @@ fn secrets_in_metadata_appear_only_in_registry_reads() {
     let addr = cluster.addrs()[0];
     let document = |id: &str, secret: &str| {
         let health = format!("http://ops:{secret}@host/health");
-        Document::new("ORDERS", id)
-            .set("metadata", json!({"user.password": secret}))
-            .set("healthCheckUrl", json!(health))
+        let metadata = json!({
+            "user.password": secret, "db": {"password": secret}, "dsn": format!("app:{secret}@tcp(db)/orders"),
+            "queue": format!("amqp://app:a/{secret}@mq"), "docs": format!("http://wiki:8080/@{}", &secret[6..]),
+        });
+        Document::new("ORDERS", id).set("metadata", metadata).set("healthCheckUrl", json!(health))
     };
     for (id, secret) in [("a", "hunter1"), ("b", "hunter1"), ("c", "hunter1"), ("a", "hunter2")] {
         assert_eq!(document(id, secret).register().expect_available(addr).status, 204);
@@ -124,9 +126,13 @@ fn secrets_in_metadata_appear_only_in_registry_reads() {
         Request::put("/eureka/apps/ORDERS/a/metadata?api-token=hunter3").expect_available(addr).status,
         200
     );
-    assert!(Request::get("/eureka/apps/ORDERS/a").expect(addr).text().contains("hunter2"));
-    for path in ["/api/changes", "/api/instances/ORDERS/a", "/api/applications/ORDERS"] {
-        let body = Request::get(path).expect(addr).text();
+    for path in ["/eureka/apps/ORDERS/a", "/api/watch"] {
+        let body = Request::get(path).expect_available(addr).text();
+        assert!(body.contains("app:hunter2@tcp(db)") && !body.contains("******"), "{path}: {body}");
+    }
+    for path in ["/api/changes", "/api/instances/ORDERS/a", "/api/applications/ORDERS", "/api/prometheus"] {
+        let body = Request::get(path).expect_available(addr).text();
+        assert!(body.contains("http://wiki:8080/@2"), "{path}: {body}");
         assert!(body.contains("******") && !body.contains("hunter"), "{path}: {body}");
     }
     assert_eq!(Request::get("/api/instances?q=hunter").expect(addr).value()["matched"], 0);

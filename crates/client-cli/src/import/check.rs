@@ -188,7 +188,7 @@ fn secret_metadata(instance: &Instance) -> Option<Finding> {
     (!names.is_empty()).then(|| {
         Finding::note(
             format!(
-                "secrets in metadata ({}) are redacted in logs, the dashboard and webhooks",
+                "secrets in metadata ({}) are redacted in logs, the dashboard, webhooks, Prometheus targets and xDS",
                 abbreviate(names.iter())
             ),
             "Registry reads still return them, as on Eureka, so require authentication for reads.",

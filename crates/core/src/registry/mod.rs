@@ -87,7 +87,7 @@ pub use preview::InstanceOverrides;
 pub use probe::{
     PortStatus, ProbeEvidence, ProbeResult, ProbeResults, ProbeStreak, TIMED_OUT_AFTER_FAILURES, WitnessCount,
 };
-pub use secrets::{REDACTED, redact_text, redact_value};
+pub use secrets::{REDACTED, redact_prefix, redact_text, redact_value};
 pub use self_preservation::{
     OverdueStats, PreservationScope, ScopeCounts, SelfPreservation, SelfPreservationSettings,
 };
