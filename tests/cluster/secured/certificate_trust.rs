@@ -76,16 +76,14 @@ fn self_signed_client_cannot_issue_another_identity() {
 }
 
 #[test]
-fn client_that_is_a_trusted_ca_is_logged_once() {
+fn client_that_is_a_trusted_ca_is_rejected_and_logged_once() {
     let server_ca = TestCa::new();
     let reports = TestCa::self_signed("reports", CaMarking::True);
     let cluster = start_with_client_cas(&server_ca, &reports.pem());
     let node = &cluster.nodes[0];
     for _ in 0..3 {
-        assert_eq!(
-            whoami(node.spec.http, &presenting(&reports.own_cert(), &server_ca)),
-            "certificate reports read"
-        );
+        let outcome = whoami(node.spec.http, &presenting(&reports.own_cert(), &server_ca));
+        assert!(outcome.starts_with("401 rejected; the client certificate has the key of a CA"), "{outcome}");
     }
     assert_eq!(
         whoami(node.spec.http, &presenting(&reports.issue("orders"), &server_ca)),

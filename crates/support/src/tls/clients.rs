@@ -26,6 +26,8 @@ use crate::runtime::lock;
 
 const CA_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 const MAX_LOGGED_NAME_CHARS: usize = 256;
+const TRUSTED_CA_PROBLEM: &str = "has the key of a CA in tls_client_ca_file, so its owner can issue any identity; \
+    reissue it with basicConstraints=CA:false, and remove the CA certificate from that file";
 
 static CA_WARNING_THROTTLE: Mutex<DistinctLogThrottle> =
     Mutex::new(DistinctLogThrottle::new(CA_WARNING_INTERVAL));
@@ -47,7 +49,8 @@ impl ClientCa {
         CaVerifier::parse(file, contents).map(Self)
     }
 
-    /// Logs a warning if the client holds the key of a trusted CA. Call it after the handshake has proven that.
+    /// Logs a warning if the client holds the key of a trusted CA, even if its requests use a password instead. Call it after
+    /// the handshake has proven that.
     pub fn warn_if_ca(&self, leaf: &CertificateDer<'_>, from: SocketAddr) {
         if !self.0.has_ca_key(leaf) {
             return;
@@ -67,6 +70,11 @@ impl ClientCa {
     /// The error completes the sentence "the client certificate …".
     pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<VerifiedCertificate, String> {
         let (leaf, intermediates) = chain.split_first().ok_or("is missing")?;
+        // A listed CA looks the same whether it belongs to the operator or to a client. Only its use as a client's own
+        // certificate shows the difference.
+        if self.0.has_ca_key(leaf) {
+            return Err(TRUSTED_CA_PROBLEM.to_owned());
+        }
         let now = UnixTime::now();
         self.0.verify_client_cert(leaf, intermediates, now).map_err(describe)?;
         let names = CertificateFields::parse(leaf).and_then(|fields| fields.names());

@@ -4,6 +4,7 @@
 //! - Only a CA can issue certificates. webpki ignores the constraints of a trust anchor, so the owner of any listed
 //!   certificate could issue any name.
 //! - A certificate that is itself in the file is accepted, even if it is marked as a CA, as `openssl req -x509` does.
+//!   The client port adds its own check, which rejects such a CA as a client's identity.
 //! - A path must not lead through an excluded CA. That keeps client certificates off the peer port.
 
 use std::io;
