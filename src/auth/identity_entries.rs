@@ -122,6 +122,15 @@ impl GrantEntry {
     }
 }
 
+/// A file without a usable key is a revocation. It loads at startup too, so that the node can still restart.
+fn load_keys_file(file: &Path, contents: &[u8]) -> anyhow::Result<KeySet> {
+    let keys = KeySet::parse(&decode(contents)?)?;
+    if let Err(error) = keys.check_usable() {
+        tracing::warn!(%error, file = %file.display(), "keys file has no usable key");
+    }
+    Ok(keys)
+}
+
 impl IssuerEntry {
     /// Relative paths start at `dir`.
     pub(super) fn load(self, dir: &Path, is_enforced: bool) -> anyhow::Result<Issuer> {
@@ -137,7 +146,8 @@ impl IssuerEntry {
                 bail!("keys_file replaces keys_url and token_file; remove it or them")
             }
             Some(file) => {
-                let load = |contents: &[Vec<u8>]| KeySet::parse(&decode(&contents.concat())?);
+                let path = file.clone();
+                let load = move |contents: &[Vec<u8>]| load_keys_file(&path, &contents.concat());
                 KeySource::File(
                     Reloading::new("keys file", vec![file], MAX_FILE_BYTES, load).context("keys_file")?,
                 )

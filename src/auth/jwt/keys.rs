@@ -7,7 +7,7 @@ use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{Jwk, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Header};
 use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
-use serde::Deserialize;
+use serde_json::Value;
 
 /// A token without a key ID is tried with every key.
 const MAX_KEYS: usize = 100;
@@ -20,7 +20,7 @@ pub(in crate::auth) struct KeySet {
 }
 
 /// The error completes the sentence "the key was skipped because …".
-fn parse_key(key: serde_json::Value) -> Result<(Jwk, DecodingKey), &'static str> {
+fn parse_key(key: Value) -> Result<(Jwk, DecodingKey), &'static str> {
     const UNSUPPORTED: &str = "it is malformed, or not an RSA, P-256, P-384 or Ed25519 key";
     if key["crv"] == "P-521" {
         return Err(UNSUPPORTED);
@@ -44,32 +44,36 @@ fn parse_key(key: serde_json::Value) -> Result<(Jwk, DecodingKey), &'static str>
 }
 
 impl KeySet {
-    /// Parses a JWKS document, and skips the keys that cannot verify signatures.
+    /// Parses a JWKS document, and skips the keys that cannot verify signatures. The result may have no usable key,
+    /// because that is how an issuer revokes its last one.
     pub(in crate::auth) fn parse(json: &str) -> anyhow::Result<Self> {
-        #[derive(Deserialize)]
-        struct Document {
-            keys: Vec<serde_json::Value>,
-        }
+        const MALFORMED: &str = "not a JWKS document with a list of keys";
         // This fails only if it is already installed.
         PROVIDER.install_default().ok();
         // The parser's error could quote a private key.
-        let document: Document =
-            serde_json::from_str(json).ok().context("not a JWKS document with a list of keys")?;
+        let document: Value = serde_json::from_str(json).ok().context(MALFORMED)?;
+        let entries = document["keys"].as_array().context(MALFORMED)?;
+        ensure!(entries.is_empty() || entries.iter().any(|key| key["kty"].is_string()), MALFORMED);
         let mut keys = Self { usable: Vec::new(), skipped: Vec::new() };
-        for key in document.keys {
-            let id = key["kid"].as_str().map(str::to_owned);
-            match parse_key(key) {
+        for key in entries {
+            match parse_key(key.clone()) {
                 Ok(usable) => keys.usable.push(usable),
-                Err(reason) => keys.skipped.push((id, reason)),
+                Err(reason) => keys.skipped.push((key["kid"].as_str().map(str::to_owned), reason)),
             }
         }
-        let skipped = keys.skipped.first().map(|(_, reason)| format!("; a key was skipped because {reason}"));
+        ensure!(keys.usable.len() <= MAX_KEYS, "expected at most {MAX_KEYS} signing keys");
+        Ok(keys)
+    }
+
+    /// Fails if no token can be valid.
+    pub(in crate::auth) fn check_usable(&self) -> anyhow::Result<()> {
+        let skipped = self.skipped.first().map(|(_, reason)| format!("; a key was skipped because {reason}"));
         ensure!(
-            (1..=MAX_KEYS).contains(&keys.usable.len()),
-            "expected 1 to {MAX_KEYS} RSA, EC or Ed25519 signing keys{}",
+            !self.usable.is_empty(),
+            "the key set has no usable key, which revokes all earlier ones; publish an RSA, EC or Ed25519 signing key{}",
             skipped.unwrap_or_default()
         );
-        Ok(keys)
+        Ok(())
     }
 
     /// Why the key that a token names was skipped, if it was.

@@ -1,5 +1,5 @@
 //! Fetches an issuer's discovery document and keys in the background, and caches them on disk. Requests only ever read
-//! the cached keys, so they work while the provider is down.
+//! the cached keys, so they work while the provider is down. Every well-formed key set replaces them, even an empty one.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -105,7 +105,7 @@ impl Provider {
         self.state.borrow().loaded.as_ref().map(|(_, keys)| keys.clone())
     }
 
-    /// `None` while the provider is unreachable.
+    /// `None` while the provider is unreachable or has no usable key.
     pub(in crate::auth) fn discovery(&self) -> Option<Discovery> {
         let state = self.state.borrow();
         state.loaded.as_ref().filter(|_| !state.is_failing).map(|(documents, _)| documents.discovery.clone())
@@ -138,18 +138,24 @@ impl Provider {
         loop {
             let result =
                 self.fetch().await.and_then(|documents| self.load(documents.clone()).map(|()| documents));
-            self.report(result.as_ref().err(), &metrics);
+            let usable = self.keys().map_or(Ok(()), |keys| keys.check_usable());
+            self.report(result.as_ref().err().or(usable.as_ref().err()), &metrics);
             if let Some(documents) = result.as_ref().ok().filter(|it| stored.as_ref() != Some(*it)) {
                 let (path, contents) = (file.clone(), documents.clone());
                 match blocking(move || store(&path, &contents)).await.flatten() {
                     Ok(()) => stored = Some(documents.clone()),
                     Err(error) => {
-                        tracing::warn!(%error, file = %file.display(), "failed to cache the issuer's keys")
+                        tracing::warn!(%error, file = %file.display(), "failed to cache the issuer's keys");
+                        if usable.is_err() {
+                            // A restart must not load the revoked keys. Deleting works even on a full disk.
+                            let path = file.clone();
+                            drop(blocking(move || fs::remove_file(path)).await);
+                        }
                     }
                 }
             }
             sleep(MIN_REFRESH_INTERVAL).await;
-            if result.is_ok() {
+            if result.is_ok() && usable.is_ok() {
                 let remaining = REFRESH_INTERVAL.saturating_sub(MIN_REFRESH_INTERVAL);
                 let _ = timeout(remaining, self.refresh_requested.notified()).await;
             }
@@ -230,8 +236,8 @@ impl Provider {
         self.state.send_modify(|state| {
             (state.refreshed, state.is_failing) = (Some(Instant::now()), error.is_some())
         });
-        let effect =
-            if self.keys().is_some() { "tokens with cached keys still work" } else { "no token works" };
+        let has_usable_key = self.keys().is_some_and(|keys| keys.check_usable().is_ok());
+        let effect = if has_usable_key { "tokens with cached keys still work" } else { "no token works" };
         let warning = error.map(|error| format!("cannot refresh the keys of {issuer}: {error}; {effect}"));
         metrics.warnings.set(WarningKind::IdentityProvider, issuer, warning);
     }

@@ -147,6 +147,20 @@ async fn a_cached_token_ends_with_its_lifetime_or_its_key() {
     wait_for(&lasting, "a key that this node does not have").await;
 }
 
+#[test]
+fn only_a_well_formed_key_set_can_be_empty() {
+    for json in
+        [r#"{"keys": []}"#, r#"{"keys": [{"kty": "oct", "k": "YQ"}]}"#, r#"{"keys": [{"kty": "AKP"}]}"#]
+    {
+        assert!(KeySet::parse(json).expect(json).check_usable().is_err(), "{json}");
+    }
+    for json in
+        ["", "{}", "[[]]", "<html>", r#"{"keys": ["#, r#"{"keys": null}"#, r#"{"keys": ["error", {}]}"#]
+    {
+        assert!(KeySet::parse(json).is_err(), "{json}");
+    }
+}
+
 #[tokio::test]
 async fn tokens_from_the_auth_file_still_work() {
     let grpc = GrpcToken::new("grpc").unwrap();

@@ -353,6 +353,66 @@ fn keys_rotate_and_outlast_a_provider_outage() {
     until_starts_with("false", has_alert);
 }
 
+#[test]
+fn key_set_without_a_usable_key_revokes_tokens_across_restarts() {
+    let provider = MockProvider::start();
+    let issuer = TestIssuer::new(&provider.url);
+    let publish = |jwks: Value| *provider.jwks.lock().unwrap() = jwks;
+    publish(issuer.jwks());
+    let mut cluster = configure(|_| issuer.auth_entry_with(""));
+    cluster.start_nodes();
+    let (addr, admin) = (cluster.addrs()[0], cluster.nodes[0].spec.credentials.clone());
+    let token = bearer(&issuer.token(json!({})));
+    let cache_dir = cluster.nodes[0].spec.data_dir.join("issuers");
+    let is_key_cached = || {
+        let files = fs::read_dir(&cache_dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        let mut caches = files.filter(|path| path.extension().is_some_and(|extension| extension == "json"));
+        caches
+            .any(|path| fs::read_to_string(path).is_ok_and(|text| text.contains(&issuer.key_id)))
+            .to_string()
+    };
+    let until_alert = |text: &str| {
+        until(text, || {
+            let alerts = Request::get("/api/alerts").with(&admin).expect(addr).text();
+            alerts.contains(text).then_some(()).ok_or(alerts)
+        });
+    };
+    until_starts_with("true", is_key_cached);
+
+    publish(json!({"error": "try again"}));
+    cluster.nodes[0].restart();
+    until_alert("tokens with cached keys still work");
+    assert_eq!(whoami(addr, &token), "jwt ann@example.org write");
+
+    publish(json!({"keys": []}));
+    until_starts_with("401 rejected; the token is signed with a key", || whoami(addr, &token));
+    until_alert("has no usable key");
+    until_starts_with("false", is_key_cached);
+
+    publish(Value::Null);
+    cluster.nodes[0].restart();
+    until_alert("no token works");
+    assert!(whoami(addr, &token).starts_with("401 rejected"));
+
+    publish(issuer.jwks());
+    until_starts_with("jwt", || whoami(addr, &token));
+}
+
+#[test]
+fn keys_file_without_a_usable_key_revokes_tokens() {
+    let issuer = TestIssuer::new("https://sso.example");
+    let mut cluster = configure(|cluster| issuer.auth_entry(&cluster.scratch("")));
+    cluster.start_nodes();
+    let (addr, token) = (cluster.addrs()[0], bearer(&issuer.token(json!({}))));
+    assert_eq!(whoami(addr, &token), "jwt ann@example.org write");
+
+    fs::write(cluster.scratch("jwks.json"), r#"{"keys": []}"#).unwrap();
+    until_starts_with("401 rejected", || whoami(addr, &token));
+    cluster.nodes[0].wait_for_log("keys file has no usable key");
+    cluster.nodes[0].restart();
+    assert!(whoami(addr, &token).starts_with("401 rejected"));
+}
+
 /// The `Cookie` header that a browser sends after this response.
 fn cookies(response: &Response) -> String {
     let headers = response.headers().iter().filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
