@@ -7,11 +7,7 @@ x-settings: &settings
   RS_REGISTRY_HTTP_ADDR: "[::]:8761"
   RS_REGISTRY_PEER_LISTEN_ADDR: 0.0.0.0:9761
   RS_REGISTRY_INITIAL_CLUSTER: 1=node1:9761,2=node2:9761,3=node3:9761
-  # Two nodes that lose their volumes wait for the third, instead of starting an empty registry.
-  RS_REGISTRY_BOOTSTRAP_REQUIRES_ALL: "true"
   RS_REGISTRY_INSECURE: "true"
-  # Without a quorum, a node still shows its callers the instances that start and stop.
-  RS_REGISTRY_PROVISIONAL_CHANGES: "true"
   # Remove a crashed instance in seconds, instead of when its lease expires. See docs/operate/probes.md.
   RS_REGISTRY_PROBE_NETWORKS: private
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 INIT_TEMPLATE = tomllib.loads(Path("deploy/systemd/node.toml").read_text())
 # The settings from `init` that affect callers. Probes cannot leave the network namespace of run.sh.
-INIT = {key: INIT_TEMPLATE[key] for key in ("provisional_changes", "probe_networks")}
+INIT = {"probe_networks": INIT_TEMPLATE["probe_networks"]}
 TUNED_EUREKA: dict[str, object] = {
     "eureka.server.use-read-only-response-cache": False,
     "eureka.server.eviction-interval-timer-in-ms": 1000,
@@ -42,7 +42,6 @@ TARGETS = {
     "tuned-eureka": Target(is_eureka=True, settings=TUNED_EUREKA),
     "default": Target(),
     "translated": Target(is_translated=True),
-    "no-probes": Target(settings={**INIT, "probe_networks": []}),
     "init": Target(settings=INIT),
     "eureka-recommended": Target(is_eureka=True, client_properties=RECOMMENDED_CLIENTS),
     "tuned-eureka-recommended": Target(is_eureka=True, settings=TUNED_EUREKA, client_properties=RECOMMENDED_CLIENTS),

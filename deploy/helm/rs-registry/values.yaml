@@ -27,11 +27,9 @@ clusterDomain: cluster.local
 # An IP address. Use "::" in IPv6-only clusters.
 listenHost: 0.0.0.0
 # Additional configuration file settings, such as {max_connections: 20000}. See docs/reference/configuration.md.
-# A new cluster gets provisional_changes: true, so that a pod without a quorum still shows its callers the instances that
-# start and stop. An upgrade keeps the cluster's value unless you set it here.
 settings: {}
 # Probe silent instances in these networks, and remove those that are dead; [] for none. See docs/operate/probes.md.
-# The default is [private] for a release that was first installed with authentication and chart 0.9 or later, and [] otherwise.
+# The default is [private] with authentication, and [] without.
 probeNetworks: null
 # Eureka servers to replicate to, such as {url: "https://user@eureka-1.internal:8761/eureka/"}, or {urls: [...]} for
 # the nodes of one remote site. An entry can name Secrets: passwordSecret (key "password", read at startup), tokenSecret

@@ -55,6 +55,20 @@ fn existing_cluster_gets_probes_only_on_request() {
 }
 
 #[test]
+fn existing_cluster_keeps_settings_that_repeat_a_default() {
+    let workspace = Workspace::with_cluster();
+    let settings = "provisional_changes = true\nbootstrap_requires_all = true\n";
+    for file in ["a/node.toml", "b/node.toml", "c/node.toml"] {
+        fs::write(workspace.path(file), settings.to_owned() + &workspace.read(file)).unwrap();
+    }
+    workspace.ok("$RS_REGISTRY init; $RS_REGISTRY init --add d");
+    for file in ["a/node.toml", "d/node.toml"] {
+        assert!(workspace.read(file).starts_with(settings), "{file}");
+        workspace.ok(&format!("$RS_REGISTRY config check --settings-only --config {file}"));
+    }
+}
+
+#[test]
 fn network_without_a_prefix_length_gets_a_warning() {
     let workspace = Workspace::new();
     fs::write(workspace.path("node.toml"), "probe_networks = ['private', '10.0.0.0']").unwrap();

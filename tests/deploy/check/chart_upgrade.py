@@ -54,18 +54,16 @@ def upgrade_error(chart: Chart, release: Object, pods: list[Object], values: Obj
     return ""
 
 
-def check_provisional_changes(chart: Chart) -> None:
-    def setting(resources: Any) -> bool:
-        return bool(tomllib.loads(node_configs(resources, NAME)[f"{NAME}-1.toml"]).get("provisional_changes"))
-
-    new = chart.render(INSECURE)
-    disabled = chart.render({**INSECURE, "settings": {"provisional_changes": False}})
-    same("provisional changes after installing", [setting(new), setting(disabled)], [True, False])
-    for installed in (new, disabled):
-        upgraded = render_upgrade(chart, live_objects(installed), {})
-        same("provisional changes after upgrading", setting(upgraded), setting(installed))
-    enabled = render_upgrade(chart, live_objects(disabled), {"settings": {"provisional_changes": True}})
-    same("provisional changes after enabling them", setting(enabled), True)
+def check_settings_ignore_the_live_release(chart: Chart) -> None:
+    secured = {**SECURED, "insecure": False}
+    disabled = {"probeNetworks": [], "settings": {"provisional_changes": False}}
+    for installed in (INSECURE, secured, {**secured, **disabled}):
+        live = live_objects(chart.render(installed))
+        for values in (INSECURE, secured, {**secured, **disabled}):
+            upgraded = node_configs(render_upgrade(chart, live, values), NAME)
+            same(f"upgrade from {installed} to {values}", upgraded, node_configs(chart.render(values), NAME))
+    config = tomllib.loads(node_configs(chart.render(disabled), NAME)[f"{NAME}-1.toml"])
+    same("provisional changes after disabling them", config["provisional_changes"], False)
 
 
 def check_probes(chart: Chart) -> None:
@@ -84,25 +82,6 @@ def check_probes(chart: Chart) -> None:
     ]
     for values, expected in installs:
         same(f"probes after installing with {values}", networks(chart.render(values)), expected)
-
-    secured = {**SECURED, "insecure": False}
-    new = live_objects(chart.render(secured))
-    older = live_objects(chart.render({**secured, "probeNetworks": []}))
-    del older["Service"][f"{NAME}-peers"]["metadata"]["annotations"]
-    upgrades: dict[str, tuple[Object, Object, list[str]]] = {
-        "new release": (new, secured, private),
-        "new release without its StatefulSet": ({**new, "StatefulSet": {}}, secured, private),
-        "disabling probes": (new, {**secured, "probeNetworks": []}, []),
-        "disabling authentication": (new, INSECURE, []),
-        "older release": (older, secured, []),
-        "older release without its StatefulSet": ({**older, "StatefulSet": {}}, secured, []),
-        "enabling probes": (older, {**secured, "probeNetworks": other}, other),
-        "enabling authentication": (live_objects(chart.render(INSECURE)), secured, []),
-    }
-    for case, (live, values, expected) in upgrades.items():
-        first = render_upgrade(chart, live, values)
-        second = render_upgrade(chart, live_objects(first), values)
-        same(f"probes after two upgrades ({case})", [networks(first), networks(second)], [expected, expected])
 
 
 def check_previous_configs(chart: Chart) -> None:
@@ -278,7 +257,7 @@ def check_anti_affinity(chart: Chart) -> None:
 def main(helm: str) -> None:
     chart = Chart(helm, DEPLOY / "helm" / "rs-registry")
     check_guard(chart)
-    check_provisional_changes(chart)
+    check_settings_ignore_the_live_release(chart)
     check_probes(chart)
     check_previous_configs(chart)
     check_hook(chart)

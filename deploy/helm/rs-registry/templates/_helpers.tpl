@@ -195,9 +195,6 @@ auth_file = "/etc/rs-registry/auth/auth.toml"
 dns_addr = "{{ $host }}:8600"
 {{- end }}
 {{- $settings := deepCopy (.Values.settings | default dict) }}
-{{- if and (not (hasKey $settings "provisional_changes")) (include "rs-registry.defaultsToProvisional" .) }}
-{{- $_ := set $settings "provisional_changes" true }}
-{{- end }}
 {{- with include "rs-registry.probeNetworks" . | fromJsonArray }}
 {{- $_ := set $settings "probe_networks" . }}
 {{- end }}
@@ -208,35 +205,13 @@ dns_addr = "{{ $host }}:8600"
 {{- end }}
 {{- end -}}
 
-{{/*
-"true" for a new release with authentication, and for its upgrades. The peers' Service records that, because a repair may
-delete the StatefulSet. A tool that only renders the chart sees no Service.
-*/}}
-{{- define "rs-registry.defaultsToProbes" -}}
-{{- if include "rs-registry.authSecret" . -}}
-{{- $live := include "rs-registry.liveObject" (list . "v1" "Service" (print (include "rs-registry.fullname" .) "-peers")) | fromJson -}}
-{{- if or (not $live) (dig "metadata" "annotations" "rs-registry/default-probes" "" $live) }}true{{ end -}}
-{{- end -}}
-{{- end -}}
-
 {{/* probeNetworks or its default, as JSON. */}}
 {{- define "rs-registry.probeNetworks" -}}
 {{- $isSet := or (kindIs "slice" .Values.probeNetworks) (hasKey (.Values.settings | default dict) "probe_networks") -}}
-{{- if and (not $isSet) (include "rs-registry.defaultsToProbes" .) -}}
+{{- if and (not $isSet) (include "rs-registry.authSecret" .) -}}
 ["private"]
 {{- else -}}
 {{- .Values.probeNetworks | default list | toJson -}}
-{{- end -}}
-{{- end -}}
-
-{{/* "true" for a new cluster, and for one that has provisional changes. A tool that only renders the chart sees no cluster. */}}
-{{- define "rs-registry.defaultsToProvisional" -}}
-{{- with include "rs-registry.liveConfigSecret" . -}}
-{{- $secret := include "rs-registry.liveObject" (list $ "v1" "Secret" .) | fromJson -}}
-{{- $config := dig "data" (print (include "rs-registry.fullname" $) "-1.toml") "" $secret | b64dec -}}
-{{- if regexMatch `(?m)^provisional_changes = true$` $config }}true{{ end -}}
-{{- else -}}
-{{- if not (include "rs-registry.liveStatefulSet" . | fromJson) }}true{{ end -}}
 {{- end -}}
 {{- end -}}
 

@@ -19,11 +19,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  {{- $annotations := dict }}
-  {{- with include "rs-registry.defaultsToProbes" . }}
-  {{- $annotations = dict "rs-registry/default-probes" . }}
-  {{- end }}
-  {{- include "rs-registry.metadata" (dict "root" . "suffix" "-peers" "labels" (dict "app.kubernetes.io/component" "peers") "annotations" $annotations) | nindent 2 }}
+  {{- include "rs-registry.metadata" (dict "root" . "suffix" "-peers" "labels" (dict "app.kubernetes.io/component" "peers")) | nindent 2 }}
 spec:
   clusterIP: None
   # Nodes have to find each other before any of them is ready.

@@ -62,11 +62,6 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            {{- /* A variable, because an older image rejects a key that it does not know. */}}
-            {{- if kindIs "invalid" (dig "bootstrap_requires_all" nil (.Values.settings | default dict)) }}
-            - name: RS_REGISTRY_BOOTSTRAP_REQUIRES_ALL
-              value: "true"
-            {{- end }}
             {{- if .Values.maintenance }}
             - name: MEMBERS
               value: {{ include "rs-registry.members" . | quote }}
