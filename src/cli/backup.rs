@@ -1,6 +1,8 @@
 //! `backup` and `restore`: save a running cluster's state to a file, verify it, and create a data directory
 //! from it.
 
+mod prune;
+
 use std::fs::File;
 use std::io::{self, Cursor, IsTerminal, Read, Seek, Write};
 use std::os::fd::AsFd;
@@ -69,6 +71,7 @@ enum BackupCommand {
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
+    Prune(prune::PruneArgs),
 }
 
 /// The end of the year 9999, the latest time that an HTTP date can represent.
@@ -77,13 +80,14 @@ const MAX_TIMESTAMP_MS: u64 = 253_402_300_799_999;
 /// The file name that selects stdout.
 const STDIO: &str = "-";
 
-/// Takes or verifies a backup.
+/// Takes, verifies or prunes backups.
 pub(crate) fn run(args: BackupArgs) -> anyhow::Result<()> {
     match (&args.subcommand, &args.out) {
         (Some(BackupCommand::Verify { file }), _) => {
             let backup = read(file)?;
             args.output.print(&summarize(file, &backup), &summary_json(file, &backup))
         }
+        (Some(BackupCommand::Prune(prune_args)), _) => prune::run(prune_args, args.output),
         (None, Some(out)) if out.as_os_str() == STDIO => write_to_stdout(&args),
         (None, Some(out)) => take_backup(&args, out),
         (None, None) => bail!("--out FILE is required"),
@@ -92,6 +96,10 @@ pub(crate) fn run(args: BackupArgs) -> anyhow::Result<()> {
 
 /// Reads and verifies a backup.
 pub(super) fn read(file: &Path) -> anyhow::Result<Backup> {
+    read_backup(open(file)?).with_context(|| format!("{}", file.display()))
+}
+
+fn open(file: &Path) -> anyhow::Result<File> {
     let cannot_open = || format!("cannot open {}", file.display());
     // Check first, because opening a pipe blocks until it has a writer.
     let metadata = file.metadata().with_context(cannot_open)?;
@@ -105,8 +113,7 @@ pub(super) fn read(file: &Path) -> anyhow::Result<Backup> {
             MAX_BACKUP_BYTES >> 30
         );
     }
-    let opened = File::open(file).with_context(cannot_open)?;
-    read_backup(&opened).with_context(|| format!("{}", file.display()))
+    File::open(file).with_context(cannot_open)
 }
 
 fn take_backup(args: &BackupArgs, out: &Path) -> anyhow::Result<()> {
@@ -224,8 +231,9 @@ fn count_instances(backup: &Backup) -> String {
 fn summarize(file: &Path, backup: &Backup) -> String {
     let Backup { metadata: head, header, bytes, sha256, .. } = backup;
     let applied = header.applied.unwrap_or_default();
+    let id = backup.snapshot.cluster_ids.current().map(|id| format!(" (id {id})")).unwrap_or_default();
     format!(
-        "{}: cluster {:?}, log index {}, term {}, {}, {bytes} bytes, taken at {} by node {} (version {})\n\
+        "{}: cluster {:?}{id}, log index {}, term {}, {}, {bytes} bytes, taken at {} by node {} (version {})\n\
          sha256 {sha256}\n",
         file.display(),
         head.cluster,
@@ -244,6 +252,7 @@ fn summary_json(file: &Path, backup: &Backup) -> Value {
     json!({
         "file": file.to_string_lossy(),
         "cluster": head.cluster,
+        "cluster_id": backup.snapshot.cluster_ids.current(),
         "log_index": applied.index,
         "term": applied.term,
         "instances": header.registrations,

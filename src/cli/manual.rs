@@ -87,7 +87,7 @@ fn examples(examples: &[Example]) -> Roff {
 /// A description and a command line.
 pub(crate) type Example = (&'static str, &'static str);
 
-const EXAMPLES: [(&str, &[Example]); 44] = [
+const EXAMPLES: [(&str, &[Example]); 45] = [
     (
         "",
         &[
@@ -187,6 +187,7 @@ const EXAMPLES: [(&str, &[Example]); 44] = [
         ],
     ),
     ("backup verify", &[("verify a backup", "rs-registry backup verify registry.backup")]),
+    ("backup prune", &[("keep 48 backups", "rs-registry backup prune --keep 48 backups/*.backup")]),
     (
         "restore",
         &[

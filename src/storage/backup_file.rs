@@ -12,7 +12,7 @@ use rs_registry_core::encoding::DecodeError;
 use rs_registry_core::encoding::message::{BackupHead, StateHeader};
 use rs_registry_core::registry::{Registry, RegistryLoadError, RegistrySnapshot};
 
-use super::snapshot_format::{SnapshotError, read_state, write_state};
+use super::snapshot_format::{SnapshotError, read_header, read_state, write_state};
 
 const MAGIC: &[u8; 8] = b"RSRGBKUP";
 /// The backup format that this version writes, and the newest that it can read.
@@ -89,6 +89,15 @@ pub fn read_backup(mut file: impl Read + Seek) -> Result<Backup, BackupError> {
     // Validate the records. The clone is cheap because they are shared.
     Registry::from_snapshot(snapshot.clone())?;
     Ok(Backup { metadata, header, snapshot, bytes, sha256 })
+}
+
+/// Reads what precedes the records, without verifying the checksum.
+pub fn read_backup_header(file: impl Read) -> Result<(BackupHead, StateHeader), BackupError> {
+    let mut reader = BufReader::new(file);
+    check_format(&mut reader)?;
+    let metadata = read_metadata(&mut reader)?;
+    let header = read_header(&mut reader, StorageFormatRange::SUPPORTED)?;
+    Ok((metadata, header))
 }
 
 fn check_format(reader: &mut impl Read) -> Result<(), BackupError> {

@@ -16,7 +16,7 @@ mod state_block;
 #[cfg(test)]
 mod tests;
 
-pub use backup_file::{Backup, BackupError, read_backup, write_backup};
+pub use backup_file::{Backup, BackupError, read_backup, read_backup_header, write_backup};
 pub(crate) use bounded_drop::close_with_timeout;
 pub use disk_failures::{DiskFailures, DiskPart, FdExhaustion, fix_hint, retry_on_fd_exhaustion};
 pub use low_priority::low_priority;

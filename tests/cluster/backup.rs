@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fs, thread};
 
 use rs_registry_testkit::{
-    Cluster, Document, Node, NodeBinary, NodeSpec, Request, TestDir, Timers, applications, free_addr,
-    run_err, run_ok, until, worker_threads,
+    Cluster, Document, Node, NodeBinary, NodeSpec, Request, SERVER, TestDir, Timers, applications, free_addr,
+    repository_root, run_err, run_ok, until, worker_threads,
 };
 
 fn path_str(path: &Path) -> &str {
@@ -235,4 +236,110 @@ fn backup_without_quorum_requires_local_consistency() {
     assert!(run_ok(&local).contains(" 1 instance, "));
     let restored = RestoredCluster::restore(&file, &[1]);
     assert_eq!(applications(restored.nodes[0].spec.http)["DEMO"].len(), 1);
+}
+
+/// Takes a backup of the first node into `dir`, under each name in turn.
+fn back_up(cluster: &Cluster, dir: &Path, names: &[&str]) {
+    let addr = cluster.addrs()[0];
+    until("the cluster has an ID", || {
+        let status = Request::get("/api/cluster").expect(addr).value();
+        if status["cluster_id"].is_string() { Ok(()) } else { Err(status.to_string()) }
+    });
+    for name in names {
+        register(addr, "DEMO", name);
+        run_ok(&["backup", "--out", path_str(&dir.join(name)), "--urls", &format!("http://{addr}")]);
+    }
+}
+
+/// Prunes all files in `dir`, each listed twice, and returns the names of those that remain.
+fn prune(dir: &Path, keep: &str) -> Vec<String> {
+    let names = || {
+        let entries = fs::read_dir(dir).expect("list backups");
+        let mut names: Vec<String> =
+            entries.map(|entry| entry.expect("entry").file_name().into_string().expect("UTF-8")).collect();
+        names.sort();
+        names
+    };
+    let mut args = ["backup", "prune", "--keep", keep].map(str::to_owned).to_vec();
+    for name in names() {
+        args.extend([dir.join(&name), dir.join(".").join(&name)].map(|path| path_str(&path).to_owned()));
+    }
+    run_ok(&args);
+    names()
+}
+
+#[test]
+fn pruning_keeps_the_last_backup_from_before_a_data_loss() {
+    let dir = TestDir::temporary();
+    let dir = dir.path();
+    // The names do not sort by age.
+    back_up(&Cluster::start(1), dir, &["old-c", "old-b", "old-a"]);
+    assert_eq!(prune(dir, "3"), ["old-a", "old-b", "old-c"]);
+    assert_eq!(prune(dir, "2"), ["old-a", "old-b"]);
+
+    let emptied = Cluster::start(1);
+    back_up(&emptied, dir, &["new-1", "new-2", "new-3"]);
+    assert_eq!(prune(dir, "2"), ["new-2", "new-3", "old-a"]);
+    back_up(&emptied, dir, &["new-4"]);
+    assert_eq!(prune(dir, "1"), ["new-4", "old-a"]);
+
+    let cluster_id = |name: &str| {
+        let file = dir.join(name);
+        let json = run_ok(&["backup", "verify", path_str(&file), "--json"]);
+        let summary: serde_json::Value = serde_json::from_str(&json).expect("JSON");
+        let id = summary["cluster_id"].as_str().expect("a cluster ID").to_owned();
+        assert!(run_ok(&["backup", "verify", path_str(&file)]).contains(&id));
+        id
+    };
+    assert_ne!(cluster_id("old-a"), cluster_id("new-4"));
+}
+
+#[test]
+fn pruning_neither_counts_nor_deletes_unreadable_files() {
+    let dir = TestDir::temporary();
+    let dir = dir.path();
+    back_up(&Cluster::start(1), dir, &["1", "2", "3"]);
+    let newest = fs::read(dir.join("3")).expect("read backup");
+    fs::write(dir.join("3"), &newest[..newest.len() - 1]).expect("truncate backup");
+    fs::write(dir.join("notes"), "not a backup").expect("write file");
+    assert_eq!(prune(dir, "1"), ["2", "3", "notes"]);
+}
+
+#[test]
+fn chart_scripts_keep_and_list_the_backup_from_before_a_data_loss() {
+    let dir = TestDir::temporary();
+    let dir = dir.path();
+    let run_script = |name: &str, cluster: &Cluster| {
+        let path = repository_root().join("deploy/helm/rs-registry/scripts").join(name);
+        let script = fs::read_to_string(path).expect("read script");
+        let script = script.replace("cd /backups", "").replace("/rs-registry ", "\"$SERVER\" ");
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &script]).current_dir(dir).env("SERVER", &*SERVER);
+        shell.env("CLUSTER_NAME", "registry").env("KEEP", "1");
+        shell.env("RS_REGISTRY_URLS", format!("http://{}", cluster.addrs()[0]));
+        let output = shell.output().expect("run script");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("UTF-8")
+    };
+    let original = Cluster::start(1);
+    // The first run finds nothing to prune.
+    run_script("backup", &original);
+    let first = fs::read_dir(dir).expect("list backups").next().expect("a backup").expect("entry");
+    fs::remove_file(first.path()).expect("delete backup");
+
+    let [other_name, older, last] = [
+        "registry-2-20200101T000000Z.backup",
+        "registry-20200101T000000Z.backup",
+        "registry-20200102T000000Z.backup",
+    ];
+    back_up(&original, dir, &[other_name, older, last]);
+    let emptied = Cluster::start(1);
+    run_script("backup", &emptied);
+
+    let listed = run_script("list", &emptied);
+    let summary = |name: &str| listed.lines().find(|line| line.starts_with(name));
+    assert_eq!(listed.lines().count(), 3, "{listed}");
+    assert!(summary(other_name).is_some() && summary(older).is_none(), "{listed}");
+    assert!(summary(last).is_some_and(|line| line.contains(" 3 instances,")), "{listed}");
+    assert!(listed.contains(" 0 instances,"), "{listed}");
 }

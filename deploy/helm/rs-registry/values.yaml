@@ -140,9 +140,11 @@ maintenance: false
 backup:
   enabled: false
   schedule: "17 * * * *"
-  # Number of backups to retain. Those of other cluster names, such as from before a restore, are never deleted.
+  # Number of recent backups to retain. The last backup from before each data loss or quorum recovery is never deleted,
+  # and neither are those of other cluster names, such as from before a restore.
   keep: 48
-  # A PersistentVolumeClaim that you create, so that it outlives the release. It needs space for keep + 1 backups.
+  # A PersistentVolumeClaim that you create, so that it outlives the release. It needs space for keep + 1 backups,
+  # and for those that are never deleted.
   existingClaim: ""
   # Credentials with the admin role: user and passwordSecret (key "password"), tokenSecret (key "token"), or certSecret
   # (keys "tls.crt" and "tls.key"). Defaults to the generated password. "helm test" uses these and the next three values too.

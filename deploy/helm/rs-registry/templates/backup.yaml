@@ -68,15 +68,22 @@ spec:
     spec:
       {{- include "rs-registry.commonPodSpec" . | nindent 6 }}
       {{- include "rs-registry.serviceAccount" . | nindent 6 }}
+      initContainers:
+        {{- include "rs-registry.shellInitContainer" . | nindent 8 }}
       containers:
         - name: shell
-          image: {{ include "rs-registry.busyboxImage" . }}
+          {{- include "rs-registry.image" . | nindent 10 }}
           command: {{ include "rs-registry.idleCommand" . }}
           workingDir: /backups
-          {{- include "rs-registry.toolContainer" . | nindent 10 }}
+          securityContext:
+            {{- include "rs-registry.securityContext" . | nindent 12 }}
+          resources:
+            {{- $backup.resources | default .Values.resources | toYaml | nindent 12 }}
           volumeMounts:
+            {{- include "rs-registry.shellMounts" . | nindent 12 }}
             - {name: backups, mountPath: /backups, readOnly: true}
       volumes:
+        {{- include "rs-registry.shellVolumes" . | nindent 8 }}
         - name: backups
           persistentVolumeClaim: {claimName: {{ $claim | quote }}}
 {{- end }}

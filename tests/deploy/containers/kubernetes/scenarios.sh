@@ -244,7 +244,7 @@ backup_and_restore() {
     follow Restore 1 >/dev/null
     kubectl rollout status deployment/$name-backups
     local file
-    file=$(follow Restore 2 | grep '^rs-registry-2[0-9]\{7\}T')
+    file=$(follow Restore 2 | grep '^rs-registry-2[0-9]\{7\}T.* 1 instance,' | cut -d: -f1)
     eval "$(block kubernetes-operations.md Restore 3 | sed "s/FILE/$file/")"
     assert_fails "kubectl exec -i" kubectl exec $name-1 -- /scripts/restore
     head -c -1 registry.backup | assert_fails restore.backup kubectl exec -i $name-1 -- /scripts/restore
