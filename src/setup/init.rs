@@ -62,6 +62,9 @@ pub(crate) struct InitOutcome {
     pub client_addrs: Vec<String>,
     /// The nodes that joined, left or moved.
     pub affected_ids: Vec<u64>,
+    /// The node that was alone until this run. It must restart before any promotion, because with its old member list
+    /// it would bootstrap a second cluster after a disk loss.
+    pub previously_single_host: Option<HostName>,
     /// The nodes that got a new certificate.
     pub certified_hosts: Vec<HostName>,
     /// When those certificates or their CA expire.
@@ -94,6 +97,10 @@ pub(crate) fn init(request: &InitRequest) -> anyhow::Result<InitOutcome> {
     }
     let membership = run.change_membership()?;
     let hosts = membership.as_ref().map_or_else(|| run.existing.clone(), Membership::hosts);
+    let previously_single_host = match &run.existing[..] {
+        [host] if hosts.len() > 1 => Some(host.clone()),
+        _ => None,
+    };
     for host in &hosts {
         run.prepare_node(host, &authority, &auth_file)?;
     }
@@ -130,6 +137,7 @@ pub(crate) fn init(request: &InitRequest) -> anyhow::Result<InitOutcome> {
         deployment,
         client_addrs,
         affected_ids,
+        previously_single_host,
         certified_hosts,
         valid_until,
         updated_files,

@@ -129,6 +129,7 @@ impl Membership {
     /// Adds a node with the settings of the first member, and returns its ID.
     pub(super) fn add(&mut self, host: &HostName, replaces: Option<u64>) -> anyhow::Result<u64> {
         let model = self.members.values().next().context("a new node needs a member to join")?;
+        model.require_cluster_settings()?;
         let mut document = model.document.clone();
         for key in OWN_SETTINGS {
             document.remove(key);
@@ -192,6 +193,7 @@ impl Membership {
         changes: &mut FileChanges,
     ) -> anyhow::Result<u64> {
         let (id, mut member) = self.take(from)?;
+        member.require_cluster_settings()?;
         self.check_new_host(to)?;
         changes.rename(self.out.join(member.host.as_str()), self.out.join(to.as_str()));
         member.set_host(to, peer_port(&member));
@@ -235,7 +237,7 @@ impl Membership {
             let additional: Vec<u64> = all.iter().copied().filter(|id| !initial.contains(id)).collect();
             for (key, ids) in [("initial_cluster", initial), ("additional_members", &additional)] {
                 document.remove(key);
-                if !ids.is_empty() {
+                if !ids.is_empty() && member.has_cluster_settings() {
                     document[key] = self.address_table(ids);
                 }
             }
@@ -254,6 +256,23 @@ fn peer_port(member: &Member) -> u16 {
 }
 
 impl Member {
+    /// False for a standalone node, which would not start with only some of the cluster settings.
+    fn has_cluster_settings(&self) -> bool {
+        self.document.contains_key("node_id")
+    }
+
+    fn require_cluster_settings(&self) -> anyhow::Result<()> {
+        if !self.has_cluster_settings() {
+            bail!(
+                "{} is a single node without cluster settings, so nothing was changed; first add node_id, peer_addr, \
+                 initial_cluster and peer TLS to its {CONFIG_FILE}, as \
+                 docs/operate/membership.md#grow-a-single-node-into-three describes",
+                self.host
+            );
+        }
+        Ok(())
+    }
+
     /// Nodes on loopback addresses share a machine, so each listens only on its own.
     fn set_host(&mut self, host: &HostName, peer_port: u16) {
         let http_addr =

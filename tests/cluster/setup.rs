@@ -177,6 +177,49 @@ fn cluster_runs_in_place_through_a_replacement_a_restore_and_a_recovery() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs several loopback addresses")]
+fn single_node_grows_to_three_by_the_printed_steps() {
+    let workspace = Workspace::new();
+    let subnet = std::process::id() % 250;
+    let [a, b, c] = [1, 2, 3].map(|number| format!("127.94.{subnet}.{number}"));
+    workspace.ok(&format!("$RS_REGISTRY init {a} --probe-networks none"));
+    let single = workspace.serve(&a);
+    workspace.ok(". operator/env; $RS_REGISTRY cluster wait-healthy");
+
+    let printed = workspace.ok(&format!("$RS_REGISTRY init --add {b} {c}"));
+    let _learners = [&b, &c].map(|host| workspace.serve(host));
+    let (_, after_restart) = printed.split_once(&format!("Restart {a},")).expect("a restart");
+    drop(single);
+    let _founder = workspace.serve(&a);
+    let commands =
+        after_restart.split("\n\n").find(|text| text.contains("cluster promote")).expect("commands");
+    let promoted = workspace.ok(&commands.replace("rs-registry ", "$RS_REGISTRY "));
+    assert!(promoted.contains("node 3 is now a voter"), "{promoted}");
+}
+
+#[test]
+fn only_a_single_node_must_restart_when_its_cluster_grows() {
+    let workspace = Workspace::new();
+    for (arguments, needs_restart) in [("a", false), ("", false), ("--add b c", true), ("--add d", false)] {
+        let printed = workspace.ok(&format!("$RS_REGISTRY init {arguments}"));
+        assert_eq!(printed.contains("systemctl restart"), needs_restart, "{arguments}: {printed}");
+    }
+}
+
+/// `config from-eureka` writes such a configuration for a standalone server.
+#[test]
+fn node_without_cluster_settings_gets_none() {
+    let workspace = Workspace::new();
+    workspace.ok("$RS_REGISTRY init a; grep -E '^(data_dir|http_addr|tls_|auth_file)' a/node.toml >single");
+    workspace.ok("cp single a/node.toml; $RS_REGISTRY init");
+    assert_eq!(workspace.read("a/node.toml"), workspace.read("single"));
+    workspace.ok("$RS_REGISTRY config check --settings-only --config a/node.toml");
+    for arguments in ["--add b", "--rename a b"] {
+        workspace.assert_rejected(&format!("$RS_REGISTRY init {arguments}"), "without cluster settings");
+    }
+}
+
+#[test]
 fn invalid_requests_change_nothing() {
     let empty = Workspace::new();
     for (arguments, reason) in [

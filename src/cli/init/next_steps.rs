@@ -24,6 +24,7 @@ pub(super) fn next_steps(request: &InitRequest, outcome: &InitOutcome) -> String
             paragraphs.push(secret_commands(&request.out.join(service.as_str()), namespace));
         }
     }
+    paragraphs.extend(restart_before_promotion(outcome));
     // The chart's notes have the checks and the client settings for its pods.
     if !matches!(outcome.deployment, Deployment::Kubernetes { .. }) {
         paragraphs.push(cluster_commands(outcome));
@@ -109,6 +110,17 @@ fn install_commands(hosts: &[HostName]) -> String {
         text += &format!("\n  sudo ./rs-registry install {host}/");
     }
     text
+}
+
+fn restart_before_promotion(outcome: &InitOutcome) -> Option<String> {
+    let host = outcome.previously_single_host.as_ref()?;
+    let step = format!("Restart {host}, so that it reads its new member list before you promote a node");
+    match outcome.deployment {
+        Deployment::InPlace => Some(format!("{step}.")),
+        Deployment::Systemd => Some(format!("{step}. Run there:\n\n  sudo systemctl restart rs-registry")),
+        // These two do not read the generated configurations.
+        Deployment::Compose | Deployment::Kubernetes { .. } => None,
+    }
 }
 
 /// The Compose files are beside `out`.

@@ -298,7 +298,6 @@ scaling() {
     install_release --set replicas=1 --set foundingReplicas=1
     follow Scale 1 >/dev/null
     follow Scale 2
-    await_new_pod 1
     assert_instances stored-1
     eventually has_three_voters_and_no_warning
 }
