@@ -312,6 +312,10 @@ const EXAMPLES: [(&str, &[Example]); 45] = [
                 "rs-registry config from-eureka application.yml --profile peer1 > node.toml",
             ),
             (
+                "replace a server without TLS or authentication, on a trusted network",
+                "rs-registry config from-eureka application.yml --insecure > node.toml",
+            ),
+            (
                 "configure node 2 of a cluster that runs next to the Eureka servers",
                 "rs-registry config from-eureka application.yml \\\n    --nodes node1,node2,node3 --node-id \
                  2 > node2.toml",

@@ -6,10 +6,12 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use rs_registry_testkit::{SERVER, ServerProcess, TestDir, free_addr_at, run_ok};
+use rs_registry_testkit::{SERVER, ServerProcess, TestDir, free_addr_at, run_err, run_ok};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/spring");
 const PASSWORD: &str = "hunter2";
+const NEEDS_SECURITY: &str = "on a trusted network, rerun with --insecure";
+const USER: &str = "spring.security.user: {name: ops, password: hunter2}\n";
 
 fn run(dir: &Path, arguments: &str, variables: &[(&str, &str)]) -> Output {
     let mut command = Command::new(&*SERVER);
@@ -47,14 +49,21 @@ impl Translation {
                 || stderr.contains("third-node.invalid")
                 || stderr.contains("host name is unknown")
         );
-        if !settings.contains_key("node_id") {
+        if settings.contains_key("initial_cluster") && !settings.contains_key("node_id") {
             assert!(stderr.contains("node_id and peer_addr are not set"), "{stderr}");
             let members = settings["initial_cluster"].as_str().expect("members");
             let first = members.split([',', '=']).nth(1).expect("a member");
             completed.insert_str(0, &format!("node_id = 1\npeer_addr = '{first}'\n"));
         }
+        let check = ["config", "check", "--settings-only", "--config", file.path().to_str().expect("UTF-8")];
+        if stderr.contains(NEEDS_SECURITY) {
+            fs::write(&file, &completed).expect("a written file");
+            let error = run_err(&check);
+            assert!(error.contains("set insecure"), "{error}");
+            completed.insert_str(0, &suggested_settings(&text));
+        }
         fs::write(&file, completed).expect("a written file");
-        run_ok(&["config", "check", "--settings-only", "--config", &file.path().display().to_string()]);
+        run_ok(&check);
         Self { settings, text, stderr }
     }
 
@@ -89,6 +98,13 @@ impl Translation {
         assert!(!self.settings.contains_key(key), "{key} in\n{}", self.text);
     }
 
+    #[track_caller]
+    fn assert_standalone(&self) {
+        for key in ["node_id", "peer_addr", "peer_listen_addr", "initial_cluster", "peer_tls_ca_file"] {
+            self.assert_lacks(key);
+        }
+    }
+
     /// The auth file that the comments describe.
     fn auth_file(&self) -> String {
         let lines =
@@ -102,6 +118,12 @@ impl Translation {
         let lines = self.text.lines().skip_while(|line| *line != "# Not carried over:").skip(1);
         lines.map(|line| line.trim_start_matches("# ").split_once(": ").expect("a reason").0).collect()
     }
+}
+
+/// The settings that the comments list for securing the node.
+fn suggested_settings(text: &str) -> String {
+    let lines = text.lines().skip_while(|line| !line.starts_with("# To secure the node")).skip(2);
+    lines.map_while(|line| line.strip_prefix("#   ")).flat_map(|line| [line, "\n"]).collect()
 }
 
 fn run_on(name: &str, content: &[u8]) -> Output {
@@ -119,9 +141,9 @@ fn failure(output: Output) -> String {
 fn a_standalone_jhipster_registry_becomes_one_node_and_every_other_key_has_a_reason() {
     let node = Translation::of_fixture("jhipster/application.yml");
     node.assert_has(
-        "node_id = 1\ninitial_cluster = '1=127.0.0.1:9761'\nhttp_addr = '[::]:8761'\n\
-         self_preservation = false\nauth_file = '/etc/rs-registry/auth.toml'\ninsecure = true",
+        "http_addr = '[::]:8761'\nself_preservation = false\nauth_file = '/etc/rs-registry/auth.toml'",
     );
+    node.assert_standalone();
     assert!(node.text.contains("#   name = \"operator\"\n"), "{}", node.text);
     assert!(node.stderr.contains("none of the profiles peer1, peer2, tls is active"), "{}", node.stderr);
     let expected = [
@@ -182,7 +204,7 @@ fn secrets_that_regards_shares_do_not_enable_authentication() {
     let regards = format!("{secrets}regards.eureka.client.enabled: true\n");
     let node = Translation::of_yaml(&regards);
     node.assert_lacks("auth_file");
-    node.assert_reports("listens without TLS or authentication");
+    node.assert_reports("will not start without TLS or authentication");
     for key in ["spring.security.user.password", "keycloak.realm", "registry.auth.token"] {
         Translation::of_yaml(&format!("{regards}{key}: hunter2\n")).assert_has(auth_file);
     }
@@ -195,12 +217,10 @@ fn files_from_a_config_server_are_layered() {
     let files = "regards/application.properties regards/rs-registry.properties";
     let node = Translation::of_fixture(files);
     node.assert_has(
-        "http_addr = '[::]:9032'\nhttp_base_path = '/discovery'\ninitial_cluster = '1=127.0.0.1:9761'\n\
-         self_preservation_threshold_percent = 51",
+        "http_addr = '[::]:9032'\nhttp_base_path = '/discovery'\nself_preservation_threshold_percent = 51",
     );
     node.assert_lacks("self_preservation");
     node.assert_has("double_leases = true");
-    node.assert_has("provisional_changes = true");
     node.assert_lacks("auth_file");
     Translation::of_fixture(&format!("{files} --profile dev")).assert_has("self_preservation = false");
     Translation::of_fixture(&format!("{files} --profile dev,ci")).assert_lacks("self_preservation");
@@ -211,7 +231,6 @@ fn each_profile_of_a_peer_aware_file_becomes_one_node_of_the_same_cluster() {
     for (profile, id) in [("east", 1), ("north", 2), ("west", 3)] {
         let node = Translation::of_fixture(&format!("peer-aware/application.yml --profile {profile}"));
         node.assert_has(&format!("node_id = {id}\ninitial_cluster = '1=east:9761,2=north:9761,3=west:9761'"));
-        node.assert_has("bootstrap_requires_all = true");
     }
     assert!(Translation::of_fixture("peer-aware/application.yml").stderr.contains("rerun with --node-id"));
 }
@@ -258,7 +277,6 @@ fn a_server_is_recognized_in_its_own_service_urls() {
             "http://eureka-0.svc:8761/eureka,http://eureka-1.svc:8761/eureka,http://eureka-2.svc:8761/eureka",
             "node_id = 2\npeer_addr = 'eureka-1.svc:9761'",
         ),
-        ("localhost", "http://discovery:8761/eureka", "initial_cluster = '1=127.0.0.1:9761'"),
         (
             "peer1",
             "http://localhost:8760/eureka,http://localhost:9761/eureka",
@@ -275,6 +293,7 @@ fn a_server_is_recognized_in_its_own_service_urls() {
         );
         Translation::of_yaml(&yaml).assert_has(expected);
     }
+    Translation::of_yaml(&peer_yaml("localhost", &["discovery"], "")).assert_standalone();
 }
 
 #[test]
@@ -395,7 +414,12 @@ fn a_server_that_cannot_be_identified_gets_no_node_id() {
         node.assert_lacks("node_id");
         node.assert_reports("set EUREKA_SERVER_MY_URL");
         assert!(!node.settings["initial_cluster"].to_string().contains(hostname), "{}", node.text);
-        Translation::with_options(&yaml, "--node-id 1").assert_has("node_id = 1");
+        let identified = Translation::with_options(&yaml, "--node-id 1");
+        if listed.len() == 1 {
+            identified.assert_standalone();
+        } else {
+            identified.assert_has("node_id = 1");
+        }
 
         let side_by_side = Translation::with_options(&yaml, "--nodes x,y,z");
         side_by_side.assert_reports("if it is missing below");
@@ -428,6 +452,49 @@ fn authentication_that_cannot_be_translated_does_not_become_an_open_node() {
         let node = Translation::of_yaml(&format!("server.port: 8761\n{line}"));
         node.assert_lacks("auth_file");
         node.assert_reports("the files do not show whether Java code or a proxy");
+    }
+}
+
+#[test]
+fn insecure_is_written_only_on_request() {
+    for (security, missing) in [("", "TLS or authentication"), (USER, "TLS"), (SSL, "authentication")] {
+        for peers in [&["a"][..], &["b", "c"]] {
+            let yaml = peer_yaml("a", peers, security);
+            let node = Translation::of_yaml(&yaml);
+            node.assert_lacks("insecure");
+            node.assert_reports(&format!("will not start without {missing},"));
+            node.assert_reports(NEEDS_SECURITY);
+
+            let allowed = Translation::with_options(&yaml, "--insecure");
+            assert!(!allowed.stderr.contains(NEEDS_SECURITY), "{}", allowed.stderr);
+            let mut expected = node.settings;
+            expected.insert("insecure".to_owned(), true.into());
+            assert_eq!(allowed.settings, expected);
+        }
+    }
+    for protected in [format!("{SSL}{USER}"), "server.address: 127.0.0.1".to_owned()] {
+        Translation::with_options(&protected, "--insecure").assert_lacks("insecure");
+        let node = Translation::of_yaml(&protected);
+        assert!(!node.stderr.contains(NEEDS_SECURITY), "{}", node.stderr);
+    }
+}
+
+#[test]
+fn a_node_with_an_auth_file_has_peer_tls_or_no_cluster_settings() {
+    let secured = format!("server.port: 8761\n{SSL}{USER}");
+    Translation::of_yaml(&secured).assert_standalone();
+    Translation::with_options(&secured, "--nodes a").assert_standalone();
+
+    let loopback = "--nodes 127.0.0.2,127.0.0.3,127.0.0.4";
+    Translation::with_options(&secured, loopback).assert_has("peer_tls_ca_file = '/etc/rs-registry/ca.pem'");
+    Translation::with_options("server.port: 8761", loopback).assert_lacks("peer_tls_ca_file");
+
+    // Following the advice adds an auth file.
+    for (peer, has_peer_port) in [("http://localhost:8762/eureka", true), ("", false)] {
+        let yaml = format!("server.port: 8761\neureka.client.service-url.defaultZone: '{peer}'");
+        let suggested = suggested_settings(&Translation::of_yaml(&yaml).text);
+        assert!(suggested.contains("auth_file"), "{suggested}");
+        assert_eq!(suggested.contains("peer_tls_ca_file"), has_peer_port, "{suggested}");
     }
 }
 
@@ -570,8 +637,7 @@ fn probes_are_enabled_only_with_authentication() {
     let open = Translation::of_yaml("server.port: 8761");
     open.assert_lacks("probe_networks");
     open.assert_reports("to remove it in seconds, enable the next line");
-    let secured =
-        Translation::of_yaml("server.port: 8761\nspring.security.user: {name: ops, password: hunter2}");
+    let secured = Translation::of_yaml(&format!("server.port: 8761\n{USER}"));
     secured.assert_has("probe_networks = ['private']");
 }
 

@@ -37,6 +37,10 @@ pub struct FromEurekaArgs {
     #[arg(long, value_name = "N", value_parser = integer_in_range::<usize>(1..=MAX_EUREKA_PEERS))]
     node_id: Option<usize>,
 
+    /// Let the node listen without TLS or authentication if the files configure none; only for a trusted network
+    #[arg(long)]
+    insecure: bool,
+
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -47,8 +51,13 @@ pub fn run(args: &FromEurekaArgs, is_valid_base_path: fn(&str) -> bool) -> anyho
         std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
     let profiles = args.profile.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());
     let config = spring::load(&args.files, &profiles.collect::<Vec<_>>(), &Environment::new(variables))?;
-    let output =
-        translate(&config, &Options { nodes: &args.nodes, node_id: args.node_id, is_valid_base_path })?;
+    let options = Options {
+        nodes: &args.nodes,
+        node_id: args.node_id,
+        allows_insecure: args.insecure,
+        is_valid_base_path,
+    };
+    let output = translate(&config, &options)?;
     if args.output.is_json() {
         return args
             .output

@@ -22,7 +22,7 @@ pub(crate) fn write_members(topology: &Topology, servers: &EurekaServers, output
             "eureka.instance.hostname does not identify this server in its service URLs, so node_id and peer_addr \
              are not set; {SET_MY_URL}, or rerun with --node-id N if initial_cluster lists every server"
         ));
-    } else {
+    } else if !topology.is_standalone() {
         output.setting("node_id", i64::try_from(id).unwrap_or(i64::MAX));
     }
     let may_share_machine = nodes.iter().any(|node| node.http_port != this_node.http_port)
@@ -69,27 +69,17 @@ pub(crate) fn write_members(topology: &Topology, servers: &EurekaServers, output
     if nodes.iter().any(|node| node.host == UNKNOWN_HOST) {
         output.todo("this server's host name is unknown; set EUREKA_INSTANCE_HOSTNAME and rerun");
     }
-    let is_standalone = nodes.len() == 1 && topology.is_in_place;
-    let address =
-        |node: &Node| format!("{}:{}", if is_standalone { "127.0.0.1" } else { &node.host }, node.raft_port);
+    if topology.is_standalone() {
+        return;
+    }
+    let address = |node: &Node| format!("{}:{}", node.host, node.raft_port);
     let members: Vec<String> =
         nodes.iter().zip(1..).map(|(node, id)| format!("{id}={}", address(node))).collect();
     output.setting("initial_cluster", members.join(","));
-    if nodes.len() > 1 {
-        output.comment(
-            "Nodes that lose their disks wait for the others, instead of starting an empty registry.",
-        );
-        output.setting("bootstrap_requires_all", true);
-    }
     if !topology.is_node_id_unknown {
         output.setting("peer_addr", address(this_node));
     }
-    if !is_standalone {
-        output.setting(
-            "peer_listen_addr",
-            SocketAddr::new(topology.raft_ip(), this_node.raft_port).to_string(),
-        );
-    }
+    output.setting("peer_listen_addr", SocketAddr::new(topology.raft_ip(), this_node.raft_port).to_string());
 }
 
 /// Must be written last: TOML allows no top-level keys after a table.

@@ -27,6 +27,8 @@ pub(crate) struct Options<'a> {
     pub nodes: &'a [NodeAddress],
     /// Defaults to the node that replaces the translated server, or to the first of `nodes`.
     pub node_id: Option<usize>,
+    /// Whether the operator accepts listeners without TLS or authentication.
+    pub allows_insecure: bool,
     /// Validates `http_base_path` with the same rules as the server.
     pub is_valid_base_path: fn(&str) -> bool,
 }
@@ -88,7 +90,7 @@ pub(crate) fn translate(config: &LoadedConfig, options: &Options<'_>) -> Result<
     }
     write(&mut keys, &mut body);
     write_probes(&security, &mut body);
-    security.write(ip.is_loopback(), &topology, &mut body);
+    security.write(ip.is_loopback(), options.allows_insecure, &topology, &mut body);
     let base_path = base_path.as_ref().map_or("", |path| &path.value);
     let steps = if topology.is_in_place {
         steps::in_place(&topology, &servers, &security, base_path)
@@ -146,8 +148,6 @@ pub(crate) fn write(keys: &mut KeyReader<'_>, output: &mut Output) {
     );
     output.comment("is removed in half the time, but so is one that only pauses.");
     output.setting("double_leases", true);
-    output.comment("As in Eureka, a node without a quorum shows its callers the changes that it receives.");
-    output.setting("provisional_changes", true);
     let aliases = ["eureka.server.enable-self-preservation", "eureka.enableSelfPreservation"];
     if let Some(enabled) = keys.take(&aliases, parse_bool) {
         output.origin([&enabled.key]);

@@ -2,6 +2,7 @@
 //!
 //! Java code or a proxy can protect a server without any key, so the output never claims that a server was open. If
 //! keys suggest authentication that cannot be translated, the node requires credentials until an operator decides.
+//! Only the operator can allow an unprotected listener: without `--insecure`, such a node does not start.
 
 use std::collections::BTreeSet;
 
@@ -123,7 +124,13 @@ impl Security {
         output.setting("auth_file", AUTH_FILE);
     }
 
-    pub(crate) fn write(&self, is_http_local: bool, topology: &Topology, output: &mut Output) {
+    pub(crate) fn write(
+        &self,
+        is_http_local: bool,
+        allows_insecure: bool,
+        topology: &Topology,
+        output: &mut Output,
+    ) {
         if !self.untranslated_auth_keys.is_empty() {
             output.blank_line();
             output.todo(&format!(
@@ -140,7 +147,10 @@ impl Security {
             tls.write(output);
         }
         // An unauthenticated Raft port would bypass the authentication or TLS that the Eureka server had.
-        let needs_raft_tls = !topology.is_local() && (self.may_require_auth() || self.uses_tls());
+        // Even on loopback, it would let any local user bypass authentication.
+        let has_raft_port = !topology.is_standalone();
+        let needs_raft_tls =
+            has_raft_port && (self.may_require_auth() || (self.uses_tls() && !topology.is_local()));
         if needs_raft_tls {
             output.blank_line();
             output.todo(&format!(
@@ -160,20 +170,27 @@ impl Security {
             return;
         }
         output.blank_line();
-        output.todo(&format!(
-            "this node listens without {missing}; the files do not show whether Java code or a proxy provided \
-             that for Eureka, so keep `insecure` only on a trusted network"
-        ));
-        output.setting("insecure", true);
+        let replacement = if allows_insecure {
+            output.comment(&format!("This node listens without {missing}. Keep it on a trusted network."));
+            output.setting("insecure", true);
+            "replace `insecure` with"
+        } else {
+            output.todo(&format!(
+                "this node will not start without {missing}, and the files do not show whether Java code or a \
+                 proxy provided that for Eureka; add the settings that the file's comments list, or, on a trusted \
+                 network, rerun with --insecure"
+            ));
+            "add"
+        };
         output.comment(&format!("To secure the node, {}.", certificate_steps(topology)));
-        output.comment(
-            "Then replace `insecure` with these settings, and give clients https URLs and credentials:",
-        );
+        output.comment(&format!(
+            "Then {replacement} these settings, and give clients https URLs and credentials:"
+        ));
         let mut settings = Vec::new();
         if !self.uses_tls() {
             settings.extend([("tls_cert_file", NODE_CERT_FILE), ("tls_key_file", NODE_KEY_FILE)]);
         }
-        if is_raft_open {
+        if has_raft_port && !needs_raft_tls {
             settings.extend(PEER_TLS_SETTINGS);
         }
         if !self.may_require_auth() {

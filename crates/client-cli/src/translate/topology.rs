@@ -312,6 +312,11 @@ impl Topology {
         &self.nodes[self.node_id - 1]
     }
 
+    /// Whether the node is known to be the only one. It then gets no cluster settings, and so opens no peer port.
+    pub(crate) fn is_standalone(&self) -> bool {
+        self.nodes.len() == 1 && !self.is_node_id_unknown
+    }
+
     /// Whether Raft traffic stays on one machine.
     pub(crate) fn is_local(&self) -> bool {
         self.nodes.len() == 1 || self.is_all_loopback()
