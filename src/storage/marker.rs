@@ -3,6 +3,7 @@
 //! The `MARKER` file identifies the node and its cluster. A node that started with another node's log and
 //! vote could vote twice in a term and lose acknowledged writes. The `LOCK` file excludes a second process.
 
+mod permissions;
 mod provisioning;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -18,6 +19,8 @@ use rs_registry_support::dir_lock::{
 use rs_registry_support::ownership::explain_denial;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
+
+use self::permissions::restrict_access;
 
 /// The contents of the `MARKER` file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,7 +161,9 @@ pub fn claim(
     }
     let lock = DirLock::acquire(dir)?;
     // Check again: another process may have written a marker before we took the lock.
-    Ok((Marker::check_or_create(dir, expected, formats)?, lock))
+    let marker = Marker::check_or_create(dir, expected, formats)?;
+    restrict_access(dir);
+    Ok((marker, lock))
 }
 
 #[derive(Deserialize)]
@@ -262,7 +267,9 @@ pub fn claim_stopped(dir: &Path, formats: StorageFormatRange) -> Result<(Marker,
     Marker::read(dir, formats)?.ok_or_else(missing_marker)?;
     let lock = DirLock::acquire(dir)?;
     // Read again: the node may have run and stopped before we took the lock.
-    Ok((Marker::read(dir, formats)?.ok_or_else(missing_marker)?, lock))
+    let marker = Marker::read(dir, formats)?.ok_or_else(missing_marker)?;
+    restrict_access(dir);
+    Ok((marker, lock))
 }
 
 #[cfg(test)]

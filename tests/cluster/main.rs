@@ -16,6 +16,7 @@ mod cli_output;
 mod cli_reads;
 mod commands;
 mod dashboard;
+mod data_dir_access;
 mod data_loss;
 mod deployments;
 mod dev;

@@ -11,7 +11,7 @@ use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::dir_lock::{DirLock, create_dir, sync_dir};
 use rs_registry_support::ownership::explain_denial;
 
-use super::{Marker, MarkerError, reject_unknown_files};
+use super::{Marker, MarkerError, reject_unknown_files, restrict_access};
 
 const IN_PROGRESS_FILE: &str = "FILLING";
 /// The subdirectories that provisioning populates.
@@ -31,6 +31,7 @@ pub fn provision(dir: &Path) -> Result<Provisioning<'_>, MarkerError> {
     let lock = DirLock::acquire(dir)?;
     // Check again: another process may have populated the directory before we took the lock.
     ensure_unused(dir)?;
+    restrict_access(dir);
     let provisioning = Provisioning { dir, _lock: lock };
     provisioning.begin().map_err(|cause| MarkerError::Io {
         action: "cannot write to",

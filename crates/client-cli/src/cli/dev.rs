@@ -5,8 +5,10 @@ mod demo;
 mod monitor;
 
 use std::ffi::OsStr;
+use std::fs::Permissions;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::ops::RangeInclusive;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -350,7 +352,8 @@ impl ClusterDir {
 
     /// Creates a temporary directory, which [`ClusterDir::close`] removes.
     pub(crate) fn ephemeral() -> anyhow::Result<Self> {
-        let directory = tempfile::Builder::new().prefix("rs-registry-dev-").tempdir();
+        let private = Permissions::from_mode(0o700);
+        let directory = tempfile::Builder::new().prefix("rs-registry-dev-").permissions(private).tempdir();
         Ok(Self::Ephemeral(directory.context("cannot create a temporary directory")?))
     }
 
@@ -562,6 +565,7 @@ mod tests {
     fn ephemeral_directory_is_removed_on_close() {
         let directory = ClusterDir::ephemeral().expect("a directory");
         let node = directory.node_dir(1);
+        assert_eq!(node.parent().unwrap().metadata().unwrap().permissions().mode() & 0o077, 0);
         fs::create_dir(&node).expect("to create");
         directory.close().expect("removed");
         assert!(!node.parent().expect("a parent").exists());
