@@ -31,6 +31,7 @@ mod file_limit;
 mod from_eureka;
 mod full_disk;
 mod history;
+mod host_names;
 mod identity;
 mod import;
 mod lanes;

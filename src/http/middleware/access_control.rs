@@ -1,5 +1,5 @@
-//! Admission checks that run before a handler: per-address rate limit, authentication, role and in-flight
-//! limit.
+//! Admission checks that run before a handler: host, per-address rate limit, authentication, role and
+//! in-flight limit.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use percent_encoding::percent_decode_str;
 use rs_registry_api::auth::AUTH_ERROR_HEADER;
 use tokio::sync::Semaphore;
 
+use super::host_filter::{ForeignHostError, HostFilter};
 use super::sign_in::{self, UNAUTHORIZED_PAGE};
 use crate::auth::audit::Requester;
 use crate::auth::{
@@ -35,6 +36,7 @@ const RATE_LIMIT_REASON: &str = "client_requests_per_second is exceeded for this
 pub struct AccessControl {
     /// `None` disables authentication.
     authenticator: Option<Authenticator>,
+    host_filter: Option<HostFilter>,
     rate_limiter: Option<RateLimiter>,
     in_flight: Arc<Semaphore>,
     base_path: BasePath,
@@ -47,6 +49,7 @@ impl AccessControl {
         let rate_limiter = per_second.map(|rate| RateLimiter::new(rate, burst.unwrap_or(rate)));
         Self {
             authenticator,
+            host_filter: HostFilter::new(config),
             rate_limiter,
             in_flight: Arc::new(Semaphore::new(config.max_requests_in_flight)),
             base_path: config.http_base_path.clone(),
@@ -67,6 +70,7 @@ impl AccessControl {
         state: &AppState,
     ) -> Result<(InFlightPermit, Requester), HttpResponse> {
         let client = &arrival.connection.client;
+        self.check_host(request, client).map_err(|error| deny_host(endpoint, &error))?;
         let required_role = endpoint.access.role(request.method());
         if required_role.is_some() || endpoint.session == Some(SessionUse::SignIn) {
             self.check_rate(client).map_err(too_many_requests)?;
@@ -146,6 +150,20 @@ impl AccessControl {
         Ok(permissions.zip(principal).map(|(version, principal)| version.for_principal(&principal)))
     }
 
+    /// A request that names no host passes, because browsers always name one.
+    pub(crate) fn check_host<B>(
+        &self,
+        request: &Request<B>,
+        client: &ConnectedClient,
+    ) -> Result<(), ForeignHostError> {
+        let Some(filter) = &self.host_filter else { return Ok(()) };
+        let authority = match request.uri().authority() {
+            Some(authority) => Some(authority.as_str().as_bytes()),
+            None => request.headers().get(header::HOST).map(HeaderValue::as_bytes),
+        };
+        authority.map_or(Ok(()), |authority| filter.check(authority, client.from))
+    }
+
     /// Fails with the time until the client's address may send again.
     fn check_rate(&self, client: &ConnectedClient) -> Result<(), Duration> {
         match &self.rate_limiter {
@@ -194,13 +212,20 @@ fn deny_for_role(
     let application = name.decode_utf8().unwrap_or_default().to_uppercase();
     let from = arrival.connection.client.from.ip();
     let forbidden = state.write_permissions.deny_for_role(principal, from, required_role, application);
+    with_reason(forbidden_response(endpoint, forbidden.to_string()), forbidden)
+}
+
+fn deny_host(endpoint: &Endpoint, error: &ForeignHostError) -> HttpResponse {
+    with_reason(forbidden_response(endpoint, error.to_string()), "the host is not a local name")
+}
+
+fn forbidden_response(endpoint: &Endpoint, message: String) -> HttpResponse {
     // Clients parse the body of any renewal response as an instance.
-    let response = if endpoint.shedding == Shedding::Renewal {
+    if endpoint.shedding == Shedding::Renewal {
         empty(StatusCode::FORBIDDEN)
     } else {
-        text(StatusCode::FORBIDDEN, "text/plain", forbidden.to_string())
-    };
-    with_reason(response, forbidden)
+        text(StatusCode::FORBIDDEN, "text/plain", message)
+    }
 }
 
 /// Detects cross-site browser requests (CSRF): browsers attach cached credentials to them too. Eureka

@@ -3,6 +3,7 @@
 pub(crate) mod access_control;
 mod cors;
 pub(crate) mod delivery;
+mod host_filter;
 pub(crate) mod idle_marker;
 mod instrumented;
 mod sign_in;
@@ -177,7 +178,7 @@ impl RouteMiddleware {
     ) -> HttpResponse {
         let Self { access_control, state, .. } = self;
 
-        // 3. Rate limit, authentication, role and in-flight limit
+        // 3. Host, rate limit, authentication, role and in-flight limit
         let (mut permit, requester) = match access_control.admit(endpoint, &mut request, arrival, state).await
         {
             Ok(admitted) => admitted,

@@ -32,6 +32,9 @@ impl GrpcHandler {
         client: &ConnectedClient,
         on_stream_limit: impl FnOnce(),
     ) -> Response<Body> {
+        if let Err(error) = self.access_control.check_host(&request, client) {
+            return Status::permission_denied(error.to_string()).into_http();
+        }
         let (wildcard_method, from) = (ads_method_for(request.uri().path()), client.from);
         let caller = match self.access_control.admit_stream(request.headers(), client).await {
             Ok(permissions) => {
