@@ -52,6 +52,7 @@ mod repair;
 mod replacement_advice;
 mod replication;
 mod run;
+mod run_addresses;
 mod secured;
 mod setup;
 mod single_node;

@@ -1,6 +1,7 @@
 //! `run`: keeps a service that has no Eureka client registered while it is healthy, and optionally starts it.
 
 mod check;
+mod external_ip;
 mod host;
 mod instance;
 mod lifecycle;
@@ -88,6 +89,9 @@ pub struct RunArgs {
     id: Option<String>,
 
     /// IP address to advertise; auto uses --host, or else the local address that routes to the registry
+    ///
+    /// If that is loopback, but both the node and the service listen beyond it, auto uses an address that other
+    /// machines can reach.
     #[arg(long, value_name = "ADDRESS", default_value = "auto")]
     ip: AdvertiseAddress,
 

@@ -2,7 +2,8 @@
 //! one.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
 use anyhow::Context;
@@ -67,12 +68,16 @@ impl AdvertiseAddress {
     }
 }
 
-/// Lets the kernel pick a route. Connecting a UDP socket sends no packets.
-async fn source_address(registry: &ServerUrl) -> anyhow::Result<IpAddr> {
+pub(super) async fn source_address(registry: &ServerUrl) -> anyhow::Result<IpAddr> {
     let authority = registry.authority();
     let has_port = authority.rsplit_once(':').is_some_and(|(_, rest)| !rest.ends_with(']'));
     let authority = if has_port { authority.to_owned() } else { format!("{authority}:80") };
     let addr = lookup_host(authority).await?.next().context("the host name resolved to no addresses")?;
+    Ok(route_source(addr).await?)
+}
+
+/// Lets the kernel pick a route. Connecting a UDP socket sends no packets.
+pub(super) async fn route_source(addr: SocketAddr) -> io::Result<IpAddr> {
     let any: IpAddr =
         if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
@@ -87,6 +92,11 @@ impl CommandInstance {
             Some(host) => host.reached_ip().context("no health check has reached the service yet"),
             None => self.address.resolve(registry).await,
         }
+    }
+
+    /// Whether the address is the source of the route to the registry, rather than the user's choice.
+    pub(crate) fn uses_route(&self) -> bool {
+        self.host.is_none() && self.address == AdvertiseAddress::Auto
     }
 
     /// Builds the registration document. The registry stores `dirty_ms` with it.

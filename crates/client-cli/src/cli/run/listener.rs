@@ -1,4 +1,4 @@
-//! Determines whether the command or another process is listening on the command's port.
+//! Determines whether the command or another process is listening on the command's port, and on which addresses.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -125,6 +125,23 @@ pub(crate) async fn connect(port: u16) -> Result<(), String> {
     last
 }
 
+/// The addresses on which any process listens on `port`. Empty if they are unknown.
+pub(crate) async fn listen_addresses(port: u16) -> Vec<IpAddr> {
+    spawn_blocking(move || listen_addresses_blocking(port)).await.unwrap_or_default()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn listen_addresses_blocking(_port: u16) -> Vec<IpAddr> {
+    Vec::new()
+}
+
+#[cfg(target_os = "linux")]
+fn listen_addresses_blocking(port: u16) -> Vec<IpAddr> {
+    let sockets = proc::listening_sockets(port).unwrap_or_default();
+    // Java binds IPv4 addresses in their IPv6 form.
+    sockets.iter().map(|socket| socket.local_address.ip().to_canonical()).collect()
+}
+
 #[cfg(not(target_os = "linux"))]
 fn listener(_port: u16) -> PortOwner {
     PortOwner::Unknown(None)
@@ -141,7 +158,7 @@ mod proc {
     use std::iter::successors;
 
     use procfs::ProcResult;
-    use procfs::net::{TcpState, tcp, tcp6};
+    use procfs::net::{TcpNetEntry, TcpState, tcp, tcp6};
     use procfs::process::{FDTarget, Stat, all_processes};
 
     use super::{PortOwner, ProcessInfo};
@@ -150,7 +167,7 @@ mod proc {
     const MAX_ANCESTORS: usize = 1000;
 
     pub(crate) fn listener(port: u16) -> ProcResult<PortOwner> {
-        let sockets = listening_sockets(port)?;
+        let sockets: HashSet<u64> = listening_sockets(port)?.iter().map(|socket| socket.inode).collect();
         if sockets.is_empty() {
             return Ok(PortOwner::NoListener);
         }
@@ -168,12 +185,12 @@ mod proc {
         Ok(classify_owner(&holders, &processes))
     }
 
-    fn listening_sockets(port: u16) -> ProcResult<HashSet<u64>> {
+    pub(super) fn listening_sockets(port: u16) -> ProcResult<Vec<TcpNetEntry>> {
         // The tcp6 file is missing if IPv6 is disabled.
         let entries = tcp()?.into_iter().chain(tcp6().unwrap_or_default());
         let listening =
             entries.filter(|entry| entry.state == TcpState::Listen && entry.local_address.port() == port);
-        Ok(listening.map(|entry| entry.inode).collect())
+        Ok(listening.collect())
     }
 
     fn classify_owner(holders: &[i32], processes: &HashMap<i32, Stat>) -> PortOwner {

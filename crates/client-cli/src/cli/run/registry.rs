@@ -5,6 +5,7 @@
 //! on its next renewal.
 
 use std::net::IpAddr;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
@@ -12,11 +13,12 @@ use hyper::{Method, StatusCode, header};
 use rs_registry_api::readers::{DrainState, DrainStatus};
 use rs_registry_core::registry::LaneName;
 use rs_registry_support::http_client::{ClientRequest, ServerUrl};
-use rs_registry_support::runtime::WallClock;
+use rs_registry_support::runtime::{WallClock, lock};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::check::CommandStatus;
+use super::external_ip::external_ip;
 use super::instance::{CommandInstance, LeaseHolder, StoredRegistration};
 use super::lifecycle::{DrainConfig, DrainOutcome};
 use super::registration::{LeaseWrite, WriteOutcome};
@@ -41,12 +43,21 @@ pub(crate) struct RegistryClient {
     current: watch::Sender<usize>,
     /// The `lastDirtyTimestamp` that identifies the last registration sent; 0 before the first.
     registered_ms: AtomicI64,
+    /// Replaces a loopback route. Retained, because a service that is down shows no listener.
+    external_ip: Mutex<Option<IpAddr>>,
 }
 
 impl RegistryClient {
     pub(crate) fn new(client: AdminClient, instance: CommandInstance, lane: Option<LaneName>) -> Self {
         let current = watch::Sender::new(0);
-        Self { client, instance, lane, current, registered_ms: AtomicI64::new(0) }
+        Self {
+            client,
+            instance,
+            lane,
+            current,
+            registered_ms: AtomicI64::new(0),
+            external_ip: Mutex::default(),
+        }
     }
 
     pub(crate) async fn write(&self, write: LeaseWrite) -> WriteOutcome {
@@ -67,17 +78,22 @@ impl RegistryClient {
 
     async fn write_to_node(&self, index: usize, write: LeaseWrite) -> anyhow::Result<WriteOutcome> {
         let node = &self.node(index)?;
-        let ip = self.instance.ip(node).await?;
+        let routed_ip = self.instance.ip(node).await?;
+        let ip = self.advertised_ip(routed_ip);
         let stored = self.read_registration(node, ip).await?;
         let has_moved = write == LeaseWrite::Renew && self.instance.host.is_some() && stored.ip != Some(ip);
         let request = match (write, stored.holder) {
             (_, LeaseHolder::Newer(address)) => return Ok(WriteOutcome::Replaced(address)),
             (LeaseWrite::Register(status), _) => {
+                if status == CommandStatus::Up && self.is_loopback_route(routed_ip) {
+                    let found = external_ip(node, &self.client.nodes(), self.instance.port).await?;
+                    *lock(&self.external_ip) = found;
+                }
                 if stored.is_overridden && self.registered_ms.load(Ordering::Relaxed) == 0 {
                     // The override targeted the previous process with this ID. Deregistering clears it.
                     self.send(ClientRequest::new(Method::DELETE, node, self.path()), REQUEST_TIMEOUT).await?;
                 }
-                self.registration_request(node, ip, status, stored.dirty_ms)
+                self.registration_request(node, self.advertised_ip(routed_ip), status, stored.dirty_ms)
             }
             (LeaseWrite::Renew, LeaseHolder::ThisProcess) => {
                 ClientRequest::new(Method::PUT, node, self.path())
@@ -93,6 +109,18 @@ impl RegistryClient {
             status if status.is_success() => Ok(WriteOutcome::Done),
             StatusCode::NOT_FOUND if !matches!(write, LeaseWrite::Register(_)) => Ok(WriteOutcome::NoLease),
             _ => Err(status_error(node, &response)),
+        }
+    }
+
+    fn is_loopback_route(&self, routed_ip: IpAddr) -> bool {
+        self.instance.uses_route() && routed_ip.is_loopback()
+    }
+
+    fn advertised_ip(&self, routed_ip: IpAddr) -> IpAddr {
+        if self.is_loopback_route(routed_ip) {
+            lock(&self.external_ip).unwrap_or(routed_ip)
+        } else {
+            routed_ip
         }
     }
 
@@ -155,7 +183,7 @@ impl RegistryClient {
 
     async fn drain_at(&self, index: usize, config: DrainConfig) -> anyhow::Result<DrainOutcome> {
         let node = self.node(index)?;
-        let ip = self.instance.ip(&node).await?;
+        let ip = self.advertised_ip(self.instance.ip(&node).await?);
         if matches!(
             self.read_registration(&node, ip).await?.holder,
             LeaseHolder::Vacant | LeaseHolder::Newer(_)
