@@ -97,7 +97,7 @@ fn run_checks(args: &CheckArgs, report: &mut CheckReport) -> anyhow::Result<()> 
     let file = args.config.as_deref();
     report.settings = Config::explain(&args.settings, file, variables.clone())?;
     args.output.print_if_text(&table(&report.settings))?;
-    report.warnings = env_var_warnings(&variables, &cli_env_vars());
+    report.warnings = env_var_warnings(&variables, &cli_env_vars())?;
     report.warnings.iter().for_each(|remark| print_to_stderr(remark));
     let config = Config::load(&args.settings, file, variables)?;
     config.source_warnings.iter().for_each(|warning| report.warn(warning.clone()));

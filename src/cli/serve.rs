@@ -49,7 +49,7 @@ const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Runs the node until it has shut down gracefully.
 pub(crate) fn run(args: ServeArgs, formats: StorageFormatRange) -> anyhow::Result<()> {
     let variables = process_env_vars()?;
-    let remarks = env_var_warnings(&variables, &cli_env_vars());
+    let remarks = env_var_warnings(&variables, &cli_env_vars())?;
     let config = Config { formats, ..Config::load(&args.settings, args.config.as_deref(), variables)? };
     logging::init(config.log_format, &config.log_filter)?;
     remarks.iter().chain(&config.source_warnings).for_each(|remark| tracing::warn!("{remark}"));

@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::process::Output;
+use std::process::{Command, Output};
 
-use rs_registry_testkit::{Cluster, NodeSpec, free_addr};
+use rs_registry_testkit::{Cluster, Node, NodeSpec, SERVER, free_addr};
 
 #[test]
 fn fails_if_http_port_is_in_use() {
@@ -59,6 +59,35 @@ fn fails_if_node_is_not_in_initial_cluster() {
     spec.initial_cluster = format!("8={}", spec.peer);
     assert_startup_fails(&spec, &spec.initial_cluster);
     drop(cluster);
+}
+
+#[test]
+fn fails_only_for_a_near_miss_of_a_security_variable() {
+    let (_cluster, mut spec) = setup();
+    let config_check = |spec: &NodeSpec| {
+        let mut command = Command::new(&*SERVER);
+        command.args(["config", "check", "--settings-only"]).env_clear().envs(spec.environment.clone());
+        command.output().expect("run config check")
+    };
+    spec.environment = vec![("RS_REGISTRY_AUTHFILE".to_owned(), "auth.toml".to_owned())];
+    let checked = config_check(&spec);
+    assert_eq!(checked.status.code(), Some(1), "{checked:?}");
+    assert!(String::from_utf8_lossy(&checked.stderr).contains("RS_REGISTRY_AUTH_FILE"), "{checked:?}");
+    assert_startup_fails(&spec, "RS_REGISTRY_AUTH_FILE");
+
+    let harmless = [
+        ("LEASE_TICK", "1"),
+        ("PORT", "tcp://127.0.0.1:1"),
+        ("SERVICE_HOST", "127.0.0.1"),
+        ("CA_FILE", "ca.pem"),
+        ("CERT_FILE", "client.pem"),
+        ("KEY_FILE", "client.key"),
+    ];
+    spec.environment = harmless.map(|(name, value)| (format!("RS_REGISTRY_{name}"), value.to_owned())).into();
+    let checked = config_check(&spec);
+    assert!(checked.status.success(), "{checked:?}");
+    assert_eq!(String::from_utf8_lossy(&checked.stderr).matches("has no effect").count(), 1, "{checked:?}");
+    Node::spawn(spec).wait_ready();
 }
 
 /// Starts a node and returns it with the spec of a second, non-conflicting node.

@@ -13,6 +13,7 @@ use rs_registry_support::input::{
 };
 
 use super::ConfigError;
+use super::near_miss::intended_security_variable;
 use super::single_node::REPLACEABLE_DEFAULTS;
 use super::value_syntax::ValueSyntax;
 use crate::config::traces::{ignored_endpoint_warning, otel_settings};
@@ -234,12 +235,15 @@ pub fn process_env_vars() -> Result<Vec<(String, String)>, ConfigError> {
 }
 
 /// Returns a warning for each variable that has no effect, with a suggested spelling. `extra_known` lists
-/// the variables that the binary reads in addition to its settings.
-pub fn env_var_warnings(variables: &[(String, String)], extra_known: &[String]) -> Vec<String> {
+/// the variables that the binary reads in addition to its settings. Fails for a near miss of a security variable.
+pub fn env_var_warnings(
+    variables: &[(String, String)],
+    extra_known: &[String],
+) -> Result<Vec<String>, ConfigError> {
     let settings = settings();
-    let settings = settings.get_arguments().map(|setting| env_var_name(setting.get_id().as_str()));
+    let setting_vars = settings.get_arguments().map(|setting| env_var_name(setting.get_id().as_str()));
     let defaults = REPLACEABLE_DEFAULTS.map(|(_, _, variable)| variable.to_owned());
-    let known: Vec<String> = settings.chain(defaults).chain(extra_known.iter().cloned()).collect();
+    let known: Vec<String> = setting_vars.chain(defaults).chain(extra_known.iter().cloned()).collect();
     let unknown = variables.iter().filter(|(name, value)| {
         let suffix = name.to_ascii_uppercase();
         let suffix = suffix.strip_prefix(ENV_PREFIX);
@@ -247,18 +251,25 @@ pub fn env_var_warnings(variables: &[(String, String)], extra_known: &[String]) 
             !known.contains(name) && !unquoted(value).is_empty() && !is_service_link(suffix, value)
         })
     });
-    let unknown = unknown.map(|(name, _)| {
+    let mut warnings = Vec::new();
+    for (name, _) in unknown {
+        if let Some(intended) = intended_security_variable(name, &settings) {
+            return Err(ConfigError::MisspelledSecurityVariable { name: name.clone(), intended });
+        }
         let suggestion = closest_match(name, known.iter().map(String::as_str));
         let suggestion =
             suggestion.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
-        format!("the environment variable {name} has no effect: there is no such setting{suggestion}")
-    });
+        warnings.push(format!(
+            "the environment variable {name} has no effect: there is no such setting{suggestion}"
+        ));
+    }
     let endpoint_var = env_var_name("otlp_endpoint");
     let sets_endpoint =
         |(name, value): &(String, String)| *name == endpoint_var && !unquoted(value).is_empty();
     let by_name: BTreeMap<String, String> = variables.iter().cloned().collect();
     let unused = if variables.iter().any(sets_endpoint) { None } else { ignored_endpoint_warning(&by_name) };
-    unknown.chain(unused).collect()
+    warnings.extend(unused);
+    Ok(warnings)
 }
 
 /// Whether this is a service link variable, which Kubernetes injects for services named `rs-registry*`.
@@ -289,7 +300,41 @@ mod tests {
     fn warnings_for(pairs: &[(&str, &str)]) -> Vec<String> {
         let variables: Vec<_> =
             pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        env_var_warnings(&variables, &["RS_REGISTRY_CONFIG".to_owned()])
+        env_var_warnings(&variables, &["RS_REGISTRY_CONFIG".to_owned()]).expect("only warnings")
+    }
+
+    #[test]
+    fn near_miss_of_a_security_variable_is_an_error() {
+        for (name, intended) in [
+            ("RS_REGISTRY_AUTHFILE", "AUTH_FILE"),
+            ("rs_registry_auth_file", "AUTH_FILE"),
+            ("RS_REGISTRY_AUHT_FILE", "AUTH_FILE"),
+            ("RS_REGISTRY_AUTH", "AUTH_FILE"),
+            ("RS_REGISTRY_AUTH_FILE_PATH", "AUTH_FILE"),
+            ("RS_REGISTRY_TLS_KEY", "TLS_KEY_FILE"),
+            ("RS_REGISTRY_SSL_CERT_FILE", "TLS_CERT_FILE"),
+            ("RS_REGISTRY_PEER_TLS_CA_PATH", "PEER_TLS_CA_FILE"),
+            ("RS_REGISTRY_PEER_TLS_KEYFILE", "PEER_TLS_KEY_FILE"),
+            ("RS_REGISTRY_REFUSED_NETWORK", "REFUSED_NETWORKS"),
+        ] {
+            let error = env_var_warnings(&[(name.to_owned(), "hunter2".to_owned())], &[]).expect_err(name);
+            let error = error.to_string();
+            assert!(
+                error.contains(name) && error.contains(&format!("setting {ENV_PREFIX}{intended},")),
+                "{error}"
+            );
+            assert!(!error.contains("hunter2"), "{error}");
+            assert!(warnings_for(&[(name, "")]).is_empty(), "an empty variable counts as unset");
+        }
+    }
+
+    #[test]
+    fn other_unknown_variables_are_warnings() {
+        for suffix in
+            ["PORT", "AUTHOR", "AUTH_TOKEN", "AUTO", "LOG_FILE", "OUT_FILE", "CAFILE", "PROBE_NETWORK"]
+        {
+            assert_eq!(warnings_for(&[(&format!("{ENV_PREFIX}{suffix}"), "1")]).len(), 1, "{suffix}");
+        }
     }
 
     #[test]
@@ -319,6 +364,7 @@ mod tests {
             ("RS_REGISTRY_PORT_8761_TCP_ADDR", "10.0.0.1"),
             ("RS_REGISTRY_PEERS_SERVICE_HOST", "10.0.0.2"),
             ("RS_REGISTRY_PEERS_PORT", "tcp://10.0.0.2:9761"),
+            ("RS_REGISTRY_AUTH_PORT", "tcp://10.0.0.3:443"),
         ];
         assert_eq!(warnings_for(&links), Vec::<String>::new());
     }

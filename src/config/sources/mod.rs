@@ -6,6 +6,7 @@
 
 mod explain;
 mod layer;
+mod near_miss;
 mod secrets;
 mod single_node;
 #[cfg(test)]
@@ -132,6 +133,11 @@ pub enum ConfigError {
     IncompleteMember { origin: String, missing: Vec<&'static str> },
     #[error("environment variable {name}: value is not valid UTF-8")]
     NotUtf8 { name: String },
+    #[error(
+        "unknown environment variable {name} resembles the security setting {intended}, which would have no \
+         effect; rename the variable, or unset it"
+    )]
+    MisspelledSecurityVariable { name: String, intended: String },
     #[error("{origin}: {problem} ({help})")]
     Invalid { origin: String, problem: String, help: String },
 }

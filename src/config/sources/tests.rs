@@ -204,7 +204,7 @@ fn image_defaults_override_nothing() {
     let dockerfile = include_str!("../../../deploy/Dockerfile");
     let variables = dockerfile.lines().filter_map(|line| line.strip_prefix("ENV ")?.split_once('='));
     let image = environment(&variables.collect::<Vec<_>>());
-    assert_eq!(env_var_warnings(&image, &[]), Vec::<String>::new());
+    assert_eq!(env_var_warnings(&image, &[]).unwrap(), Vec::<String>::new());
     let load = |file: Option<&Path>, variables: &[(&str, &str)]| {
         let variables = image.iter().cloned().chain(environment(variables));
         let config = Config::load(&ConfigFlags::default(), file, variables).expect("valid config");

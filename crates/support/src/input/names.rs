@@ -58,6 +58,15 @@ pub fn closest_match<'k>(name: &str, known: impl IntoIterator<Item = &'k str>) -
     best.filter(|(similarity, _)| *similarity >= MIN_SIMILARITY).map(|(_, known)| known)
 }
 
+/// A typo changes at most one in this many characters.
+const CHARS_PER_TYPO: usize = 5;
+
+/// Whether `name` is `known` with a few typos at most. Much stricter than [`closest_match`], for a decision rather
+/// than a suggestion.
+pub fn is_misspelling(name: &str, known: &str) -> bool {
+    strsim::osa_distance(name, known) <= known.len() / CHARS_PER_TYPO
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
