@@ -312,6 +312,13 @@ fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_
             "has a stale member list",
             "Update that node's configuration, and restart it.",
         ),
+        WarningKind::InitialRegistry => (
+            AlertKind::NodeWarning,
+            Severity::Warning,
+            "skipped a stale initial registry",
+            "Clients register with their next heartbeat. If the cluster lost its data, restore a backup to get the \
+             overrides back. Then remove initial_registry, and restart that node.",
+        ),
         WarningKind::RoundTrip => (
             AlertKind::NodeWarning,
             Severity::Warning,

@@ -4,15 +4,19 @@
 //! instances and finish it: the leader immediately, and a follower once the import has stalled. The commands
 //! are idempotent, so resuming after a crash or leader change only means writing the missing instances. The
 //! source is required only to bootstrap or to resume, so a restarted, rebuilt or joining node does not need it.
+//!
+//! The setting often outlives the migration, and then applies again after a loss of all disks. The import of a stale
+//! file therefore finishes without writing any instance.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use rs_registry_client_cli::import::InitialRegistry;
+use rs_registry_client_cli::import::{InitialRegistry, StaleFileError};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{EncodedInstance, InitialImport, InstanceKey, Registry};
+use rs_registry_support::metrics::WarningKind;
 use tokio::time::{Instant, sleep};
 
 use super::initial_source::{InitialSource, check_trial, used_directory};
@@ -69,7 +73,10 @@ impl InitialImporter {
 
     /// Reads the source. Call before bootstrapping, so that a failure leaves no cluster behind.
     pub(super) async fn prepare(&mut self) -> anyhow::Result<()> {
-        self.checked.prepare(&self.source, self.highest_format, self.max_registry_bytes).await.map(drop)
+        let registry =
+            self.checked.prepare(&self.source, self.highest_format, self.max_registry_bytes).await?;
+        self.checked.loaded = Some(Ok(registry));
+        Ok(())
     }
 
     /// Begins the import on a single node that has run before. Only its whole log shows that it is unused.
@@ -102,11 +109,16 @@ impl InitialImporter {
             tracing::warn!("ignoring initial_registry; the cluster bootstrapped without it");
             return Ok(());
         }
+        let is_stale = matches!(&loaded, Some(Ok(registry)) if registry.check_age().is_err());
         let import = async {
             self.wait_for_turn().await;
             let registry =
                 self.read(loaded).await.context("cannot read initial_registry to finish its import")?;
-            self.write(&registry).await;
+            match registry.check_age() {
+                Ok(()) => self.write(&registry).await,
+                Err(error) => self.report_skipped(&error),
+            }
+            self.commit(&[Command::AdvanceInitialImport { to: InitialImport::Done }]).await;
             anyhow::Ok(())
         };
         let was_pending = gate.awaits_import();
@@ -115,7 +127,7 @@ impl InitialImporter {
             () = gate.wait_until_open() => {}
             result = import => result?,
         }
-        if was_pending {
+        if was_pending && !is_stale {
             let instances = self.machine.with_registry(Registry::instance_count);
             tracing::info!(instances, "initial registry imported");
         }
@@ -176,7 +188,13 @@ impl InitialImporter {
             });
             self.commit(&commands).await;
         }
-        self.commit(&[Command::AdvanceInitialImport { to: InitialImport::Done }]).await;
+    }
+
+    /// The alert lasts until this node restarts.
+    fn report_skipped(&self, error: &StaleFileError) {
+        tracing::warn!(%error, "skipping stale initial_registry");
+        let text = format!("initial_registry was not imported: {error}");
+        self.machine.metrics().warnings.set(WarningKind::InitialRegistry, "initial_registry", Some(text));
     }
 
     async fn commit(&self, commands: &[Command]) {

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use rs_registry_client_cli::import::InitialRegistry;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{InitialImport, Registry};
@@ -128,13 +128,13 @@ impl InitialSource {
         previous.name != self.record.name || Path::new(setting).is_file()
     }
 
-    /// Loads the source for an import. Returns [`InitialRegistry::staleness`].
+    /// Takes or reads the source for an import. A stale file is no error here, because the import skips it.
     pub(super) async fn prepare(
         &mut self,
         setting: &str,
         highest_format: StorageFormat,
         max_registry_bytes: u64,
-    ) -> anyhow::Result<Option<String>> {
+    ) -> anyhow::Result<InitialRegistry> {
         ensure!(
             highest_format >= StorageFormat::INITIAL_REGISTRY,
             "initial_registry requires storage format {}, but max_format is {highest_format}; remove one of the two settings",
@@ -147,20 +147,28 @@ impl InitialSource {
         let registry = loaded.context("cannot read initial_registry")?;
         let needed_bytes = usage_of(registry.instances.iter().map(|(key, instance, _)| (&key.app, instance)));
         ensure!(
-            needed_bytes <= max_registry_bytes,
+            needed_bytes <= max_registry_bytes || registry.check_age().is_err(),
             "initial_registry needs {needed_bytes} bytes, but max_registry_bytes is {max_registry_bytes}; give the nodes \
              more memory, or raise that setting"
         );
-        let staleness = registry.staleness.clone();
-        self.loaded = Some(Ok(registry));
-        Ok(staleness)
+        Ok(registry)
     }
 
-    /// Fails as an import of the configured source would.
+    /// Fails if an import of the configured source would fail, or would skip it.
     pub(super) async fn import_warnings(&mut self, config: &Config) -> anyhow::Result<Vec<String>> {
         let Some(setting) = &config.initial_registry else { return Ok(Vec::new()) };
-        let staleness = self.prepare(setting, config.highest_format(), config.max_registry_bytes).await?;
-        Ok(staleness.iter().map(|reason| format!("initial_registry may be stale: {reason}")).collect())
+        let registry = self.prepare(setting, config.highest_format(), config.max_registry_bytes).await?;
+        if let Err(error) = registry.check_age() {
+            bail!(
+                "initial_registry is stale, so a new cluster would skip it: {error}; save Eureka's registry again, or \
+                 remove the setting if the migration is over"
+            );
+        }
+        Ok(registry
+            .staleness
+            .iter()
+            .map(|reason| format!("initial_registry may be stale: {reason}"))
+            .collect())
     }
 
     /// Whether the file must have been saved after `log_time_ms`. Timestamps from the future prove nothing.

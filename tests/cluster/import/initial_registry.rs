@@ -14,8 +14,10 @@ use serde_json::Value;
 
 use super::fake::{FakeImportServer, instance, raw_response, registry, registry_handler};
 use super::{document, without_server_fields};
+use crate::data_loss::wipe_data_dir;
 
 const NOT_IMPORTED: &str = "the initial registry is not imported yet";
+const MINUTE: Duration = Duration::from_secs(60);
 
 /// Configures a cluster without starting it. Only the nodes at these indexes get the setting.
 fn configure(size: u64, indexes: &[usize], source: &str) -> Cluster {
@@ -43,6 +45,23 @@ fn orders(count: usize, lease_secs: u32) -> Vec<Value> {
 
 /// A dump that lists all instances under one application, as Eureka does.
 fn dump(instances: &[Value]) -> String {
+    aged_dump(instances, None)
+}
+
+/// Like [`dump`], with the newest heartbeat `age` ago, or without any for `None`.
+fn aged_dump(instances: &[Value], age: Option<Duration>) -> String {
+    let mut instances = instances.to_vec();
+    match age {
+        Some(age) => {
+            let renewed_secs = (std::time::UNIX_EPOCH.elapsed().unwrap() - age).as_secs();
+            instances[0]["leaseInfo"]["lastRenewalTimestamp"] = (renewed_secs * 1000).into();
+        }
+        None => {
+            for instance in &mut instances {
+                instance["leaseInfo"].as_object_mut().unwrap().remove("lastRenewalTimestamp");
+            }
+        }
+    }
     serde_json::json!({"applications": {"application": [{"name": "ORDERS", "instance": instances}]}})
         .to_string()
 }
@@ -64,24 +83,112 @@ fn config_check(node: &Node) -> Vec<String> {
     [&["config", "check", "--output=json"].map(str::to_owned), &node.spec.arguments()[1..]].concat()
 }
 
+/// The node's alerts about `initial_registry`.
+fn skip_alerts(addr: SocketAddr) -> Vec<String> {
+    let list = Request::get("/api/alerts").expect(addr).value();
+    let alerts = list["alerts"].as_array().expect("a list of alerts").iter().map(Value::to_string);
+    alerts.filter(|alert| alert.contains("initial_registry")).collect()
+}
+
 #[test]
-fn only_a_stale_file_is_reported() {
-    for age_days in [0, 7] {
-        let mut instances = orders(2, 90);
-        let renewed_secs = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() - age_days * 86_400;
-        instances[0]["leaseInfo"]["lastRenewalTimestamp"] = (renewed_secs * 1000).into();
-        let mut cluster = configure_with_file(1, dump(&instances));
+fn file_within_the_age_limit_is_imported() {
+    for (age, is_reported) in [(None, false), (Some(Duration::ZERO), false), (Some(50 * MINUTE), true)] {
+        let mut cluster = configure_with_file(1, aged_dump(&orders(2, 90), age));
         let report = run_ok(&config_check(&cluster.nodes[0]));
         cluster.start_nodes();
         cluster.nodes[0].wait_for_log("importing the initial registry");
+        assert_eq!(ids(cluster.addrs()[0]), ["o-0", "o-1"]);
         for text in [report, cluster.nodes[0].log()] {
             assert_eq!(
-                [text.contains("may be stale"), text.contains("7 days old")],
-                [age_days > 0; 2],
+                [text.contains("may be stale"), text.contains("minutes old")],
+                [is_reported; 2],
                 "{text}"
             );
         }
     }
+}
+
+#[test]
+fn stale_file_is_skipped_and_blocks_neither_clients_nor_restarts() {
+    let mut instances = orders(2, 90);
+    instances[0]["status"] = "OUT_OF_SERVICE".into();
+    instances[0]["overriddenStatus"] = "OUT_OF_SERVICE".into();
+    for size in [1, 3] {
+        let mut cluster = configure_with_file(size, aged_dump(&instances, Some(30 * 24 * 60 * MINUTE)));
+        let error = run_err(&config_check(&cluster.nodes[0]));
+        assert!(error.contains("30 days old") && error.contains("remove the setting"), "{error}");
+        cluster.start_nodes();
+        let addr = cluster.addrs()[0];
+        assert!(ids(addr).is_empty());
+        until("the alert fires", || {
+            let alerts = skip_alerts(addr);
+            alerts
+                .iter()
+                .any(|alert| alert.contains("30 days old"))
+                .then_some(())
+                .ok_or(format!("{alerts:?}"))
+        });
+        Document::new("ORDERS", "o-0").register().expect_eventually(addr, 204);
+        assert_eq!(applications(addr)["ORDERS"]["o-0"]["status"], "UP");
+
+        cluster.nodes.iter_mut().for_each(Node::kill);
+        run_ok(&config_check(&cluster.nodes[0]));
+        cluster.start_nodes();
+        assert_eq!(ids(addr), ["o-0"]);
+    }
+}
+
+#[test]
+fn file_that_became_stale_after_its_import_matters_only_when_all_data_is_lost() {
+    let mut cluster = configure_with_file(3, dump(&orders(1, 600)));
+    cluster.start_nodes();
+    cluster.wait_converged();
+    // Instead of waiting for the file to age, replace it and the nodes' record of it.
+    let stale = aged_dump(&orders(1, 600), Some(61 * MINUTE));
+    let digest = ring::digest::digest(&ring::digest::SHA256, stale.as_bytes());
+    let sha256: String = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    fs::write(cluster.scratch("apps"), stale).unwrap();
+    for node in &cluster.nodes {
+        let path = node.spec.data_dir.join("initial-registry");
+        let mut record: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        record["sha256"] = sha256.as_str().into();
+        fs::write(path, record.to_string()).unwrap();
+    }
+
+    for node in &mut cluster.nodes {
+        assert!(!run_ok(&config_check(node)).contains("stale"), "while the node runs");
+        node.terminate();
+        assert!(!run_ok(&config_check(node)).contains("stale"));
+        node.restart();
+    }
+    cluster.nodes[0].kill();
+    wipe_data_dir(&cluster.nodes[0]);
+    cluster.nodes[0].restart();
+    cluster.wait_converged();
+    for node in &cluster.nodes {
+        assert_eq!(ids(node.spec.http), ["o-0"]);
+        assert!(skip_alerts(node.spec.http).is_empty() && !node.log().contains("stale initial_registry"));
+    }
+
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes.iter().for_each(wipe_data_dir);
+    cluster.start_nodes();
+    assert!(ids(cluster.addrs()[0]).is_empty());
+}
+
+#[test]
+fn interrupted_import_is_not_resumed_from_a_stale_file() {
+    let (mut cluster, _eureka, release) = start_pending(Vec::new());
+    // A node accepts another source only if its stored state shows the pending import.
+    cluster.nodes[0].terminate();
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    drop(release);
+    let file = cluster.scratch("apps");
+    fs::write(&file, aged_dump(&orders(1, 90), Some(61 * MINUTE))).unwrap();
+    cluster.nodes[0].spec.extra_flags = vec![format!("--initial-registry={}", file.display())];
+    cluster.start_nodes();
+    assert!(ids(cluster.addrs()[0]).is_empty());
+    cluster.nodes[0].wait_for_log("skipping stale initial_registry");
 }
 
 #[test]

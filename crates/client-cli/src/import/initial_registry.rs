@@ -10,7 +10,19 @@ use rs_registry_support::runtime::{WallClock, blocking};
 use super::source::{CONNECT_TIMEOUT, Dump, Freshness, ImportSource, SERVICE_PATH, SourceListing};
 
 /// Leaves time to distribute a file, and tolerates some clock skew.
-const MAX_FILE_AGE_MINUTES: i64 = 5;
+const WARNING_FILE_AGE_MINUTES: i64 = 5;
+/// Allows for a slow migration, because skipping its file leaves callers with an empty registry.
+const MAX_FILE_AGE_MINUTES: i64 = 60;
+
+/// A file that is too old to import. Its overrides would keep live instances out of service.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the last heartbeat in the file is {} old, and the limit is {MAX_FILE_AGE_MINUTES} minutes",
+    describe_age(*age_minutes)
+)]
+pub struct StaleFileError {
+    age_minutes: i64,
+}
 
 /// The validated contents of a saved `/eureka/apps` response or a running Eureka server.
 #[derive(Debug)]
@@ -25,6 +37,8 @@ pub struct InitialRegistry {
     pub sha256: Option<String>,
     /// Why the instances may be out of date.
     pub staleness: Option<String>,
+    /// `None` for a URL, and for a file without timestamps.
+    last_heartbeat_ms: Option<i64>,
 }
 
 impl InitialRegistry {
@@ -59,7 +73,9 @@ impl InitialRegistry {
         {
             bail!("it lists no valid instance; {reason}");
         }
-        let staleness = if Self::is_url(source) { listing.warning } else { file_staleness(&listing) };
+        let last_heartbeat_ms = if Self::is_url(source) { None } else { last_heartbeat_ms(&listing) };
+        let staleness =
+            if Self::is_url(source) { listing.warning } else { last_heartbeat_ms.and_then(age_warning) };
         let instances = listing.listed.into_iter().map(|(key, listed)| {
             (key, listed.registration.instance.clone(), listed.registration.last_dirty_ms)
         });
@@ -69,24 +85,46 @@ impl InitialRegistry {
             first_skipped,
             sha256,
             staleness,
+            last_heartbeat_ms,
         })
+    }
+
+    /// Uses the current time, because a node can wait for its peers long after it has read the file.
+    pub fn check_age(&self) -> Result<(), StaleFileError> {
+        match self.last_heartbeat_ms.map(minutes_since) {
+            Some(age_minutes) if age_minutes >= MAX_FILE_AGE_MINUTES => Err(StaleFileError { age_minutes }),
+            _ => Ok(()),
+        }
     }
 }
 
 /// Dates a file by its last heartbeat, because copying it resets its modification time.
-fn file_staleness(listing: &SourceListing) -> Option<String> {
+fn last_heartbeat_ms(listing: &SourceListing) -> Option<i64> {
     let renewals = listing.listed.iter().map(|(_, listed)| listed.registration.lease.renewed_ms);
-    let renewed_ms = renewals.filter(|ms| *ms > 0).max()?;
-    let age = match WallClock::system().epoch_ms().saturating_sub(renewed_ms) / 60_000 {
-        ..MAX_FILE_AGE_MINUTES => return None,
-        minutes @ MAX_FILE_AGE_MINUTES..120 => format!("{minutes} minutes"),
-        minutes @ 120..2880 => format!("{} hours", minutes / 60),
-        minutes => format!("{} days", minutes / 1440),
-    };
-    Some(format!(
-        "the last heartbeat in the file is {age} old, so callers can get instances that have since stopped; save \
-         Eureka's registry immediately before the switch"
-    ))
+    renewals.filter(|ms| *ms > 0).max()
+}
+
+fn minutes_since(epoch_ms: i64) -> i64 {
+    WallClock::system().epoch_ms().saturating_sub(epoch_ms) / 60_000
+}
+
+fn describe_age(minutes: i64) -> String {
+    match minutes {
+        ..120 => format!("{minutes} minutes"),
+        120..2880 => format!("{} hours", minutes / 60),
+        _ => format!("{} days", minutes / 1440),
+    }
+}
+
+fn age_warning(last_heartbeat_ms: i64) -> Option<String> {
+    let age_minutes = minutes_since(last_heartbeat_ms);
+    (age_minutes >= WARNING_FILE_AGE_MINUTES).then(|| {
+        format!(
+            "the last heartbeat in the file is {} old, so callers can get instances that have since stopped; save \
+             Eureka's registry immediately before the switch",
+            describe_age(age_minutes)
+        )
+    })
 }
 
 /// Accepts the service URL that clients use, or the URL of the `apps` resource itself.

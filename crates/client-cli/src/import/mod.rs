@@ -22,7 +22,7 @@ mod writer;
 pub(crate) use check::check;
 pub(crate) use compare::Comparison;
 pub(crate) use follow::ContinuousImport;
-pub use initial_registry::InitialRegistry;
+pub use initial_registry::{InitialRegistry, StaleFileError};
 pub(crate) use once::{Import, ImportError, SourceOutcome};
 pub use source::instance_path;
 pub(crate) use source::{CONNECT_TIMEOUT, Dump, Freshness, ImportSource, SERVICE_PATH};

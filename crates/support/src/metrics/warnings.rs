@@ -26,6 +26,8 @@ pub enum WarningKind {
     UnusableCertificate,
     /// The configuration would not lead this node back to its cluster after a disk loss.
     MemberList,
+    /// This node skipped a stale `initial_registry`.
+    InitialRegistry,
     /// A peer is too far away for the Raft timeouts.
     RoundTrip,
     /// Callers of this node see changes that are not committed.
@@ -58,6 +60,7 @@ impl WarningKind {
             Self::Reload => "reload",
             Self::UnusableCertificate => "unusable_certificate",
             Self::MemberList => "member_list",
+            Self::InitialRegistry => "initial_registry",
             Self::RoundTrip => "round_trip",
             Self::Provisional => "provisional",
             Self::RecentDrift => "recent_drift",
@@ -81,6 +84,7 @@ impl WarningKind {
             Self::Reload,
             Self::UnusableCertificate,
             Self::MemberList,
+            Self::InitialRegistry,
             Self::RoundTrip,
             Self::Provisional,
         ];
