@@ -73,5 +73,7 @@ helm=$(.ci/tool helm)
 "$venv/python" tests/deploy/check/chart_platforms.py "$helm"
 "$venv/python" tests/deploy/check/chart_upgrade.py "$helm"
 done_with "chart"
+"$venv/python" tests/deploy/check/defaults.py "$helm" "$rs_registry"
+done_with "defaults"
 "$venv/python" tests/deploy/check/sample.py "$helm" "$rs_registry"
 done_with "sample"
