@@ -87,8 +87,9 @@ impl Default for ResourceCatalog {
 impl ResourceCache {
     fn insert(&mut self, key: CacheKey, entry: CacheEntry, max_bytes: usize) {
         let size = |entry: &CacheEntry| {
+            let client = key.client.zone.len() + key.client.ca_file.as_deref().map_or(0, str::len);
             let payload = entry.zones.iter().map(String::len).sum::<usize>() + entry.resource.value.len();
-            size_of::<(CacheKey, CacheEntry)>() + key.name.len() + key.client.zone.len() + payload
+            size_of::<(CacheKey, CacheEntry)>() + key.name.len() + client + payload
         };
         let entry_size = size(&entry);
         if self.bytes + entry_size > max_bytes {
@@ -157,7 +158,8 @@ impl ResourceSource<'_> {
         if !always_exists && !self.is_registered(name) {
             return None;
         }
-        let zoneless_client = XdsClient { zone: Box::default(), ..*self.client };
+        let zoneless_client =
+            XdsClient { zone: Box::default(), ca_file: self.client.ca_file.clone(), ..*self.client };
         let get_or_encode = self.get_or_encode(resource_type, name, &zoneless_client)?;
         // Clients in zones without instances share one cache entry: some report their host name as their
         // zone.

@@ -1,6 +1,7 @@
 //! Builds CDS clusters and LDS API listeners.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use rs_registry_core::registry::Registration;
 
@@ -12,16 +13,14 @@ use super::message::grpc_service::EnvoyGrpc;
 use super::message::http_protocol_options::{ExplicitHttpConfig, Http2ProtocolOptions};
 use super::message::lb_subset_config::{FallbackPolicy, LbSubsetSelector};
 use super::message::load_balancing_policy::Policy;
-use super::message::upstream_tls_context::CommonTlsContext;
 use super::message::{
     AggregatedConfigSource, Any, ApiConfigSource, ApiListener, CircuitBreakers, Cluster, ConfigSource,
     Duration, EdsClusterConfig, GrpcService, HttpConnectionManager, HttpFilter, HttpProtocolOptions,
     LbSubsetConfig, Listener, LoadBalancingPolicy, OutlierDetection, Route, RouteAction, RouteConfiguration,
-    RouteMatch, Struct, TransportSocket, TransportSocketMatch, TypedExtensionConfig, UInt32Value,
-    UpstreamTlsContext, Value, VirtualHost, WrrLocality,
+    RouteMatch, Struct, TypedExtensionConfig, UInt32Value, Value, VirtualHost, WrrLocality,
 };
 use super::protocol::{XdsClient, pack_any};
-use super::scope;
+use super::{scope, upstream_tls};
 
 /// The documented name of the Envoy cluster that points to the registry when it is not the ADS server.
 const REGISTRY_CLUSTER: &str = "registry";
@@ -46,7 +45,7 @@ pub(crate) fn cluster<'r>(
     if client.is_grpc {
         cluster.load_balancing_policy = grpc_policy(options.balancing);
     } else {
-        options.apply_envoy_options(&mut cluster);
+        options.apply_envoy_options(&mut cluster, client);
     }
     cluster
 }
@@ -87,14 +86,10 @@ fn policy(config: Any) -> Policy {
     Policy { typed_extension_config: Some(TypedExtensionConfig { name, typed_config: Some(config) }) }
 }
 
-/// Endpoint metadata key that selects the TLS transport socket.
-pub(crate) const TLS_KEY: &str = "tls";
 /// Metadata key by which routes can select a subset of instances, such as a canary.
 pub(super) const VERSION_KEY: &str = "version";
 
 const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
-const TLS_SOCKET: &str = "envoy.transport_sockets.tls";
-const TLS_CONTEXT: &str = "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext";
 
 /// Consecutive connection failures after which Envoy ejects an endpoint.
 const MAX_CONNECTION_FAILURES: u32 = 3;
@@ -122,6 +117,8 @@ pub(crate) struct ClusterOptions {
     /// Whether the cluster targets the gRPC port.
     is_http2: bool,
     has_tls: bool,
+    /// The host names of TLS instances that are IP addresses.
+    tls_host_ips: BTreeSet<IpAddr>,
     has_versions: bool,
 }
 
@@ -142,7 +139,10 @@ impl ClusterOptions {
             let configured_limit = || value("max_requests")?.parse().ok().filter(|limit| *limit > 0);
             options.max_requests = options.max_requests.or_else(configured_limit);
             outlier_detection = outlier_detection.or_else(|| value("outlier_detection"));
-            options.has_tls |= endpoint.is_secure && !is_for_grpc;
+            if endpoint.is_secure && !is_for_grpc {
+                options.has_tls = true;
+                options.tls_host_ips.extend(upstream_tls::host_ip(&summary.host_name));
+            }
             options.has_versions |= summary.version().is_some();
             instances += 1;
             grpc_only += usize::from(endpoint.port.is_some() && endpoint.port == endpoint.grpc_port);
@@ -172,7 +172,7 @@ impl ClusterOptions {
     }
 
     /// Adds the Envoy-only options. gRPC clients reject some of them.
-    pub(crate) fn apply_envoy_options(&self, cluster: &mut Cluster) {
+    pub(crate) fn apply_envoy_options(&self, cluster: &mut Cluster, client: &XdsClient) {
         cluster.outlier_detection = (!self.disables_outlier_detection).then(outlier_detection);
         if self.is_http2 {
             let http2_protocol_options = Some(Http2ProtocolOptions {});
@@ -185,7 +185,7 @@ impl ClusterOptions {
                 BTreeMap::from([(HTTP_OPTIONS.to_owned(), http_options)]);
         }
         if self.has_tls {
-            cluster.transport_socket_matches = vec![tls_socket_match()];
+            cluster.transport_socket_matches = upstream_tls::socket_matches(&self.tls_host_ips, client);
         }
         if self.has_versions {
             cluster.lb_subset_config = Some(LbSubsetConfig {
@@ -209,18 +209,6 @@ fn outlier_detection() -> OutlierDetection {
         split_external_local_origin_errors: true,
         consecutive_local_origin_failure: number(MAX_CONNECTION_FAILURES),
         enforcing_local_origin_success_rate: number(0),
-    }
-}
-
-/// Enables TLS for endpoints whose metadata requests it. All others use plaintext.
-fn tls_socket_match() -> TransportSocketMatch {
-    let context = UpstreamTlsContext { common_tls_context: Some(CommonTlsContext {}), auto_host_sni: true };
-    let transport_socket =
-        TransportSocket { name: TLS_SOCKET.to_owned(), typed_config: Some(pack_any(TLS_CONTEXT, &context)) };
-    TransportSocketMatch {
-        name: TLS_KEY.to_owned(),
-        r#match: Some(string_struct([(TLS_KEY, "true")])),
-        transport_socket: Some(transport_socket),
     }
 }
 

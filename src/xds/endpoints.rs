@@ -11,14 +11,14 @@ use std::net::SocketAddr;
 use prost::Message;
 use rs_registry_core::registry::{EncodedInstance, Endpoint, Host, Registration, Status, redact_value};
 
-use super::clusters::{TLS_KEY, VERSION_KEY, string_struct};
+use super::clusters::{VERSION_KEY, string_struct};
 use super::message::lb_endpoint::HealthStatus;
 use super::message::{
     self, Address, ClusterLoadAssignment, LbEndpoint, Locality, LocalityLbEndpoints, Metadata, SocketAddress,
     UInt32Value,
 };
 use super::protocol::XdsClient;
-use super::scope;
+use super::{scope, upstream_tls};
 
 /// xDS weights are integers. An instance weight of 1 maps to this value, which allows fractional weights.
 const WEIGHT_SCALE: f64 = 100.0;
@@ -204,9 +204,9 @@ fn metadata(instance: &EligibleInstance<'_>) -> Metadata {
     let in_namespace = |filter: &str, metadata| (filter.to_owned(), metadata);
     let mut filter_metadata = BTreeMap::new();
     filter_metadata.extend((!lb_metadata.fields.is_empty()).then(|| in_namespace(LB_NAMESPACE, lb_metadata)));
-    filter_metadata.extend(
-        has_tls.then(|| in_namespace(TRANSPORT_SOCKET_NAMESPACE, string_struct([(TLS_KEY, "true")]))),
-    );
+    filter_metadata.extend(has_tls.then(|| {
+        in_namespace(TRANSPORT_SOCKET_NAMESPACE, upstream_tls::socket_selector(&instance.host_name))
+    }));
     Metadata { filter_metadata }
 }
 

@@ -20,6 +20,7 @@ mod stream;
 mod subscription;
 #[cfg(test)]
 mod tests;
+mod upstream_tls;
 
 pub use catalog::{ResourceCatalog, ResourceSource};
 pub use delta::DeltaXds;

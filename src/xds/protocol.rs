@@ -2,6 +2,7 @@
 //! and registry views, with no clock or I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use prost::Message;
 use rs_registry_core::view::{AppView, View};
@@ -173,6 +174,10 @@ pub(crate) fn pack_any(type_url: &str, message: &impl Message) -> Any {
 
 /// Longer zone names are ignored.
 const MAX_ZONE_BYTES: usize = 256;
+/// The key of the node metadata that names Envoy's CA bundle.
+const CA_FILE_KEY: &str = "upstream_ca_file";
+/// `PATH_MAX`, so Envoy cannot open a path that was cut here either.
+const MAX_PATH_CHARS: usize = 4096;
 
 /// The client attributes that affect the content of resources.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -185,6 +190,8 @@ pub struct XdsClient {
     pub is_node_js: bool,
     /// An Envoy that uses another control plane for ADS and opens one stream per resource type here.
     pub is_non_ads: bool,
+    /// The CA bundle on Envoy's disk, if it is not the default one.
+    pub ca_file: Option<Arc<str>>,
 }
 
 impl XdsClient {
@@ -194,7 +201,10 @@ impl XdsClient {
         // For example `gRPC C-core`, `gRPC Java` or `gRPC Go`.
         let is_grpc = node.user_agent_name.get(..4).is_some_and(|name| name.eq_ignore_ascii_case("grpc"));
         let is_node_js = is_grpc && node.user_agent_name.to_ascii_lowercase().contains("node");
-        Self { zone: zone.to_ascii_lowercase().into(), is_grpc, is_node_js, is_non_ads }
+        let ca_file = node.metadata.as_ref().and_then(|metadata| metadata.fields.get(CA_FILE_KEY));
+        let ca_file = ca_file.map(|value| value.string_value.as_str()).filter(|path| !path.is_empty());
+        let ca_file = ca_file.map(|path| path.chars().take(MAX_PATH_CHARS).collect::<String>().into());
+        Self { zone: zone.to_ascii_lowercase().into(), is_grpc, is_node_js, is_non_ads, ca_file }
     }
 
     pub fn is_in_zone(&self, zone: &str) -> bool {

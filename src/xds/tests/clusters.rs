@@ -3,7 +3,7 @@ use std::slice;
 use prost::Message;
 
 use super::message::cluster::LbPolicy;
-use super::message::{Cluster, Node};
+use super::message::{Cluster, Node, UpstreamTlsContext};
 use super::*;
 
 fn cluster(samples: &[XdsTestInstance], is_grpc: bool) -> Cluster {
@@ -95,4 +95,47 @@ fn non_ads_envoy_gets_explicit_eds_config_source() {
     let services = source.api_config_source.expect("should use a dedicated EDS stream").grpc_services;
     let names = services.into_iter().filter_map(|it| it.envoy_grpc).map(|it| it.cluster_name);
     assert_eq!((names.collect::<Vec<_>>(), source.ads), (vec!["registry".to_owned()], None));
+}
+
+#[test]
+fn each_envoy_validates_tls_instances_with_its_own_ca_file() {
+    let sample = XdsTestInstance::new("1", "10.0.0.1");
+    let mut registration = sample.registration();
+    let mut instance = registration.instance.decode();
+    instance.port.enabled = false;
+    instance.secure_port = Port { number: 443, enabled: true };
+    instance.host_name = "[fd00:0::1]".into();
+    registration.instance = instance.into();
+    let put = Change::Put {
+        key: key_of(sample.app, sample.id),
+        registration: Arc::new(registration),
+        previous: None,
+        cause: ChangeCause::Registered(Origin::Client),
+    };
+    let (view, catalog) = (View::default().update(&[put], 1), ResourceCatalog::default());
+    let sockets = |agent: &str, ca_file: &str| {
+        let metadata = Some(crate::xds::clusters::string_struct([("upstream_ca_file", ca_file)]));
+        let client =
+            XdsClient::new(&Node { user_agent_name: agent.to_owned(), metadata, ..Node::default() }, false);
+        let source =
+            ResourceSource { catalog: &catalog, view: &view, client: &client, changed_since: &|_| None };
+        let encoded = source.resource(&ResourceType::Clusters, "A", true).expect("a cluster").value;
+        let matches = Cluster::decode(encoded).unwrap().transport_socket_matches.into_iter();
+        let contexts = matches.map(|entry| entry.transport_socket.unwrap().typed_config.unwrap().value);
+        contexts.map(|context| UpstreamTlsContext::decode(context).unwrap()).collect::<Vec<_>>()
+    };
+    for (ca_file, expected) in [("", "/etc/ssl/certs/ca-certificates.crt"), ("/ca.pem", "/ca.pem")] {
+        let [by_ip, by_name] = sockets("envoy", ca_file).try_into().expect("two sockets");
+        assert!(by_name.auto_host_sni && by_name.auto_sni_san_validation);
+        let validations =
+            [by_ip, by_name].map(|tls| tls.common_tls_context.unwrap().validation_context.unwrap());
+        for validation in &validations {
+            assert_eq!(validation.trusted_ca.as_ref().unwrap().filename, expected);
+        }
+        assert_eq!(
+            validations[0].match_typed_subject_alt_names[0].matcher.as_ref().unwrap().exact,
+            "fd00::1"
+        );
+    }
+    assert_eq!(sockets("gRPC Go", "/ca.pem"), []);
 }

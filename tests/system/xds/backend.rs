@@ -54,11 +54,12 @@ impl Backend {
     }
 
     /// Starts and registers a TLS-only instance that presents the given certificate.
-    pub fn register_with_tls(name: &'static str, issued: &IssuedCert, addr: SocketAddr) {
+    pub fn register_with_tls(name: &'static str, host_name: &str, issued: &IssuedCert, addr: SocketAddr) {
         let listen = free_addr();
         let listener = RUNTIME.block_on(TcpListener::bind(listen)).expect("a free port");
         RUNTIME.spawn(serve_https(listener, acceptor(issued), name));
         let secured = document(APP, name, listen)
+            .set("hostName", json!(host_name))
             .set("port", json!({"$": listen.port(), "@enabled": "false"}))
             .set("securePort", json!({"$": listen.port(), "@enabled": "true"}));
         assert_eq!(status(&secured.register(), addr), 204);

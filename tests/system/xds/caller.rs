@@ -124,11 +124,42 @@ impl Caller {
         Self::envoy_with(cluster, "Envoy", &config, listen)
     }
 
-    /// Starts an Envoy with the given configuration and sends it HTTP requests continuously.
+    /// Starts two Envoys that verify instances with the CAs in `ca`. One names the file in its node metadata, and the
+    /// other has it as its system bundle.
+    pub fn envoys_with_upstream_ca(cluster: &Cluster, ca: &Path) -> [Self; 2] {
+        let (first, second) = (free_addr(), free_addr());
+        let command = with_file(ca, "/etc/ssl/certs/ca-certificates.crt", &installed("envoy"));
+        [
+            Self::envoy_with(
+                cluster,
+                "Envoy with a CA",
+                &manual::envoy_with_upstream_ca(cluster, first, ca),
+                first,
+            ),
+            Self::run_envoy(
+                cluster,
+                "Envoy with a bundle",
+                command,
+                &manual::envoy(cluster, second, false),
+                second,
+            ),
+        ]
+    }
+
     fn envoy_with(cluster: &Cluster, name: &'static str, text: &str, listen: SocketAddr) -> Self {
+        Self::run_envoy(cluster, name, Command::new(installed("envoy")), text, listen)
+    }
+
+    /// Starts an Envoy with the given configuration and sends it HTTP requests continuously.
+    fn run_envoy(
+        cluster: &Cluster,
+        name: &'static str,
+        mut command: Command,
+        text: &str,
+        listen: SocketAddr,
+    ) -> Self {
         let config = cluster.scratch(&format!("{name}.yaml"));
         fs::write(&config, text).expect("failed to write the Envoy config");
-        let mut command = Command::new(installed("envoy"));
         command.arg("-c").arg(&config).args(["--disable-hot-restart", "--concurrency", "1", "-l", "warning"]);
         let mut caller = Self::start(cluster, name, command);
         caller.listen = Some(listen);
@@ -183,12 +214,17 @@ fn bootstrap(cluster: &Cluster) -> PathBuf {
 
 /// Returns a command that runs `binary` in a mount namespace with a private `/etc/hosts`.
 fn with_hosts(cluster: &Cluster, binary: &Path) -> Command {
+    with_file(&hosts(cluster), "/etc/hosts", binary)
+}
+
+/// Returns a command that runs `binary` in a mount namespace in which `file` replaces `target`.
+fn with_file(file: &Path, target: &str, binary: &Path) -> Command {
     let mut command = Command::new("unshare");
     if !geteuid().is_root() {
         command.arg("--map-root-user");
     }
     command.args(["--mount", "sh", "-c"]);
-    command.arg("mount --bind \"$0\" /etc/hosts && exec \"$@\"").arg(hosts(cluster)).arg(binary);
+    command.arg(format!("mount --bind \"$0\" {target} && exec \"$@\"")).arg(file).arg(binary);
     command
 }
 

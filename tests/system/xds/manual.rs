@@ -80,6 +80,12 @@ pub fn secured_envoy(cluster: &Cluster, listen: SocketAddr, ca: &Path, token: &s
     replace_once(&config, services, &replace_once(examples[5], "edge.SECRET", token))
 }
 
+/// Returns the configuration of an Envoy that verifies instances with the CAs in `ca`.
+pub fn envoy_with_upstream_ca(cluster: &Cluster, listen: SocketAddr, ca: &Path) -> String {
+    let metadata = replace_once(blocks("yaml")[6], "/etc/envoy/services-ca.pem", &ca.display().to_string());
+    replace_once(&envoy(cluster, listen, false), "  cluster: edge\n", &format!("  cluster: edge\n{metadata}"))
+}
+
 /// Asserts that the test clients create their channels exactly as the manual shows.
 pub fn assert_clients_match_manual() {
     for (language, source) in [("python", PYTHON), ("java", JAVA), ("js", NODE), ("go", GO)] {

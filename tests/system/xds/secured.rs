@@ -1,7 +1,9 @@
 //! Tests xDS over TLS with token authentication, for Envoy and gRPC clients.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
 use rs_registry_testkit::users::{PASSWORD, enable_auth, write_auth_file};
@@ -71,8 +73,37 @@ fn grpc_clients_connect_over_tls_with_a_generated_token() {
 /// An instance may accept only TLS connections.
 #[test]
 #[ignore = "needs clients: tests/system/xds/run.sh"]
-fn envoy_uses_tls_for_tls_only_instances() {
+fn envoy_calls_only_tls_instances_with_a_valid_certificate() {
+    let (ca, other_ca) = (TestCa::new(), TestCa::new());
     let cluster = Cluster::start(3);
-    Backend::register_with_tls("a1", &TestCa::new().issue("a1.internal"), cluster.addrs()[0]);
-    wait_for_backend_call(&cluster, &Caller::envoy(&cluster, "Envoy", false));
+    for (name, host_name, issued) in [
+        ("name", "a.internal", ca.issue("a.internal")),
+        ("wildcard", "a.shop.internal", ca.issue("*.shop.internal")),
+        ("ip", "127.0.0.1", ca.issue("127.0.0.1")),
+        ("wrong-name", "b.internal", ca.issue("a.internal")),
+        ("wrong-ip", "127.0.0.1", ca.issue("127.0.0.2")),
+        ("wrong-ca", "a.internal", other_ca.issue("a.internal")),
+        ("wrong-ca-ip", "127.0.0.1", other_ca.issue("127.0.0.1")),
+        ("expired", "a.internal", ca.issue_until("a.internal", SystemTime::now() - Duration::from_secs(60))),
+    ] {
+        Backend::register_with_tls(name, host_name, &issued, cluster.addrs()[0]);
+    }
+    let ca_file = cluster.scratch("services-ca.pem");
+    std::fs::write(&ca_file, ca.pem()).expect("failed to write the CA file");
+    for envoy in Caller::envoys_with_upstream_ca(&cluster, &ca_file) {
+        assert_eq!(called_backends(&envoy), ["ip", "name", "wildcard"], "{}", envoy.name);
+    }
+    let with_public_cas = Caller::envoy(&cluster, "Envoy", false);
+    assert_eq!(called_backends(&with_public_cas), [""; 0]);
+}
+
+/// Waits for enough calls that round robin has tried every backend many times. Returns those that responded.
+fn called_backends(caller: &Caller) -> Vec<String> {
+    let calls = until(&format!("{} makes 100 calls", caller.name), || {
+        let calls = caller.calls_since(0);
+        if calls.len() >= 100 { Ok(calls) } else { Err(format!("{:?}", calls.last())) }
+    });
+    let names: BTreeSet<String> =
+        calls.into_iter().filter(|call| !call.has_failed()).map(|call| call.result).collect();
+    names.into_iter().collect()
 }
