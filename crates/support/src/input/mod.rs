@@ -21,7 +21,7 @@ pub use arguments::{
 use bytes::Bytes;
 pub use file::{MAX_FILE_BYTES, MAX_SECRET_FILE_BYTES, read_file};
 use flate2::read::MultiGzDecoder;
-pub use names::{NamePattern, closest_match, is_misspelling, matches_wildcard};
+pub use names::{NamePattern, closest_match, matches_wildcard, typo_count};
 pub use quantity::{DURATION_UNITS, DurationError, month_warning, parse_duration, parse_quantity};
 pub use text::{TextEncodingError, decode, escape_unprintable, printable, unquoted};
 pub use time::{PointInTime, TimeError, format_time};

@@ -61,10 +61,11 @@ pub fn closest_match<'k>(name: &str, known: impl IntoIterator<Item = &'k str>) -
 /// A typo changes at most one in this many characters.
 const CHARS_PER_TYPO: usize = 5;
 
-/// Whether `name` is `known` with a few typos at most. Much stricter than [`closest_match`], for a decision rather
-/// than a suggestion.
-pub fn is_misspelling(name: &str, known: &str) -> bool {
-    strsim::osa_distance(name, known) <= known.len() / CHARS_PER_TYPO
+/// The number of typos that turn `known` into `name`, if there are few. Much stricter than [`closest_match`], for a
+/// decision rather than a suggestion.
+pub fn typo_count(name: &str, known: &str) -> Option<usize> {
+    let count = strsim::osa_distance(name, known);
+    (count <= known.len() / CHARS_PER_TYPO).then_some(count)
 }
 
 #[cfg(test)]
