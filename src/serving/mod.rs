@@ -135,7 +135,7 @@ impl ServingState {
         let is_recovering = self == Self::Outdated && !is_caught_up;
         if !has_state {
             Self::Empty
-        } else if is_removed || (self == Self::Removed && since_leader_contact >= STALE_AFTER) {
+        } else if is_removed || (self == Self::Removed && !follows_leader) {
             // The removal still holds once the peers that reported it are unreachable.
             Self::Removed
         } else if peer_reports_leader || (follows_leader && (is_behind || is_recovering)) {
@@ -275,7 +275,8 @@ mod tests {
         use ServingState::{Current, Removed};
         assert_eq!(Current.next(ServingInputs { is_removed: true, ..HEALTHY }, false), Removed);
         assert_eq!(KINDS.map(|kind| Removed.serves(kind)), [false; 3]);
-        assert_eq!(states(Removed, HEALTHY, &[6, 60, 0]), [Removed, Removed, Current]);
+        assert_eq!(states(Removed, HEALTHY, &[0, 6, 60]), [Removed; 3]);
+        assert_eq!(Removed.next(ServingInputs { follows_leader: true, ..HEALTHY }, false), Current);
     }
 
     #[test]

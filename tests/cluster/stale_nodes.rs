@@ -92,7 +92,9 @@ fn node_with_a_full_disk_serves_only_while_no_peer_has_a_leader() {
     }
     cluster.nodes[2].wait_for_log("the log cannot be written");
     wait_until_rejecting(full, dns_addr);
-    assert!(run_ok(&["get", "DEMO", &format!("--urls=http://{full}")]).contains("first"));
+    // An operator can still inspect its data.
+    assert!(Request::get("/api/instances?app=DEMO").expect(full).text().contains("first"));
+    run_ok(&["get", "overrides", &format!("--urls=http://{full}")]);
 
     cluster.nodes[1].kill();
     Request::get("/eureka/apps").expect_eventually(full, 200);
