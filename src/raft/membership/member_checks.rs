@@ -64,22 +64,36 @@ impl Consensus {
     /// may be their replacement.
     pub(super) async fn check_member_lists(&self, peers: &Peers) -> Result<(), MembershipError> {
         let status = self.status();
-        let mut quorums = vec![(status.node_id, self.bootstrap_quorum())];
-        for (id, node) in &status.nodes {
-            if *id != status.node_id && status.is_responsive(*id) {
-                let description = self.check_node_reachable(peers, *id, &node.peer_addr, "try again").await?;
-                quorums.push((*id, description.bootstrap_quorum));
-            }
+        let allows_split = |quorum: Option<usize>| {
+            quorum.is_some_and(|quorum| can_split_cluster(quorum, status.voters.len() + 1))
+        };
+        if allows_split(self.bootstrap_quorum()) {
+            return Err(stale_list(status.node_id));
         }
-        for (id, quorum) in quorums {
-            if quorum.is_some_and(|quorum| can_split_cluster(quorum, status.voters.len() + 1)) {
+        let others = status.nodes.keys().filter(|id| **id != status.node_id && status.is_responsive(**id));
+        for id in others.copied() {
+            let reported_quorum = || peers.descriptions().get(&id).map(|peer| peer.bootstrap_quorum);
+            if reported_quorum().is_none_or(allows_split) {
+                // The member may have just joined, or restarted with a new list.
+                peers.refresh(id).await;
+            }
+            let Some(quorum) = reported_quorum() else {
                 return Err(MembershipError::Rejected(format!(
-                    "node {id} lists too few members, so it could bootstrap a second cluster after a disk loss. Add \
-                     the members that its initial_cluster lacks to its additional_members, as `init` and the Helm \
-                     chart do for you. Then restart node {id}, and try again"
+                    "node {id} is not responding, so its member list cannot be checked; try again"
                 )));
+            };
+            if allows_split(quorum) {
+                return Err(stale_list(id));
             }
         }
         Ok(())
     }
+}
+
+fn stale_list(id: NodeId) -> MembershipError {
+    MembershipError::Rejected(format!(
+        "node {id} lists too few members, so it could bootstrap a second cluster after a disk loss. Add the members \
+         that its initial_cluster lacks to its additional_members, as `init` and the Helm chart do for you. Then \
+         restart node {id}, and try again"
+    ))
 }
