@@ -212,9 +212,9 @@ fn image_defaults_override_nothing() {
     };
     assert_eq!(load(None, &[]), "[::]:8761 127.0.0.1:9761 /data/node");
     let file = file("http_addr = \"10.0.0.1:80\"\ndata_dir = \"/mine\"\n");
-    assert_eq!(load(Some(file.path()), &[]), "10.0.0.1:80 127.0.0.1:1080 /mine");
+    assert_eq!(load(Some(file.path()), &[]), "10.0.0.1:80 127.0.0.1:9761 /mine");
     let variables = [("RS_REGISTRY_HTTP_ADDR", "10.0.0.1:80"), ("RS_REGISTRY_DATA_DIR", "/mine")];
-    assert_eq!(load(None, &variables), "10.0.0.1:80 127.0.0.1:1080 /mine");
+    assert_eq!(load(None, &variables), "10.0.0.1:80 127.0.0.1:9761 /mine");
 }
 
 #[test]

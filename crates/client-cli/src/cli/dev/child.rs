@@ -299,7 +299,7 @@ mod tests {
         assert_eq!(
             arguments.join(" "),
             "serve --node-id 2 --data-dir /data/node-2 --http-addr 127.0.0.1:8762 --peer-addr 127.0.0.1:9762 \
-             --initial-cluster 1=127.0.0.1:9761,2=127.0.0.1:9762 --log-format human --stop-on-stdin-eof"
+             --initial-cluster 1=127.0.0.1:9761,2=127.0.0.1:9762 --log-format human --insecure --stop-on-stdin-eof"
         );
     }
 
@@ -310,7 +310,7 @@ mod tests {
         let arguments: Vec<_> = command.as_std().get_args().filter_map(OsStr::to_str).collect();
         let arguments = arguments.join(" ");
         assert!(arguments.contains("--http-addr 0.0.0.0:8761 --peer-addr 127.0.0.1:9761"), "{arguments}");
-        assert!(arguments.ends_with(" --insecure"), "{arguments}");
+        assert!(arguments.contains(" --insecure "), "{arguments}");
     }
 
     #[test]
