@@ -30,7 +30,7 @@ mod tests;
 
 pub(crate) use alert::{Alert, AlertKind, MAX_KEY_BYTES, application_silence_key, is_shell_safe, plural};
 pub(crate) use evaluation::Evaluation;
-pub(crate) use monitor::{HealthMonitor, update_command};
+pub(crate) use monitor::HealthMonitor;
 pub(crate) use quorum::{QuorumNotifier, QuorumState};
 pub(crate) use recovery::QUORUM_RESTORED;
 pub(crate) use steady::DigestCache;

@@ -7,18 +7,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rs_registry_api::cluster::NodeReport;
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{ClusterEvent, Command};
 use rs_registry_core::registry::{
-    AlertEvent, AlertTransition, AlertUpdate, CommandOutcome, ExpiryPolicy, HealthState, LegacyAlertDetails,
-    MAX_LEGACY_ALERT_FIELD_BYTES, PathFaultCause, Registry,
+    AlertEvent, AlertTransition, CommandOutcome, ExpiryPolicy, HealthState, PathFaultCause, Registry,
 };
 use rs_registry_support::metrics::{Warning, WarningKind};
 use rs_registry_support::runtime::{WallClock, blocking, lock};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use super::alert::{Alert, truncated};
+use super::alert::Alert;
 use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot, quorum_lost};
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
@@ -273,7 +271,7 @@ impl HealthMonitor {
                 self.record_cluster_events(proposer)
             );
         };
-        tokio::join!(self.watch(), self.record_quorum_losses(proposer), self.consensus.while_leading(lead));
+        tokio::join!(self.watch(), self.record_quorum_losses(proposer), proposer.while_leading(lead));
     }
 
     /// Polls even when there are no requests, because durations must not have gaps.
@@ -301,14 +299,12 @@ impl HealthMonitor {
             });
             let (histories, updates);
             (histories, updates, notifier) = planned.await.unwrap_or_default();
-            let format = self.machine.format();
-            if format >= StorageFormat::HEARTBEATS && !histories.is_empty() {
+            if !histories.is_empty() {
                 // A failure is retried in the next round.
                 drop(proposer.propose(Submission::Leader(&histories)).await);
             }
-            for command in
-                updates.into_iter().filter_map(|(key, update)| update_command(format, &key, update))
-            {
+            for (key, update) in updates {
+                let command = Command::UpdateAlert { key: key.into(), update };
                 // On failure, or if the store is full, the remaining updates are retried in the next round.
                 let result = proposer.propose(Submission::Leader(&[command])).await;
                 if !result.is_ok_and(|batch| batch.outcomes == [CommandOutcome::Done]) {
@@ -327,7 +323,7 @@ impl HealthMonitor {
                 self.mark_overdue(&self.proposer).await;
             }
         };
-        self.consensus.while_leading(mark).await;
+        self.proposer.while_leading(mark).await;
     }
 
     async fn mark_overdue(&self, proposer: &Proposer) {
@@ -356,7 +352,7 @@ impl HealthMonitor {
             let ended_loss_ms =
                 detector.poll(&self.consensus, &status, self.machine.log_clock(), &self.wall_clock);
             let Some(lost_ms) = unrecorded_ms.take().or(ended_loss_ms) else { continue };
-            if status.role != Role::Leader || self.machine.format() < StorageFormat::HEARTBEATS {
+            if status.role != Role::Leader {
                 continue;
             }
             let command = Command::RecordClusterEvent { event: ClusterEvent::QuorumRestored { lost_ms } };
@@ -371,7 +367,6 @@ impl HealthMonitor {
         let record = async |event| {
             proposer.propose(Submission::Leader(&[Command::RecordClusterEvent { event }])).await.is_ok()
         };
-        drop(self.machine.watch_format().wait_for(|format| *format >= StorageFormat::CLUSTER_EVENTS).await);
         while !record(ClusterEvent::Elected { node_id: self.consensus.node_id() }).await {
             sleep(TICK).await;
         }
@@ -403,31 +398,6 @@ impl HealthMonitor {
                 }
             }
         }
-    }
-}
-
-/// Builds the command for an update in storage format `format`. Format 6 can record only starts, resolutions
-/// and acknowledgments.
-pub(crate) fn update_command(format: StorageFormat, key: &str, update: AlertUpdate) -> Option<Command> {
-    let key = key.into();
-    if format >= StorageFormat::ALERTS {
-        return Some(Command::UpdateAlert { key, update });
-    }
-    match update {
-        _ if format < StorageFormat::LEGACY_ALERTS => None,
-        AlertUpdate::Fire(it) => {
-            let text =
-                truncated(&format!("{}. {}", it.summary, it.description), MAX_LEGACY_ALERT_FIELD_BYTES)
-                    .into();
-            let found =
-                LegacyAlertDetails { since_ms: it.since_ms, text, app: it.application().map(Into::into) };
-            Some(Command::UpdateLegacyAlert { key, details: Some(found) })
-        }
-        AlertUpdate::End { resolution: Some(_) } => Some(Command::UpdateLegacyAlert { key, details: None }),
-        AlertUpdate::Acknowledge { who } => {
-            Some(Command::AcknowledgeLegacyAlert { key, user: who.map(Into::into) })
-        }
-        _ => None,
     }
 }
 

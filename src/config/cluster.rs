@@ -53,6 +53,14 @@ impl Config {
     }
 
     pub(super) fn check_cluster(&self) -> Result<(), ConfigViolation> {
+        let oldest = StorageFormat::OLDEST_WRITTEN;
+        if self.highest_format() < oldest {
+            let problem = format!(
+                "this version writes only format {oldest} or later; remove max_format on every node, and restart any that \
+                 still run 0.10.0 before you upgrade"
+            );
+            return Err(ConfigViolation { key: "max_format", problem });
+        }
         check_cluster_name(&self.cluster_name)
             .map_err(|problem| ConfigViolation { key: "cluster_name", problem })?;
         if self.data_dir.as_os_str().is_empty() {

@@ -12,7 +12,6 @@ pub(crate) use callers::DrainCallers;
 use callers::{PeerWait, PendingCallers};
 use futures_util::FutureExt;
 use rs_registry_api::readers::{DRAIN_INTERRUPTED_REASON, DRAIN_TIMED_OUT_REASON};
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
     CommandOutcome, InstanceKey, LaneApp, LeaseOwner, Origin, Registry, Status,
@@ -178,20 +177,12 @@ impl Drain {
     }
 
     async fn take_out_of_service(&mut self) -> Result<(), ProposeError> {
-        let format = self.context.state_machine.format();
-        let set = |key: &InstanceKey| {
-            if format >= StorageFormat::HEARTBEATS {
-                Command::StartDrain { key: key.clone() }
-            } else {
-                set_status(key, Status::OutOfService)
-            }
-        };
         let mut registered = Vec::with_capacity(self.keys.len());
         for keys in self.keys.chunks(WRITE_BATCH_SIZE) {
             let mut commands: Vec<Command> =
                 keys.iter().filter_map(|key| self.replace_imported_override(key)).collect();
             let replaced = commands.len();
-            commands.extend(keys.iter().map(set));
+            commands.extend(keys.iter().map(|key| Command::StartDrain { key: key.clone() }));
             let written = self.context.commit(&self.requester, &commands).await?;
             self.index = written.log_index;
             for (key, outcome) in keys.iter().zip(written.outcomes.into_iter().skip(replaced)) {

@@ -73,12 +73,7 @@ impl TestNode {
         let (author, mut encoded) =
             (Author { user: user.into(), reason: reason.into() }, EncodedCommands::default());
         for command in commands {
-            encoded.append(&EncodedCommands::with_sender(
-                &command,
-                &author,
-                Default::default(),
-                self.machine.format(),
-            ));
+            encoded.append(&EncodedCommands::with_sender(&command, &author, Default::default()));
         }
         let batch = encoded.into_batch(EPOCH_MS + at_ms, self.machine.format());
         let position = LogPosition { term: 1, index: self.machine.last_applied() + 1 };

@@ -57,10 +57,6 @@ pub enum HttpError {
     /// Not a 5xx, which would let one client make a proxy eject every node.
     #[error(transparent)]
     QuotaExceeded(#[from] QuotaExceeded),
-    #[error(
-        "the cluster's storage format does not support this yet: upgrade every node, and check max_format"
-    )]
-    NeedsUpgrade,
     #[error(transparent)]
     Forbidden(#[from] Forbidden),
     #[error("incomplete request body")]
@@ -119,9 +115,7 @@ impl HttpError {
                 text(StatusCode::BAD_REQUEST, format.media_type(), rejection.to_string())
             }
             HttpError::TooLarge => with_message(StatusCode::PAYLOAD_TOO_LARGE),
-            HttpError::TooManyOverrides | HttpError::QuotaExceeded(_) | HttpError::NeedsUpgrade => {
-                with_message(StatusCode::CONFLICT)
-            }
+            HttpError::TooManyOverrides | HttpError::QuotaExceeded(_) => with_message(StatusCode::CONFLICT),
             HttpError::Forbidden(_) => with_message(StatusCode::FORBIDDEN),
             HttpError::IncompleteBody => empty(StatusCode::REQUEST_TIMEOUT),
             HttpError::ProposalFailed(_)

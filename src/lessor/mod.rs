@@ -27,7 +27,6 @@ use std::time::Duration;
 use clock::{ExpiryPause, LeaseClock};
 use deadlines::Deadlines;
 use foldhash::HashSet;
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
     Change, ChangeCause, CommandOutcome, ExpiryPolicy, InstanceKey, Lease, LeaseProfile, LeaseTime,
@@ -319,13 +318,7 @@ pub async fn run(lessor: &Lessor, proposer: &Proposer) {
 
 /// On every `tick`, completes any pending takeover ([`Lessor::take_over`]) and then proposes the lessor's
 /// decisions batch by batch. Must run while this node is the leader; runs until dropped.
-pub async fn expire(
-    lessor: &Lessor,
-    proposer: &Proposer,
-    tick: Duration,
-    take_over: impl Fn() -> bool,
-    format: impl Fn() -> StorageFormat,
-) {
+pub async fn expire(lessor: &Lessor, proposer: &Proposer, tick: Duration, take_over: impl Fn() -> bool) {
     let mut ticks = interval(tick);
     loop {
         ticks.tick().await;
@@ -333,11 +326,7 @@ pub async fn expire(
             tokio::task::yield_now().await;
         }
         // Query the lessor for every batch, so that the loop stops as soon as leadership is lost.
-        while let Some(mut decisions) = lessor.decide() {
-            // Older formats cannot record a site scope, so its leases rely on repeated one-second holds.
-            decisions
-                .activate
-                .retain(|scope, _| scope.site().is_none() || format() >= StorageFormat::INDEPENDENT_SITES);
+        while let Some(decisions) = lessor.decide() {
             let started_at = Instant::now();
             let has_more = decisions.has_more;
             let committed = expire_due_leases(proposer, decisions).await;
@@ -347,7 +336,7 @@ pub async fn expire(
             // Cap the duty cycle at 50% so that mass expiration cannot starve renewals.
             tokio::time::sleep(started_at.elapsed()).await;
         }
-        // An empty expiry changes nothing but the time, in every format.
+        // An empty expiry changes nothing but the time.
         if lessor.should_advance_log_time()
             && let Err(error) =
                 proposer.propose(Submission::Leader(&[Command::Expire { leases: Vec::new() }])).await

@@ -97,7 +97,7 @@ impl BackgroundTasks {
             watch_role_changes(self.consensus.clone(), move |is_leader| node.change_role(is_leader));
         tasks.spawn(role_changes.boxed());
         let node = self.clone();
-        tasks.spawn(async move { node.consensus.while_leading(|| node.run_lessor()).await }.boxed());
+        tasks.spawn(async move { node.proposer.while_leading(|| node.run_lessor()).await }.boxed());
     }
 
     /// Spawns the tasks that deliver changes to Eureka peers and webhooks while this node is the leader, and those
@@ -179,7 +179,7 @@ impl BackgroundTasks {
         }
         let tick = Duration::from_millis(config.lease_tick_ms);
         let take_over = || state_machine.with_registry(|registry| lessor.take_over(registry));
-        lessor::expire(lessor, proposer, tick, take_over, || state_machine.format()).await;
+        lessor::expire(lessor, proposer, tick, take_over).await;
     }
 
     async fn announce_quorum_losses(self, webhook: Arc<Webhook>, state: Arc<AppState>) {
@@ -188,11 +188,11 @@ impl BackgroundTasks {
 
     /// While this node leads, records in the log what each sink has received, so that the next leader continues there.
     async fn record_delivery_progress(self, outgoing: Outgoing) {
-        self.consensus.while_leading(|| self.record_progress_as_leader(&outgoing)).await;
+        self.proposer.while_leading(|| self.record_progress_as_leader(&outgoing)).await;
     }
 
     async fn record_progress_as_leader(&self, outgoing: &Outgoing) {
-        let sinks = outgoing.sinks();
+        let sinks = outgoing.checkpointed_sinks();
         let cleanup = outgoing.webhooks.remove_stale_deliveries(&self.state_machine, &self.proposer);
         if sinks.is_empty() {
             cleanup.await;
@@ -204,8 +204,8 @@ impl BackgroundTasks {
 
 /// Sends changes to a Eureka peer or a webhook while this node leads.
 async fn deliver_changes(sink: Arc<dyn ChangeSink>, state: Arc<AppState>) {
-    let AppState { consensus, state_machine, proposer, health, quota, .. } = &*state;
-    consensus.while_leading(|| sink.run(state_machine, proposer, health, quota)).await;
+    let AppState { state_machine, proposer, health, quota, .. } = &*state;
+    proposer.while_leading(|| sink.run(state_machine, proposer, health, quota)).await;
 }
 
 /// Flushes the state periodically. After a slow flush it waits four times the flush duration. This leaves

@@ -1,8 +1,9 @@
-//! Upgrades the cluster's storage format, on the leader, once every member supports a newer one. The cluster
-//! ID is assigned along with the first format that can store it, and the import of an initial registry begins in
-//! the same entry.
+//! Upgrades the cluster's storage format, on the leader.
+//!
+//! A new cluster and the data of old releases have a format that is only replayed. The leader's first command raises it
+//! unconditionally, because admission has checked that the members support that. The same entry assigns
+//! the cluster ID, and begins the import of an initial registry. A later format needs the support of every member.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -45,63 +46,42 @@ async fn upgrade_while_leading(
     while !consensus.caught_up() {
         tokio::time::sleep(APPLIED_CHECK_INTERVAL).await;
     }
-    // Before the first registration, an unreachable member cannot hold any data in an older format.
-    let was_empty = machine.with_registry(|registry| registry.sequence() == 0);
-    let descriptions = peers.descriptions().into_iter();
-    let mut last_reported: BTreeMap<_, _> = descriptions.map(|(id, peer)| (id, peer.max_format)).collect();
     loop {
-        let members = consensus.status().nodes;
-        let others = members.into_keys().filter(|id| *id != consensus.node_id());
-        let supported = peers.newest_formats_of(others).await;
-        last_reported.retain(|id, _| supported.contains_key(id));
-        last_reported.extend(supported.iter().filter_map(|(id, format)| Some((*id, (*format)?))));
-        // A member's limit still applies after it has stopped.
-        let allowed = last_reported.values().copied().fold(highest, StorageFormat::min);
-        let is_new_cluster = was_empty && machine.format() == StorageFormat::FIRST;
-        let target = newest_common_format(supported.into_values(), allowed, is_new_cluster);
-        let begins_import = machine.import_gate().must_begin();
-        // An upgrade without the import would let the cluster serve an empty registry.
-        let target = target.filter(|target| !begins_import || *target >= StorageFormat::INITIAL_REGISTRY);
+        let target = if machine.format() < StorageFormat::OLDEST_WRITTEN {
+            Some(StorageFormat::OLDEST_WRITTEN)
+        } else {
+            let others = consensus.status().nodes.into_keys().filter(|id| *id != consensus.node_id());
+            newest_common_format(peers.newest_formats_of(others).await, highest)
+        };
         if let Some(target) = target.filter(|target| *target > machine.format()) {
-            tracing::info!(
-                target: "rs_registry::node::raise_format",
-                format = target.number(),
-                "all members support a newer storage format; upgrading"
-            );
-            if let Err(error) = proposer
-                .propose(Submission::Leader(&upgrade_commands(consensus, target, begins_import)))
-                .await
-            {
-                tracing::info!(
-                    target: "rs_registry::node::raise_format",
-                    %error,
-                    "storage format upgrade failed; will retry"
-                );
+            tracing::info!(format = target.number(), "upgrading the storage format");
+            let commands = upgrade_commands(consensus, machine, target);
+            if let Err(error) = proposer.propose(Submission::Leader(&commands)).await {
+                tracing::info!(%error, "storage format upgrade failed; will retry");
             }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
-fn upgrade_commands(consensus: &Consensus, target: StorageFormat, begins_import: bool) -> Vec<Command> {
-    let has_id = consensus.identity().id().is_some();
-    let id = (target >= StorageFormat::CLUSTER_IDS && !has_id)
-        .then(|| Command::SetClusterId { id: new_cluster_id(), replaces: None });
-    let import = begins_import.then_some(Command::AdvanceInitialImport { to: InitialImport::Pending });
-    [Command::RaiseFormat { to: target }].into_iter().chain(id).chain(import).collect()
+fn upgrade_commands(consensus: &Consensus, machine: &StateMachine, target: StorageFormat) -> Vec<Command> {
+    let mut commands = vec![Command::RaiseFormat { to: target }];
+    if consensus.identity().id().is_none() {
+        commands.push(Command::SetClusterId { id: new_cluster_id(), replaces: None });
+    }
+    if machine.import_gate().must_begin() {
+        commands.push(Command::AdvanceInitialImport { to: InitialImport::Pending });
+    }
+    commands
 }
 
 /// The newest format, up to `highest`, that all members support. `None` if a member is unreachable, since it
-/// may come back with an older version. Unreachable members are ignored in a new cluster.
+/// may come back with an older version.
 fn newest_common_format(
     supported: impl IntoIterator<Item = Option<StorageFormat>>,
     highest: StorageFormat,
-    is_new_cluster: bool,
 ) -> Option<StorageFormat> {
-    supported.into_iter().try_fold(highest, |lowest, supported| match supported {
-        Some(supported) => Some(lowest.min(supported)),
-        None => is_new_cluster.then_some(lowest),
-    })
+    supported.into_iter().try_fold(highest, |lowest, supported| Some(lowest.min(supported?)))
 }
 
 #[cfg(test)]
@@ -110,12 +90,10 @@ mod tests {
 
     #[test]
     fn upgrade_requires_support_from_every_member() {
-        let [one, two, three] = [1, 2, 3].map(StorageFormat::from_stored);
-        assert_eq!(newest_common_format([Some(two), Some(three)], three, false), Some(two));
-        assert_eq!(newest_common_format([Some(three), Some(three)], two, false), Some(two));
-        assert_eq!(newest_common_format([], two, false), Some(two));
-        assert_eq!(newest_common_format([Some(two), None], two, false), None);
-        assert_eq!(newest_common_format([Some(two), None], two, true), Some(two));
-        assert_eq!(newest_common_format([Some(one), None], two, true), Some(one));
+        let [ten, eleven] = [10, 11].map(StorageFormat::from_stored);
+        assert_eq!(newest_common_format([Some(ten), Some(eleven)], eleven), Some(ten));
+        assert_eq!(newest_common_format([Some(eleven), Some(eleven)], ten), Some(ten));
+        assert_eq!(newest_common_format([], ten), Some(ten));
+        assert_eq!(newest_common_format([Some(ten), None], ten), None);
     }
 }

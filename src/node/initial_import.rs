@@ -35,7 +35,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) struct InitialImporter {
     source: String,
-    highest_format: StorageFormat,
     max_registry_bytes: u64,
     consensus: Consensus,
     machine: StateMachine,
@@ -54,14 +53,12 @@ impl InitialImporter {
         proposer: &Proposer,
     ) -> Option<Self> {
         let source = config.initial_registry.clone()?;
-        let highest_format = config.highest_format();
-        if !config.joins_existing_cluster() && highest_format >= StorageFormat::INITIAL_REGISTRY {
+        if !config.joins_existing_cluster() {
             machine.import_gate().expect_import();
         }
         machine.import_gate().set_beginning(checked.follows_trial);
         Some(Self {
             source,
-            highest_format,
             max_registry_bytes: config.max_registry_bytes,
             consensus: consensus.clone(),
             machine: machine.clone(),
@@ -73,8 +70,7 @@ impl InitialImporter {
 
     /// Reads the source. Call before bootstrapping, so that a failure leaves no cluster behind.
     pub(super) async fn prepare(&mut self) -> anyhow::Result<()> {
-        let registry =
-            self.checked.prepare(&self.source, self.highest_format, self.max_registry_bytes).await?;
+        let registry = self.checked.prepare(&self.source, self.max_registry_bytes).await?;
         self.checked.loaded = Some(Ok(registry));
         Ok(())
     }
@@ -84,7 +80,7 @@ impl InitialImporter {
         self.prepare().await?;
         ensure!(self.consensus.status().nodes.len() == 1, used_directory(&self.data_dir));
         self.wait_for_turn().await;
-        while self.machine.format() < StorageFormat::INITIAL_REGISTRY {
+        while self.machine.format() < StorageFormat::OLDEST_WRITTEN {
             sleep(POLL_INTERVAL).await;
         }
         let members = self.consensus.status().nodes.len();

@@ -8,7 +8,6 @@ use std::{fs, io};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use rs_registry_client_cli::import::InitialRegistry;
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{InitialImport, Registry};
 use rs_registry_core::view::usage_of;
 use rs_registry_support::runtime::WallClock;
@@ -132,14 +131,8 @@ impl InitialSource {
     pub(super) async fn prepare(
         &mut self,
         setting: &str,
-        highest_format: StorageFormat,
         max_registry_bytes: u64,
     ) -> anyhow::Result<InitialRegistry> {
-        ensure!(
-            highest_format >= StorageFormat::INITIAL_REGISTRY,
-            "initial_registry requires storage format {}, but max_format is {highest_format}; remove one of the two settings",
-            StorageFormat::INITIAL_REGISTRY
-        );
         let loaded = match self.loaded.take() {
             Some(loaded) => loaded,
             None => InitialRegistry::read(setting).await,
@@ -157,7 +150,7 @@ impl InitialSource {
     /// Fails if an import of the configured source would fail, or would skip it.
     pub(super) async fn import_warnings(&mut self, config: &Config) -> anyhow::Result<Vec<String>> {
         let Some(setting) = &config.initial_registry else { return Ok(Vec::new()) };
-        let registry = self.prepare(setting, config.highest_format(), config.max_registry_bytes).await?;
+        let registry = self.prepare(setting, config.max_registry_bytes).await?;
         if let Err(error) = registry.check_age() {
             bail!(
                 "initial_registry is stale, so a new cluster would skip it: {error}; save Eureka's registry again, or \

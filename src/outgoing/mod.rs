@@ -64,6 +64,13 @@ impl Outgoing {
         let webhooks = self.webhooks.iter().map(|webhook| webhook.clone() as Arc<dyn ChangeSink>);
         eureka_peers.chain(webhooks).collect()
     }
+
+    /// The sinks that resume from a checkpoint. Alert records track their own deliveries.
+    pub fn checkpointed_sinks(&self) -> Vec<Arc<dyn ChangeSink>> {
+        let mut sinks = self.sinks();
+        sinks.retain(|sink| !self.webhooks.receives_alerts(sink.key()));
+        sinks
+    }
 }
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

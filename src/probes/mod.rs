@@ -32,7 +32,6 @@ use futures_util::{StreamExt, stream};
 use investigation::{Investigation, Suspicion};
 use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_api::instances::ProbeDetail;
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{AppName, InstanceKey, ProbeResult, ProbeResults, Registry};
 use rs_registry_support::runtime::{WallClock, lock};
 use targets::{Target, Targets};
@@ -106,7 +105,7 @@ impl Prober {
         tokio::join!(
             self.maintain_baselines(),
             self.investigate(CLOSED_CONNECTION_SCAN_INTERVAL, Self::closed_connections),
-            self.consensus.while_leading(|| self.investigate(SCAN_INTERVAL, Self::late_heartbeats)),
+            self.proposer.while_leading(|| self.investigate(SCAN_INTERVAL, Self::late_heartbeats)),
         );
     }
 
@@ -263,11 +262,9 @@ impl Prober {
     }
 
     /// Whether a missing heartbeat means anything: the lease clock is running, and this node has applied every
-    /// renewal. Older formats do not record the removals that the witnesses must account for.
+    /// renewal.
     fn can_judge(&self) -> bool {
-        self.proposer.renewal_blocker(SLOW_WRITE_THRESHOLD).is_none()
-            && self.consensus.caught_up()
-            && self.machine.format() >= StorageFormat::HEARTBEATS
+        self.proposer.renewal_blocker(SLOW_WRITE_THRESHOLD).is_none() && self.consensus.caught_up()
     }
 
     /// Baselines can wait, so they come after renewals and after the work that an overloaded node has queued.

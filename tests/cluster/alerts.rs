@@ -427,20 +427,6 @@ fn a_name_does_not_silence_everything_while_another_alert_fires() {
 }
 
 #[test]
-fn a_silence_in_advance_requires_format_8() {
-    let cluster = Cluster::start_with(1, &["--max-format", "7"]);
-    let addr = cluster.addrs()[0];
-    let urls = format!("--urls=http://{addr}");
-    let silence = ["alert", "silence", "ORDERS", "--for=1h", "--reason=test", &urls];
-    register(addr, "ORDERS", 1, "UP");
-    assert!(run_err(&silence).contains("upgrade every node"));
-    register(addr, "ORDERS", 1, "STARTING");
-    assert!(run_ok(&silence).contains("covers all severities"));
-    register(addr, "ORDERS", 1, "UP");
-    run_ok(&silence);
-}
-
-#[test]
 fn an_unknown_name_is_an_error_in_every_alert_command() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];

@@ -203,30 +203,6 @@ fn nodes_that_were_emptied_in_turn_explain_how_to_start_empty() {
 }
 
 #[test]
-fn stopped_member_still_limits_the_format_under_the_first_leader() {
-    for limit in [1, 8] {
-        let mut cluster =
-            Cluster::start_prepared(3, |specs| specs[2].extra_flags = vec![format!("--max-format={limit}")]);
-        let addr = cluster.addrs()[0];
-        let status = || Request::get("/api/cluster").expect(addr).value();
-        register(&cluster.nodes[0], "first");
-        until("the format reaches the limit", || {
-            (status()["format"] == limit).then_some(()).ok_or(status().to_string())
-        });
-        cluster.nodes[2].kill();
-        thread::sleep(Duration::from_secs(3));
-        assert_eq!(status()["format"], limit);
-
-        cluster.nodes[2].spec.extra_flags.clear();
-        cluster.nodes[2].start();
-        until("the format is raised", || {
-            let status = status();
-            (status["format"] == status["newest_format"]).then_some(()).ok_or(status.to_string())
-        });
-    }
-}
-
-#[test]
 fn new_leader_does_not_guess_the_lag_of_a_dead_node() {
     let mut cluster = Cluster::start(3);
     let dead = cluster.leader();

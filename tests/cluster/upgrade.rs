@@ -1,12 +1,13 @@
 //! Forward compatibility: this version interoperates with a future one that supports a newer storage format,
 //! but rejects data written in that format.
 
-use std::fs;
 use std::process::ExitCode;
+use std::time::Duration;
+use std::{fs, thread};
 
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_testkit::{
-    Cluster, Document, Node, NodeBinary, NodeSpec, Request, applications, copy_dir, free_addr, until,
+    Cluster, Document, Node, NodeBinary, NodeSpec, Request, TestDir, applications, copy_dir, free_addr, until,
 };
 
 /// Entry point for [`NodeBinary::Next`] nodes.
@@ -91,6 +92,46 @@ fn rolling_upgrade_raises_format_once_all_nodes_support_it() {
 
     // A node running the old version cannot join either.
     assert_old_version_cannot_join(&cluster);
+}
+
+#[test]
+fn one_pinned_member_keeps_the_format_even_while_it_is_stopped() {
+    let current = u64::from(StorageFormatRange::SUPPORTED.newest().number());
+    let mut cluster = Cluster::start_prepared(3, |specs| {
+        specs.iter_mut().for_each(|spec| spec.binary = NodeBinary::Next);
+        specs[2].extra_flags = vec![format!("--max-format={current}")];
+    });
+    crate::repair::make_leader(&mut cluster, 0);
+    for is_stopped in [false, true] {
+        if is_stopped {
+            cluster.nodes[2].kill();
+        }
+        // The leader checks the format several times in this period.
+        thread::sleep(Duration::from_secs(3));
+        assert_eq!(format(&cluster.nodes[0]), current, "stopped: {is_stopped}");
+    }
+
+    cluster.nodes[2].spec.extra_flags.clear();
+    cluster.nodes[2].start();
+    until("the format rises", || (format(&cluster.nodes[0]) > current).then_some(()).ok_or(String::new()));
+}
+
+/// A new cluster starts in format 1, which drops authors. Clients may be retrying before it is ready.
+#[test]
+fn first_write_to_a_new_cluster_has_the_current_format() {
+    for size in [1, 3, 3, 3] {
+        let mut cluster = Cluster::configure_in(TestDir::temporary(), size, |_| {});
+        cluster.nodes.iter_mut().for_each(Node::start);
+        let addr = cluster.addrs()[0];
+        let request = Document::new("DEMO", "first").register();
+        until("the registration succeeds", || match request.send(addr) {
+            Ok(response) if response.status == 204 => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
+        let log = cluster.nodes[0].log();
+        let position = |text| log.find(text).unwrap_or_else(|| panic!("no {text} in {log}"));
+        assert!(position("storage format upgraded") < position(r#""what":"register""#), "{log}");
+    }
 }
 
 /// Starts a node with the old version, which must fail, and returns its error output.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rs_registry_testkit::webhook::{WebhookReceiver, read_request};
-use rs_registry_testkit::{Cluster, Document, Request, TestDir, until, until_within};
+use rs_registry_testkit::{Cluster, Document, TestDir, until, until_within};
 use serde_json::{Value, json};
 
 #[test]
@@ -166,13 +166,6 @@ fn report_status(addr: SocketAddr, app: &str, status: &str) {
     document.renew().expect_eventually(addr, 200);
 }
 
-fn wait_for_format_8(addr: SocketAddr) {
-    until("the format is raised", || {
-        let view = Request::get("/api/cluster").expect(addr).value();
-        if view["format"].as_u64() > Some(7) { Ok(()) } else { Err(view.to_string()) }
-    });
-}
-
 #[test]
 fn receiver_converges_after_errors_without_alerts_that_ended_meanwhile() {
     let (flaky, steady, filtered) =
@@ -220,59 +213,6 @@ fn new_leader_resolves_an_alert_whose_delivery_was_never_recorded() {
     receiver.respond_with(200);
     cluster.start_nodes();
     receiver.wait_for("ORDERS", 200, &["resolved"]);
-    cluster.assert_states_equal();
-}
-
-#[test]
-fn alerts_are_delivered_in_format_7_and_resolved_after_the_upgrade() {
-    let receiver = AlertReceiver::start(404);
-    let mut cluster = start_with_config(1, &receiver.table(), &["--max-format=7"]);
-    let addr = cluster.addrs()[0];
-    for app in ["CART", "ORDERS"] {
-        report_status(addr, app, "DOWN");
-    }
-    receiver.wait_for("ORDERS", 404, &["started"]);
-    receiver.respond_with(200);
-    receiver.wait_for("CART", 200, &["started"]);
-    report_status(addr, "CART", "UP");
-    receiver.wait_for("CART", 200, &["started", "resolved"]);
-    receiver.wait_for("ORDERS", 200, &["started"]);
-
-    // Recover first, so that the alert cannot be sent again after the upgrade.
-    report_status(addr, "ORDERS", "UP");
-    cluster.nodes[0].kill();
-    cluster.nodes[0].spec.extra_flags.pop();
-    cluster.start_nodes();
-    wait_for_format_8(addr);
-    report_status(addr, "ORDERS", "UP");
-    receiver.wait_for("ORDERS", 200, &["started", "resolved"]);
-}
-
-#[test]
-fn undelivered_ending_survives_a_leader_change_in_format_7_and_the_upgrade() {
-    let (flaky, steady) = (AlertReceiver::start(200), AlertReceiver::start(200));
-    let mut cluster = start_with_config(3, &(flaky.table() + &steady.table()), &["--max-format=7"]);
-    let addr = cluster.addrs()[0];
-    // The leader is upgraded last, so its successor has been running since before the alert.
-    let leader = cluster.leader();
-    for follower in [(leader + 1) % 3, (leader + 2) % 3] {
-        cluster.nodes[follower].spec.extra_flags.pop();
-        cluster.nodes[follower].restart();
-    }
-    report_status(addr, "CART", "DOWN");
-    flaky.wait_for("CART", 200, &["started"]);
-    steady.wait_for("CART", 200, &["started"]);
-    flaky.respond_with(502);
-    report_status(addr, "CART", "UP");
-    steady.wait_for("CART", 200, &["started", "resolved"]);
-    cluster.nodes[leader].kill();
-    flaky.events.lock().expect("lock poisoned").clear();
-    flaky.wait_for("CART", 502, &["resolved"]);
-    cluster.nodes[leader].spec.extra_flags.pop();
-    cluster.nodes[leader].start();
-    wait_for_format_8(cluster.addrs()[(leader + 1) % 3]);
-    flaky.respond_with(200);
-    flaky.wait_for("CART", 200, &["resolved"]);
     cluster.assert_states_equal();
 }
 

@@ -154,6 +154,9 @@ impl StorageFormat {
     /// Leases record their last heartbeat and its path, path faults are replicated, and operators do not renew leases.
     pub const HEARTBEATS: Self = Self(9);
 
+    /// Older formats are only replayed. A leader raises them to this one before it commits any other command.
+    pub const OLDEST_WRITTEN: Self = Self::HEARTBEATS;
+
     /// Decodes a stored or received format number. The first format is encoded as 0.
     pub fn from_stored(number: u32) -> Self {
         Self(number).max(Self::FIRST)

@@ -72,9 +72,6 @@ impl Cluster {
     pub fn start_nodes(&mut self) {
         self.nodes.iter_mut().for_each(Node::start);
         self.nodes.iter_mut().for_each(Node::wait_ready);
-        if self.nodes.iter().all(|node| node.spec.allows_format_upgrade()) {
-            self.nodes.iter().for_each(Node::wait_for_format_upgrade);
-        }
     }
 
     /// Kills the nodes with these indexes, without a liveness check between two kills.

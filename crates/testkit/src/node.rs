@@ -156,11 +156,6 @@ impl NodeSpec {
         command
     }
 
-    pub(crate) fn allows_format_upgrade(&self) -> bool {
-        let words: Vec<&str> = self.extra_flags.iter().flat_map(|flag| flag.split('=')).collect();
-        self.binary != NodeBinary::Released && !words.windows(2).any(|pair| pair == ["--max-format", "1"])
-    }
-
     pub fn arguments(&self) -> Vec<String> {
         let data_dir = self.data_dir.to_string_lossy().into_owned();
         let settings = [
@@ -251,15 +246,6 @@ impl Node {
                 Ok(response) => Err(format!("/readyz returned {}", response.status)),
                 Err(error) => Err(error.to_string()),
             }
-        });
-    }
-
-    /// A new cluster is ready one commit before it leaves format 1, in which writes have no author and no path.
-    /// Does not wait for a node whose status the test keeps the harness from reading.
-    pub(crate) fn wait_for_format_upgrade(&self) {
-        until(&format!("node {} has left storage format 1", self.spec.id), || match self.view() {
-            Ok(view) if view.format == Some(1) => Err(format!("{view:?}")),
-            _ => Ok(()),
         });
     }
 

@@ -12,20 +12,18 @@ use rs_registry_api::alerts::{
     Alert, AlertList, AlertRequest, LegacyAcknowledgeRequest, LegacyAlert, LegacyAlertList, LegacyHeadline,
     LegacySummary, Severity,
 };
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, AlertUpdate, AppName, CommandOutcome, InstanceKey, MAX_ALERT_RECORDS,
-    MAX_REASON_BYTES, Registry,
+    APPLICATION_LABEL, AlertUpdate, AppName, CommandOutcome, MAX_ALERT_RECORDS, MAX_REASON_BYTES, Registry,
 };
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
 
 use self::targets::{Target, TargetError};
-use crate::alerting::{AlertKind, Evaluation, HealthMonitor, update_command};
+use crate::alerting::{AlertKind, Evaluation, HealthMonitor};
 use crate::auth::audit::Requester;
 use crate::http::admin::listings::{as_json, scan};
-use crate::http::error::{ApiError, HttpError};
+use crate::http::error::ApiError;
 use crate::http::extract::{Path, Query};
 use crate::http::request_body::Json;
 use crate::http::response::HttpResponse;
@@ -140,7 +138,7 @@ async fn apply(
     key: String,
     update: AlertUpdate,
 ) -> Result<StatusCode, ApiError> {
-    let (machine, format) = (state.state_machine.clone(), state.state_machine.format());
+    let machine = state.state_machine.clone();
     let requested = update.clone();
     let found = with_monitor(state, move |monitor| {
         let resolve = |evaluation: Evaluation| {
@@ -148,7 +146,7 @@ async fn apply(
                 machine.view().application(app).is_some()
                     || machine.with_registry(Registry::health).applications.contains_key(app)
             };
-            targets::resolve(&evaluation, &key, &requested, format, is_known)
+            targets::resolve(&evaluation, &key, &requested, is_known)
         };
         // What a silence covers depends on the current severity, so a cached scan is not good enough.
         if matches!(requested, AlertUpdate::Silence { .. }) {
@@ -157,17 +155,15 @@ async fn apply(
         resolve(monitor.evaluate()).or_else(|_| resolve(monitor.evaluate_fresh()))
     });
     let mut commands = Vec::new();
-    for Target { key, application, max_severity, format: required } in found.await?? {
+    for Target { key, application, max_severity } in found.await?? {
         state.check_alert(requester, application.as_deref())?;
         let update = match update.clone() {
             AlertUpdate::Silence { duration_ms, .. } => {
-                let max_severity = max_severity.filter(|_| format >= StorageFormat::ALERT_DELIVERIES);
                 AlertUpdate::Silence { duration_ms, application, max_severity }
             }
             other => other,
         };
-        let command = update_command(format, &key, update).filter(|_| format >= required);
-        commands.push(command.ok_or(HttpError::NeedsUpgrade)?);
+        commands.push(Command::UpdateAlert { key: key.into(), update });
     }
     let outcomes = state.commit(requester, &commands, WriteMode::Batch).await?.outcomes;
     if outcomes.iter().any(|outcome| *outcome != CommandOutcome::Done) {
@@ -188,18 +184,7 @@ pub(crate) async fn clear_application(
 ) -> Result<StatusCode, ApiError> {
     let app = AppName::parse(&app)?;
     state.check_change(&requester, [&app])?;
-    let commands = if state.state_machine.format() >= StorageFormat::ALERTS {
-        vec![Command::ClearApplication { app }]
-    } else {
-        let (app, churn) = state.state_machine.with_registry(|registry| registry.churn(app));
-        churn
-            .lost()
-            .map(|(id, _)| Command::ForgetLostInstance { key: InstanceKey::new(app.clone(), id.clone()) })
-            .collect()
-    };
-    if !commands.is_empty() {
-        state.commit(&requester, &commands, WriteMode::Batch).await?;
-    }
+    state.commit(&requester, &[Command::ClearApplication { app }], WriteMode::Batch).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use axum::extract::{Request, State};
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, StatusCode};
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::eureka::{check_metadata_names, instance_document};
 use rs_registry_core::registry::{CommandOutcome, InstanceKey, Metadata, Origin, Status};
@@ -139,9 +138,6 @@ pub(crate) async fn set_status(
             let duration =
                 parse_duration(duration).ok().filter(|it| !it.is_zero() && *it <= MAX_OVERRIDE_DURATION);
             let duration_ms = millis(duration.ok_or(HttpError::BadParameter("until"))?);
-            if state.state_machine.format() < StorageFormat::ALERTS {
-                return Err(HttpError::NeedsUpgrade);
-            }
             Command::SetTimedOverride { key, status, duration_ms }
         }
     };

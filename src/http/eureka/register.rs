@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::eureka::{ValidatedInstance, WireFormat, charset, decode_document_with_charset};
 use rs_registry_core::registry::{LaneName, MAX_INSTANCE_BYTES, Origin, parse_address};
@@ -74,7 +73,7 @@ pub(super) fn negotiate(
 /// regardless of its timestamp.
 fn default_last_dirty_ms(state: &AppState, origin: Origin) -> Option<i64> {
     let machine = &state.state_machine;
-    let always_wins = origin == Origin::Client && machine.format() >= StorageFormat::AUTHORITATIVE_CLIENTS;
+    let always_wins = origin == Origin::Client;
     let wall_ms = state.wall_clock.epoch_ms();
     (always_wins && machine.log_clock().ahead_of_ms(wall_ms).is_some()).then_some(wall_ms)
 }

@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{PathFault, PathFaultCause, Registry};
 use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
@@ -68,7 +67,7 @@ impl PathMonitor {
         let lead = || async {
             tokio::join!(self.probe_unresponsive_nodes(), self.verify_suspect_paths(), self.replicate());
         };
-        tokio::join!(self.track_faults(), self.node.consensus.while_leading(lead));
+        tokio::join!(self.track_faults(), self.node.proposer.while_leading(lead));
     }
 
     fn now_ms(&self) -> i64 {
@@ -271,9 +270,6 @@ impl PathMonitor {
         let mut unreplicated = self.unreplicated.subscribe();
         while unreplicated.changed().await.is_ok() {
             let Some(faults) = unreplicated.borrow_and_update().clone() else { continue };
-            if self.node.state_machine.format() < StorageFormat::HEARTBEATS {
-                continue;
-            }
             let command = Command::SetPathFaults { faults };
             if let Err(error) = self.node.proposer.propose(Submission::Leader(&[command])).await {
                 tracing::debug!(%error, "path faults were not replicated");

@@ -3,19 +3,15 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{AlertUpdate, HealthState, Registry};
-use rs_registry_support::input::NamePattern;
 use tokio::time::{Instant, sleep};
 
 use super::delivery::{DeliveryFailureKind, WebhookSender};
-use super::format_7::{self, LocalRecords};
 use super::message::{WebhookEvent, batch_len};
-use super::reconcile::{PendingMessage, difference, pending, pending_among};
+use super::reconcile::{PendingMessage, pending};
 use super::{Webhook, Webhooks};
 use crate::alerting::HealthMonitor;
 use crate::outgoing::run_blocking;
@@ -39,17 +35,15 @@ impl Webhook {
         proposer: &Proposer,
         health: &Arc<HealthMonitor>,
     ) {
-        let state = machine.clone();
-        let receiver = self.progress_key.clone();
-        let mut local = run_blocking(move || LocalRecords::resume(&state, &receiver)).await;
         let mut retries = RetrySchedule::default();
         loop {
-            let pending;
-            (pending, local) = self.pending_messages(local, machine, health).await;
+            let monitor = health.clone();
+            let receiver = self.progress_key.clone();
+            let pending = run_blocking(move || pending(&monitor.evaluate_in_background(), &receiver)).await;
             let planned_at = Instant::now();
             let (due, skipped) = self.split_by_subscription(pending);
             // What the receiver cannot be sent counts as delivered, or its ending would be retained forever.
-            record(&skipped, |message| Some(&message.acknowledgment), &mut local, proposer).await;
+            record(&skipped, |message| Some(&message.acknowledgment), proposer).await;
 
             let (mut events, mut messages): (Vec<_>, Vec<_>) = retries.select(due).into_iter().unzip();
             if events.is_empty() {
@@ -59,15 +53,15 @@ impl Webhook {
             events.truncate(batch_len(&events));
             messages.truncate(events.len());
 
-            record(&messages, |message| message.attempt.as_ref(), &mut local, proposer).await;
-            if planned_at.elapsed() > MAX_MESSAGE_AGE || !self.are_tracked(&messages, &local, machine) {
-                record(&messages, |message| message.withdrawal.as_ref(), &mut local, proposer).await;
+            record(&messages, |message| message.attempt.as_ref(), proposer).await;
+            if planned_at.elapsed() > MAX_MESSAGE_AGE || !self.are_tracked(&messages, machine) {
+                record(&messages, |message| message.withdrawal.as_ref(), proposer).await;
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
 
             let Err(failure) = self.send(&events).await else {
-                record(&messages, |message| Some(&message.acknowledgment), &mut local, proposer).await;
+                record(&messages, |message| Some(&message.acknowledgment), proposer).await;
                 if retries.on_success(&events) {
                     self.on_recovered();
                 }
@@ -75,7 +69,7 @@ impl Webhook {
             };
             // Without a response, the receiver may have the messages, so the attempt stays on record.
             if failure.kind != DeliveryFailureKind::NoResponse {
-                record(&messages, |message| message.withdrawal.as_ref(), &mut local, proposer).await;
+                record(&messages, |message| message.withdrawal.as_ref(), proposer).await;
             }
             self.on_failure(&failure, retries.on_failure(&events));
             match failure.kind {
@@ -84,23 +78,6 @@ impl Webhook {
                 _ => sleep(POLL_INTERVAL).await,
             }
         }
-    }
-
-    /// Runs [`plan`] on a blocking thread, and publishes the progress.
-    async fn pending_messages(
-        &self,
-        local: LocalRecords,
-        machine: &StateMachine,
-        health: &Arc<HealthMonitor>,
-    ) -> (Vec<PendingMessage>, LocalRecords) {
-        let machine = machine.clone();
-        let health = health.clone();
-        let receiver = self.progress_key.clone();
-        let applications = self.applications.clone();
-        let (messages, delivered_ms, local) =
-            run_blocking(move || plan(local, &machine, &health, &receiver, &applications)).await;
-        self.delivered_ms.store(delivered_ms, Ordering::Relaxed);
-        (messages, local)
     }
 
     /// Returns the messages to send, and those to acknowledge without sending them.
@@ -130,57 +107,25 @@ impl Webhook {
     }
 
     /// Recording an attempt has no effect if its alert has just ended. The ending would then never follow the message.
-    fn are_tracked(&self, messages: &[PendingMessage], local: &LocalRecords, machine: &StateMachine) -> bool {
+    fn are_tracked(&self, messages: &[PendingMessage], machine: &StateMachine) -> bool {
         let stored = machine.with_registry(|registry| registry.stored_health().alerts.clone());
         messages.iter().all(|message| {
-            let key = &message.event.key;
-            let record = local.records.get(key).or_else(|| stored.get(&**key).map(AsRef::as_ref));
+            let record = stored.get(&*message.event.key);
             record.is_some_and(|record| record.deliveries.contains_key(&*self.progress_key))
         })
     }
 }
 
-/// Returns the pending messages, and the log time up to which `local` has been delivered. Blocking.
-fn plan(
-    mut local: LocalRecords,
-    machine: &StateMachine,
-    health: &HealthMonitor,
-    receiver: &str,
-    applications: &[NamePattern],
-) -> (Vec<PendingMessage>, i64, LocalRecords) {
-    let (format, now_ms) = machine.with_registry(|registry| (registry.format(), registry.now_ms()));
-    let (evaluation, is_replicated) =
-        (health.evaluate_in_background(), format >= StorageFormat::ALERT_DELIVERIES);
-    if !is_replicated || !local.records.is_empty() {
-        local.refresh(machine, format);
-    }
-    let records = || local.records.iter().map(|(key, record)| (&**key, record));
-    let mut messages = pending_among(records(), &evaluation, receiver);
-    if is_replicated {
-        messages.extend(pending(&evaluation, receiver));
-    }
-    let undelivered = records().filter_map(|(key, record)| difference(key, record, receiver));
-    let undelivered =
-        undelivered.filter(|it| Webhook::selects(applications, it.event.notification.application()));
-    // Subtract one because further changes may share this timestamp.
-    let delivered_ms = undelivered.map(|it| it.at_ms).fold(now_ms, i64::min) - 1;
-    (messages, delivered_ms, local)
-}
-
-/// Applies one update of each message to the local or the replicated record, whichever it came from.
+/// Applies one update of each message to its alert's record.
 async fn record(
     messages: &[PendingMessage],
     select: fn(&PendingMessage) -> Option<&AlertUpdate>,
-    local: &mut LocalRecords,
     proposer: &Proposer,
 ) {
     let mut commands = Vec::new();
     for message in messages {
         let Some(update) = select(message).cloned() else { continue };
-        match local.records.get_mut(&message.event.key) {
-            Some(record) => format_7::apply(record, update, message.at_ms),
-            None => commands.push(Command::UpdateAlert { key: message.event.key.clone(), update }),
-        }
+        commands.push(Command::UpdateAlert { key: message.event.key.clone(), update });
     }
     commit(&commands, proposer).await;
 }
@@ -205,12 +150,9 @@ impl Webhooks {
     }
 
     fn stale_deliveries(&self, state: &HealthState) -> Vec<Command> {
-        let is_configured = |receiver: &str| {
-            self.iter().any(|it| it.subscription.is_for_alerts() && *it.progress_key == *receiver)
-        };
         let mut commands = Vec::new();
         for (key, record) in &state.alerts {
-            for receiver in record.deliveries.keys().filter(|receiver| !is_configured(receiver)) {
+            for receiver in record.deliveries.keys().filter(|receiver| !self.receives_alerts(receiver)) {
                 let update = AlertUpdate::SetDelivery { receiver: receiver.clone(), delivery: None };
                 commands.push(Command::UpdateAlert { key: (**key).into(), update });
             }

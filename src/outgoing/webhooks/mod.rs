@@ -6,7 +6,6 @@
 mod alerts;
 mod delivery;
 mod format;
-mod format_7;
 mod message;
 mod quorum;
 pub(crate) mod reconcile;
@@ -98,6 +97,11 @@ impl Webhooks {
 
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Webhook>> {
         self.0.iter()
+    }
+
+    /// Whether a webhook for alerts has this progress key.
+    pub(super) fn receives_alerts(&self, key: &str) -> bool {
+        self.iter().any(|webhook| webhook.subscription.is_for_alerts() && *webhook.progress_key == *key)
     }
 }
 

@@ -28,14 +28,6 @@ pub(crate) struct PendingMessage {
 
 /// Returns at most one message per alert key, the most severe first.
 pub(crate) fn pending(evaluation: &Evaluation, receiver: &str) -> Vec<PendingMessage> {
-    pending_among(evaluation.records(), evaluation, receiver)
-}
-
-pub(super) fn pending_among<'r>(
-    records: impl Iterator<Item = (&'r str, &'r AlertRecord)>,
-    evaluation: &Evaluation,
-    receiver: &str,
-) -> Vec<PendingMessage> {
     let firing = LazyCell::new(|| {
         let alerts = evaluation.alerts().map(|it| &it.alert).filter(|it| it.severity > Severity::Info);
         alerts.map(|it| it.key.as_str()).collect::<HashSet<_>>()
@@ -45,14 +37,14 @@ pub(super) fn pending_among<'r>(
         AlertTransition::Resolved | AlertTransition::Dropped => !firing.contains(&*event.key),
         _ => evaluation.is_announceable(&event.key),
     };
-    let messages = records.filter_map(|(key, record)| difference(key, record, receiver));
+    let messages = evaluation.records().filter_map(|(key, record)| difference(key, record, receiver));
     let mut messages: Vec<_> = messages.filter(is_true).collect();
     messages.sort_by_key(|it| (std::cmp::Reverse(it.event.notification.severity), it.at_ms));
     messages
 }
 
 /// Returns the message that brings the receiver up to date with the record.
-pub(super) fn difference(key: &str, record: &AlertRecord, receiver: &str) -> Option<PendingMessage> {
+fn difference(key: &str, record: &AlertRecord, receiver: &str) -> Option<PendingMessage> {
     let received = record.deliveries.get(receiver).copied();
     let (transition, notification, at_ms) = if let Some(ending) = &record.ending {
         received?;

@@ -7,6 +7,7 @@ mod forwarding;
 
 pub use causes::{log_readiness_blockers, readiness_blockers};
 pub use forwarding::check_forwarding;
+use rs_registry_core::cluster::StorageFormat;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
 use crate::raft::blockers::BlockerKind;
@@ -82,6 +83,7 @@ impl Consensus {
             .or_else(|| self.missing_leader().map(|reason| self.disk_stall().unwrap_or(reason)))
             .or_else(|| self.stalled_writes())
             .or_else(|| self.catch_up_pending())
+            .or_else(|| self.format_upgrade_pending())
             .or_else(|| self.import_pending())
             .or_else(|| self.forwarding_failure())
     }
@@ -100,13 +102,16 @@ impl Consensus {
     }
 
     fn import_pending(&self) -> Option<String> {
-        let gate = self.machine().import_gate();
-        let requirement = if gate.must_begin() {
-            "every member must support storage format 8; check max_format"
-        } else {
-            "a node with initial_registry must be running"
-        };
-        gate.awaits_import().then(|| format!("the initial registry is not imported yet; {requirement}"))
+        let reason = "the initial registry is not imported yet; a node with initial_registry must be running";
+        self.machine().import_gate().awaits_import().then(|| reason.to_owned())
+    }
+
+    /// Lasts for one commit, unless the leader runs 0.10.0 and waits for an older member.
+    fn format_upgrade_pending(&self) -> Option<String> {
+        let required = StorageFormat::OLDEST_WRITTEN;
+        (self.machine().format() < required).then(|| {
+            format!("the leader has not switched to storage format {required} yet; upgrade every node")
+        })
     }
 
     fn local_fault(&self) -> Option<String> {

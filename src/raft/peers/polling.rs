@@ -315,13 +315,12 @@ impl Peers {
     pub async fn newest_formats_of(
         &self,
         ids: impl IntoIterator<Item = NodeId>,
-    ) -> BTreeMap<NodeId, Option<StorageFormat>> {
+    ) -> Vec<Option<StorageFormat>> {
         let query = async |id| {
             let description = describe(id, &self.connection(id)?, self.describe_request()).await.ok()?;
             Some(description.max_format)
         };
-        let queries = ids.into_iter().map(|id| async move { (id, query(id).await) });
-        join_all(queries).await.into_iter().collect()
+        join_all(ids.into_iter().map(|id| query(id))).await
     }
 }
 

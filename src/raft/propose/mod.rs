@@ -6,6 +6,9 @@
 //! The leader appends its batches to the log. A follower forwards its batches to the leader, which merges
 //! them into its own. A proposal completes only after this node has applied it, which gives clients
 //! read-your-writes consistency on this node.
+//!
+//! This module is the only barrier for storage formats: a proposal waits until the cluster uses one that supports it,
+//! and never less than [`StorageFormat::OLDEST_WRITTEN`].
 
 mod batch_queue;
 mod client_token;
@@ -39,8 +42,6 @@ use crate::state_machine::StateMachine;
 
 /// Maximum number of queued proposals. Further proposals are rejected.
 const QUEUE_CAPACITY: usize = 16_384;
-/// How long to wait for a format upgrade that a forwarding follower may have applied just before the leader.
-const FORMAT_UPGRADE_TIMEOUT: Duration = Duration::from_secs(1);
 const RESET_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -96,6 +97,10 @@ pub enum WriteMode {
 }
 
 impl ProposeError {
+    fn for_missing_format(required: StorageFormat) -> Self {
+        if required == StorageFormat::OLDEST_WRITTEN { Self::Bootstrapping } else { Self::UnsupportedFormat }
+    }
+
     fn as_label(self) -> &'static str {
         match self {
             ProposeError::Overloaded => "overloaded",
@@ -190,16 +195,11 @@ pub struct ProposalTimeouts {
     pub replication: Duration,
 }
 
-fn encode_all(
-    commands: &[Command],
-    author: &Author,
-    path: ClientPath,
-    format: StorageFormat,
-) -> EncodedCommands {
+fn encode_all(commands: &[Command], author: &Author, path: ClientPath) -> EncodedCommands {
     let mut encoded = EncodedCommands::default();
-    commands
-        .iter()
-        .for_each(|command| encoded.append(&EncodedCommands::with_sender(command, author, path, format)));
+    for command in commands {
+        encoded.append(&EncodedCommands::with_sender(command, author, path));
+    }
     encoded
 }
 
@@ -260,6 +260,13 @@ impl Proposer {
         }
     }
 
+    /// Like [`Consensus::while_leading`], for `work` that proposes commands. It starts once the storage format accepts them,
+    /// so that it never plans from a state that is about to be migrated.
+    pub async fn while_leading<F: Future<Output = ()>>(&self, work: impl Fn() -> F) {
+        self.wait_for_format(StorageFormat::OLDEST_WRITTEN).await;
+        self.consensus.while_leading(work).await;
+    }
+
     /// Proposes commands as part of one log entry, and returns their outcomes in order.
     ///
     /// After [`ProposeError::Unknown`] or [`ProposeError::Stopped`], the commands may still be committed.
@@ -286,8 +293,7 @@ impl Proposer {
                 self.own_request(commands, author, ProposalSource::Prober)
             }
             Submission::InitialImport(commands) => {
-                let commands =
-                    encode_all(commands, &Author::default(), ClientPath::default(), self.machine.format());
+                let commands = encode_all(commands, &Author::default(), ClientPath::default());
                 self.request(commands, ProposalSource::Importer, &ClientConnection::default())
             }
             Submission::Forwarded(ForwardedBatch { commands, deferrable, span, .. }) => {
@@ -312,13 +318,12 @@ impl Proposer {
         path: ClientPath,
         mode: WriteMode,
     ) -> (EncodedCommands, RetryAction) {
-        let format = self.machine.format();
         match commands {
             [command] if mode != WriteMode::Batch => {
                 let retry = RetryAction::of(command, author, &self.machine);
-                (EncodedCommands::with_sender(command, author, path, format), retry)
+                (EncodedCommands::with_sender(command, author, path), retry)
             }
-            _ => (encode_all(commands, author, path, format), RetryAction::Never),
+            _ => (encode_all(commands, author, path), RetryAction::Never),
         }
     }
 
@@ -340,28 +345,24 @@ impl Proposer {
         }
     }
 
-    /// Whether the cluster's storage format supports these commands.
-    async fn is_format_supported(&self, request: &ProposalRequest) -> bool {
-        let needed = request.commands.required_format();
-        if needed <= Some(*self.format.borrow()) {
-            return true;
-        }
-        let mut format = self.format.clone();
-        let upgraded = format.wait_for(|format| needed <= Some(*format));
-        request.source == ProposalSource::Peer
-            && matches!(tokio::time::timeout(FORMAT_UPGRADE_TIMEOUT, upgraded).await, Ok(Ok(_)))
+    async fn wait_for_format(&self, required: StorageFormat) {
+        // Cannot fail: the state machine owns the sender.
+        drop(self.format.clone().wait_for(|format| *format >= required).await);
     }
 
     async fn enqueue_and_wait(&self, request: ProposalRequest) -> ProposeResult {
-        if !self.is_format_supported(&request).await {
-            return Err(ProposeError::UnsupportedFormat);
-        }
         let (reply, result) = oneshot::channel();
         let timeout = match request.source {
             ProposalSource::EurekaServer => self.timeouts.replication,
             _ => self.timeouts.write,
         };
         let deadline = Instant::now() + timeout;
+        if let Some(required) = request.commands.required_format()
+            && *self.format.borrow() < required
+        {
+            let raised = Box::pin(tokio::time::timeout_at(deadline, self.wait_for_format(required)));
+            raised.await.map_err(|_| ProposeError::for_missing_format(required))?;
+        }
         // Order client writes after the initial registry: a heartbeat then finds its lease, and the import
         // cannot undo a deregistration.
         let gate = self.machine.import_gate();
@@ -471,13 +472,12 @@ impl RetryAction {
     }
 }
 
-/// Returns `None` if the lease does not exist or the cluster's format does not support this command.
+/// Returns `None` if the lease does not exist.
 fn cancel_unrenewed(key: &InstanceKey, author: &Author, machine: &StateMachine) -> Option<EncodedCommands> {
     let renew_seq = machine
         .with_registry(|registry| registry.get(key).map(|registration| registration.lease.renew_seq))?;
     let command = Command::CancelUnrenewed { key: key.clone(), renew_seq };
-    let cancel = EncodedCommands::with_sender(&command, author, Default::default(), machine.format());
-    (cancel.required_format() <= Some(machine.format())).then_some(cancel)
+    Some(EncodedCommands::with_sender(&command, author, ClientPath::default()))
 }
 
 impl ProposalRequest {

@@ -366,7 +366,6 @@ fn unreadable_source_fails_startup_and_can_be_corrected() {
         (flag(&file("truncated", &valid[..valid.len() - 5])), "invalid JSON"),
         (flag(&file("invalid", &dump(&invalid))), "it lists no valid instance"),
         (vec![format!("--initial-registry={with_password}")], "returned 401"),
-        ([valid_flags.clone(), vec!["--max-format=7".to_owned()]].concat(), "requires storage format 8"),
     ];
     let node = &mut cluster.nodes[0];
     for (flags, expected) in cases {

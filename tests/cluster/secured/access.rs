@@ -155,27 +155,19 @@ fn override_records_user_and_reason() {
     assert!(response.text().contains("<h1>Authentication required</h1>"));
 }
 
-/// Versions limited to format 3 would drop user names from their state, so they must never receive any.
 #[test]
-fn user_names_are_logged_only_if_format_supports_them() {
-    for (flags, records_user) in [(&["--max-format", "3"][..], false), (&[], true)] {
-        let dir = TestDir::temporary();
-        let mut cluster = start_node_with_auth(&dir.path().join("auth.toml"), flags);
-        let (addr, writer) = (cluster.addrs()[0], basic("writer", PASSWORD));
-        let document = Document::new("ORDERS", "o-1");
-        assert_eq!(status(document.register(), &writer, addr), 204);
-        let path = format!("{}/status?value=OUT_OF_SERVICE&reason=ticket-4711", document.path());
-        assert_eq!(status(Request::put(&path), &writer, addr), 200);
-        let changes = Request::get("/api/changes?app=ORDERS").with(&writer).expect(addr).value();
-        let who = if records_user { json!("writer") } else { Value::Null };
-        assert_eq!(changes["changes"][0]["who"], who, "{changes}");
-
-        assert!(cluster.nodes[0].terminate().success());
-        let log = cluster.nodes[0].spec.data_dir.join("log");
-        let files = fs::read_dir(log).expect("list log").map(|file| fs::read(file.expect("entry").path()));
-        let has_reason = |file: Vec<u8>| file.windows(11).any(|bytes| bytes == b"ticket-4711");
-        assert_eq!(files.map(|file| file.expect("read file")).any(has_reason), records_user, "{flags:?}");
-    }
+fn user_names_and_reasons_are_recorded() {
+    let dir = TestDir::temporary();
+    let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
+    let addr = cluster.addrs()[0];
+    let writer = basic("writer", PASSWORD);
+    let document = Document::new("ORDERS", "o-1");
+    assert_eq!(status(document.register(), &writer, addr), 204);
+    let path = format!("{}/status?value=OUT_OF_SERVICE&reason=ticket-4711", document.path());
+    assert_eq!(status(Request::put(&path), &writer, addr), 200);
+    let changes = Request::get("/api/changes?app=ORDERS").with(&writer).expect(addr).value();
+    let newest = &changes["changes"][0];
+    assert_eq!([&newest["who"], &newest["reason"]], ["writer", "ticket-4711"], "{changes}");
 }
 
 #[test]

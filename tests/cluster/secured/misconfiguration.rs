@@ -214,22 +214,3 @@ fn drift_covers_guarantees_but_not_local_ones() {
         settings.iter().all(|setting| text.contains(&format!("3 differs from node 1 in {setting}")))
     });
 }
-
-#[test]
-fn one_pinned_follower_keeps_the_format() {
-    let mut cluster = Cluster::start_with(3, &["--max-format=8"]);
-    for node in &mut cluster.nodes[..2] {
-        node.spec.extra_flags.clear();
-        node.restart();
-    }
-    let addr = cluster.addrs()[0];
-    crate::repair::make_leader(&mut cluster, 0);
-    let format = || Request::get("/api/cluster?ask=members").expect(addr).value()["format"].as_u64().unwrap();
-    // The leader checks the format several times in this period.
-    thread::sleep(Duration::from_secs(4));
-    assert_eq!(format(), 8);
-
-    cluster.nodes[2].spec.extra_flags.clear();
-    cluster.nodes[2].restart();
-    until("the format rises", || if format() > 8 { Ok(()) } else { Err("still 8".to_owned()) });
-}

@@ -141,22 +141,19 @@ fn secrets_in_metadata_appear_only_in_registry_reads() {
 
 #[test]
 fn an_instance_keeps_its_lease_when_another_registers_its_address() {
-    // Format 6 still flags the first instance in its state, as during a rolling upgrade.
-    for flags in [&[][..], &["--max-format", "6"]] {
-        let cluster = Cluster::start_with(1, flags);
-        let addr = cluster.addrs()[0];
-        let container = |host: &str| {
-            let document = Document::new("ORDERS", host).set("ipAddr", json!("172.17.0.2"));
-            document.set("hostName", json!(host)).set("leaseInfo", lease(1, 90))
-        };
-        for host in ["machine-a", "machine-b"] {
-            assert_eq!(container(host).register().expect_available(addr).status, 204);
-        }
-        // Long enough to miss two heartbeats.
-        thread::sleep(Duration::from_millis(2500));
-        assert!(Request::get("/api/prometheus").expect(addr).text().contains("machine-a"));
-        assert_eq!(container("machine-a").renew().expect_available(addr).status, 200);
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let container = |host: &str| {
+        let document = Document::new("ORDERS", host).set("ipAddr", json!("172.17.0.2"));
+        document.set("hostName", json!(host)).set("leaseInfo", lease(1, 90))
+    };
+    for host in ["machine-a", "machine-b"] {
+        assert_eq!(container(host).register().expect_available(addr).status, 204);
     }
+    // Long enough to miss two heartbeats.
+    thread::sleep(Duration::from_millis(2500));
+    assert!(Request::get("/api/prometheus").expect(addr).text().contains("machine-a"));
+    assert_eq!(container("machine-a").renew().expect_available(addr).status, 200);
 }
 
 /// JHipster's default. Spring cancels a heartbeat after this long.

@@ -42,24 +42,17 @@ impl EncodedCommands {
         Self::encoded(command, command.into())
     }
 
-    /// Encodes a command with its path, and its author if `format` supports that. Renewals are too frequent to be
-    /// worth an author, unless they carry an override from a Eureka peer.
-    pub fn with_sender(command: &Command, author: &Author, path: ClientPath, format: StorageFormat) -> Self {
+    /// Encodes a command with its path and its author. Renewals are too frequent to be worth an author, unless they
+    /// carry an override from a Eureka peer.
+    pub fn with_sender(command: &Command, author: &Author, path: ClientPath) -> Self {
         let mut message = message::Command::from(command);
-        let has_author =
-            !is_renewal(command) && !author.is_unknown() && format >= StorageFormat::COMMAND_AUTHORS;
-        if has_author {
+        if !is_renewal(command) && !author.is_unknown() {
             message.who = author.user.to_string();
             message.reason = author.reason.to_string();
         }
-        // A node that is catching up does not know the cluster's format yet. Older formats ignore the path.
         message.node_id = path.node_id;
         message.issuer = IssuerId::to_stored(path.issuer);
-        let encoded = Self::encoded(command, message);
-        Self {
-            min_format: encoded.min_format.max(has_author.then_some(StorageFormat::COMMAND_AUTHORS)),
-            ..encoded
-        }
+        Self::encoded(command, message)
     }
 
     fn encoded(command: &Command, message: message::Command) -> Self {
@@ -86,13 +79,11 @@ impl EncodedCommands {
     ) -> Result<Self, DecodeError> {
         formats.check("the forwarded batch", format)?;
         let (stamped_ms, attributed) = EncodedBatch::new(bytes.clone(), format).decode_with_senders()?;
-        let has_author = attributed.iter().any(|(_, author, _)| !author.is_unknown());
         let commands: Vec<Command> = attributed.into_iter().map(|(command, ..)| command).collect();
         if stamped_ms != 0 || commands.len() != count as usize {
             return Err(DecodeError::Missing("some of its declared commands, or already has a timestamp"));
         }
         let min_format = commands.iter().filter_map(min_format).max();
-        let min_format = min_format.max(has_author.then_some(StorageFormat::COMMAND_AUTHORS));
         let raises_format = commands.iter().any(raises_format);
         let has_non_renewals = !commands.iter().all(is_renewal);
         Ok(Self { bytes: bytes.as_ref().into(), count, min_format, raises_format, has_non_renewals })
@@ -107,9 +98,12 @@ impl EncodedCommands {
     }
 
     /// The format that the cluster must have reached before these commands are proposed, so that every member
-    /// can decode them. `None` if any format works or the commands raise it themselves.
+    /// applies them alike. `None` if the commands raise it themselves.
     pub fn required_format(&self) -> Option<StorageFormat> {
-        self.min_format.filter(|_| !self.raises_format)
+        if self.raises_format {
+            return None;
+        }
+        self.min_format.max(Some(StorageFormat::OLDEST_WRITTEN))
     }
 
     pub fn count(&self) -> u32 {

@@ -254,68 +254,40 @@ fn batch_that_raises_the_format_uses_the_new_format() {
     );
 }
 
-/// Versions that support only older formats must never see the author fields.
 #[test]
-fn author_is_encoded_only_if_the_format_supports_it() {
+fn sender_is_encoded_except_for_the_author_of_a_plain_renewal() {
     let key = key_of("APP", "a");
-    let cancel = Command::Cancel { key: key.clone(), origin: Origin::Client };
     let author = Author { user: "oncall".into(), reason: "ticket 4711".into() };
-    let older =
-        EncodedCommands::with_sender(&cancel, &author, Default::default(), StorageFormat::DRAIN_COMPLETION);
-    assert_eq!(older.required_format(), None);
-    assert_eq!(older.into_bytes(), EncodedCommands::single(&cancel).into_bytes());
-
-    let format = StorageFormat::COMMAND_AUTHORS;
-    let attributed = EncodedCommands::with_sender(&cancel, &author, Default::default(), format);
-    assert_eq!(attributed.required_format(), Some(format));
-    let forwarded =
-        EncodedCommands::from_forwarded(&attributed.into_bytes(), 1, format, StorageFormatRange::SUPPORTED)
-            .unwrap();
-    assert_eq!(forwarded.required_format(), Some(format));
-    assert_eq!(
-        forwarded.into_batch(1, format).decode_with_senders().unwrap(),
-        (1, vec![(cancel, author.clone(), Default::default())])
-    );
-
-    let renewal = |overridden| {
-        let (key, origin) = (key.clone(), Origin::Replication);
-        Command::Renew { key, last_dirty_ms: None, overridden, reported: None, origin }
+    let path = ClientPath { node_id: 7, issuer: None };
+    let renewal = |overridden| Command::Renew {
+        key: key.clone(),
+        last_dirty_ms: None,
+        overridden,
+        reported: None,
+        origin: Origin::Replication,
     };
-    assert_eq!(
-        EncodedCommands::with_sender(&renewal(None), &author, Default::default(), format).required_format(),
-        None
-    );
-    let overriding = renewal(Some(Status::OutOfService));
-    let attributed =
-        EncodedCommands::with_sender(&overriding, &author, Default::default(), format).into_batch(1, format);
-    assert_eq!(
-        attributed.decode_with_senders().unwrap(),
-        (1, vec![(overriding, author, Default::default())]),
-        "a renewal that carries a peer's override keeps its author"
-    );
+    for (command, expected_author) in [
+        (Command::Cancel { key: key.clone(), origin: Origin::Client }, author.clone()),
+        (renewal(Some(Status::OutOfService)), author.clone()),
+        (renewal(None), Author::default()),
+    ] {
+        let format = StorageFormat::OLDEST_WRITTEN;
+        let bytes = EncodedCommands::with_sender(&command, &author, path).into_bytes();
+        let forwarded =
+            EncodedCommands::from_forwarded(&bytes, 1, format, StorageFormatRange::SUPPORTED).unwrap();
+        let decoded = forwarded.into_batch(1, format).decode_with_senders().unwrap();
+        assert_eq!(decoded, (1, vec![(command, expected_author, path)]));
+    }
 }
 
-/// Otherwise the leader could append commands that some members cannot decode.
 #[test]
-fn gated_command_requires_its_format_unless_the_batch_raises_it() {
+fn every_batch_requires_a_written_format_unless_it_raises_the_format() {
+    let format = StorageFormat::OLDEST_WRITTEN;
     let cancel = Command::Cancel { key: key_of("APP", "a"), origin: Origin::Client };
     let set_id = Command::SetClusterId { id: ClusterId::new(7), replaces: None };
-    let raise = Command::RaiseFormat { to: StorageFormat::CLUSTER_IDS };
-    assert_eq!(encode(std::slice::from_ref(&cancel)).required_format(), None);
-    assert_eq!(encode(&[cancel, set_id.clone()]).required_format(), Some(StorageFormat::CLUSTER_IDS));
-    let raised = encode(&[raise, set_id]);
+    assert_eq!(encode(std::slice::from_ref(&cancel)).required_format(), Some(format));
+    assert_eq!(encode(&[cancel, set_id.clone()]).required_format(), Some(format));
+    let raised = encode(&[Command::RaiseFormat { to: format }, set_id]);
     assert_eq!(raised.required_format(), None);
-    assert_eq!(raised.into_batch(0, StorageFormat::FIRST).format(), StorageFormat::CLUSTER_IDS);
-}
-
-#[test]
-fn path_is_encoded_in_any_format_and_requires_none() {
-    let key = key_of("ORDERS", "o-1");
-    let origin = Origin::Client;
-    let renewal = Command::Renew { key, last_dirty_ms: None, overridden: None, reported: None, origin };
-    let path = ClientPath { node_id: 7, issuer: None };
-    let encoded = EncodedCommands::with_sender(&renewal, &Author::default(), path, StorageFormat::FIRST);
-    assert_eq!(encoded.required_format(), None);
-    let (_, commands) = encoded.into_batch(1, StorageFormat::HEARTBEATS).decode_with_senders().unwrap();
-    assert_eq!(commands[0].2.node_id, 7);
+    assert_eq!(raised.into_batch(0, StorageFormat::FIRST).format(), format);
 }

@@ -1,6 +1,5 @@
 //! Resolves the key in an alert action to the records that it updates.
 
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::{AlertUpdate, AppName, Severity};
 
 use crate::alerting::{Alert, Evaluation, MAX_KEY_BYTES, application_silence_key};
@@ -16,8 +15,6 @@ pub(super) struct Target {
     pub application: Option<String>,
     /// The highest severity that a silence would cover; `None` for all.
     pub max_severity: Option<Severity>,
-    /// The oldest storage format in which every node honors the record.
-    pub format: StorageFormat,
 }
 
 impl Target {
@@ -27,7 +24,7 @@ impl Target {
 
     fn new(key: &str, application: Option<&str>, max_severity: Option<Severity>) -> Self {
         let application = application.map(str::to_owned);
-        Self { key: key.to_owned(), application, max_severity, format: StorageFormat::LEGACY_ALERTS }
+        Self { key: key.to_owned(), application, max_severity }
     }
 }
 
@@ -49,7 +46,6 @@ pub(super) fn resolve(
     evaluation: &Evaluation,
     key: &str,
     update: &AlertUpdate,
-    format: StorageFormat,
     is_known: impl Fn(&str) -> bool,
 ) -> Result<Vec<Target>, TargetError> {
     // A version 0.3 key can map to several alerts.
@@ -63,8 +59,8 @@ pub(super) fn resolve(
         AlertUpdate::Acknowledge { who: None } => {
             targets.extend(firing.iter().filter_map(|alert| legacy_record(evaluation, alert)));
         }
-        AlertUpdate::Silence { .. } if firing.is_empty() || is_maintenance(evaluation, key, format) => {
-            targets = Vec::from_iter(silence_without_alert(evaluation, key, format, is_known)?);
+        AlertUpdate::Silence { .. } if firing.is_empty() || is_maintenance(evaluation, key) => {
+            targets = Vec::from_iter(silence_without_alert(evaluation, key, is_known)?);
         }
         AlertUpdate::Unsilence => {
             if firing.is_empty() {
@@ -82,10 +78,10 @@ pub(super) fn resolve(
 }
 
 /// Whether the key names an application with no alert above `info`. A silence up to that severity would do nothing.
-fn is_maintenance(evaluation: &Evaluation, key: &str, format: StorageFormat) -> bool {
+fn is_maintenance(evaluation: &Evaluation, key: &str) -> bool {
     let Some(app) = named_application(key) else { return false };
     let mut own = evaluation.alerts().filter(|active| active.alert.application() == Some(app.as_str()));
-    format >= StorageFormat::ALERT_DELIVERIES && own.all(|active| active.alert.severity == Severity::Info)
+    own.all(|active| active.alert.severity == Severity::Info)
 }
 
 fn legacy_record(evaluation: &Evaluation, alert: &Alert) -> Option<Target> {
@@ -119,7 +115,6 @@ fn stored_silence(evaluation: &Evaluation, key: &str) -> Option<Target> {
 fn silence_without_alert(
     evaluation: &Evaluation,
     key: &str,
-    format: StorageFormat,
     is_known: impl Fn(&str) -> bool,
 ) -> Result<Option<Target>, TargetError> {
     // Receivers still consider a recorded alert firing, as between two failures of a flapping application.
@@ -131,8 +126,7 @@ fn silence_without_alert(
         return Ok(Some(Target::new(key, last.application(), Some(last.severity))));
     }
     let stored = stored_silence(evaluation, key);
-    let extends_stored = stored.is_some() && format < StorageFormat::ALERT_DELIVERIES;
-    let Some(app) = named_application(key).filter(|_| !extends_stored) else {
+    let Some(app) = named_application(key) else {
         return Ok(stored);
     };
     let all_key = application_silence_key(app.as_str());
@@ -145,8 +139,5 @@ fn silence_without_alert(
     if !(is_extension || stored.is_some() || other.is_some() || is_known(app.as_str())) {
         return Err(TargetError::UnknownApplication(app));
     }
-    Ok(Some(Target {
-        format: StorageFormat::ALERT_DELIVERIES,
-        ..Target::new(&all_key, Some(app.as_str()), None)
-    }))
+    Ok(Some(Target::new(&all_key, Some(app.as_str()), None)))
 }
