@@ -182,15 +182,7 @@ impl Registry {
     ///
     /// This may migrate records without emitting a [`Change`], so the caller must persist the full state.
     pub fn raise_format(&mut self, to: StorageFormat) -> CommandOutcome {
-        if self.format < StorageFormat::ALERTS && to >= StorageFormat::ALERTS {
-            self.migrate_to_alerts();
-        }
-        if self.format < StorageFormat::ALERT_DELIVERIES && to >= StorageFormat::ALERT_DELIVERIES {
-            self.migrate_to_deliveries();
-        }
-        if self.format < StorageFormat::HEARTBEATS && to >= StorageFormat::HEARTBEATS {
-            self.remove_jobs_from_histories();
-        }
+        self.migrate(to);
         self.format = self.format.max(to);
         if self.format >= StorageFormat::SHARED_ADDRESSES {
             self.instances.retire_address_index();

@@ -11,9 +11,9 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use slab::Slab;
 
-use super::address::AddressIndex;
 use super::lease::Registration;
 use super::name::{AppName, InstanceId, InstanceKey};
+use super::old_formats::address_takeover::AddressIndex;
 use super::state_hash::{document_hash, registration_hash};
 
 /// A registration with its cached document hash, which is recomputed only when the document changes.

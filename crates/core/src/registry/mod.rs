@@ -9,12 +9,10 @@ mod application_health;
 mod apply;
 #[cfg(test)]
 pub mod arbitrary;
-mod churn;
 mod delta;
 mod encoded_instance;
 mod endpoint;
 mod expiry;
-mod format_6;
 mod health_message;
 mod health_state;
 mod heartbeat;
@@ -29,7 +27,7 @@ mod load;
 mod misconfiguration;
 mod mutation;
 mod name;
-mod outage;
+mod old_formats;
 mod overrides;
 mod path_fault;
 mod preview;
@@ -56,13 +54,10 @@ pub use alert_record::{
 pub use app_history::{AppHistory, ExpiredInstance, MIN_INSTANCES_KEY, RECENT_WINDOW_MS, STARTUP_GRACE_MS};
 pub use application_health::{ApplicationHealth, HealthContribution, HealthCounter, Liveness, RECENT_LOSS};
 pub use apply::{CommandOutcome, MAX_CONFLICT_BYTES, limit_conflict_documents};
-pub use churn::{InstanceChurn, LostInstance};
 pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
 pub use encoded_instance::{DeclaredStatus, EncodedInstance, InstanceSummary, VipAddresses};
 pub use endpoint::{Endpoint, Host, scoped_ipv6};
 pub use expiry::{Deadline, DeadlineReason, ExpiryPolicy, HoldConditions, PreservationState, TimedFault};
-use format_6::LegacyAlerts;
-pub use format_6::{LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES};
 pub use health_state::{HealthKey, HealthRecord, HealthState, MAX_ALERT_RECORDS};
 pub use heartbeat::{ClientPath, Heartbeat, HeartbeatKind, IssuerId};
 pub use initial_import::InitialImport;
@@ -76,7 +71,12 @@ pub use load::{RegistryLoadError, RegistrySnapshot};
 pub use misconfiguration::{Misconfiguration, duplicate_addresses};
 pub use mutation::{Change, ChangeCause};
 pub use name::{AppName, InstanceId, InstanceKey, MAX_NAME_BYTES, NameError, check_name};
-pub use outage::ClusterOutage;
+pub use old_formats::churn::{InstanceChurn, LostInstance};
+use old_formats::format_6::LegacyAlerts;
+pub use old_formats::format_6::{
+    LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES,
+};
+pub use old_formats::outage::ClusterOutage;
 use overrides::OperatorOverrides;
 pub use overrides::{
     Author, MAX_OPERATOR_OVERRIDES, MAX_REASON_BYTES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES,

@@ -187,21 +187,6 @@ impl Registry {
         }
     }
 
-    /// Flags an instance whose address was taken over. This does not renew the lease or change its document.
-    pub(super) fn mark_address_lost(&mut self, key: &InstanceKey, changes: &mut Vec<Change>) {
-        let Registry { instances, hash, .. } = self;
-        let Some(entry) = instances.get_mut(key) else {
-            return;
-        };
-        hash.remove(entry.hash());
-        let previous = entry.registration.clone();
-        Arc::make_mut(&mut entry.registration).lost_address = true;
-        hash.add(entry.hash());
-        let registration = entry.registration.clone();
-        let cause = ChangeCause::AddressLost;
-        changes.push(Change::Put { key: key.clone(), registration, previous: Some(previous), cause });
-    }
-
     pub(super) fn remove(
         &mut self,
         key: &InstanceKey,

@@ -250,36 +250,6 @@ impl Registry {
         };
         Some((new.overridden_status, self.override_origin(lifetime)))
     }
-
-    /// Address takeover, retained only to replay formats 5 and 6: flags the previous holder of the address.
-    fn take_over_address(
-        &mut self,
-        key: &InstanceKey,
-        new: &Registration,
-        existing: Option<&Registration>,
-        changes: &mut Vec<Change>,
-    ) {
-        let already_owned = existing.is_some_and(|existing| {
-            !existing.lost_address && existing.instance.socket_addrs().eq(new.instance.socket_addrs())
-        });
-        if already_owned {
-            return;
-        }
-        for socket_addr in new.instance.socket_addrs() {
-            let holders = self.instances.takeover_candidates(socket_addr).into_iter();
-            let mut holders =
-                holders.filter(|(other, entry)| other != key && !entry.registration.lost_address);
-            // If two instances are still renewing at this address, it is shared, for example by a proxy.
-            let (Some((other, entry)), None) = (holders.next(), holders.next()) else {
-                continue;
-            };
-            if !entry.registration.is_same_process(new, self.now_ms) {
-                let other = other.clone();
-                drop(holders);
-                self.mark_address_lost(&other, changes);
-            }
-        }
-    }
 }
 
 /// The timestamp for a document that replaces a newer one. It must exceed the replaced timestamp, because
@@ -303,16 +273,5 @@ fn reregistration(existing: &Registration) -> NewRegistration {
         duration_secs: existing.instance.declared().duration_secs,
         owner: None,
         heartbeat: existing.lease.heartbeat,
-    }
-}
-
-impl Registration {
-    /// Whether `self` and `new` come from the same process, which may register several names on one port.
-    fn is_same_process(&self, new: &Registration, now_ms: i64) -> bool {
-        /// A process registers all of its names within this window; a replacement process takes longer to
-        /// start.
-        const SAME_PROCESS_WINDOW_MS: i64 = 10_000;
-        now_ms.saturating_sub(self.lease.registered_ms) < SAME_PROCESS_WINDOW_MS
-            && self.instance.host_name() == new.instance.host_name()
     }
 }

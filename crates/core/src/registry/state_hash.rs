@@ -7,15 +7,15 @@
 use prost::Message;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::churn::LostInstance;
 use super::delta::DeltaEntry;
 use super::encoded_instance::EncodedInstance;
-use super::format_6::LegacyAlert;
 use super::health_state::HealthRecord;
 use super::initial_import::InitialImport;
 use super::lease::{Action, LeaseOwner, Registration};
 use super::name::{AppName, InstanceId, InstanceKey};
-use super::outage::ClusterOutage;
+use super::old_formats::churn::LostInstance;
+use super::old_formats::format_6::LegacyAlert;
+use super::old_formats::outage::ClusterOutage;
 use super::overrides::{OperatorOverride, OverrideOrigin};
 use super::self_preservation::{PreservationScope, SelfPreservation};
 use super::{Heartbeat, IssuerId, PathFault, PathFaultCause, PeerProgress};

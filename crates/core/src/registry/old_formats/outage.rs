@@ -1,7 +1,7 @@
 //! The stops of the whole cluster that leaders before 0.10.0 record. No rule reads them, but they are hashed, so every
 //! version must apply and store them alike.
 
-use super::{CommandOutcome, Registry};
+use crate::registry::{CommandOutcome, Registry};
 
 /// Maximum number of recorded outages. The oldest is dropped first.
 const MAX_OUTAGES: usize = 8;

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::instance::Status;
-use super::lane::LaneApp;
-use super::lease::Registration;
-use super::name::{AppName, InstanceId, InstanceKey};
-use super::state_hash::{churn_hash, lost_instance_hash};
-use super::{Change, ChangeCause, CommandOutcome, Registry};
 use crate::cluster::StorageFormat;
+use crate::registry::instance::Status;
+use crate::registry::lane::LaneApp;
+use crate::registry::lease::Registration;
+use crate::registry::name::{AppName, InstanceId, InstanceKey};
+use crate::registry::state_hash::{churn_hash, lost_instance_hash};
+use crate::registry::{Change, ChangeCause, CommandOutcome, Registry};
 
 /// Maximum number of lost instances tracked across all applications.
 pub(crate) const MAX_LOST_INSTANCES: usize = 10_000;
@@ -81,7 +81,7 @@ impl InstanceChurn {
     }
 
     /// 0 for an empty record, since those are not stored.
-    pub(super) fn hash(&self, app: &AppName) -> u64 {
+    pub(in crate::registry) fn hash(&self, app: &AppName) -> u64 {
         if self.is_empty() { 0 } else { churn_hash(app, self.lost_hash, self.arrivals()) }
     }
 
@@ -168,7 +168,7 @@ impl Registry {
     }
 
     /// Records the registration of a new instance.
-    pub(super) fn record_arrival(
+    pub(in crate::registry) fn record_arrival(
         &mut self,
         key: &InstanceKey,
         new: &Registration,
@@ -189,7 +189,7 @@ impl Registry {
     }
 
     /// Records the removal of an instance.
-    pub(super) fn record_departure(
+    pub(in crate::registry) fn record_departure(
         &mut self,
         key: &InstanceKey,
         departed: &Registration,
@@ -231,7 +231,7 @@ impl Registry {
     }
 
     /// Inserts a churn record. The application must not already have one.
-    pub(super) fn put_churn(&mut self, app: AppName, churn: InstanceChurn) {
+    pub(in crate::registry) fn put_churn(&mut self, app: AppName, churn: InstanceChurn) {
         self.lost_count += churn.lost.len();
         self.hash.add(churn.hash(&app));
         if !churn.is_empty() {

@@ -1,25 +1,24 @@
-//! Legacy format 6 alerts and their conversions. Needed to migrate to format 7, to replay old logs, and while
-//! a cluster still writes format 6 during a rolling upgrade.
+//! Legacy format 6 alerts and their conversions. Needed to replay old logs, and to migrate to format 7.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::alert_record::{
+use super::churn::InstanceChurn;
+use crate::cluster::StorageFormat;
+use crate::registry::alert_record::{
     APPLICATION_LABEL, Acknowledgment, AlertEvent, AlertRecord, AlertTransition, Notification, Severity,
 };
-use super::app_history::{AppHistory, Exit, ExpiredInstance};
-use super::churn::InstanceChurn;
-use super::health_state::HealthState;
-use super::state_hash::legacy_alert_hash;
-use super::{Change, CommandOutcome, Registry};
-use crate::cluster::StorageFormat;
+use crate::registry::app_history::{AppHistory, Exit, ExpiredInstance};
+use crate::registry::health_state::HealthState;
+use crate::registry::state_hash::legacy_alert_hash;
+use crate::registry::{Change, CommandOutcome, Registry};
 
 /// Placeholder kind for format 6 alerts, which record neither a kind nor a severity.
 const UNKNOWN_ALERT_KIND: &str = "unknown";
 
 impl LegacyAlert {
     /// `None` if the alert was only acknowledged. Defaults to critical so the upgrade does not notify again.
-    pub(super) fn notification(&self) -> Option<Notification> {
+    pub(in crate::registry) fn notification(&self) -> Option<Notification> {
         (!self.text.is_empty()).then(|| Notification {
             kind: UNKNOWN_ALERT_KIND.to_owned(),
             severity: Severity::Critical,
@@ -68,7 +67,7 @@ fn history(churn: &InstanceChurn) -> Option<AppHistory> {
 }
 
 impl Registry {
-    pub(super) fn format_6_health(&self) -> HealthState {
+    pub(in crate::registry) fn format_6_health(&self) -> HealthState {
         let applications =
             self.churn_by_app().filter_map(|(app, churn)| Some((app.clone(), Arc::new(history(churn)?))));
         let alerts = self.legacy_alerts().map(|(key, known)| (Arc::<str>::from(key), known.record()));
@@ -77,7 +76,7 @@ impl Registry {
         HealthState { applications: applications.collect(), alerts: alerts.collect() }
     }
 
-    pub(super) fn drop_format_6_records(&mut self) {
+    pub(in crate::registry) fn drop_format_6_records(&mut self) {
         for (app, churn) in std::mem::take(&mut self.churn_by_app) {
             self.hash.remove(churn.hash(&app));
         }
@@ -93,7 +92,7 @@ pub(crate) const MAX_LEGACY_ALERTS: usize = 200;
 /// Maximum length of an alert key, summary or user name.
 pub const MAX_LEGACY_ALERT_FIELD_BYTES: usize = 600;
 
-pub(super) type LegacyAlerts = BTreeMap<Box<str>, LegacyAlert>;
+pub(in crate::registry) type LegacyAlerts = BTreeMap<Box<str>, LegacyAlert>;
 
 /// An active format 6 alert.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -182,7 +181,7 @@ impl Registry {
     }
 
     /// Stores or removes (`None`) an alert. Returns false if the alert limit is reached.
-    pub(super) fn put_legacy_alert(&mut self, key: &str, alert: Option<LegacyAlert>) -> bool {
+    pub(in crate::registry) fn put_legacy_alert(&mut self, key: &str, alert: Option<LegacyAlert>) -> bool {
         let previous = self.legacy_alerts.remove(key);
         if previous.is_none() && self.legacy_alerts.len() >= MAX_LEGACY_ALERTS {
             return false;
