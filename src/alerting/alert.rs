@@ -54,7 +54,7 @@ alert_kinds! {
     WebhookFailing = ("webhook_failing", Cluster, 80),
     EurekaPeerUnreachable = ("eureka_peer_unreachable", Cluster, 90),
     IdentityProviderUnreachable = ("identity_provider_unreachable", Cluster, 95),
-    /// An untyped warning from a node that runs an older version.
+    /// A node's warning that has no kind of its own.
     NodeWarning = ("node_warning", Cluster, 100),
     VersionSkew = ("version_skew", Cluster, 110),
     WriteDenied = ("write_denied", Cluster, 120),

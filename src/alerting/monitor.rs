@@ -410,10 +410,6 @@ fn advice(mut blockers: Vec<ReadinessBlocker>) -> Vec<String> {
 }
 
 fn typed_warnings(report: &NodeReport) -> Vec<Warning> {
-    if report.warning_sources.len() < report.warnings.len() {
-        let text = report.warnings.join("; ");
-        return vec![Warning { kind: WarningKind::Other, subject: String::new(), text }];
-    }
     let warnings = report.warning_sources.iter().cloned().zip(report.warnings.iter().cloned());
     warnings
         .map(|((kind, subject), text)| Warning { kind: WarningKind::from_name(&kind), subject, text })

@@ -34,7 +34,7 @@ impl QuorumObservation {
         self.leaders.values().any(Option::is_some)
     }
 
-    /// Nodes take turns by ID, so the next one steps in if a node cannot reach the receiver or runs an older version.
+    /// Nodes take turns by ID, so the next one steps in if a node cannot reach the receiver.
     fn loss_delay(&self) -> Duration {
         let earlier_nodes = self.leaders.range(..self.node_id).count();
         LOSS_DELAY + TURN * earlier_nodes as u32

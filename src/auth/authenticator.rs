@@ -30,7 +30,7 @@ use super::grants::CertificateRule;
 use super::identity_log::IdentityLog;
 use super::jwt::{self, Issuers};
 use super::reserve::{AccountQuota, Reserve};
-use super::session::{Session, SessionKeys};
+use super::session::SessionKeys;
 use super::stored_secret::{AccountSecrets, SecretVersion};
 use super::verifier::Verifier;
 use super::{ClientCertificate, IdentitySource, Principal, auth_file};
@@ -137,7 +137,7 @@ impl Authenticator {
         let Some(header) = presented.authorization else {
             let mut session_error = None;
             if let Some(session) = presented.session.as_deref().filter(|_| !accounts.issuers.all.is_empty()) {
-                match accounts.identify_cookie(session, from).await {
+                match accounts.identify_cookie(session, from) {
                     Ok(principal) => return Ok(principal),
                     Err(error) => session_error = Some(error),
                 }
@@ -149,11 +149,11 @@ impl Authenticator {
         if let Some(token) =
             bearer_token(header).filter(|token| token.starts_with(b"ey") || token.starts_with(b"ew"))
         {
-            if let Some(principal) = accounts.issuers.cached(token, IdentitySource::Jwt) {
+            if let Some(principal) = accounts.issuers.cached(token) {
                 return Ok(principal);
             }
             if token.len() > jwt::MAX_TOKEN_BYTES || jwt::claimed_issuer(token).is_some() {
-                return accounts.identify_token(token, IdentitySource::Jwt, from).await;
+                return accounts.identify_token(token, from).await;
             }
         }
         let credentials = Credentials::parse(header).ok_or(AuthError::MalformedCredentials)?;
@@ -324,26 +324,18 @@ impl Accounts {
         self.log.record_sign_in_failure(reason);
     }
 
-    async fn identify_cookie(&self, cookie: &str, from: IpAddr) -> Result<Arc<Principal>, AuthError> {
-        if self.session_keys.uses_id_tokens() && Session::decode(cookie).is_none() {
-            return self.identify_token(cookie.as_bytes(), IdentitySource::Session, from).await;
-        }
+    fn identify_cookie(&self, cookie: &str, from: IpAddr) -> Result<Arc<Principal>, AuthError> {
         let result = self.identify_session(cookie).map(Arc::new);
         self.log.record(&result, from);
         result
     }
 
-    async fn identify_token(
-        &self,
-        token: &[u8],
-        source: IdentitySource,
-        from: IpAddr,
-    ) -> Result<Arc<Principal>, AuthError> {
-        if let Some(principal) = self.issuers.cached(token, source) {
+    async fn identify_token(&self, token: &[u8], from: IpAddr) -> Result<Arc<Principal>, AuthError> {
+        if let Some(principal) = self.issuers.cached(token) {
             return Ok(principal);
         }
         // Boxed, because every connection holds this future and few requests get here.
-        let result = Box::pin(self.issuers.verify(token, source)).await;
+        let result = Box::pin(self.issuers.verify(token)).await;
         self.log.record(&result, from);
         result
     }

@@ -21,7 +21,7 @@ use super::jwt::Claims;
 use super::jwt::provider::store;
 use super::{Accounts, AuthError, IdentitySource, Principal, epoch_secs};
 
-/// Distinguishes a session from the ID token that earlier versions put in the cookie.
+/// The version of the cookie's format.
 const PREFIX: &str = "s1.";
 
 #[derive(Serialize, Deserialize)]
@@ -53,13 +53,12 @@ struct StoredKeys {
 pub struct SessionKeys {
     keys: Mutex<StoredKeys>,
     is_stored: AtomicBool,
-    has_older_peer: AtomicBool,
 }
 
 impl SessionKeys {
     pub(super) fn generate() -> Result<Self, SecretError> {
         let keys = Mutex::new(StoredKeys { seed: random()?, peers: BTreeMap::new() });
-        Ok(Self { keys, is_stored: false.into(), has_older_peer: false.into() })
+        Ok(Self { keys, is_stored: false.into() })
     }
 
     /// A missing or corrupt file only ends the existing sessions. Blocks.
@@ -86,8 +85,7 @@ impl SessionKeys {
     }
 
     /// `members` has each other member's public key, or `None` to keep its stored one.
-    pub fn update_peers(&self, members: BTreeMap<u64, Option<Vec<u8>>>, has_older_peer: bool) {
-        self.has_older_peer.store(has_older_peer, Ordering::Relaxed);
+    pub fn update_peers(&self, members: BTreeMap<u64, Option<Vec<u8>>>) {
         let mut keys = lock(&self.keys);
         let known =
             |(id, key): (u64, Option<Vec<u8>>)| Some((id, key.or_else(|| keys.peers.get(&id).cloned())?));
@@ -96,11 +94,6 @@ impl SessionKeys {
             keys.peers = peers;
             self.is_stored.store(false, Ordering::Relaxed);
         }
-    }
-
-    /// During a rolling upgrade, the cookie is still the ID token, which is all that older nodes accept.
-    pub(super) fn uses_id_tokens(&self) -> bool {
-        self.has_older_peer.load(Ordering::Relaxed)
     }
 
     fn key_pair(&self) -> Ed25519KeyPair {
@@ -203,12 +196,12 @@ mod tests {
         let [first, second, restarted] = [FILE; 3].map(node);
         let cookie = sign_in(&first);
         assert!(second.identify_session(&cookie).is_err());
-        second.session_keys.update_peers([(1, Some(first.session_keys.public_key()))].into(), false);
+        second.session_keys.update_peers([(1, Some(first.session_keys.public_key()))].into());
         let dir = tempfile::tempdir().unwrap();
         second.session_keys.store(&dir.path().join("keys")).unwrap();
 
         restarted.session_keys.load(&dir.path().join("keys"));
-        restarted.session_keys.update_peers([(1, None)].into(), false);
+        restarted.session_keys.update_peers([(1, None)].into());
         assert!(restarted.identify_session(&cookie).is_ok());
         assert!(restarted.identify_session(&sign_in(&second)).is_ok());
 
@@ -217,7 +210,7 @@ mod tests {
         let forged = format!("{PREFIX}{}.{signature}", BASE64.encode(serde_json::to_vec(&forged).unwrap()));
         assert!(restarted.identify_session(&forged).is_err());
 
-        restarted.session_keys.update_peers(BTreeMap::new(), false);
+        restarted.session_keys.update_peers(BTreeMap::new());
         assert!(restarted.identify_session(&cookie).is_err());
     }
 }

@@ -173,7 +173,7 @@ impl<'a> SignInOption<'a> {
             lifetime_secs: self.client.session_lifetime.as_secs(),
             claims: self.issuer.session_claims(&claims),
         };
-        let cookie = if self.keys.uses_id_tokens() { token } else { self.keys.sign(&session)? };
+        let cookie = self.keys.sign(&session)?;
         ensure!(
             cookie.len() <= MAX_TOKEN_BYTES,
             "the session exceeds {MAX_TOKEN_BYTES} bytes; issue fewer claims"

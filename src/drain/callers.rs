@@ -159,8 +159,7 @@ impl DrainCallers {
 
     /// Computes the pending callers from the result of [`Self::query`].
     pub(crate) fn check(&mut self, reported: ClusterReaders, now: Instant) -> PendingCallers {
-        let ClusterReaders { behind, total, unresponsive, older_versions: older, frozen, restarted, .. } =
-            reported;
+        let ClusterReaders { behind, total, unresponsive, frozen, restarted, .. } = reported;
         let unlisted = total.saturating_sub(behind.len());
         for (node, interval) in unresponsive {
             // Even if it last reported no readers: that report is seconds older than the freeze.
@@ -174,9 +173,7 @@ impl DrainCallers {
                 *freeze = Freeze { duration, seen_at: now };
             }
             let interval = interval.unwrap_or(DEFAULT_POLL_INTERVAL);
-            // Readers of a node that runs an older version do not fail over.
-            let failover = if older.contains(&node) { Duration::ZERO } else { FAILOVER_TIME };
-            self.failover_deadlines.entry(node).or_insert(now + interval + failover);
+            self.failover_deadlines.entry(node).or_insert(now + interval + FAILOVER_TIME);
         }
         // The deadline still applies if the node becomes responsive again.
         let mut deadlines = self.failover_deadlines.clone();
@@ -391,15 +388,6 @@ mod tests {
         let mut callers = DrainCallers::new([key_of("ORDERS", "o-1")]);
         assert_eq!(callers.check(reported, start).nodes, [(2, INTERVAL)]);
         assert!(callers.check(ClusterReaders::default(), start).is_empty());
-
-        let older = ClusterReaders {
-            unresponsive: vec![(2, None)],
-            older_versions: [2].into(),
-            ..ClusterReaders::default()
-        };
-        let mut callers = DrainCallers::new([key_of("ORDERS", "o-1")]);
-        assert_eq!(nodes(callers.check(older.clone(), start)), [2]);
-        assert!(callers.check(older, start + DEFAULT_POLL_INTERVAL).is_empty());
     }
 
     fn wait_secs(urls: &str, requested: Option<u64>, timeout: u64) -> u64 {

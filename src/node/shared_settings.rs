@@ -62,17 +62,15 @@ impl SettingsExchange {
             sleep(CHECK_INTERVAL).await;
             let mut nodes = BTreeMap::from([(self.node_id, self.publish())]);
             let mut session_keys = BTreeMap::new();
-            let mut has_older_peer = false;
             let mut descriptions = self.peers.descriptions();
             for id in self.peers.ids() {
                 let settings = descriptions.remove(&id).map(|description| description.settings);
                 session_keys.insert(id, settings.as_ref().map(|settings| settings.session_key.clone()));
-                has_older_peer |= settings.as_ref().is_some_and(|settings| settings.digests.is_empty());
                 nodes.extend(settings.map(|settings| (id, settings.digests)));
             }
             self.metrics.warnings.replace(&WarningKind::DRIFT, detector.check(self.node_id, &nodes));
             if let Some(accounts) = self.accounts.as_ref().map(Watched::current) {
-                accounts.session_keys.update_peers(session_keys, has_older_peer);
+                accounts.session_keys.update_peers(session_keys);
                 self.store_session_keys(accounts).await;
             }
         }
@@ -152,8 +150,8 @@ mod tests {
     fn check(detector: &mut DriftDetector, digests: &[&str]) -> Option<WarningKind> {
         let nodes =
             (1..).zip(digests).map(|(id, digest)| (id, [(AUTH_FILE.to_owned(), (*digest).into())].into()));
-        let older_version = (9, Digests::new());
-        detector.check(1, &nodes.chain([older_version]).collect()).pop().map(|warning| warning.kind)
+        let without_the_setting = (9, Digests::new());
+        detector.check(1, &nodes.chain([without_the_setting]).collect()).pop().map(|warning| warning.kind)
     }
 
     #[test]

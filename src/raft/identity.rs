@@ -24,7 +24,7 @@ pub(crate) const CLUSTER_HEADER: &str = "x-registry-cluster";
 pub(crate) const CLUSTER_ID_HEADER: &str = "x-registry-cluster-id";
 /// The ID of the intended recipient. Any other node must reject the request.
 pub const RECIPIENT_HEADER: &str = "x-registry-to";
-/// The node that opens a forward stream. Older versions omit it.
+/// The node that opens a forward stream.
 pub(crate) const SENDER_HEADER: &str = "x-registry-from";
 
 /// Shared handle to the node's cluster name and IDs.

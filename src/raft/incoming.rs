@@ -136,8 +136,7 @@ impl Consensus {
         leader: NodeId,
         position: LogPosition,
     ) -> Result<(), IncomingError> {
-        // Older leaders omit the term, but send an append immediately.
-        if position.term == 0 || self.machine().last_applied() >= position.index {
+        if self.machine().last_applied() >= position.index {
             return Ok(());
         }
         self.check_running()?;
@@ -194,7 +193,7 @@ impl Consensus {
 
     pub async fn vote(&self, request: peer::VoteRequest) -> Result<peer::VoteResponse, IncomingError> {
         self.check_running()?;
-        let request = rpc::vote_request_from_message(request, self.current_vote())?;
+        let request = rpc::vote_request_from_message(request)?;
         if let Some(rejection) = self.vote_rejection(&request).await? {
             return Ok(rejection);
         }
@@ -204,7 +203,7 @@ impl Consensus {
 
     pub async fn pre_vote(&self, request: peer::VoteRequest) -> Result<peer::VoteResponse, IncomingError> {
         self.check_running()?;
-        let request = rpc::vote_request_from_message(request, self.current_vote())?;
+        let request = rpc::vote_request_from_message(request)?;
         if let Some(rejection) = self.vote_rejection(&request).await? {
             return Ok(rejection);
         }

@@ -248,7 +248,7 @@ impl Consensus {
     }
 
     /// Waits until this node knows of a leader other than `previous`, and returns it.
-    pub(in crate::raft) async fn wait_for_new_leader(&self, previous: NodeId) -> NodeId {
+    async fn wait_for_new_leader(&self, previous: NodeId) -> NodeId {
         let new_leader = |leader| match leader {
             Leader::ThisNode => Some(self.node_id()).filter(|id| *id != previous),
             Leader::Other(id) => Some(id).filter(|id| *id != previous),

@@ -273,9 +273,6 @@ impl Peer for PeerService {
             token_ages_ms: self.peers.local_token_ages_ms(),
             unreachable_leader: self.peers.unreachable_leader(self.consensus.current_vote().leader_id.term),
             quorum_alerts: self.peers.local_quorum_alerts(),
-            // Without it, a leader before 0.10.0 would mistake a quorum loss for a stop of all nodes.
-            first_term: self.consensus.first_term(),
-            restart_downtime_ms: None,
             max_registry_bytes: Some(self.consensus.max_registry_bytes),
             bootstrap_quorum: self.consensus.bootstrap_quorum().map(|quorum| quorum as u32),
         }))

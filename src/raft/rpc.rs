@@ -108,24 +108,16 @@ pub(crate) fn vote_request_to_message(request: &VoteRequest<TypeConfig>) -> peer
     peer::VoteRequest {
         vote: Some(vote_to_message(&request.vote)),
         last_log_id: encode_log_id(&request.last_log_id),
-        leadership_transfer: request.leadership_transfer_from.is_some(),
         transfer_from: request.leadership_transfer_from.as_ref().map(vote_to_message),
     }
 }
 
-/// A candidate older than 0.9.0 does not name the leader that authorized its transfer. That can only be the leader
-/// of the preceding term, so `local_vote` stands in if it is from that term.
 pub(crate) fn vote_request_from_message(
     request: peer::VoteRequest,
-    local_vote: Vote,
 ) -> Result<VoteRequest<TypeConfig>, DecodeError> {
     let vote = vote_from_message(request.vote)?;
-    let is_next_term = vote.leader_id.term.checked_sub(1) == Some(local_vote.leader_id.term);
-    let leadership_transfer_from = match request.transfer_from {
-        Some(from) => Some(vote_from_message(Some(from))?),
-        None if request.leadership_transfer && is_next_term => Some(local_vote),
-        None => None,
-    };
+    let leadership_transfer_from =
+        request.transfer_from.map(|from| vote_from_message(Some(from))).transpose()?;
     Ok(VoteRequest { vote, last_log_id: decode_log_id(&request.last_log_id), leadership_transfer_from })
 }
 
@@ -241,22 +233,13 @@ mod tests {
     }
 
     #[test]
-    fn transfer_overrides_only_the_lease_of_the_leader_that_authorized_it() {
+    fn vote_request_names_the_leader_that_authorized_a_transfer() {
         let leader = Vote::new_committed(7, 1);
-        let later_leader = Vote::new_committed(8, 3);
         let election = VoteRequest::new(Vote::new(8, 2), None);
         let transfer = VoteRequest { leadership_transfer_from: Some(leader), ..election.clone() };
-        let current = vote_request_to_message(&transfer);
-        let flag_only = peer::VoteRequest { transfer_from: None, ..current };
-        for (message, local_vote, expected) in [
-            (current, leader, Some(leader)),
-            (current, later_leader, Some(leader)),
-            (flag_only, leader, Some(leader)),
-            (flag_only, later_leader, None),
-            (vote_request_to_message(&election), leader, None),
-        ] {
-            let request = vote_request_from_message(message, local_vote).unwrap();
-            assert_eq!(request.leadership_transfer_from, expected, "{message:?} at {local_vote}");
+        for (sent, expected) in [(transfer, Some(leader)), (election, None)] {
+            let received = vote_request_from_message(vote_request_to_message(&sent)).unwrap();
+            assert_eq!(received.leadership_transfer_from, expected);
         }
     }
 

@@ -128,11 +128,7 @@ fn unresponsive_node_is_reported() {
     cluster.nodes[2].kill();
     let response = Request::get("/api/readers").expect(addrs[0]).value();
     let unresponsive = &response["unanswered"][0];
-    assert_eq!(
-        (&unresponsive["node_id"], &unresponsive["older_program"]),
-        (&json!(3), &json!(false)),
-        "{response}"
-    );
+    assert_eq!(unresponsive["node_id"], 3, "{response}");
     assert!(unresponsive["longest_interval_ms"].as_u64() >= Some(1000), "{response}");
 }
 

@@ -49,7 +49,7 @@ pub struct ClusterStatus {
     pub instances: usize,
     /// The size of the registry as its quota counts it.
     pub registry_bytes: u64,
-    /// The smallest quota of any member, which this node enforces. Older versions have none.
+    /// The smallest quota of any member, which this node enforces.
     pub max_registry_bytes: u64,
     /// Equal on all nodes with the same `applied_index`.
     pub state_hash: Option<String>,
@@ -149,7 +149,7 @@ pub struct NodeReport {
     pub last_log_index: u64,
     pub committed_index: u64,
     pub applied_index: u64,
-    /// The hash of the state at `applied_index`. Older versions do not report it.
+    /// The hash of the state at `applied_index`.
     pub state_hash: Option<String>,
     /// The reason the node is not ready or is still recovering lost state.
     pub not_ready: Option<String>,
@@ -165,11 +165,10 @@ pub struct NodeReport {
     pub duplicate_ids: BTreeSet<u64>,
     /// Problems that do not stop the node from serving.
     pub warnings: Vec<String>,
-    /// The kind and subject of each warning, sent only to peers. Older versions do not report them.
+    /// The kind and subject of each warning, sent only to peers.
     #[serde(skip)]
     pub warning_sources: Vec<(String, String)>,
-    /// Whether the node has lost acknowledged entries and may not vote, sent only to peers. Older versions do
-    /// not report it.
+    /// Whether the node has lost acknowledged entries and may not vote, sent only to peers.
     #[serde(skip)]
     pub has_lost_state: bool,
 }

@@ -69,9 +69,6 @@ pub struct UnresponsiveNode {
     pub node_id: u64,
     /// The longest interval of its readers when it last responded. After that time, they have failed over.
     pub longest_interval_ms: Option<u64>,
-    /// The node works, but does not track readers until it is upgraded.
-    #[serde(rename = "older_program")]
-    pub is_older_version: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Explains why a node did not accept a command's credentials, and what to do about it.
 //!
-//! Nodes send the reason in [`AUTH_ERROR_HEADER`]. Older nodes and proxies send a bare 401, so the cause is then
+//! Nodes send the reason in [`AUTH_ERROR_HEADER`]. Proxies send a bare 401, so the cause is then
 //! derived from what the command sent. No message contains a credential.
 
 use std::fmt;
@@ -118,10 +118,6 @@ impl AuthFailure {
             (_, Sent::Token) => {
                 ("the token was rejected", "check --token-file against the [[token]] in the node's auth file")
             }
-            (None, Sent::Jwt) => (
-                "the JWT was rejected",
-                "older nodes accept only NAME.SECRET tokens, so check the node's version and its log",
-            ),
             (_, Sent::Jwt) => (
                 "the JWT was rejected",
                 "put a current token in --token-file, with the issuer and audience of an [[issuer]] in the auth file",
@@ -161,7 +157,7 @@ mod tests {
         url("https://a").with_token(token).expect(token)
     }
 
-    /// The client has a certificate. An empty `reason` emulates an older node.
+    /// The client has a certificate. An empty `reason` emulates a proxy.
     fn message(url: &ServerUrl, status: u16, reason: &str) -> Option<String> {
         let mut headers = HeaderMap::new();
         if !reason.is_empty() {
@@ -189,7 +185,7 @@ mod tests {
             (token(JWT), 401, "malformed; a; b", "the token is malformed (a; b);"),
             (token("ci.hunter2"), 401, "", "the token was rejected;"),
             (token("ci.hunter2"), 401, "future; x", "the token was rejected (x);"),
-            (token(JWT), 401, "", "the JWT was rejected; older nodes"),
+            (token(JWT), 401, "", "the JWT was rejected; put a current token"),
             (token(JWT), 401, "rejected; expired", "the JWT was rejected (expired); put a current token"),
             (token(JWT), 403, "no_grant; x", "the token is valid but has no permissions (x);"),
             (token(JWT), 503, "unavailable; x", "the node cannot verify the credentials now (x);"),

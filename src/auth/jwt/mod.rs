@@ -101,7 +101,7 @@ impl Issuers {
         self.all.iter().filter_map(Issuer::provider)
     }
 
-    pub(super) fn cached(&self, token: &[u8], source: IdentitySource) -> Option<Arc<Principal>> {
+    pub(super) fn cached(&self, token: &[u8]) -> Option<Arc<Principal>> {
         if self.all.is_empty() {
             return None;
         }
@@ -109,15 +109,11 @@ impl Issuers {
         let cached = self.cache.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
         let CachedToken { principal, issuer, keys } = cached?;
         let has_same_keys = self.all[issuer].key_set().is_some_and(|current| Arc::ptr_eq(&current, &keys));
-        (has_same_keys && principal.source == source && !principal.is_expired()).then_some(principal)
+        (has_same_keys && !principal.is_expired()).then_some(principal)
     }
 
-    /// Verifies a bearer token or a session's ID token, and caches the result if it is accepted.
-    pub(super) async fn verify(
-        &self,
-        token: &[u8],
-        source: IdentitySource,
-    ) -> Result<Arc<Principal>, AuthError> {
+    /// Verifies a bearer token, and caches the result if it is accepted.
+    pub(super) async fn verify(&self, token: &[u8]) -> Result<Arc<Principal>, AuthError> {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(rejected(format_args!(
                 "exceeds {MAX_TOKEN_BYTES} bytes; issue it with fewer claims"
@@ -130,8 +126,8 @@ impl Issuers {
                 "is from \"{url}\", which is not the url of an [[issuer]] in the auth file"
             ))
         })?;
-        let (claims, keys) = self.all[index].verify(token, source).await?;
-        let principal = Arc::new(self.all[index].principal(&claims, source)?);
+        let (claims, keys) = self.all[index].verify(token, IdentitySource::Jwt).await?;
+        let principal = Arc::new(self.all[index].principal(&claims, IdentitySource::Jwt)?);
         self.all[index].record_token(&claims);
         let mut cache = self.cache.write().unwrap_or_else(PoisonError::into_inner);
         if cache.len() < MAX_CACHED_TOKENS {

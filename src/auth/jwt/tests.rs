@@ -137,9 +137,8 @@ async fn a_cached_token_ends_with_its_lifetime_or_its_key() {
     wait_for(&brief, "write").await;
     wait_for(&lasting, "write").await;
     let issuers = fixture.authenticator.accounts().issuers.clone();
-    assert!(issuers.cached(lasting.as_bytes(), IdentitySource::Jwt).is_some());
-    assert!(issuers.cached(lasting.as_bytes(), IdentitySource::Session).is_none());
-    assert!(issuers.verify(lasting.as_bytes(), IdentitySource::Session).await.is_err());
+    assert!(issuers.cached(lasting.as_bytes()).is_some());
+    assert!(issuers.all[0].verify(lasting.as_bytes(), IdentitySource::Session).await.is_err());
     wait_for(&brief, "expired").await;
     issuers.prune();
     assert_eq!(issuers.cache.read().unwrap().len(), 1);

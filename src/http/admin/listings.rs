@@ -316,7 +316,6 @@ fn reader_list(readers: &ClusterReaders, now: Instant) -> ReaderList {
     let unresponsive = readers.unresponsive.iter().map(|(id, max_interval)| UnresponsiveNode {
         node_id: *id,
         longest_interval_ms: max_interval.map(millis),
-        is_older_version: readers.older_versions.contains(id),
     });
     let restarted = readers.restarted.iter();
     ReaderList {

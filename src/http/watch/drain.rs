@@ -107,7 +107,7 @@ pub(crate) async fn drain(
     query: Query,
     Json(drain_request): Json<DrainRequest>,
 ) -> Result<HttpResponse, ApiError> {
-    // Also accepted in the query, which older versions ignore; they reject an unknown field in the body.
+    // The CLI of 0.10.0 sends it in the query.
     let peer_wait = query.parameters().first("peer_wait");
     if drain_request.instances.len() > MAX_DRAIN_INSTANCES {
         return Err(HttpError::TooLarge.into());

@@ -3,6 +3,7 @@
 //! Raft is safe only if every voter retains its acknowledged entries and its votes. Each node therefore probes
 //! its peers at startup, before it participates:
 //!
+//! - A node exits if a peer runs a version that it does not support.
 //! - A node with a log resumes, unless the leader saw it acknowledge more than it has.
 //! - An empty or stale node has the leader commit a no-op without it. That entry is its barrier: see
 //!   [`AdmissionState::Rebuilding`]. A new member does the same, because it cannot tell that it is new.
@@ -35,7 +36,7 @@ use tokio::time::Instant;
 use crate::config::Config;
 use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::Consensus;
-use crate::raft::peers::{POLL_INTERVAL, Peers};
+use crate::raft::peers::{POLL_INTERVAL, Peers, UnsupportedPeer};
 use crate::raft::rpc::peer::DescribeRequest;
 use crate::raft::types::{NodeId, TypeConfig, position};
 use crate::state_machine::LogPosition;
@@ -58,6 +59,14 @@ const NO_CLUSTER_TO_JOIN: &str = "this node is empty and may only join a cluster
     Start the members, or list them in initial_cluster. If all data is lost, see \"Start empty\" in docs/operate/backup.md: remove \
     join, auto_join and replaces on every node";
 
+#[derive(Debug, thiserror::Error)]
+pub enum AdmissionError {
+    #[error(transparent)]
+    RequiredLog(#[from] RequiredLogError),
+    #[error(transparent)]
+    UnsupportedPeer(#[from] UnsupportedPeer),
+}
+
 /// Admits this node as soon as that is safe. Returns once it participates without restrictions, or Raft has
 /// stopped. Call on every start, after [`Consensus::close_admission`] and [`Consensus::update_peers`]. After an
 /// error, the node must exit.
@@ -65,7 +74,7 @@ pub async fn run_admission(
     consensus: &Consensus,
     peers: &Peers,
     config: &Config,
-) -> Result<(), RequiredLogError> {
+) -> Result<(), AdmissionError> {
     let task = AdmissionTask {
         consensus,
         peers,
@@ -98,8 +107,10 @@ struct AdmissionTask<'a> {
 }
 
 impl AdmissionTask<'_> {
-    async fn run(&self) -> Result<(), RequiredLogError> {
-        while let Some((decision, responses)) = self.probe_and_decide().await {
+    async fn run(&self) -> Result<(), AdmissionError> {
+        let mut is_first_round = true;
+        while let Some((decision, responses)) = self.probe_and_decide(is_first_round).await? {
+            is_first_round = false;
             tracing::debug!(?decision, ?responses, "admission decided");
             // Before admission, so that this node knows about the import if it becomes the first leader.
             if responses.values().any(|peer| peer.awaits_import) {
@@ -110,20 +121,26 @@ impl AdmissionTask<'_> {
         Ok(())
     }
 
-    /// Probes all peers concurrently, and returns as soon as further responses cannot matter. `None` if Raft has
-    /// stopped.
-    async fn probe_and_decide(&self) -> Option<(AdmissionDecision, PeerLogs)> {
+    /// Probes all peers concurrently, and returns as soon as further responses cannot matter. In the first round all
+    /// do, because any peer may be unsupported. `None` if Raft has stopped.
+    async fn probe_and_decide(
+        &self,
+        is_first_round: bool,
+    ) -> Result<Option<(AdmissionDecision, PeerLogs)>, UnsupportedPeer> {
         let id = self.consensus.node_id();
         let connections = self.peers.connections().into_iter();
         let mut probes: FuturesUnordered<_> = connections
             .map(|(peer, connection)| async move {
-                Some((peer, probe::probe(self.consensus, peer, &connection).await?))
+                let response = probe::probe_supported(self.consensus, self.peers, peer, &connection).await;
+                (peer, response)
             })
             .collect();
         let mut responses = PeerLogs::new();
         loop {
-            responses.extend(probes.next().await.flatten());
-            let (last_log, term) = self.consensus.last_log_and_term().await?;
+            if let Some((peer, response)) = probes.next().await {
+                responses.extend(response?.map(|state| (peer, state)));
+            }
+            let Some((last_log, term)) = self.consensus.last_log_and_term().await else { return Ok(None) };
             let state = self.consensus.admission.state();
             let founder_list = self.consensus.founder_list();
             let local = LocalLogState {
@@ -141,8 +158,8 @@ impl AdmissionTask<'_> {
                     | AdmissionDecision::Bootstrap
                     | AdmissionDecision::ResumeWithoutLeader { .. }
             );
-            if probes.is_empty() || !may_change {
-                return Some((decision, responses));
+            if probes.is_empty() || !(may_change || is_first_round) {
+                return Ok(Some((decision, responses)));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use openraft::{RaftState, Vote};
+use openraft::RaftState;
 use rs_registry_core::cluster::{ClusterId, StorageFormat};
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::EncodedCommands;
@@ -12,67 +12,60 @@ use tonic::{Code, Status};
 use super::decision::{Barrier, LeaderProgress, PeerLogState, confirm_barrier};
 use crate::raft::consensus::{Consensus, Leader};
 use crate::raft::incoming::{IncomingError, stopped};
-use crate::raft::peers::Peers;
+use crate::raft::peers::{Peers, UnsupportedPeer};
 use crate::raft::rpc::peer;
-use crate::raft::transport::{ForwardedBatch, PeerConnection, PeerRpcClient};
-use crate::raft::types::{
-    NodeId, TypeConfig, log_id_to_message, stored_membership_to_message, vote_to_message,
-};
+use crate::raft::transport::{ForwardedBatch, PeerConnection};
+use crate::raft::types::{NodeId, TypeConfig, log_id_to_message, stored_membership_to_message};
 use crate::state_machine::LogPosition;
 
 /// Connecting has its own timeout.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Requests the log state of node `peer_id`. Returns `None` on any failure.
-pub(super) async fn probe(
+/// Requests the log state of node `peer_id`. Returns `None` on any failure, and fails only for an unsupported peer.
+///
+/// A peer's response never counts before its version is checked. An unsupported peer is not treated as empty or down
+/// either, which could allow a bootstrap beside it.
+pub(super) async fn probe_supported(
+    consensus: &Consensus,
+    peers: &Peers,
+    peer_id: NodeId,
+    connection: &PeerConnection,
+) -> Result<Option<PeerLogState>, UnsupportedPeer> {
+    let response = probe(consensus, peer_id, connection).await;
+    // The first release has no `DescribeLog`, but every release has `Describe`.
+    if response.as_ref().is_err_and(|status| status.code() != Code::Unimplemented) {
+        return Ok(None);
+    }
+    if peers.description(peer_id).is_none() {
+        peers.refresh(peer_id).await;
+    }
+    let Some(description) = peers.description(peer_id) else { return Ok(None) };
+    description.check_supported(peer_id)?;
+    Ok(response.ok())
+}
+
+async fn probe(
     consensus: &Consensus,
     peer_id: NodeId,
     connection: &PeerConnection,
-) -> Option<PeerLogState> {
-    match connect_and_request(consensus, peer_id, connection).await {
-        Ok(state) => Some(state),
-        Err(status) => {
-            tracing::debug!(peer = peer_id, reason = status.message(), "admission probe failed");
-            connection.reset();
-            None
-        }
-    }
+) -> Result<PeerLogState, Status> {
+    connect_and_request(consensus, connection).await.inspect_err(|status| {
+        tracing::debug!(peer = peer_id, reason = status.message(), "admission probe failed");
+        connection.reset();
+    })
 }
 
 async fn connect_and_request(
     consensus: &Consensus,
-    peer_id: NodeId,
     connection: &PeerConnection,
 ) -> Result<PeerLogState, Status> {
-    let client = connection.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let response = tokio::time::timeout(PROBE_TIMEOUT, request_log_state(consensus, peer_id, client)).await;
-    response.unwrap_or_else(|_| Err(Status::deadline_exceeded("request timed out")))
-}
-
-async fn request_log_state(
-    consensus: &Consensus,
-    peer_id: NodeId,
-    mut client: PeerRpcClient,
-) -> Result<PeerLogState, Status> {
-    let local_id = consensus.node_id();
-    let request = peer::DescribeLogRequest { node_id: local_id, founder_list: consensus.founder_list() };
-    match client.describe_log(request).await {
-        Ok(response) => return Ok(log_state_from_message(response.into_inner())),
-        Err(status) if status.code() == Code::Unimplemented => {}
-        Err(status) => return Err(status),
-    }
-    // The first release has no `DescribeLog`. A pre-vote changes nothing, and returns the peer's vote and log.
-    let vote = Some(vote_to_message(&Vote::new(0, local_id)));
-    let response = client.pre_vote(peer::VoteRequest { vote, ..Default::default() }).await?.into_inner();
-    let vote = response.vote.unwrap_or_default();
-    let is_leader = vote.committed && vote.node_id == peer_id;
-    Ok(PeerLogState {
-        last_log: response.last_log_id.map(LogPosition::from),
-        term: vote.term,
-        leader_progress: is_leader.then(LeaderProgress::default),
-        ..PeerLogState::default()
-    })
+    let mut client = connection.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    let request =
+        peer::DescribeLogRequest { node_id: consensus.node_id(), founder_list: consensus.founder_list() };
+    let response = tokio::time::timeout(PROBE_TIMEOUT, client.describe_log(request)).await;
+    let response = response.map_err(|_| Status::deadline_exceeded("request timed out"))??;
+    Ok(log_state_from_message(response.into_inner()))
 }
 
 fn log_state_from_message(message: peer::DescribeLogResponse) -> PeerLogState {
@@ -92,7 +85,7 @@ fn log_state_from_message(message: peer::DescribeLogResponse) -> PeerLogState {
     }
 }
 
-/// Has the leader commit a new no-op. It is forwarded like any write, so a leader of any version can commit it.
+/// Has the leader commit a new no-op. It is forwarded like any write.
 pub(super) async fn commit_barrier(
     consensus: &Consensus,
     peers: &Peers,
@@ -108,7 +101,7 @@ pub(super) async fn commit_barrier(
             return None;
         }
     };
-    let after = probe(consensus, leader_id, &peers.connection(leader_id)?).await?;
+    let after = probe(consensus, leader_id, &peers.connection(leader_id)?).await.ok()?;
     confirm_barrier(leader, committed.log_index, &after)
 }
 

@@ -18,8 +18,7 @@ use crate::state_machine::LogPosition;
 
 /// How often [`Consensus::wait_applied`] checks whether Raft has stopped.
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A shorter silence may only mean slow disks: followers acknowledge nothing while they sync a vote, and those older
-/// than 0.9.0 during any sync.
+/// A shorter silence may only mean slow disks: followers acknowledge nothing while they sync a vote.
 const QUORUM_LOSS_DELAY: Duration = Duration::from_secs(4);
 /// Maximum lag, in entries, at which a follower counts as caught up.
 pub(crate) const MAX_CAUGHT_UP_LAG: u64 = 1000;
@@ -132,21 +131,13 @@ impl Consensus {
 
     /// Whether this node has [caught up](Self::caught_up) since startup. Stays true if it falls behind again.
     pub fn was_caught_up(&self) -> bool {
-        self.first_term().is_some()
-    }
-
-    /// The term in which this node first [caught up](Self::caught_up) after startup.
-    pub fn first_term(&self) -> Option<u64> {
-        if self.first_term.get().is_none() && !self.caught_up() {
-            return None;
-        }
-        self.first_term.get().copied()
+        self.was_caught_up.load(Ordering::Relaxed) || self.caught_up()
     }
 
     /// Latches [`Consensus::was_caught_up`]. Call as soon as this node has applied a commit index observed
     /// since startup, so that it serves that state even if its disk fails right afterward.
     pub(super) fn mark_caught_up(&self) {
-        self.first_term.get_or_init(|| self.raft_metrics.read(|metrics| metrics.current_term));
+        self.was_caught_up.store(true, Ordering::Relaxed);
     }
 
     /// Waits for [`Consensus::was_caught_up`]. This latches the flag even if the node loses the cluster or

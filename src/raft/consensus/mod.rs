@@ -15,6 +15,7 @@ mod status;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -85,7 +86,7 @@ pub struct Consensus {
     founders: Arc<FounderLists>,
     /// Whether this node had registry state at startup.
     had_state: bool,
-    first_term: Arc<OnceLock<u64>>,
+    was_caught_up: Arc<AtomicBool>,
     identity: ClusterIdentity,
     node_id: NodeId,
     /// `election_timeout_max_ms`: for this long after a heartbeat, a follower votes for no other candidate.
@@ -169,7 +170,7 @@ impl Consensus {
             admission: Admission::new(AdmissionState::Admitted),
             founders: Arc::new(FounderLists::new(config)),
             had_state,
-            first_term: Arc::default(),
+            was_caught_up: Arc::default(),
             identity,
             log_segments: Arc::new(log),
             node_id: config.node_id,

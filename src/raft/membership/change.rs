@@ -37,15 +37,7 @@ impl Consensus {
         }
         match self.leader() {
             Leader::ThisNode => self.change_membership_as_leader(peers, change).await,
-            Leader::Other(leader) => {
-                let summary = peers.change_membership(leader, change, CHANGE_TIMEOUT * 2).await?;
-                match *change {
-                    MembershipChange::TransferLeader { to } if to != Some(leader) => {
-                        self.verify_forwarded_transfer(leader, to).await
-                    }
-                    _ => Ok(summary),
-                }
-            }
+            Leader::Other(leader) => peers.change_membership(leader, change, CHANGE_TIMEOUT * 2).await,
             Leader::Unknown => Err(MembershipError::NoLeader),
         }
     }
@@ -208,19 +200,6 @@ impl Consensus {
         let metrics = self.raft_metrics.snapshot();
         metrics.membership_config == metrics.committed_membership_config
             && metrics.membership_config.membership().get_joint_config().len() == 1
-    }
-
-    /// Checks the result of a transfer on the node that forwarded it: a leader that runs an older version
-    /// reports success no matter which node wins.
-    async fn verify_forwarded_transfer(
-        &self,
-        previous: NodeId,
-        requested: Option<NodeId>,
-    ) -> Result<String, MembershipError> {
-        match tokio::time::timeout(TRANSFER_TIMEOUT, self.wait_for_new_leader(previous)).await {
-            Ok(elected) => transfer_result(requested, elected),
-            Err(_) => Err(MembershipError::Unknown("this node has not heard from a new leader".to_owned())),
-        }
     }
 }
 

@@ -28,6 +28,8 @@ impl Consensus {
         loop {
             match peers.describe_at(node_id, peer_addr).await {
                 Ok(description) => {
+                    let supported = description.check_supported(node_id);
+                    supported.map_err(|error| MembershipError::Rejected(error.to_string()))?;
                     let checked = description.formats.check("the cluster", self.machine().format());
                     checked.map_err(|error| MembershipError::Rejected(format!("node {node_id}: {error}")))?;
                     return Ok(description);
@@ -72,7 +74,7 @@ impl Consensus {
         }
         let others = status.nodes.keys().filter(|id| **id != status.node_id && status.is_responsive(**id));
         for id in others.copied() {
-            let reported_quorum = || peers.descriptions().get(&id).map(|peer| peer.bootstrap_quorum);
+            let reported_quorum = || peers.description(id).map(|peer| peer.bootstrap_quorum);
             if reported_quorum().is_none_or(allows_split) {
                 // The member may have just joined, or restarted with a new list.
                 peers.refresh(id).await;

@@ -75,8 +75,7 @@ impl Peers {
             return;
         }
         let is_known = |id| self.connections().contains_key(&id) || local_id == id;
-        // Older versions send no ID.
-        if request.node_id != 0 && is_known(request.node_id) {
+        if is_known(request.node_id) {
             self.callers.record(request, local_id, Instant::now());
         }
     }

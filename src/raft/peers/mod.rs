@@ -6,6 +6,7 @@ mod polling;
 mod quorum_alerts;
 mod reader_messages;
 mod readers;
+mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,6 +23,7 @@ pub use readers::{
 pub(crate) use rs_registry_api::cluster::NodeReport;
 use rs_registry_core::encoding::decode_outcome;
 use rs_registry_support::runtime::lock;
+pub(in crate::raft) use support::UnsupportedPeer;
 use tokio::time::Instant;
 use tonic::Request;
 

@@ -28,11 +28,9 @@ const FAST_POLL_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerPollResult {
     Reported(Box<NodeReport>),
-    /// The peer responded, but runs an older version that sends no report.
-    OlderVersion,
     /// A node with a different ID responded at the peer's address.
     Rejected(String),
-    /// A node with the peer's ID, or one that is too old to state its ID, rejected the request.
+    /// A node with the peer's ID rejected the request.
     OtherCluster(String),
     /// A process accepted the connection, but no request got through.
     HandshakeFailed(String),
@@ -41,13 +39,13 @@ pub enum PeerPollResult {
 
 impl PeerPollResult {
     pub fn is_reachable(&self) -> bool {
-        matches!(self, PeerPollResult::Reported(_) | PeerPollResult::OlderVersion)
+        matches!(self, PeerPollResult::Reported(_))
     }
 
     /// The reason the peer is unreachable, if it is.
     pub fn failure(&self) -> Option<&str> {
         match self {
-            PeerPollResult::Reported(_) | PeerPollResult::OlderVersion => None,
+            PeerPollResult::Reported(_) => None,
             PeerPollResult::Rejected(reason)
             | PeerPollResult::OtherCluster(reason)
             | PeerPollResult::HandshakeFailed(reason)
@@ -63,7 +61,7 @@ impl PeerPollResult {
     }
 
     fn is_ready(&self) -> bool {
-        self.is_reachable() && self.report().is_none_or(|report| report.not_ready.is_none())
+        self.report().is_some_and(|report| report.not_ready.is_none())
     }
 
     /// Unreachable or unready peers are polled sooner, because they are reported as unhealthy until then.
@@ -73,10 +71,7 @@ impl PeerPollResult {
 
     fn new(response: &Result<PeerDescription, Status>, id: NodeId, addr: &str) -> Self {
         match response {
-            Ok(PeerDescription { report: Some(report), .. }) => {
-                PeerPollResult::Reported(report.clone().into())
-            }
-            Ok(_) => PeerPollResult::OlderVersion,
+            Ok(description) => PeerPollResult::Reported(description.report.clone().into()),
             Err(status) if status.code() == Code::FailedPrecondition => {
                 let reason = status.message().to_owned();
                 let is_other_node =
@@ -160,9 +155,7 @@ impl Peers {
         lock(&self.poll_results).insert(id, result);
         match response {
             Ok(description) => {
-                if let Some(interval) = description.max_poll_interval {
-                    self.record_interval(id, interval);
-                }
+                self.record_interval(id, description.max_poll_interval);
                 self.links.record_round_trip(id, description.round_trip);
                 lock(&self.descriptions).insert(id, description);
             }
@@ -250,20 +243,19 @@ pub struct PeerDescription {
     pub formats: StorageFormatRange,
     /// Empty if the peer uses a different hash scheme.
     pub state_hashes: StateHashes,
-    /// `None` for older versions, which send no report.
-    pub report: Option<NodeReport>,
-    /// The longest poll interval among the peer's readers; `None` for older versions.
-    pub max_poll_interval: Option<Duration>,
+    pub report: NodeReport,
+    /// The longest poll interval among the peer's readers.
+    pub max_poll_interval: Duration,
     /// The newest format that the peer's binary and its `max_format` allow.
     pub max_format: StorageFormat,
     pub settings: SharedSettings,
     /// By issuer URL, when the newest token that a client has shown to the peer was issued.
     pub newest_tokens: BTreeMap<String, Instant>,
-    /// The leader to which the peer cannot forward writes; always `None` for older versions.
+    /// The leader to which the peer cannot forward writes.
     pub unreachable_leader: Option<NodeId>,
     /// The webhooks that the peer has notified of a lost quorum, and not yet of its return.
     pub quorum_alerts: Vec<String>,
-    /// `None` for older versions.
+    /// `None` only from an unsupported version, which must not lower the quota to zero.
     pub max_registry_bytes: Option<u64>,
     /// How many empty nodes the peer's configuration needs for a bootstrap; `None` if it may only join.
     pub bootstrap_quorum: Option<usize>,
@@ -271,7 +263,6 @@ pub struct PeerDescription {
     pub round_trip: Duration,
 }
 
-/// Empty for older versions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SharedSettings {
     /// By the name of each setting that must agree on all nodes.
@@ -298,6 +289,10 @@ impl Peers {
         lock(&self.descriptions).clone()
     }
 
+    pub(in crate::raft) fn description(&self, id: NodeId) -> Option<PeerDescription> {
+        lock(&self.descriptions).get(&id).cloned()
+    }
+
     /// The `max_registry_bytes` that each peer reported last, even if it is down now.
     pub fn quotas(&self) -> Vec<(NodeId, u64)> {
         let descriptions = lock(&self.descriptions);
@@ -320,7 +315,7 @@ impl Peers {
             let description = describe(id, &self.connection(id)?, self.describe_request()).await.ok()?;
             Some(description.max_format)
         };
-        join_all(ids.into_iter().map(|id| query(id))).await
+        join_all(ids.into_iter().map(query)).await
     }
 }
 
@@ -359,8 +354,8 @@ pub(crate) async fn describe(
         version: response.version,
         formats: StorageFormatRange::from_stored(response.oldest_format, response.newest_format),
         state_hashes,
-        report: response.report.map(NodeReport::from),
-        max_poll_interval: response.longest_interval_ms.map(Duration::from_millis),
+        report: response.report.unwrap_or_default().into(),
+        max_poll_interval: Duration::from_millis(response.longest_interval_ms.unwrap_or_default()),
         max_format: StorageFormat::from_stored(response.max_format.unwrap_or(response.newest_format)),
         settings: SharedSettings {
             digests: response
@@ -446,7 +441,6 @@ mod tests {
         let starting = NodeReport { not_ready: Some("no leader known".to_owned()), ..NodeReport::default() };
         for (result, interval) in [
             (PeerPollResult::Reported(Box::default()), POLL_INTERVAL),
-            (PeerPollResult::OlderVersion, POLL_INTERVAL),
             (PeerPollResult::Reported(Box::new(starting)), FAST_POLL_INTERVAL),
             (PeerPollResult::Unreachable("request timed out".to_owned()), FAST_POLL_INTERVAL),
             (PeerPollResult::Rejected("response came from node 4".to_owned()), FAST_POLL_INTERVAL),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rs_registry_support::runtime::{blocking, millis};
 use tokio::time::{Instant, timeout};
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 use super::reader_messages::{
     from_fetches_message, from_message, to_fetches_message, to_key, to_message, to_request,
@@ -37,9 +37,6 @@ pub struct ClusterReaders {
     /// Nodes that did not report their readers, each with its last known maximum poll interval, if any. After
     /// that interval their readers have failed over to other nodes.
     pub unresponsive: Vec<(NodeId, Option<Duration>)>,
-    /// The `unresponsive` nodes that are up but run a version without reader tracking. Their readers do not
-    /// fail over.
-    pub older_versions: BTreeSet<NodeId>,
     /// The `unresponsive` nodes that do not refuse connections. Their readers fail over only after a timeout.
     pub frozen: BTreeSet<NodeId>,
     /// Recently restarted nodes, whose reader lists are incomplete, each with the time remaining until all of
@@ -151,11 +148,9 @@ impl Peers {
             let max_interval = intervals.get(&id).map(|max_interval| max_interval.get());
             match response {
                 Ok(response) => result.add(id, response, max_interval),
-                Err(status) => {
+                Err(_) => {
                     result.unresponsive.push((id, max_interval));
-                    if status.code() == Code::Unimplemented {
-                        result.older_versions.insert(id);
-                    } else if !self.refuses_connections(id, CONNECT_TIMEOUT).await {
+                    if !self.refuses_connections(id, CONNECT_TIMEOUT).await {
                         result.frozen.insert(id);
                     }
                 }

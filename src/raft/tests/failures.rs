@@ -147,14 +147,9 @@ async fn entry_is_applied_once_leader_reports_commit() {
     };
     consensus.append(append_to_message(&request, &Default::default())).await.unwrap();
 
-    let is_applied = async |term, timeout| {
-        let deadline = Instant::now() + timeout;
-        consensus.commit_and_wait_applied(2, LogPosition { term, index: 1 }, deadline).await
-    };
-    // Older leaders omit the term.
-    assert!(!is_applied(0, Duration::from_millis(50)).await);
     assert_eq!(machine.last_applied(), 0);
-    assert!(is_applied(1, Duration::from_secs(20)).await);
+    let deadline = Instant::now() + Duration::from_secs(20);
+    assert!(consensus.commit_and_wait_applied(2, LogPosition { term: 1, index: 1 }, deadline).await);
     assert_eq!(machine.last_applied(), 1);
     consensus.shutdown().await;
 }

@@ -288,7 +288,7 @@ impl AdminClient {
     }
 }
 
-/// Makes the node query the other members before responding. Older nodes ignore the parameter.
+/// Makes the node query the other members before responding.
 pub(crate) const CLUSTER_WITH_MEMBERS_PATH: &str = "/api/cluster?ask=members";
 const NO_LEADER: &str = "no node reports a leader with a quorum. Check that a majority of voters are running and can \
  reach each other: rs-registry cluster status";
@@ -375,7 +375,7 @@ mod tests {
             json!({"leader_id": null, "obstacles": blockers})
         };
         assert_eq!(reason(&[node(&["a", "b"]), node(&["b", "c"])]), "a. b. c");
-        assert_eq!(reason(&[json!({"leader_id": null})]), NO_LEADER, "an older node");
+        assert_eq!(reason(&[json!({"leader_id": null})]), NO_LEADER);
         assert_eq!(reason(&[]), NO_LEADER);
         assert_eq!(reason(&[json!({"leader_id": 2, "obstacles": []})]), TRANSIENT_FAILURE_REASON);
     }

@@ -260,6 +260,7 @@ async fn drain_with_failover(
                 instances: instances.to_vec(),
                 settle: Some(format!("{}ms", state.settle_left.as_millis())),
                 timeout: Some(format!("{}ms", left.as_millis())),
+                peer_wait: state.peer_wait_left.map(|wait| format!("{}ms", wait.as_millis())),
                 ..DrainRequest::default()
             });
             match drain_on_node(client, url, &payload, progress, state).await {
@@ -289,11 +290,8 @@ async fn drain_on_node(
 ) -> Result<(), DrainFailure> {
     let authority = url.authority();
     let lost = || DrainFailure::Node(anyhow::anyhow!("{authority} is not responding"));
-    // Sent as a query parameter because older nodes reject unknown fields in the body.
-    let query =
-        state.peer_wait_left.map(|wait| format!("?peer_wait={}ms", wait.as_millis())).unwrap_or_default();
-    let request = ClientRequest::new(Method::POST, url, format!("/api/drains{query}"))
-        .body("application/json", payload.to_string());
+    let request =
+        ClientRequest::new(Method::POST, url, "/api/drains").body("application/json", payload.to_string());
     let response = timeout(REQUEST_TIMEOUT, client.client.start(request)).await.map_err(|_| lost())?;
     let response = response.map_err(|error| DrainFailure::Node(error.into()))?;
     match response.status() {
@@ -302,9 +300,8 @@ async fn drain_on_node(
             return Err(DrainFailure::Unavailable);
         }
         StatusCode::NOT_FOUND => {
-            let older =
-                anyhow::anyhow!("{authority} runs an older version that does not support drain; upgrade it");
-            return Err(DrainFailure::Node(older));
+            let error = anyhow::anyhow!("{authority} returned 404; check that the URL points to a node");
+            return Err(DrainFailure::Node(error));
         }
         status => {
             let error_response =

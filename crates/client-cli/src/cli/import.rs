@@ -14,7 +14,7 @@ use rs_registry_support::input::{CommaList, SecretParser, printable};
 use rs_registry_support::tls::CertKeyFiles;
 use serde_json::{Value, json};
 
-use super::admin_client::{AdminClient, diagnose_unavailability};
+use super::admin_client::{AdminClient, UNEXPECTED_RESPONSE, diagnose_unavailability};
 use super::nodes::{Credentials, TlsArgs};
 use super::output::OutputArgs;
 use super::seconds::duration_in_range;
@@ -212,9 +212,7 @@ async fn compare(args: &ImportArgs, sources: &[ImportSource], writer: &BatchWrit
     for app in cluster.listed.iter().map(|(key, _)| key.app.as_str()).collect::<BTreeSet<_>>() {
         let path = format!("/api/applications/{}", utf8_percent_encode(app, NON_ALPHANUMERIC));
         let detail = nodes.request(Method::GET, &path, None).await?.into_body()?;
-        let count = detail["renewed_elsewhere"]
-            .as_u64()
-            .context("--compare needs nodes of version 0.6.0 or later")?;
+        let count = detail["renewed_elsewhere"].as_u64().context(UNEXPECTED_RESPONSE)?;
         if count > 0 {
             *comparison.renewing_on_eureka.entry(app.to_owned()).or_default() += usize::try_from(count)?;
         }

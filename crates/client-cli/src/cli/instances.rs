@@ -161,20 +161,9 @@ fn read(
 }
 
 async fn get_readers(client: &AdminClient, args: &GetArgs) -> anyhow::Result<()> {
-    let path = |parameter: &str| {
-        let filter = args.instance.as_ref().map(|app| format!("?{parameter}={}", encode_segment(app)));
-        format!("/api/readers{}", filter.unwrap_or_default())
-    };
-    let body = match request(client, Method::GET, &path("callers_of"), RequestSubject::Nodes).await {
-        Err(error) if format!("{error:#}").contains("unknown parameter \"callers_of\"") => {
-            print_to_stderr(
-                "warning: the node runs an older version, which omits callers that fetch the whole registry; run \
-                 `rs-registry get readers` to list them",
-            );
-            request(client, Method::GET, &path("name"), RequestSubject::Nodes).await?
-        }
-        result => result?,
-    };
+    let filter = args.instance.as_ref().map(|app| format!("?callers_of={}", encode_segment(app)));
+    let path = format!("/api/readers{}", filter.unwrap_or_default());
+    let body = request(client, Method::GET, &path, RequestSubject::Nodes).await?;
     print(&if args.output.is_json() { format!("{body:#}\n") } else { tables::reader_table(&parse(&body)?) })
 }
 

@@ -29,7 +29,7 @@ pub fn run(args: &WhoamiArgs) -> anyhow::Result<()> {
     let client = args.nodes.client()?;
     let response = crate::cli::runtime()?.block_on(client.request(Method::GET, "/api/whoami", None))?;
     if response.status == StatusCode::NOT_FOUND {
-        bail!("the node runs an older version that does not support whoami; upgrade it, or check --urls");
+        bail!("the server returned 404; check that --urls points to a node");
     }
     let body = response.into_body()?;
     let identity: Identity = parse(&body)?;

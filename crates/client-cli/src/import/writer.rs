@@ -79,7 +79,7 @@ pub(crate) enum NodeError {
     Forbidden(String, String),
     #[error("{0} does not accept replication; check that it is an rs-registry node")]
     NotFound(String),
-    #[error("{0} cannot parse the batch (400); it may be running an older version")]
+    #[error("{0} cannot parse the batch (400); check that it is an rs-registry node")]
     Unreadable(String),
     #[error("{0} returned an invalid batch response: {1}")]
     InvalidResponse(String, DecodeError),
@@ -229,10 +229,7 @@ fn responses(
         StatusCode::PAYLOAD_TOO_LARGE => return Ok(None),
         StatusCode::FORBIDDEN => {
             let message = String::from_utf8_lossy(&reply.body);
-            // Older nodes send no reason.
-            let reason =
-                if message.trim().is_empty() { "the user needs the write role" } else { message.trim() };
-            return Err(NodeError::Forbidden(node.to_string(), reason.to_owned()));
+            return Err(NodeError::Forbidden(node.to_string(), message.trim().to_owned()));
         }
         StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
             return Err(NodeError::NotFound(node.to_string()));

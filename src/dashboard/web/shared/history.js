@@ -8,7 +8,7 @@ import { moment } from "./format.js";
  *
  * @typedef {object} EventRow
  * @property {number} seq Rounded after a restore: use `seqOf`.
- * @property {string} [exact_seq] Older nodes omit it.
+ * @property {string} exact_seq
  * @property {number} at_ms
  * @property {number} first_ms
  * @property {string} kind
@@ -53,9 +53,9 @@ import { moment } from "./format.js";
  * @property {number} now_ms
  * @property {number} since_ms
  * @property {number | null} next Rounded after a restore: use `nextOf`.
- * @property {string | null} [exact_next] Older nodes omit it.
+ * @property {string | null} exact_next
  * @property {EventRow[]} changes
- * @property {HistoryGap[]} [gaps] Older nodes omit it.
+ * @property {HistoryGap[]} [gaps]
  * @property {boolean} [is_disabled]
  * @property {Deployment[]} [deployments]
  *
@@ -87,10 +87,10 @@ import { moment } from "./format.js";
  */
 
 /** @param {EventRow} row */
-export const seqOf = (row) => BigInt(row.exact_seq ?? row.seq);
+export const seqOf = (row) => BigInt(row.exact_seq);
 
 /** @param {EventPage} page */
-export const nextOf = (page) => (page.next === null ? null : BigInt(page.exact_next ?? page.next));
+export const nextOf = (page) => (page.exact_next === null ? null : BigInt(page.exact_next));
 
 export const HISTORY_DISABLED = "Event history is disabled on this node.";
 

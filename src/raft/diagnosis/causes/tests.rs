@@ -131,12 +131,6 @@ fn recovery_is_advised_only_if_a_majority_may_be_lost() {
 }
 
 #[test]
-fn older_version_peer_counts_as_reachable() {
-    let (kinds, _) = diagnose_with(|input| set_result(input, 2, PeerPollResult::OlderVersion));
-    assert_eq!(kinds, [BlockerKind::Election]);
-}
-
-#[test]
 fn reports_wrong_node_at_address() {
     let (kinds, text) = diagnose_with(|input| {
         set_result(input, 2, PeerPollResult::Rejected("this is node 3 of cluster b".to_owned()));

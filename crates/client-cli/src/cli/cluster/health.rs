@@ -32,8 +32,6 @@ pub(crate) fn first_problem(survey: &ClusterSurvey, committed: u64) -> Option<St
             member_problem(member, leader_report, committed).map(|reason| format!("node {id}: {reason}"))
         }
         Some(Err(reason)) => Some(format!("node {id} {reason}")),
-        // An older node, whose health only the leader can report.
-        None if survey.status.is_leader() => None,
         None => Some(format!("node {id} is unreachable from here")),
     });
     first_problem

@@ -62,7 +62,6 @@ fn details(status: &ClusterStatus) -> String {
         ]
     }));
     let mut text = format!("\n\n{}", table(&lines, "  "));
-    // Older versions report neither their quota nor their probes.
     if let Some(percent) = (status.registry_bytes * 100).checked_div(status.max_registry_bytes) {
         text += &format!("\nquota: {percent}% of {} MiB used\n", status.max_registry_bytes >> 20);
         text += &probe_coverage(status.probes);
@@ -186,12 +185,7 @@ fn member_table(members: &BTreeMap<NodeId, Result<NodeReport, String>>) -> Strin
                 report.term.to_string(),
                 report.last_log_index.to_string(),
                 if reached.is_empty() { "-".to_owned() } else { reached.join(", ") },
-                match (&report.not_ready, report.leader_id) {
-                    (Some(reason), _) => plain(reason),
-                    (None, Some(_)) => "ready".to_owned(),
-                    // Older nodes report no reason.
-                    (None, None) => "not ready".to_owned(),
-                },
+                report.not_ready.as_deref().map_or_else(|| "ready".to_owned(), plain),
             ]
         }
         Err(reason) => {

@@ -20,8 +20,7 @@ pub(crate) struct ClusterSurvey {
     pub raw: Value,
     /// The response or error for each URL, labeled HOST:PORT.
     pub urls: Vec<(String, Result<ClusterStatus, String>)>,
-    /// Each member's own report, or why it is unreachable. Members reachable only from a leader on an older
-    /// version are omitted.
+    /// Each member's own report, or why it is unreachable.
     pub members: BTreeMap<NodeId, Result<NodeReport, String>>,
 }
 

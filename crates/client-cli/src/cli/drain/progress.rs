@@ -78,7 +78,6 @@ pub(crate) fn describe_pending_callers(line: &DrainStatus) -> String {
     let pending = callers.into_iter().chain(unresponsive).collect::<Vec<_>>().join("; and ");
     match &line.advice {
         Some(advice) => format!("{pending}. {}", plain(advice)),
-        // Older nodes send no advice.
         None => pending,
     }
 }

@@ -188,10 +188,9 @@ mod tests {
     }
 
     #[test]
-    fn health_is_unknown_if_an_older_node_lists_only_some_overdue_instances() {
+    fn health_is_unknown_unless_the_node_lists_the_overdue_instances() {
         let listed: [ListedInstance; 2] = ["i-1", "i-2"].map(|id| parse(&instance(id, "UNKNOWN")).unwrap());
-        for (matched, healthy) in [(1, "1"), (201, "unknown")] {
-            let page = json!({"matched": matched, "instances": [{"app": "ORDERS", "id": "i-1"}]});
+        for (page, healthy) in [(json!({"ids": {"ORDERS": ["i-1"]}}), "1"), (json!({}), "unknown")] {
             assert_eq!(
                 application_table(&listed, &OverdueInstances::from_page(parse(&page).unwrap())),
                 format!("application  up  instances  healthy\nORDERS       2   2          {healthy}\n")

@@ -131,12 +131,7 @@ pub(crate) fn reader_table(ReaderList { readers, total, unresponsive, .. }: &Rea
         text.push_str(&format!("and {omitted} more\n"));
     }
     for node in unresponsive {
-        let reason = if node.is_older_version {
-            "runs an older version that does not track callers"
-        } else {
-            "is not responding"
-        };
-        text.push_str(&format!("node {} {reason}\n", node.node_id));
+        text.push_str(&format!("node {} is not responding\n", node.node_id));
     }
     text
 }
@@ -245,8 +240,7 @@ mod tests {
             "node_id": 2, "name": "10.0.0.8 (curl)", "reads_everything": false, "applications": ["ORDERS"],
             "vips": ["pay"], "interval_ms": null, "read_ms_ago": 20_500, "index": 0,
         });
-        let unresponsive =
-            json!([{"node_id": 3, "older_program": true}, {"node_id": 4, "older_program": false}]);
+        let unresponsive = json!([{"node_id": 4}]);
         let response = json!({"readers": [billing, other], "total": 5, "unanswered": unresponsive});
         assert_eq!(
             reader_table(&response),
@@ -254,7 +248,6 @@ mod tests {
              BILLING (10.0.0.7)  everything       30 s   1.2 s ago  17         1\n\
              10.0.0.8 (curl)     ORDERS, VIP pay  ?      20 s ago   none       2\n\
              and 3 more\n\
-             node 3 runs an older version that does not track callers\n\
              node 4 is not responding\n"
         );
     }

@@ -243,7 +243,7 @@ fn drain_outcome(response: &AdminResponse) -> Option<DrainOutcome> {
         (StatusCode::GATEWAY_TIMEOUT, DrainState::TimedOut) => {
             Some(DrainOutcome::TimedOut(describe_pending_callers(&status)))
         }
-        // Eureka servers and older nodes respond immediately. A missing instance cannot be tracked either,
+        // Eureka servers respond immediately. A missing instance cannot be tracked either,
         // but callers may still have it cached.
         (StatusCode::OK | StatusCode::NOT_FOUND, _) => Some(DrainOutcome::Untracked),
         _ => None,
@@ -262,10 +262,6 @@ fn status_error(node: &ServerUrl, response: &AdminResponse) -> anyhow::Error {
         status => match response.body.as_str().map(str::trim) {
             Some(text) if !text.is_empty() => {
                 anyhow::anyhow!("{authority} returned {status}: {}", plain(text))
-            }
-            // Older nodes send no reason.
-            _ if status == StatusCode::FORBIDDEN => {
-                anyhow::anyhow!("{authority} returned 403; the user needs the write role")
             }
             _ => anyhow::anyhow!("{authority} returned {status}"),
         },
