@@ -11,7 +11,7 @@ pub struct AppendRequest {
     pub leader_commit: ::core::option::Option<
         ::rs_registry_core::encoding::message::LogId,
     >,
-    /// Time since the leader last reached a quorum. Versions before 0.9.0 omit it.
+    /// Time since the leader last reached a quorum.
     #[prost(uint64, tag = "5")]
     pub quorum_contact_age_ms: u64,
 }
@@ -55,9 +55,7 @@ pub struct VoteRequest {
     pub last_log_id: ::core::option::Option<
         ::rs_registry_core::encoding::message::LogId,
     >,
-    #[prost(bool, tag = "3")]
-    pub leadership_transfer: bool,
-    /// The leader that authorized the transfer. Versions before 0.9.0 send and read only the flag.
+    /// The leader that authorized the transfer.
     #[prost(message, optional, tag = "4")]
     pub transfer_from: ::core::option::Option<
         ::rs_registry_core::encoding::message::Vote,
@@ -192,7 +190,7 @@ pub struct Decided {
     pub outcomes: ::prost::alloc::vec::Vec<
         ::rs_registry_core::encoding::message::Outcome,
     >,
-    /// The entry's term, in which this node is the leader. Absent from older nodes.
+    /// The entry's term, in which this node is the leader.
     #[prost(uint64, tag = "3")]
     pub term: u64,
 }
@@ -322,7 +320,7 @@ pub struct ReadIndexResponse {
     #[prost(uint64, optional, tag = "1")]
     pub log_index: ::core::option::Option<u64>,
 }
-/// Identifies the caller, so that duplicate node IDs and address changes are detected. Older nodes send no fields.
+/// Identifies the caller, so that duplicate node IDs and address changes are detected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeRequest {
     #[prost(uint64, tag = "1")]
@@ -370,13 +368,13 @@ pub struct NodeReport {
     /// problems that do not affect readiness
     #[prost(string, repeated, tag = "12")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// at applied_index; absent from older nodes
+    /// at applied_index
     #[prost(string, optional, tag = "13")]
     pub state_hash: ::core::option::Option<::prost::alloc::string::String>,
-    /// one for each of the warnings; absent from older nodes
+    /// one for each of the warnings
     #[prost(message, repeated, tag = "14")]
     pub warning_sources: ::prost::alloc::vec::Vec<WarningSource>,
-    /// it lost acknowledged entries and may not vote; absent from older nodes
+    /// it lost acknowledged entries and may not vote
     #[prost(bool, tag = "15")]
     pub has_lost_state: bool,
 }
@@ -394,7 +392,7 @@ pub struct Checkpoint {
     pub index: u64,
     #[prost(fixed64, tag = "2")]
     pub hash: u64,
-    /// of that entry; absent from older nodes
+    /// of that entry
     #[prost(uint64, tag = "3")]
     pub term: u64,
 }
@@ -417,21 +415,14 @@ pub struct DescribeResponse {
     pub oldest_format: u32,
     #[prost(uint32, tag = "7")]
     pub newest_format: u32,
-    /// absent from older nodes
     #[prost(message, optional, tag = "8")]
     pub report: ::core::option::Option<NodeReport>,
-    /// longest poll interval among this node's clients; absent from older nodes
+    /// longest poll interval among this node's clients
     #[prost(uint64, optional, tag = "9")]
     pub longest_interval_ms: ::core::option::Option<u64>,
-    /// Hashes of a state that was copied from another node and not confirmed at that index. They precede `checkpoints`, and
-    /// have their own field so that older nodes do not count them.
+    /// Hashes of a state that was copied from another node and not confirmed at that index. They precede `checkpoints`.
     #[prost(message, repeated, tag = "10")]
     pub unconfirmed_checkpoints: ::prost::alloc::vec::Vec<Checkpoint>,
-    /// The term in which this process first caught up; absent before that, and from older nodes.
-    #[prost(uint64, optional, tag = "11")]
-    pub first_term: ::core::option::Option<u64>,
-    /// The remaining fields are absent from older nodes.
-    ///
     /// newest_format, limited by the node's configuration
     #[prost(uint32, optional, tag = "12")]
     pub max_format: ::core::option::Option<u32>,
@@ -455,9 +446,6 @@ pub struct DescribeResponse {
     /// the webhooks that it has notified of a lost quorum, and not yet of its return
     #[prost(string, repeated, tag = "17")]
     pub quorum_alerts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// neither sent nor read since 0.10.0
-    #[prost(uint64, optional, tag = "18")]
-    pub restart_downtime_ms: ::core::option::Option<u64>,
     /// its own setting
     #[prost(uint64, optional, tag = "19")]
     pub max_registry_bytes: ::core::option::Option<u64>,
@@ -848,8 +836,7 @@ pub mod peer_client {
             self.inner.client_streaming(req, path, codec).await
         }
         /// Reports the bytes that arrive on this connection, so that the sender can tell a slow transfer from a stalled one. The
-        /// request is an empty stream: the call then starts with its headers, which the transfer cannot overtake. Older nodes
-        /// respond with UNIMPLEMENTED.
+        /// request is an empty stream: the call then starts with its headers, which the transfer cannot overtake.
         pub async fn watch_progress(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -1072,7 +1059,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("rs_registry.peer.v1.Peer", "DescribeLog"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the clients that read from this node. Older nodes do not implement it.
+        /// Lists the clients that read from this node.
         pub async fn readers(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadersRequest>,
@@ -1152,8 +1139,7 @@ pub mod peer_server {
             + std::marker::Send
             + 'static;
         /// Reports the bytes that arrive on this connection, so that the sender can tell a slow transfer from a stalled one. The
-        /// request is an empty stream: the call then starts with its headers, which the transfer cannot overtake. Older nodes
-        /// respond with UNIMPLEMENTED.
+        /// request is an empty stream: the call then starts with its headers, which the transfer cannot overtake.
         async fn watch_progress(
             &self,
             request: tonic::Request<tonic::Streaming<super::WatchProgressRequest>>,
@@ -1233,7 +1219,7 @@ pub mod peer_server {
             tonic::Response<super::DescribeLogResponse>,
             tonic::Status,
         >;
-        /// Lists the clients that read from this node. Older nodes do not implement it.
+        /// Lists the clients that read from this node.
         async fn readers(
             &self,
             request: tonic::Request<super::ReadersRequest>,

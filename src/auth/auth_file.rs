@@ -198,7 +198,6 @@ fn read(contents: &[u8], dir: &Path, phase: LoadPhase) -> anyhow::Result<Account
         .context("failed to hash the dummy password")?;
     accounts.digest = digest(&SHA256, canonical(&text.parse()?).as_bytes()).as_ref().to_vec();
     tracing::info!(
-        target: "rs_registry::access::auth_file",
         users = user_count,
         tokens = token_count,
         certificates = certificate_count,
@@ -249,10 +248,7 @@ fn check_grants_access(file: &AuthFile, phase: LoadPhase) -> anyhow::Result<()> 
     match (file.anonymous, phase) {
         (Some(AnonymousRole::Read | AnonymousRole::Write), _) => Ok(()),
         (Some(AnonymousRole::None), LoadPhase::Startup) => {
-            tracing::warn!(
-                target: "rs_registry::access::auth_file",
-                "auth file has no users or tokens; all clients are denied"
-            );
+            tracing::warn!("auth file has no users or tokens; all clients are denied");
             Ok(())
         }
         (None, LoadPhase::Startup) => {

@@ -52,14 +52,9 @@ impl DeniedWriteTracker {
             return;
         }
         if is_enforced {
-            tracing::warn!(target: "rs_registry::access::refused_writes", from, reason, "write denied");
+            tracing::warn!(from, reason, "write denied");
         } else {
-            tracing::warn!(
-                target: "rs_registry::access::refused_writes",
-                from,
-                reason,
-                "unauthorized write allowed in log-only mode"
-            );
+            tracing::warn!(from, reason, "unauthorized write allowed in log-only mode");
         }
     }
 

@@ -42,8 +42,6 @@ pub enum WebhookEvents {
     Outages,
     /// Warning and critical alerts, when they fire, change severity or resolve.
     Alerts,
-    /// Like `Alerts`, but with the legacy payload of version 0.3.
-    Troubles,
 }
 
 /// The request body format.

@@ -345,7 +345,6 @@ async fn write_finish(context: &DrainContext, requester: &Requester, commands: &
             Ok(written) => return !written.outcomes.contains(&CommandOutcome::Conflict(None)),
             Err(error @ (ProposeError::UnsupportedFormat | ProposeError::Stopped)) => {
                 tracing::debug!(
-                    target: "rs_registry::http::following::drain::run",
                     %error,
                     "cannot finish drain; instances stay out of service until the override is removed"
                 );
@@ -355,7 +354,7 @@ async fn write_finish(context: &DrainContext, requester: &Requester, commands: &
         }
     }
     tracing::warn!(
-        target: "rs_registry::http::following::drain::run", instances = commands.len(),
+        instances = commands.len(),
         "failed to finish drain; instances stay out of service until their override is removed"
     );
     false

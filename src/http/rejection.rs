@@ -10,7 +10,6 @@ use std::net::SocketAddr;
 use axum::http::{Method, Response};
 use tracing::Level;
 
-const TARGET: &str = "rs_registry::http::error";
 /// Longer paths are truncated.
 const MAX_PATH_CHARS: usize = 512;
 
@@ -19,7 +18,7 @@ const MAX_PATH_CHARS: usize = 512;
 struct RejectionReason(String);
 
 fn is_enabled() -> bool {
-    tracing::enabled!(target: TARGET, Level::DEBUG)
+    tracing::enabled!(Level::DEBUG)
 }
 
 pub(crate) fn with_reason<B>(mut response: Response<B>, reason: impl Display) -> Response<B> {
@@ -31,7 +30,7 @@ pub(crate) fn with_reason<B>(mut response: Response<B>, reason: impl Display) ->
 
 /// Logs why an xDS stream, or a connection for one, was rejected.
 pub(crate) fn log_stream_rejection(from: SocketAddr, reason: impl Display) {
-    tracing::debug!(target: TARGET, %from, error = reason.to_string(), "xDS stream rejected");
+    tracing::debug!(%from, error = reason.to_string(), "xDS stream rejected");
 }
 
 /// Logs a response that has a reason. Others, such as a failed health check or a 404 for an unknown
@@ -40,7 +39,6 @@ pub(crate) fn log_if_rejected<B>(response: &Response<B>, method: &Method, path: 
     if let Some(RejectionReason(reason)) = response.extensions().get() {
         let path: String = path.chars().take(MAX_PATH_CHARS).collect();
         tracing::debug!(
-            target: TARGET,
             %from,
             method = method.as_str(),
             path,

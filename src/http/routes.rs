@@ -118,9 +118,6 @@ fn alerts_api() -> Vec<Route> {
         route("/api/alerts/silence", Registry).post(alerts::silence_alert, Label::Instances, Direct),
         route("/api/alerts/unsilence", Registry).post(alerts::unsilence_alert, Label::Instances, Direct),
         route("/api/applications/{app}/gone", Registry).delete(alerts::clear_application, Label::Instances, Direct),
-        route("/api/troubles", Registry)
-            .get(alerts::legacy_alerts, Label::Instances, Direct)
-            .post(alerts::acknowledge_legacy_alert, Label::Instances, Direct),
     ]
 }
 

@@ -63,7 +63,7 @@ impl ExpiryPause {
         let Some(reason) = reason else {
             if let Self { since: Some(since), is_logged: true } = self {
                 let for_ms = millis(now - *since);
-                tracing::warn!(target: "rs_registry::lessor::expiry_pause", for_ms, "lease expiration resumed");
+                tracing::warn!(for_ms, "lease expiration resumed");
             }
             *self = Self::default();
             return;
@@ -71,7 +71,7 @@ impl ExpiryPause {
         let since = *self.since.get_or_insert(now);
         if !self.is_logged && now - since >= PAUSE_LOG_THRESHOLD {
             self.is_logged = true;
-            tracing::warn!(target: "rs_registry::lessor::expiry_pause", reason = %reason, "lease expiration paused");
+            tracing::warn!(reason = %reason, "lease expiration paused");
         }
     }
 }

@@ -339,10 +339,10 @@ pub(crate) async fn remove_logged_address_changes(dir: PathBuf, consensus: Conse
     let remove = move || fs::remove_file(dir.join(ADDRESSES_FILE)).and_then(|()| sync_dir(&dir));
     match blocking(remove).await.flatten() {
         Ok(()) => {
-            tracing::info!(target: "rs_registry::node::address_changes", "new member addresses written to the log")
+            tracing::info!("new member addresses written to the log")
         }
         Err(error) => {
-            tracing::warn!(target: "rs_registry::node::address_changes", %error, "failed to remove {ADDRESSES_FILE} from the data directory; remove it manually")
+            tracing::warn!(%error, "failed to remove {ADDRESSES_FILE} from the data directory; remove it manually")
         }
     }
 }

@@ -225,7 +225,7 @@ impl NodeCore {
         let state = self.app_state.clone();
         supervisor.spawn("dashboard", move || http::send_dashboard_events(state.clone()));
         let state = self.app_state.clone();
-        supervisor.spawn("troubles", move || state.health.clone().run());
+        supervisor.spawn("alerts", move || state.health.clone().run());
         let state = self.app_state.clone();
         supervisor.spawn("warnings", move || publish_warnings(state.clone()));
         let state = self.app_state.clone();
@@ -400,7 +400,7 @@ async fn bootstrap_cluster(consensus: &Consensus, config: &Config) {
         return;
     }
     if let Err(error) = consensus.initialize(config).await {
-        tracing::error!(target: "rs_registry::node::bootstrap", %error, "failed to bootstrap the cluster");
+        tracing::error!(%error, "failed to bootstrap the cluster");
     }
 }
 
@@ -412,7 +412,7 @@ fn warn_about_missing_members(consensus: &Consensus, config: &Config) {
     let missing: Vec<_> = configured.filter(|id| !members.contains_key(id)).collect();
     if !config.joins_existing_cluster() && !members.is_empty() && !missing.is_empty() {
         tracing::warn!(
-            target: "rs_registry::node::bootstrap", ?missing,
+            ?missing,
             "initial_cluster lists nodes that are not members; it has no effect on an existing cluster: start the \
              new node with --join, then add it with `rs-registry cluster add-learner` and `promote`"
         );

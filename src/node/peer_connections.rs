@@ -168,8 +168,8 @@ async fn accept(listener: TcpListener, tls: PeerTls, accepted: mpsc::Sender<Peer
                 Err(error) => {
                     if let Some(suppressed) = failures.try_acquire() {
                         tracing::warn!(
-                            target: "rs_registry::node::tls_peers", %error,
-                            untold = suppressed,
+                            %error,
+                            suppressed,
                             "failed to accept peer connection; retrying"
                         );
                     }
@@ -201,7 +201,7 @@ fn log_rejection(rejections: &mut LogThrottle, from: SocketAddr, reason: &io::Er
     };
     let hint = rejection_hint(reason);
     tracing::warn!(
-        target: "rs_registry::node::tls_peers", %from, %reason, untold = suppressed,
+        %from, %reason, suppressed,
         "rejected connection on the peer port; if it came from a node, {hint}"
     );
 }

@@ -90,7 +90,7 @@ pub async fn preflight(config: &Config) -> PreflightReport {
 /// Logs a warning if members on other hosts cannot connect to this node.
 pub(crate) async fn warn_if_unreachable(config: Config) {
     if let Ok(Some(warning)) = blocking(move || peer_reachability_warning(&config)).await {
-        tracing::warn!(target: "rs_registry::node::peer_reachability", "{warning}");
+        tracing::warn!("{warning}");
     }
 }
 

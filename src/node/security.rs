@@ -68,7 +68,7 @@ pub(crate) fn peer_tls(
 pub(crate) fn check_listen_addresses(config: &Config, peer_addr: Option<SocketAddr>) -> anyhow::Result<()> {
     for UnprotectedListener { setting, addr, missing, .. } in config.check_listeners(peer_addr)? {
         tracing::warn!(
-            target: "rs_registry::node::port_security", setting,
+            setting,
             %addr,
             lacking = missing,
             "insecure is set: anyone who can reach this port can use it"
@@ -78,7 +78,7 @@ pub(crate) fn check_listen_addresses(config: &Config, peer_addr: Option<SocketAd
         && !addr.ip().is_loopback()
         && config.auth_file.is_some()
     {
-        tracing::warn!(target: "rs_registry::node::port_security", %addr, "dns_addr exposes all instance addresses without authentication");
+        tracing::warn!(%addr, "dns_addr exposes all instance addresses without authentication");
     }
     Ok(())
 }

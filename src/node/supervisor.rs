@@ -49,12 +49,7 @@ impl TaskSupervisor {
                 while let Err(panic) = AssertUnwindSafe(start()).catch_unwind().await {
                     panics.inc();
                     let reason = panic_message(&*panic).unwrap_or("no panic message");
-                    tracing::error!(
-                        target: "rs_registry::node::optional_parts",
-                        part = name,
-                        reason,
-                        "background task panicked; restarting"
-                    );
+                    tracing::error!(part = name, reason, "background task panicked; restarting");
                     sleep(RESTART_DELAY).await;
                 }
             }

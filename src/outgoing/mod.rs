@@ -92,7 +92,7 @@ pub async fn checkpoint_progress(sinks: &[Arc<dyn ChangeSink>], machine: &StateM
             && let Err(error) =
                 proposer.propose(Submission::Leader(&[Command::SetPeerProgress { progress }])).await
         {
-            tracing::debug!(target: "rs_registry::outgoing::progress", %error, "failed to checkpoint webhook and Eureka peer progress");
+            tracing::debug!(%error, "failed to checkpoint webhook and Eureka peer progress");
         }
     }
 }

@@ -97,7 +97,7 @@ impl ReadinessBlockers {
         let text = text.into();
         // Shutdown is logged elsewhere.
         if self.set_unlogged(kind, text.clone()) && kind != BlockerKind::ShuttingDown {
-            tracing::warn!(target: "rs_registry::raft::obstacles", obstacle = kind.as_str(), "{text}");
+            tracing::warn!(obstacle = kind.as_str(), "{text}");
         }
     }
 
@@ -110,11 +110,7 @@ impl ReadinessBlockers {
     pub fn clear(&self, kind: BlockerKind) {
         let previous = self.lock().remove(&kind);
         if previous.is_some() {
-            tracing::info!(
-                target: "rs_registry::raft::obstacles",
-                obstacle = kind.as_str(),
-                "readiness blocker cleared"
-            );
+            tracing::info!(obstacle = kind.as_str(), "readiness blocker cleared");
         }
     }
 

@@ -51,7 +51,7 @@ impl Consensus {
             }
             tokio::time::sleep(delay).await;
             if self.current_vote() == vote {
-                tracing::info!(target: "rs_registry::raft::leadership::dead_leader", leader, "connection to leader refused; starting election");
+                tracing::info!(leader, "connection to leader refused; starting election");
                 // Simulate a leadership transfer, so that peers vote despite recent leader contact.
                 let request = TransferLeaderRequest::new(vote, self.node_id(), None);
                 drop(self.raft.handle_transfer_leader(request).await);
@@ -206,7 +206,7 @@ fn log_change(consensus: &Consensus, previous: Option<RoleInTerm>, current: Role
         _ => "election in progress".to_owned(),
     };
     tracing::info!(
-        target: "rs_registry::raft::leadership::roles", role = Role::from(current.state).as_str(),
+        role = Role::from(current.state).as_str(),
         from = previous.map_or("none", |previous| Role::from(previous.state).as_str()),
         term = current.term,
         leader = current.leader,
@@ -225,10 +225,10 @@ impl Consensus {
         let Some(successor) = self.choose_successor(timeout / 4).await else {
             return;
         };
-        tracing::info!(target: "rs_registry::raft::leadership::transfer", successor, "transferring leadership before shutdown");
+        tracing::info!(successor, "transferring leadership before shutdown");
         // For a shutdown, it does not matter which node wins the election.
         if let Err(reason) = self.transfer_to(successor, timeout).await {
-            tracing::warn!(target: "rs_registry::raft::leadership::transfer", successor, "{reason}");
+            tracing::warn!(successor, "{reason}");
         }
     }
 
@@ -303,7 +303,7 @@ impl Consensus {
             }
         };
         // Stale reads are still useful. Writes fail without Raft.
-        tracing::error!(target: "rs_registry::raft::leadership::withdraw", failure, "node withdrew from the cluster; serving reads only until restarted");
+        tracing::error!(failure, "node withdrew from the cluster; serving reads only until restarted");
         self.shutdown().await;
     }
 }

@@ -184,10 +184,7 @@ impl Peer for PeerService {
                 let peer::ForwardRequest { commands, count, id, format, deferrable, trace_parent, .. } =
                     request?;
                 if is_late {
-                    tracing::debug!(
-                        target: "rs_registry::peer",
-                        "dropping forwarded batch that arrived late"
-                    );
+                    tracing::debug!("dropping forwarded batch that arrived late");
                     return Ok(peer::ForwardResponse { result: Some(ForwardResult::NotLeader(true)), id });
                 }
                 let format = StorageFormat::from_stored(format);
@@ -340,7 +337,6 @@ impl RecipientCheck {
     fn log(&self, rejection: &str) {
         if lock(&self.log_throttle).should_log(rejection) {
             tracing::warn!(
-                target: "rs_registry::peer::recipient",
                 "rejected peer request addressed to another node: {rejection}; check both peer addresses"
             );
         }

@@ -122,7 +122,7 @@ impl XdsService {
         {
             tracing::warn!(
                 max_xds_streams = max_streams,
-                untold = suppressed,
+                suppressed,
                 "xDS stream limit reached; new clients must use other nodes: raise --max-xds-streams or add \
                  nodes"
             );

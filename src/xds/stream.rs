@@ -210,7 +210,7 @@ impl<P: XdsProtocol> XdsStream<P> {
                     from = %self.caller.address,
                     resources = resource_type.url(),
                     reason,
-                    untold = suppressed,
+                    suppressed,
                     "xDS client rejected an update and keeps its previous configuration"
                 );
             }
@@ -225,7 +225,7 @@ impl<P: XdsProtocol> XdsStream<P> {
         for name in self.protocol.subscriptions().unknown_names(&view) {
             if let Some(suppressed) = self.shared.throttle_unknown_name_log(name) {
                 tracing::info!(
-                    client = connected.id, from = %self.caller.address, name, untold = suppressed,
+                    client = connected.id, from = %self.caller.address, name, suppressed,
                     "xDS client requested a name that is not registered"
                 );
             }

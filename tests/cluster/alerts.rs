@@ -113,7 +113,6 @@ fn a_team_can_acknowledge_and_silence_only_its_own_alerts() {
         for (path, body) in [
             ("/api/alerts/acknowledge", json!({"key": key})),
             ("/api/alerts/unacknowledge", json!({"key": key})),
-            ("/api/troubles", json!({"key": key, "who": "ignored"})),
             ("/api/alerts/silence", json!({"key": key, "duration": "1h", "reason": "test"})),
             ("/api/alerts/unsilence", json!({"key": key})),
         ] {
@@ -153,18 +152,10 @@ fn a_timed_override_ends_automatically() {
 #[test]
 #[ignore = "slow: .ci/full"]
 fn webhooks_hear_an_alert_start_escalate_and_resolve_across_a_leader_change() {
-    let (alerts, troubles) = (WebhookReceiver::start(0), WebhookReceiver::start(0));
-    let webhook = |to: &WebhookReceiver, events: &str| {
-        format!("[[webhook]]\nurl = \"http://{}\"\nevents = \"{events}\"\n", to.addr)
-    };
-    let mut cluster = cluster_with_config(3, &(webhook(&alerts, "alerts") + &webhook(&troubles, "troubles")));
+    let (mut cluster, alerts) = cluster_with_receiver(3);
     let leader = cluster.leader();
     let addr = cluster.addrs()[(leader + 1) % 3];
-    let until_last = |expected: &str| {
-        for receiver in [&alerts, &troubles] {
-            until_last_message(receiver, "LEDGER", expected);
-        }
-    };
+    let until_last = |expected: &str| until_last_message(&alerts, "LEDGER", expected);
     (1..=4).for_each(|id| register(addr, "LEDGER", id, if id == 1 { "DOWN" } else { "UP" }));
     until_last("Warning: LEDGER has 3 of 4 instances healthy.");
     cluster.nodes[leader].kill();
@@ -205,17 +196,6 @@ fn a_webhook_that_is_not_found_is_not_retried_and_has_its_own_status() {
     until_alert(addr, &format!("webhook_failing http://{host}"), Value::is_null);
 }
 
-/// Waits until the node's alert for `VAULT` satisfies `predicate`, and returns it.
-fn vault(addr: SocketAddr, description: &str, predicate: impl Fn(&Value) -> bool) -> Value {
-    until(description, || {
-        let body = Request::get("/api/troubles").expect(addr).value();
-        let mut alerts = body["troubles"].as_array().into_iter().flatten();
-        let vault = alerts.find(|alert| alert["subject"] == "VAULT").cloned().unwrap_or_default();
-        if predicate(&vault) { Ok(vault) } else { Err(body.to_string()) }
-    })
-}
-
-/// `/api/troubles` and `get troubles`, the released predecessors of the alerts API.
 #[test]
 fn alert_for_dead_application_persists_until_cleared() {
     // Self-preservation would hold leases that expire together.
@@ -225,40 +205,32 @@ fn alert_for_dead_application_persists_until_cleared() {
     for id in ["v-1", "v-2", "v-3"] {
         assert_eq!(Document::new("VAULT", id).lease_secs(1).register().expect(addrs[0]).status, 204);
     }
-    let dead = vault(addrs[0], "all instances have expired", |vault| vault["gone"] == 3);
-    assert_eq!((&dead["kind"], &dead["headline"]), (&json!("nobody_up"), &json!("VAULT has no instances")));
+    let key = "application VAULT";
+    let dead = until_alert(addrs[0], key, |alert| alert["expired"] == 3);
+    assert_eq!([&dead["kind"], &dead["summary"]], ["outage", "VAULT has no instances"]);
     cluster.wait_converged();
 
-    let body = json!({"key": dead["key"], "who": " Ann "}).to_string();
-    assert_eq!(Request::post("/api/troubles").json(body).expect(addrs[1]).status, 204);
-    let anonymous = Request::post("/api/troubles").json(r#"{"key": "x", "who": ""}"#).expect(addrs[1]);
-    assert_eq!(anonymous.status, 400);
-    until("the legacy metric counts the alert", || {
-        let metrics = Request::get("/metrics").expect(addrs[2]).text();
-        metrics.contains("\nrs_registry_troubles 1\n").then_some(()).ok_or(metrics)
-    });
-    let acknowledged = vault(addrs[2], "the alert is acknowledged", |vault| vault["on_it"]["who"] == "Ann");
+    for (who, status) in [("", 400), (" Ann ", 204)] {
+        let body = json!({"key": key, "who": who}).to_string();
+        assert_eq!(Request::post("/api/alerts/acknowledge").json(body).expect(addrs[1]).status, status);
+    }
+    let acknowledged = until_alert(addrs[2], key, |alert| alert["acknowledgment"]["who"] == "Ann");
 
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     cluster.start_nodes();
     for addr in &addrs {
-        let restored = vault(*addr, "the alert survives the restart", |vault| vault["gone"] == 3);
-        assert_eq!(
-            (&restored["since_ms"], &restored["on_it"]),
-            (&acknowledged["since_ms"], &acknowledged["on_it"])
-        );
+        let restored = until_alert(*addr, key, |alert| alert["expired"] == 3);
+        for field in ["since_ms", "acknowledgment"] {
+            assert_eq!(restored[field], acknowledged[field], "{field}");
+        }
     }
-    let output = run_ok(&["get", "troubles", "--urls", &format!("http://{}", addrs[1])]);
-    assert!(
-        output.contains("- VAULT: The lease of its last instance expired")
-            && output.contains("acknowledged by Ann"),
-        "{output}"
-    );
+    let output = run_ok(&["get", "alerts", "--urls", &format!("http://{}", addrs[1])]);
+    assert!(output.contains("The lease of its last instance expired") && output.contains("Ann"), "{output}");
 
     let clear_expired = Request::delete("/api/applications/vault/gone");
     assert_eq!(clear_expired.expect(addrs[2]).status, 204);
     for addr in &addrs {
-        vault(*addr, "the alert is cleared", Value::is_null);
+        until_alert(*addr, key, Value::is_null);
     }
 }
 

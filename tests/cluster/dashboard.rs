@@ -175,13 +175,6 @@ fn overview_reports_alerts_and_change_list_reports_events() {
     // Shortly after startup, there may also be an alert about another node.
     let mut alerts = overview["health"]["alerts"].as_array().into_iter().flatten();
     assert!(alerts.any(|alert| alert["summary"] == "ORDERS has no healthy instances"), "{overview}");
-    let mut legacy_alerts = overview["troubles"].as_array().into_iter().flatten();
-    let legacy_alert = legacy_alerts.find(|legacy_alert| legacy_alert["subject"] == "ORDERS");
-    assert_eq!(
-        legacy_alert.map(|legacy_alert| &legacy_alert["kind"]),
-        Some(&json!("nobody_up")),
-        "{overview}"
-    );
     assert_eq!((&overview["counts"]["down"], &overview["applications"][0]["total"]), (&json!(2), &json!(2)));
     let detail = fetch("/api/applications/orders").value();
     assert_eq!(detail["cells"], json!([{"version": null, "zone": null, "up": 0, "total": 2}]));

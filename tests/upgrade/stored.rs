@@ -83,7 +83,7 @@ fn an_outage_and_its_acknowledgment_survive_the_upgrade() {
     let is_persisted = Request::get("/api/cluster").expect(addr).value()["newest_format"].as_u64() >= Some(6);
     until("the lease expires", || applications(addr).is_empty().then_some(()).ok_or(String::new()));
     if is_persisted {
-        assert_eq!(Request::post("/api/troubles").json(body).expect(addr).status, 204);
+        assert_eq!(Request::post("/api/alerts/acknowledge").json(body).expect(addr).status, 204);
     }
     // The second restart loads the migrated state from disk.
     for _ in 0..2 {

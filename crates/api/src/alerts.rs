@@ -1,4 +1,4 @@
-//! `/api/alerts`, and `/api/troubles`, which has the same alerts in the form of version 0.3.
+//! The types of `/api/alerts`.
 
 use std::collections::BTreeMap;
 
@@ -135,74 +135,6 @@ pub struct AlertRequest {
     /// Required to silence: up to 300 bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(default)]
-pub struct LegacyAlertList {
-    pub now_ms: i64,
-    #[serde(flatten)]
-    pub troubles: LegacySummary,
-}
-
-/// Alerts in the legacy format of version 0.3.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(default)]
-pub struct LegacySummary {
-    pub verdict: LegacyHeadline,
-    /// The first 100 alerts.
-    pub troubles: Vec<LegacyAlert>,
-    pub more_troubles: usize,
-}
-
-/// The headline.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(default)]
-pub struct LegacyHeadline {
-    /// `bad`, `warn`, `note` or `well`.
-    pub level: String,
-    pub text: String,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(default)]
-pub struct LegacyAlert {
-    pub key: String,
-    pub kind: String,
-    /// `bad`, `warn` or `note`. A silenced alert is a `note`.
-    pub level: String,
-    pub subject: String,
-    /// The alert's `summary`.
-    pub headline: String,
-    /// The alert's `description`.
-    pub text: String,
-    pub since_ms: Option<i64>,
-    pub until_ms: Option<i64>,
-    pub who: Option<String>,
-    pub reason: Option<String>,
-    /// Dashboard URL parameters.
-    pub shows: BTreeMap<String, String>,
-    /// The alert's `expired`.
-    #[serde(rename = "gone")]
-    pub expired: usize,
-    /// The alert's `affected`.
-    #[serde(rename = "concerned")]
-    pub affected: usize,
-    #[serde(rename = "on_it")]
-    pub acknowledgment: Option<Acknowledgment>,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct LegacyAcknowledgeRequest {
-    pub key: String,
-    /// Null withdraws the acknowledgment.
-    pub who: Option<String>,
 }
 
 impl Severity {

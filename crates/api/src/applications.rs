@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::alerts::{AlertList, LegacySummary};
+use super::alerts::AlertList;
 
 /// Instances by state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,8 +66,6 @@ impl Counts {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApplicationList<'a> {
     pub health: AlertList,
-    #[serde(flatten)]
-    pub troubles: LegacySummary,
     #[serde(flatten)]
     #[cfg_attr(feature = "openapi", schema(value_type = Overview))]
     pub overview: Cow<'a, Overview>,

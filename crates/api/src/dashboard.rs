@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::alerts::{AlertList, LegacySummary};
+use super::alerts::AlertList;
 use super::cluster::ClusterStatus;
 
 /// The first event.
@@ -95,8 +95,6 @@ pub struct NodeState {
     pub health: AlertList,
     pub cluster_summary: ClusterSummary,
     pub cluster: ClusterStatus,
-    #[serde(flatten)]
-    pub troubles: LegacySummary,
 }
 
 /// The node indicator in the page header.

@@ -14,9 +14,8 @@ use utoipa::OpenApi;
 #[derive(OpenApi)]
 #[openapi(components(schemas(
     rs_registry_api::ErrorResponse,
-    alerts::LegacyAcknowledgeRequest,
     alerts::AlertRequest,
-    alerts::LegacyAlertList,
+    alerts::AlertList,
     applications::ApplicationDetail,
     applications::ApplicationList,
     applications::LaneList,

@@ -1,5 +1,4 @@
-//! `/api/alerts`: lists, acknowledges and silences alerts. `/api/troubles` serves them in the version 0.3
-//! format.
+//! `/api/alerts`: lists, acknowledges and silences alerts.
 
 mod targets;
 
@@ -8,19 +7,16 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use rs_registry_api::alerts::{
-    Alert, AlertList, AlertRequest, LegacyAcknowledgeRequest, LegacyAlert, LegacyAlertList, LegacyHeadline,
-    LegacySummary, Severity,
-};
+use rs_registry_api::alerts::AlertRequest;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, AlertUpdate, AppName, CommandOutcome, MAX_ALERT_RECORDS, MAX_REASON_BYTES, Registry,
+    AlertUpdate, AppName, CommandOutcome, MAX_ALERT_RECORDS, MAX_REASON_BYTES, Registry,
 };
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
 
 use self::targets::{Target, TargetError};
-use crate::alerting::{AlertKind, Evaluation, HealthMonitor};
+use crate::alerting::{Evaluation, HealthMonitor};
 use crate::auth::audit::Requester;
 use crate::http::admin::listings::{as_json, scan};
 use crate::http::error::ApiError;
@@ -186,93 +182,4 @@ pub(crate) async fn clear_application(
     state.check_change(&requester, [&app])?;
     state.commit(&requester, &[Command::ClearApplication { app }], WriteMode::Batch).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Converts `list` to the version 0.3 summary. It must be the unfiltered list of `evaluation`.
-pub(crate) fn legacy_summary(evaluation: &Evaluation, list: &AlertList) -> LegacySummary {
-    let level = list.headline.severity.map_or("well", level).to_owned();
-    let alerts = list.alerts.iter().zip(evaluation.alerts());
-    LegacySummary {
-        verdict: LegacyHeadline { level, text: list.headline.text.clone() },
-        troubles: alerts.map(|(alert, active)| legacy_alert(alert, active.alert.kind)).collect(),
-        more_troubles: list.more,
-    }
-}
-
-fn level(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Critical => "bad",
-        Severity::Warning => "warn",
-        Severity::Info | Severity::Unrecognized => "note",
-    }
-}
-
-fn legacy_alert(alert: &Alert, kind: AlertKind) -> LegacyAlert {
-    let parameters = [(APPLICATION_LABEL, "app"), ("zone", "zone"), ("host", "host")].into_iter();
-    let parameters = parameters
-        .filter_map(|(label, parameter)| Some((parameter.to_owned(), alert.labels.get(label)?.clone())));
-    let filter = match kind {
-        AlertKind::Override => Some(("overridden", "yes")),
-        AlertKind::HeartbeatsLost | AlertKind::SelfPreservation => Some(("status", "SILENT")),
-        kind => kind.is_cluster_alert().then_some(("cluster", "")),
-    };
-    LegacyAlert {
-        key: alert.key.clone(),
-        kind: legacy_kind(alert, kind).to_owned(),
-        level: if alert.silence.is_some() { "note" } else { level(alert.severity) }.to_owned(),
-        subject: alert.subject.clone(),
-        headline: alert.summary.clone(),
-        text: alert.description.clone(),
-        since_ms: Some(alert.since_ms),
-        until_ms: alert.until_ms,
-        who: alert.who.clone(),
-        reason: alert.reason.clone(),
-        shows: parameters.chain(filter.map(|(name, value)| (name.to_owned(), value.to_owned()))).collect(),
-        expired: alert.expired,
-        affected: alert.affected,
-        acknowledgment: alert.acknowledgment.clone(),
-    }
-}
-
-fn legacy_kind(alert: &Alert, kind: AlertKind) -> &'static str {
-    match kind {
-        AlertKind::Outage | AlertKind::Starting | AlertKind::OutOfService => "nobody_up",
-        AlertKind::Degraded | AlertKind::BelowMinimum | AlertKind::InstancesExpired => "some_down",
-        AlertKind::Undiscoverable => "unfindable",
-        AlertKind::Override if alert.affected == 0 => "waiting_override",
-        AlertKind::Override if alert.severity == Severity::Warning => "forgotten_override",
-        AlertKind::HeartbeatsLost => "all_silent",
-        AlertKind::ZoneOutage => "zone_lost",
-        AlertKind::HostOutage => "host_lost",
-        AlertKind::ZoneOutOfService => "zone_out",
-        AlertKind::QuorumLost => "no_quorum",
-        AlertKind::NodeNotReady => "not_ready",
-        AlertKind::NodeUnreachable => "node_lost",
-        AlertKind::DiskFailure => "disk",
-        AlertKind::StateDiverged => "state_differs",
-        AlertKind::LeaderFlapping => "elections",
-        AlertKind::VersionSkew => "versions",
-        AlertKind::EurekaPeerUnreachable => "eureka_server",
-        AlertKind::CertificateExpiry | AlertKind::WebhookFailing | AlertKind::WriteDenied => "node_warning",
-        kind => kind.as_str(),
-    }
-}
-
-pub(crate) async fn legacy_alerts(State(state): State<Arc<AppState>>) -> Result<HttpResponse, ApiError> {
-    with_monitor(&state, |monitor| {
-        let evaluation = monitor.evaluate();
-        let troubles = legacy_summary(&evaluation, &evaluation.list(None, DEFAULT_LIMIT));
-        as_json(&LegacyAlertList { now_ms: evaluation.now_ms, troubles })
-    })
-    .await
-}
-
-pub(crate) async fn acknowledge_legacy_alert(
-    State(state): State<Arc<AppState>>,
-    requester: Requester,
-    Json(LegacyAcknowledgeRequest { key, who }): Json<LegacyAcknowledgeRequest>,
-) -> Result<StatusCode, ApiError> {
-    let update =
-        who.map_or(Ok(AlertUpdate::Acknowledge { who: None }), |who| acknowledgment(&requester, &who))?;
-    apply(&state, &requester, key, update).await
 }

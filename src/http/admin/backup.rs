@@ -82,16 +82,10 @@ fn stream_backup(captured: CapturedState, permit: OwnedSemaphorePermit) -> HttpR
         let written = blocking(move || low_priority(|| captured.write(out))).await.flatten().flatten();
         match written {
             Ok(()) => {
-                tracing::info!(
-                    target: "rs_registry::http::operators::backup",
-                    index,
-                    instances,
-                    "backup sent"
-                )
+                tracing::info!(index, instances, "backup sent")
             }
             Err(error) => {
                 tracing::warn!(
-                    target: "rs_registry::http::operators::backup",
                     %error,
                     index,
                     "backup transfer failed"

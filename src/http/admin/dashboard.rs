@@ -34,7 +34,7 @@ use crate::auth::{AuthVersion, IdentitySource, Principal, Role};
 use crate::dashboard::{
     ASSETS, CounterTotals, HealthyTrend, RateHistory, RateWindow, cluster_summary, inline_script_hash,
 };
-use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary};
+use crate::http::admin::alerts::DEFAULT_LIMIT;
 use crate::http::admin::{cluster, health_checks, sign_in};
 use crate::http::rejection::with_reason;
 use crate::http::request::{QueryParameters, joined_header};
@@ -294,7 +294,6 @@ fn node_state(state: &AppState) -> NodeState {
         not_ready: health_checks::not_ready_reason(state),
         awaiting_heartbeat: awaiting_heartbeat(&evaluation.instances.overview, &view),
         healthy_trend: lock(&state.operators.dashboard_feed.healthy_trend).to_vec(),
-        troubles: legacy_summary(&evaluation, &health),
         health,
         cluster_summary,
         cluster: cluster::cluster_state(state),

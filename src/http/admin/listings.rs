@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 use crate::alerting::scan::HealthClock;
 use crate::dashboard::{InstanceQuery, application_detail, detail, list_instances, override_list};
 use crate::drain::DrainCallers;
-use crate::http::admin::alerts::{DEFAULT_LIMIT, legacy_summary, with_monitor};
+use crate::http::admin::alerts::{DEFAULT_LIMIT, with_monitor};
 use crate::http::admin::dashboard::with_nosniff;
 use crate::http::admin::history;
 use crate::http::error::{ApiError, HttpError};
@@ -177,7 +177,7 @@ pub(crate) async fn applications(
         let evaluation = if is_fresh { monitor.evaluate_fresh() } else { monitor.evaluate() };
         let health = evaluation.list(None, DEFAULT_LIMIT);
         let overview = Cow::Borrowed(&evaluation.instances.overview);
-        as_json(&ApplicationList { troubles: legacy_summary(&evaluation, &health), health, overview })
+        as_json(&ApplicationList { health, overview })
     })
     .await
 }

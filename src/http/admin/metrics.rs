@@ -108,9 +108,6 @@ fn registry(to: &mut Scrape, state: &AppState) {
 }
 
 fn alerts(to: &mut Scrape, firing: BTreeMap<[String; 4], usize>) {
-    let actionable = firing.iter().filter(|([_, severity, ..], _)| severity != "info");
-    let actionable: u64 = actionable.map(|(_, count)| *count as u64).sum();
-    to.gauge("troubles", "Warning and critical alerts that are not silenced", actionable);
     let series = firing.into_iter().map(|(labels, count)| (labels, ConstGauge::new(count as u64)));
     let family = LabeledFamily::from_label_sets(["kind", "severity", "application", "subject"], series);
     let help = "Alerts that are not silenced, until their recovery is announced, by `kind`, `severity`, \

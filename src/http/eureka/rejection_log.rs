@@ -28,14 +28,7 @@ pub(crate) fn log(requester: &Requester, app: &str, instance: &str, reason: &dyn
     let reason = reason.to_string();
     if lock(&RECENT_REJECTIONS).is_due(app, &reason) {
         let from = requester.from.map(tracing::field::display);
-        tracing::info!(
-            target: "rs_registry::http::eureka::refusals",
-            from,
-            app,
-            instance,
-            reason,
-            "rejected registration or replicated change"
-        );
+        tracing::info!(from, app, instance, reason, "rejected registration or replicated change");
     }
 }
 
@@ -70,7 +63,7 @@ impl MisconfigurationLog {
     pub fn check(&self, ValidatedInstance { key, instance, .. }: &ValidatedInstance) {
         for problem in Misconfiguration::of(instance).filter(|problem| self.is_new(&key.app, *problem)) {
             tracing::warn!(
-                target: "rs_registry::http::eureka::misconfigured", app = %key.app,
+                app = %key.app,
                 instance = key.id.as_str(),
                 %problem,
                 advice = problem.advice(),

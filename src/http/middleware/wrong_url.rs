@@ -46,7 +46,7 @@ fn log_wrong_prefix(path: &str, from: SocketAddr, config: &Config) {
     if let Some(suppressed) = lock(&LOG_THROTTLE).try_acquire(&from.ip().to_string()) {
         let path: String = path.chars().take(MAX_PATH_CHARS).collect();
         tracing::info!(
-            target: "rs_registry::http::connection::wrong_url", %from, path, untold = suppressed,
+            %from, path, suppressed,
             "client requested the Eureka API at the wrong path: set its service URL to {expected_url}"
         );
     }
@@ -58,7 +58,6 @@ fn log_slash_in_name(path: &str, from: SocketAddr) {
     if let Some(suppressed) = lock(&SLASH_LOG_THROTTLE).try_acquire(&from.ip().to_string()) {
         let path: String = path.chars().take(MAX_PATH_CHARS).collect();
         tracing::info!(
-            target: "rs_registry::http::connection::wrong_url",
             %from,
             path,
             suppressed,

@@ -94,7 +94,6 @@ pub(super) async fn serve(
         result = timeout(PREFACE_TIMEOUT, read_preface(&mut stream)) => {
             let Ok(Ok(())) = result else {
                 return tracing::debug!(
-                    target: "rs_registry::http::connection::http2",
                     "invalid or missing HTTP/2 preface"
                 );
             };
@@ -149,7 +148,6 @@ pub(super) async fn serve(
                 ControlFlow::Break(Ok(())) => return,
                 ControlFlow::Break(Err(error)) => {
                     return tracing::debug!(
-                        target: "rs_registry::http::connection::http2",
                         %error,
                         "HTTP/2 connection failed"
                     );

@@ -119,7 +119,6 @@ impl LimitedListener {
                 Ok((stream, from)) => {
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(
-                            target: "rs_registry::http::connection::listen",
                             %error,
                             "cannot set TCP_NODELAY"
                         );
@@ -132,9 +131,8 @@ impl LimitedListener {
                 Err(error) => {
                     if let Some(suppressed) = self.accept_warning.try_acquire() {
                         tracing::warn!(
-                            target: "rs_registry::http::connection::listen",
                             %error,
-                            untold = suppressed,
+                            suppressed,
                             "failed to accept connection; retrying"
                         );
                     }
@@ -173,7 +171,7 @@ impl LimitedListener {
             self.slots.available_permits() < self.max_connections / SINGLE_REQUEST_SLOT_RATIO;
         if is_single_request && self.limit_warning.try_acquire().is_some() {
             tracing::warn!(
-                target: "rs_registry::http::connection::listen", max_connections = self.max_connections,
+                max_connections = self.max_connections,
                 "connection limit almost reached; disabling keep-alive for new connections. Raise \
                  --max-connections and the open file limit, or add nodes"
             );

@@ -136,7 +136,7 @@ impl ClientPort {
         if let Err(error) =
             Http1Connection::new(stream, input, accepted_at, service, settings, stop).serve().await
         {
-            tracing::debug!(target: "rs_registry::http::connection::listen", %error, "connection failed");
+            tracing::debug!(%error, "connection failed");
         }
     }
 
@@ -145,10 +145,7 @@ impl ClientPort {
         if self.tls.is_some() {
             let Ok(is_tls) = timeout(HANDSHAKE_TIMEOUT, protocol_mismatch::starts_with_tls(&stream)).await
             else {
-                tracing::debug!(
-                    target: "rs_registry::http::connection::listen",
-                    "timed out waiting for TLS client hello"
-                );
+                tracing::debug!("timed out waiting for TLS client hello");
                 return None;
             };
             if !is_tls {
@@ -183,13 +180,12 @@ impl ClientPort {
             Ok(Err(error)) if log_if_client_certificate_unusable(&error, from) => {}
             Ok(Err(error)) => {
                 tracing::debug!(
-                    target: "rs_registry::http::connection::listen",
                     %error,
                     "TLS handshake failed"
                 )
             }
             Err(_) => {
-                tracing::debug!(target: "rs_registry::http::connection::listen", "TLS handshake timed out")
+                tracing::debug!("TLS handshake timed out")
             }
         }
         None

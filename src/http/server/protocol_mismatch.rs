@@ -28,7 +28,7 @@ pub(crate) fn log_if_tls(first: &[u8], from: SocketAddr) {
         && let Some(suppressed) = lock(&HTTPS_WARNING).try_acquire()
     {
         tracing::warn!(
-            target: "rs_registry::http::connection::other_protocol", %from, untold = suppressed,
+            %from, suppressed,
             "client sent HTTPS to an HTTP port: use http:// in its URL, or set tls_cert_file and \
              tls_key_file on this node"
         );
@@ -48,9 +48,8 @@ pub(crate) async fn starts_with_tls(stream: &TcpStream) -> bool {
 pub(crate) async fn reject_plaintext(mut stream: TcpStream, from: SocketAddr) {
     if let Some(suppressed) = lock(&HTTP_WARNING).try_acquire() {
         tracing::warn!(
-            target: "rs_registry::http::connection::other_protocol",
             %from,
-            untold = suppressed,
+            suppressed,
             "client sent HTTP to an HTTPS port: use https:// in its URL"
         );
     }

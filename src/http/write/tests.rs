@@ -27,7 +27,7 @@ enum AuthorizationRule {
 }
 
 /// Every route that requires more than the read role.
-const RULES: [(&str, AuthorizationRule); 21] = [
+const RULES: [(&str, AuthorizationRule); 20] = [
     ("POST /eureka/apps/{app}", AuthorizationRule::Denies),
     ("PUT /eureka/apps/{app}/{id}", AuthorizationRule::RenewsOnly),
     ("PUT /eureka/apps/{app}/{id}/metadata", AuthorizationRule::Denies),
@@ -35,7 +35,6 @@ const RULES: [(&str, AuthorizationRule); 21] = [
     ("DELETE /eureka/apps/{app}/{id}/status", AuthorizationRule::Denies),
     ("POST /api/drains", AuthorizationRule::Denies),
     ("DELETE /api/applications/{app}/gone", AuthorizationRule::Denies),
-    ("POST /api/troubles", AuthorizationRule::NeedsAlert),
     ("POST /api/alerts/acknowledge", AuthorizationRule::NeedsAlert),
     ("POST /api/alerts/unacknowledge", AuthorizationRule::NeedsAlert),
     ("POST /api/alerts/silence", AuthorizationRule::NeedsAlert),

@@ -90,14 +90,8 @@ impl Webhook {
         let mut skipped = Vec::new();
         for message in messages {
             let is_selected = Self::selects(&self.applications, message.event.notification.application());
-            if is_selected
-                && let Some(event) = WebhookEvent::alert(
-                    message.at_ms,
-                    &message.event,
-                    self.subscription,
-                    dashboard_url.as_deref(),
-                )
-            {
+            if is_selected {
+                let event = WebhookEvent::alert(message.at_ms, &message.event, dashboard_url.as_deref());
                 due.push((event, message));
             } else if message.attempt.is_none() {
                 skipped.push(message);

@@ -31,7 +31,7 @@ pub(crate) struct WebhookSubscription {
 
 impl WebhookSubscription {
     pub(crate) fn is_for_alerts(self) -> bool {
-        matches!(self.events, WebhookEvents::Alerts | WebhookEvents::Troubles)
+        self.events == WebhookEvents::Alerts
     }
 }
 
@@ -157,12 +157,7 @@ impl WebhookEvent {
     }
 
     /// Returns `None` if the subscription cannot express the transition.
-    pub(crate) fn alert(
-        at_ms: i64,
-        event: &AlertEvent,
-        subscription: WebhookSubscription,
-        dashboard_url: Option<&str>,
-    ) -> Option<Self> {
+    pub(crate) fn alert(at_ms: i64, event: &AlertEvent, dashboard_url: Option<&str>) -> Self {
         let AlertEvent { key, transition, notification } = event;
         let Notification { kind, severity, labels, since_ms, summary, description, next_step } = notification;
         // Hash the key: it may contain characters that are invalid in a request ID.
@@ -179,13 +174,6 @@ impl WebhookEvent {
             text = format!("{text} {}", escape_except_commands(next_step)).trim_end().to_owned();
         }
         let app = notification.application();
-        if subscription.events == WebhookEvents::Troubles {
-            // The `trouble` event can only express firing or resolved.
-            let is_resolved = *transition == AlertTransition::Resolved;
-            let is_firing = *transition != AlertTransition::Dropped && *severity > Severity::Info;
-            return (is_resolved || is_firing)
-                .then(|| Self::new("trouble", id, at_ms, text, json!({"app": app, "is_over": is_resolved})));
-        }
         let mut data = json!({
             "app": app, "state": transition, "key": key, "kind": kind, "severity": severity, "labels": labels,
             "since_ms": since_ms, "summary": summary, "description": description, "next_step": next_step,
@@ -195,7 +183,7 @@ impl WebhookEvent {
             text = format!("{text} {url}");
             data["url"] = url.into();
         }
-        Some(Self::new("alert", id, at_ms, text, data))
+        Self::new("alert", id, at_ms, text, data)
     }
 
     /// Creates the event for an activation of self-preservation, or a deactivation if `active` is `None`.

@@ -220,11 +220,7 @@ impl AdmissionTask<'_> {
             if self.started_at.elapsed() < BOOTSTRAP_DELAY {
                 return tokio::time::sleep(PROBE_INTERVAL).await;
             }
-            tracing::warn!(
-                target: "rs_registry::raft::admission::asking",
-                ?silent,
-                "bootstrapping cluster without a response from some nodes"
-            );
+            tracing::warn!(?silent, "bootstrapping cluster without a response from some nodes");
         }
         self.consensus.set_admission(AdmissionState::Founding);
     }

@@ -72,7 +72,7 @@ impl LogFile {
                 if self.is_torn(&records[..written_end.max(unreadable.read_to)], &unreadable) =>
             {
                 tracing::warn!(
-                    target: "rs_registry::raft::log::torn_end", file = %self.path.display(),
+                    file = %self.path.display(),
                     offset = unreadable.offset,
                     bytes = written_end - unreadable.offset,
                     "truncating torn write at the end of the log"

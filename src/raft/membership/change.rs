@@ -324,14 +324,12 @@ impl Consensus {
         match await_commit(self.raft.change_membership(changes, false)).await {
             Ok(()) => {
                 tracing::info!(
-                    target: "rs_registry::raft::membership::unfinished",
                     undone = ?pending,
                     "completed pending membership change"
                 )
             }
             Err(error) => {
                 tracing::debug!(
-                    target: "rs_registry::raft::membership::unfinished",
                     %error,
                     undone = ?pending,
                     "pending membership change failed; retrying"

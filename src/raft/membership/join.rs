@@ -92,7 +92,7 @@ impl Consensus {
             };
             if loopback.as_ref() != Some(&known) && peers.describe_at(self.node_id(), &known).await.is_ok() {
                 tracing::info!(
-                    target: "rs_registry::raft::membership::own_address", known,
+                    known,
                     own,
                     "node is reachable at a membership address that differs from its peer_addr"
                 );
@@ -101,13 +101,13 @@ impl Consensus {
             }
             match self.request_address_change(peers, own).await {
                 Ok(summary) => {
-                    tracing::info!(target: "rs_registry::raft::membership::own_address", known, "{summary}")
+                    tracing::info!(known, "{summary}")
                 }
                 Err(error) => {
                     let reason = error.to_string();
                     if reason != last_reason {
                         tracing::warn!(
-                            target: "rs_registry::raft::membership::own_address", "this node is unreachable at its membership address {known}, and the update to \
+                            "this node is unreachable at its membership address {known}, and the update to \
                              its peer_addr {own} failed: {reason}; if this persists, run rs-registry \
                              cluster set-address {}={own}",
                             self.node_id()

@@ -114,7 +114,7 @@ pub async fn warn_about_two_voters(consensus: Consensus) {
         if let [voters] = stored.membership().get_joint_config().as_slice() {
             let needs_warning = voter_count_warning(voters.len()).is_some();
             if needs_warning && !has_warned {
-                tracing::warn!(target: "rs_registry::raft::membership::two_voters", ?voters, "two voters tolerate no failure: {TWO_VOTERS_ADVICE}");
+                tracing::warn!(?voters, "two voters tolerate no failure: {TWO_VOTERS_ADVICE}");
             }
             has_warned = needs_warning;
         }

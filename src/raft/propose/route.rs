@@ -139,13 +139,8 @@ impl BatchRouter {
         let writes = abandoned.iter().filter(|proposal| !proposal.request.may_be_written).count();
         if writes > 0 {
             self.machine.metrics().proposals.failed.client_gone.inc_by(writes as u64);
-            if let Some(untold) = lock(&DROPPED_WRITES_LOG).try_acquire() {
-                tracing::info!(
-                    target: "rs_registry::propose::route",
-                    writes,
-                    untold,
-                    "dropped writes from disconnected clients"
-                );
+            if let Some(suppressed) = lock(&DROPPED_WRITES_LOG).try_acquire() {
+                tracing::info!(writes, suppressed, "dropped writes from disconnected clients");
             }
         }
         fail_all(abandoned, ProposeError::ClientDisconnected);
@@ -232,11 +227,7 @@ impl BatchRouter {
         if let Some(ahead_ms) = log_clock.ahead_of_ms(wall_ms)
             && lock(&CLOCK_BEHIND_LOG).try_acquire().is_some()
         {
-            tracing::warn!(
-                target: "rs_registry::propose::route",
-                ahead_ms,
-                "log time is ahead of the wall clock; check NTP on all nodes"
-            );
+            tracing::warn!(ahead_ms, "log time is ahead of the wall clock; check NTP on all nodes");
         }
         log_clock.stamp(wall_ms)
     }

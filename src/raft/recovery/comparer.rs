@@ -13,9 +13,6 @@ use crate::raft::peers::Peers;
 use crate::raft::types::NodeId;
 use crate::storage::Provenance;
 
-/// Released versions log differences under this target, and operators filter on it.
-const LOG_TARGET: &str = "rs_registry::raft::recovery::comparison";
-
 /// This node's current hashes, and those that its peers last reported.
 fn replicas(consensus: &Consensus, peers: &Peers) -> ReplicaHashes {
     let reported = peers.descriptions().into_iter().map(|(id, peer)| (id, peer.state_hashes));
@@ -99,7 +96,6 @@ impl Comparer {
             }
             if comparison.disputes.contains_key(&peer) {
                 tracing::error!(
-                    target: LOG_TARGET,
                     peer,
                     since_index,
                     "state differs from a peer's and no majority of independent replicas shows which is correct; \
@@ -108,7 +104,6 @@ impl Comparer {
                 );
             } else {
                 tracing::error!(
-                    target: LOG_TARGET,
                     peer,
                     since_index,
                     "a peer's state diverged from the majority; do not trust its reads"

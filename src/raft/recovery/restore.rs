@@ -243,7 +243,7 @@ impl Consensus {
             }
             IncomingError::Malformed(error @ DecodeError::Format(_)) => self.log_decode_error(error),
             error => {
-                tracing::warn!(target: "rs_registry::raft::recovery::receive", %error, "rejected a snapshot from the leader")
+                tracing::warn!(%error, "rejected a snapshot from the leader")
             }
         }
         let delay = match error {

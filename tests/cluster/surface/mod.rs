@@ -1,13 +1,12 @@
-//! Snapshot tests of every external name, which a refactoring must not change.
+//! Snapshot tests of the names that stored data depends on, and checks of responses against the OpenAPI document.
 //!
 //! Each `.txt` file in this directory lists one name per line and may only grow. To record new names, run
 //! `UPDATE_SURFACE=1 cargo test -p rs-registry-suites --test cluster surface::`. That never removes a line. Routes are recorded in
 //! `src/http/routing/expected_routes.txt`.
 
-mod definitions;
+mod data_files;
 mod openapi;
-mod running_node;
-mod source;
+mod protobuf;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -59,10 +58,4 @@ impl Snapshot {
         self.check_none_removed(|name| current.contains(name)).unwrap_or_else(|error| panic!("{error}"));
         self.assert_all_recorded(current);
     }
-}
-
-/// Lists all files below `dir`.
-fn files_below(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }

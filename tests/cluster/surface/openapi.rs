@@ -11,7 +11,20 @@ use rs_registry_testkit::{Cluster, Document, Request, Response};
 use serde_json::{Value, json};
 
 use super::ROOT;
-use super::running_node::populate;
+
+/// Registers instances in enough different states to fill the optional parts of the responses.
+fn populate(addr: SocketAddr) {
+    let metadata = json!({"zone": "a", "version": "1", "prometheus.scrape": "true"});
+    let orders = ["a", "b", "c"].map(|id| Document::new("ORDERS", id).set("metadata", metadata.clone()));
+    let down = Document::new("BILLING", "a").set("status", json!("DOWN"));
+    for instance in orders.iter().chain([&Document::new("BILLING", "a"), &down]) {
+        assert_eq!(instance.register().expect(addr).status, 204);
+    }
+    let out_of_service = format!("{}/status?value=OUT_OF_SERVICE", orders[0].path());
+    assert_eq!(Request::put(&out_of_service).expect(addr).status, 200);
+    assert_eq!(orders[1].renew().expect(addr).status, 200);
+    assert_eq!(orders[2].cancel().expect(addr).status, 200);
+}
 
 /// The document lets later versions add fields. This forbids undocumented ones wherever a schema is used as a
 /// whole, and not as one part of an `allOf`.

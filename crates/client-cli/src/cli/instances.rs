@@ -29,7 +29,7 @@ use super::admin_client::{AdminClient, parse};
 use super::alerts::checked_duration;
 use super::nodes::NodesArgs;
 use super::output::OutputArgs;
-use super::{alerts, cluster, print, print_to_stderr};
+use super::{alerts, cluster, print};
 
 /// List applications, instances, nodes, alerts, callers, events, overrides or lanes
 #[derive(Debug, Args)]
@@ -38,7 +38,7 @@ pub struct GetArgs {
     nodes: NodesArgs,
 
     /// An application name, or one of: apps, instances, nodes, alerts, readers (callers), changes (events), overrides, holds,
-    /// provisional, lanes, troubles (alerts in the older format). Write a name in uppercase if it matches one of these
+    /// provisional, lanes. Write a name in uppercase if it matches one of these
     app: Option<String>,
 
     /// Instance ID to show; for readers, the application whose drain would wait for them; for the other
@@ -178,9 +178,6 @@ async fn get_other(client: &AdminClient, args: &GetArgs) -> anyhow::Result<()> {
         app => (app, args.instance.as_deref()),
     };
     let (path, text): (String, Formatter) = match (app, instance) {
-        (Some("troubles"), _) => {
-            ("/api/troubles".to_owned(), |body| Ok(tables::legacy_alert_list(&parse(body)?)))
-        }
         (Some("overrides"), _) => (format!("/api/overrides?{}", filter_param("app")), |body| {
             Ok(tables::override_table(&parse(body)?))
         }),

@@ -8,11 +8,9 @@ use crate::input::closest_match;
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 const LEVEL_ALIASES: [(&str, &str); 3] = [("warning", "warn"), ("err", "error"), ("none", "off")];
 /// Crates that emit logs. Their modules may appear in a filter without a level.
-const KNOWN_CRATES: [&str; 15] = [
+const KNOWN_CRATES: [&str; 13] = [
     CRATE_NAME,
     "openraft",
-    "raft_log",
-    "chunked_wal",
     "sled",
     "h2",
     "hyper",
@@ -26,29 +24,6 @@ const KNOWN_CRATES: [&str; 15] = [
     "axum",
 ];
 const CRATE_NAME: &str = "rs_registry";
-/// Old and new paths of moved modules, so that operators' existing filters keep working.
-const MOVED_MODULES: [(&str, &str); 19] = [
-    ("lessor::standstill", "lessor::expiry_pause"),
-    ("node::exposure", "node::port_security"),
-    ("node::replica", "node::node_core"),
-    ("node::secured_peers", "node::tls_peers"),
-    ("node::supervisor", "node::systemd"),
-    ("raft::comparison", "raft::recovery::comparison"),
-    ("raft::hand_over", "raft::leadership::transfer"),
-    ("raft::join", "raft::membership::replace"),
-    ("raft::log_store", "raft::log"),
-    ("raft::machine", "state_machine"),
-    ("raft::network", "raft::transport::outgoing"),
-    ("raft::restore", "raft::recovery::restore"),
-    ("raft::roles", "raft::leadership::roles"),
-    ("raft::state", "state_machine::state"),
-    ("raft::step_out", "raft::leadership::withdraw"),
-    ("raise_format", "node::raise_format"),
-    ("storage::aside", "storage::low_priority"),
-    ("storage::failures", "storage::disk_failures"),
-    ("watched", "input::watched_file"),
-];
-
 /// Validates a filter and normalizes it for `tracing-subscriber`. The error names the invalid directive and
 /// the allowed values.
 pub fn log_filter(input: &str) -> Result<String, String> {
@@ -91,16 +66,7 @@ fn module(input: &str) -> Result<String, String> {
     if !is_path || (first != CRATE_NAME && closest_match(first, KNOWN_CRATES) == Some(CRATE_NAME)) {
         return Err(format!("{input:?} is not a module path; this binary's modules start with {CRATE_NAME}"));
     }
-    Ok(resolve_moved_module(path) + rest)
-}
-
-/// Maps the old path of a moved module, or of one of its submodules, to the current path.
-fn resolve_moved_module(path: String) -> String {
-    let moved = MOVED_MODULES.iter().find_map(|(old, new)| {
-        let suffix = path.strip_prefix(CRATE_NAME)?.strip_prefix("::")?.strip_prefix(old)?;
-        (suffix.is_empty() || suffix.starts_with("::")).then(|| format!("{CRATE_NAME}::{new}{suffix}"))
-    });
-    moved.unwrap_or(path)
+    Ok(path + rest)
 }
 
 #[cfg(test)]
@@ -134,24 +100,6 @@ mod tests {
         ] {
             let problem = log_filter(input).unwrap_err();
             assert!(problem.contains(expected), "{problem}");
-        }
-    }
-    #[test]
-    fn old_module_paths_are_remapped() {
-        for (input, expected) in [
-            ("rs_registry::raft::machine=debug", "rs_registry::state_machine=debug"),
-            ("info,rs-registry::raft::log_store::writing", "info,rs_registry::raft::log::writing"),
-            ("rs_registry::raft::join[{peer}]=trace", "rs_registry::raft::membership::replace[{peer}]=trace"),
-            ("rs_registry::raft=debug", "rs_registry::raft=debug"),
-            ("rs_registry::raft::joined=debug", "rs_registry::raft::joined=debug"),
-        ] {
-            assert_eq!(log_filter(input).as_deref(), Ok(expected), "{input}");
-        }
-        let snapshot = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cluster/surface/log_fields.txt");
-        let targets = std::fs::read_to_string(snapshot).unwrap();
-        for (old, new) in MOVED_MODULES {
-            let exists = targets.lines().any(|line| line.starts_with(&format!("{CRATE_NAME}::{new}")));
-            assert!(exists, "{old} maps to {new}, which is not a log target; update the mapping");
         }
     }
 }

@@ -96,7 +96,7 @@ pub fn log_if_certificate_rejected(side: RemoteSide, error: &io::Error) -> bool 
     if let Some(suppressed) = lock(throttle).try_acquire() {
         tracing::warn!(target: "rs_registry::tls::refused_certificate",
             ?alert,
-            untold = suppressed,
+            suppressed,
             "{remote} rejected this node's certificate ({setting}): {fix}"
         );
     }

@@ -1,6 +1,5 @@
 //! Formats the `/api/*` responses that `get` prints.
 
-use rs_registry_api::alerts::{LegacyAlert, LegacyAlertList};
 use rs_registry_api::applications::{LaneApplicationSummary, LaneList, LaneSummary};
 use rs_registry_api::instances::{HeldInstance, HoldList, OverrideEnd, OverrideList, OverrideRow};
 use rs_registry_api::readers::{Reader, ReaderList};
@@ -55,23 +54,6 @@ fn lane_row(lane: &LaneSummary, now_ms: i64) -> [String; 3] {
 fn application(application: &LaneApplicationSummary) -> String {
     let name = plain(&application.name);
     if application.up == 0 { format!("{name} (not up)") } else { name }
-}
-
-/// Formats an `/api/troubles` response: the health summary, followed by one line per alert.
-pub(crate) fn legacy_alert_list(LegacyAlertList { now_ms, troubles: list }: &LegacyAlertList) -> String {
-    let more = (list.more_troubles > 0).then(|| format!("and {} more\n", list.more_troubles));
-    let alerts = list.troubles.iter().map(|alert| legacy_alert_row(alert, *now_ms));
-    std::iter::once(format!("{}\n", plain(&list.verdict.text))).chain(alerts).chain(more).collect()
-}
-
-fn legacy_alert_row(alert: &LegacyAlert, now_ms: i64) -> String {
-    let since = alert.since_ms.map(|since| format!("for {}", format_duration(now_ms - since)));
-    let set_by = alert.who.as_ref().map(|who| format!("by {who}"));
-    let reason = alert.reason.as_ref().map(|reason| format!("“{reason}”"));
-    let acknowledged = alert.acknowledgment.as_ref().map(|it| format!("acknowledged by {}", it.who));
-    let details: Vec<String> = [since, set_by, reason, acknowledged].into_iter().flatten().collect();
-    let details = if details.is_empty() { String::new() } else { format!(" ({})", details.join(", ")) };
-    plain(&format!("- {}: {}{details}", alert.subject, alert.text)) + "\n"
 }
 
 const OVERRIDE_HEADER: [&str; 6] = ["application", "instance", "status", "set", "by", "until"];
@@ -181,24 +163,6 @@ mod tests {
              pr-512  2 h ago  BILLING (not up), ORDERS\n\
              us      0 s ago  A0, A1, A2, A3, A4, A5, A6, A7, A8, A9, and 2 more\n"
         );
-    }
-
-    fn legacy_alert_list(response: &serde_json::Value) -> String {
-        super::legacy_alert_list(&crate::cli::admin_client::parse(response).unwrap())
-    }
-
-    #[test]
-    fn alerts_are_listed_with_their_acknowledgment() {
-        let acknowledged = json!({"who": "Ann", "since_ms": 5});
-        let alert = json!({
-            "subject": "ORDERS", "text": "No healthy instances.", "since_ms": 0, "who": null, "reason": null, "on_it": acknowledged,
-        });
-        let response = json!({"now_ms": 60_000, "verdict": {"text": "ORDERS is down"}, "troubles": [alert]});
-        assert_eq!(
-            legacy_alert_list(&response),
-            "ORDERS is down\n- ORDERS: No healthy instances. (for 60 s, acknowledged by Ann)\n"
-        );
-        assert_eq!(legacy_alert_list(&json!({"verdict": {"text": "Healthy"}, "troubles": []})), "Healthy\n");
     }
 
     fn override_table(response: &serde_json::Value) -> String {
