@@ -244,12 +244,7 @@ impl BenchNode {
 }
 
 fn self_preservation() -> SelfPreservationSettings {
-    SelfPreservationSettings {
-        enabled: true,
-        threshold_percent: 15,
-        above_floor: false,
-        window: Duration::from_secs(30),
-    }
+    SelfPreservationSettings { enabled: true, threshold_percent: 15, window: Duration::from_secs(30) }
 }
 
 pub struct ViewFixture {

@@ -44,8 +44,8 @@ stop() {
 # load WORKLOAD SECONDS [OPTION ...]
 load() {
     echo "train: $1 for $2 s"
-    "$binary" bench "$1" --urls "$(printf '%s/eureka,' "${urls[@]}" | sed 's/,$//')" --duration-secs "$2" \
-        --warm-up-secs 1 --instances 20000 --keep "${@:3}" >/dev/null
+    "$binary" bench "$1" --urls "$(printf '%s/eureka,' "${urls[@]}" | sed 's/,$//')" --duration "$2" \
+        --warm-up 1 --instances 20000 --keep "${@:3}" >/dev/null
 }
 
 start

@@ -75,7 +75,7 @@ fn setting_row(setting: &Arg) -> String {
 fn settings_reference_is_current() {
     let mut sections: Vec<(&str, String)> = Vec::new();
     let settings = Config::augment_args(Command::new("settings"));
-    for setting in settings.get_arguments() {
+    for setting in settings.get_arguments().filter(|setting| !setting.is_hide_set()) {
         let heading = setting.get_help_heading().expect("every setting needs a help heading");
         match sections.iter_mut().find(|(known, _)| *known == heading) {
             Some((_, rows)) => rows.push_str(&setting_row(setting)),

@@ -141,7 +141,6 @@ impl Config {
         SelfPreservationSettings {
             enabled: self.self_preservation,
             threshold_percent: self.self_preservation_threshold_percent,
-            above_floor: self.self_preservation_above_floor,
             window: Duration::from_millis(self.self_preservation_window_ms),
         }
     }

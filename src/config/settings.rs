@@ -253,7 +253,7 @@ pub struct Config {
     pub max_format: Option<u32>,
 
     /// Take a snapshot after this many log entries
-    #[arg(long, help_heading = STORAGE, value_name = "N", default_value_t = 100_000)]
+    #[arg(long, hide = true, help_heading = STORAGE, value_name = "N", default_value_t = 100_000)]
     pub snapshot_entries: u64,
 
     /// Take a snapshot after this many bytes of log
@@ -265,13 +265,13 @@ pub struct Config {
     /// Log entries to retain after a snapshot so that slow followers can catch up
     ///
     /// Fewer are retained if the log would otherwise exceed its size limit.
-    #[arg(long, help_heading = STORAGE, value_name = "N", default_value_t = 20_000)]
+    #[arg(long, hide = true, help_heading = STORAGE, value_name = "N", default_value_t = 20_000)]
     pub snapshot_keep_entries: u64,
 
     /// Interval in milliseconds between state flushes to disk; does not affect durability
     ///
     /// The interval is at least four times as long as the last flush took.
-    #[arg(long, help_heading = STORAGE, value_name = "MS", default_value_t = 5000)]
+    #[arg(long, hide = true, help_heading = STORAGE, value_name = "MS", default_value_t = 5000)]
     pub state_flush_interval_ms: u64,
 
     /// How long to retain the event history, in milliseconds or with a unit such as 30d; 0 disables it
@@ -283,7 +283,7 @@ pub struct Config {
     pub history_max_bytes: u64,
 
     /// Interval in milliseconds between the leader's scans for expired leases
-    #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 250)]
+    #[arg(long, hide = true, help_heading = LEASES, value_name = "MS", default_value_t = 250)]
     pub lease_tick_ms: u64,
 
     /// Give a renewed lease twice its duration, as Eureka does: tolerates longer pauses, but removes crashes later
@@ -314,12 +314,8 @@ pub struct Config {
     #[arg(long, help_heading = LEASES, value_name = "PERCENT", default_value_t = 15)]
     pub self_preservation_threshold_percent: u32,
 
-    /// Let self-preservation of one application hold its leases even while half of its instances are healthy
-    #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]
-    pub self_preservation_above_floor: bool,
-
     /// Count a lease as expiring this many milliseconds before its expiry; capped at a third of its duration
-    #[arg(long, help_heading = LEASES, value_name = "MS", default_value_t = 30_000)]
+    #[arg(long, hide = true, help_heading = LEASES, value_name = "MS", default_value_t = 30_000)]
     pub self_preservation_window_ms: u64,
 
     /// Maximum time in milliseconds that self-preservation or a node's fault holds a lease past its expiry

@@ -27,7 +27,6 @@ impl Config {
             issuer_max_hold_ms,
             self_preservation,
             self_preservation_threshold_percent,
-            self_preservation_above_floor,
             self_preservation_window_ms,
             self_preservation_longest_hold_ms,
             // Shared: a guarantee holds only if every node provides it.
@@ -117,7 +116,6 @@ impl Config {
             ("issuer_max_hold_ms", issuer_max_hold_ms.to_string()),
             ("self_preservation", self_preservation.to_string()),
             ("self_preservation_threshold_percent", self_preservation_threshold_percent.to_string()),
-            ("self_preservation_above_floor", self_preservation_above_floor.to_string()),
             ("self_preservation_window_ms", self_preservation_window_ms.to_string()),
             ("self_preservation_longest_hold_ms", self_preservation_longest_hold_ms.to_string()),
             ("provisional_changes", provisional_changes.to_string()),

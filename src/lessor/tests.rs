@@ -217,7 +217,6 @@ fn lessor_with(self_preservation: bool) -> Lessor {
     let settings = SelfPreservationSettings {
         enabled: self_preservation,
         threshold_percent: 15,
-        above_floor: false,
         window: Duration::from_secs(30),
     };
     Lessor::new(Duration::from_millis(TICK_MS), ExpiryPolicy::default(), settings)

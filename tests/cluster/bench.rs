@@ -28,7 +28,7 @@ fn every_workload_succeeds_and_cleans_up() {
         ("fetch", vec!["--resource", "instance"]),
         ("delta", vec![]),
         ("visible", vec!["--rate", "50"]),
-        ("paced", vec!["--renew-secs", "1", "--fetch-secs", "1"]),
+        ("paced", vec!["--renew-interval", "1", "--fetch-interval", "1"]),
     ];
     for (workload, options) in workloads {
         let output = bench(&addrs, workload, &options).output().expect("run bench");
@@ -68,7 +68,7 @@ fn interrupted_run_cleans_up() {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let mut running =
-        bench(&addrs, "visible", &["--rate", "100", "--duration-secs", "60"]).spawn().expect("spawn bench");
+        bench(&addrs, "visible", &["--rate", "100", "--duration", "60"]).spawn().expect("spawn bench");
     until("new instances are registered", || match instances(addrs[0]) {
         seen if seen > INSTANCES => Ok(()),
         seen => Err(format!("{seen} instances")),
@@ -102,17 +102,15 @@ fn errors_are_counted_and_fail_the_run() {
             output.join().expect("bench thread panicked")
         })
     };
-    let output = run_with_node_restart(&mut cluster, &["--duration-secs", "4", "--warm-up-secs", "0"]);
+    let output = run_with_node_restart(&mut cluster, &["--duration", "4", "--warm-up", "0"]);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let report: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert!(report["errors"].as_u64() > Some(0), "{report}");
     assert!(report["results"][0]["count"].as_u64() > Some(0), "{report}");
     assert_eq!(report["cleanup"]["left"], 0, "{report}");
 
-    let output = run_with_node_restart(
-        &mut cluster,
-        &["--duration-secs", "4", "--warm-up-secs", "0", "--allow-errors"],
-    );
+    let output =
+        run_with_node_restart(&mut cluster, &["--duration", "4", "--warm-up", "0", "--allow-errors"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 }
 
@@ -125,8 +123,8 @@ fn bench(addrs: &[SocketAddr], workload: &str, options: &[&str]) -> Command {
         ("--connections", "6".to_owned()),
         ("--instances", INSTANCES.to_string()),
         ("--instances-per-app", "20".to_owned()),
-        ("--duration-secs", "1".to_owned()),
-        ("--warm-up-secs", "1".to_owned()),
+        ("--duration", "1".to_owned()),
+        ("--warm-up", "1".to_owned()),
     ];
     for (flag, value) in defaults.iter().filter(|(flag, _)| !options.contains(flag)) {
         command.args([flag, value.as_str()]);
@@ -167,8 +165,8 @@ fn paced_clients_use_tls_and_fail_over() {
     });
     // Half of the clients start with a server that is down.
     let urls = format!("https://{}/eureka,https://{}/eureka", cluster.addrs()[0], free_addr());
-    let options = "--connection-per-client --instances 10 --renew-secs 1 --fetch-secs 2 --timeout-secs 30 \
-                   --warm-up-secs 0 --duration-secs 8";
+    let options = "--connection-per-client --instances 10 --renew-interval 1 --fetch-interval 2 --timeout 30 \
+                   --warm-up 0 --duration 8";
     let mut command = Command::new(&*SERVER);
     command.args(["bench", "paced", "--json", "--urls", &urls]).args(options.split_whitespace());
     let report = report("paced", &command.arg("--ca-file").arg(ca_file).output().expect("run bench"));

@@ -82,7 +82,7 @@ fn commands_print_one_json_document() {
         ("whoami", 0, "/source", json!("none")),
         ("cluster status", 0, "/leader_id", json!(1)),
         ("cluster wait-healthy --timeout 1m", 0, "/status/voters", json!([1])),
-        ("cluster wait-healthy --timeout-secs 1500ms --member 9", 1, "/healthy", json!(false)),
+        ("cluster wait-healthy --timeout 1500ms --member 9", 1, "/healthy", json!(false)),
         ("cluster remove 9", 0, "/done", json!("node 9 is not a member; current members: 1")),
         ("get nodes", 0, "/leader_id", json!(1)),
         ("get CART", 0, "/application/name", json!("CART")),

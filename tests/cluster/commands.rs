@@ -164,7 +164,7 @@ fn wait_healthy_fails_for_a_member_that_just_died_or_lost_its_disk() {
     cluster.nodes[follower].kill();
     let id = cluster.nodes[follower].spec.id;
     for urls in [&one_url, &all] {
-        let reason = run_err(&["cluster", "wait-healthy", "--timeout-secs", "3", "--urls", urls]);
+        let reason = run_err(&["cluster", "wait-healthy", "--timeout", "3", "--urls", urls]);
         assert!(reason.contains(&format!("node {id}")), "{reason}");
     }
     // A node with an empty disk responds to the leader immediately, but has no data.
@@ -172,7 +172,7 @@ fn wait_healthy_fails_for_a_member_that_just_died_or_lost_its_disk() {
     std::fs::remove_dir_all(&data_dir).expect("remove data directory");
     std::fs::create_dir(&data_dir).expect("create data directory");
     cluster.nodes[follower].start();
-    let output = run(&["cluster", "wait-healthy", "--timeout-secs", "15", "--urls", &one_url]);
+    let output = run(&["cluster", "wait-healthy", "--timeout", "15", "--urls", &one_url]);
     if output.status.success() {
         let status = Request::get("/api/cluster").expect(cluster.nodes[follower].spec.http).value();
         assert_eq!(

@@ -150,10 +150,7 @@ fn nodes_auto_join_and_wiped_initial_member_recovers() {
         is_waiting.then_some(()).ok_or(message)
     });
     let wait_for_both = |secs| {
-        cluster_command(
-            &cluster.nodes[0],
-            &["wait-healthy", "--member=4", "--member=5", "--timeout-secs", secs],
-        )
+        cluster_command(&cluster.nodes[0], &["wait-healthy", "--member=4", "--member=5", "--timeout", secs])
     };
     let error = wait_for_both("3").unwrap_err();
     assert!(error.contains("node 4 is not a member yet"), "{error}");
@@ -212,7 +209,7 @@ fn changes_that_would_lose_quorum_are_rejected() {
     cluster.nodes[followers[0]].kill();
     let missing = format!("node {} has not responded", ids[followers[0]]);
     until("wait-healthy reports the unreachable node", || {
-        match cluster_command(&cluster.nodes[leader], &["wait-healthy", "--timeout-secs", "1"]) {
+        match cluster_command(&cluster.nodes[leader], &["wait-healthy", "--timeout", "1"]) {
             Err(reason) if reason.contains(&missing) => Ok(()),
             other => Err(format!("{other:?}")),
         }

@@ -44,7 +44,7 @@ pub fn wait_healthy(node: &Node) {
 pub fn wait_unhealthy(node: &Node, reason: &str) {
     let url = format!("http://{}", node.spec.http);
     until(&format!("wait-healthy reports {reason:?}"), || {
-        let error = run_err(&["cluster", "wait-healthy", "--timeout-secs", "1", "--urls", &url]);
+        let error = run_err(&["cluster", "wait-healthy", "--timeout", "1", "--urls", &url]);
         error.contains(reason).then_some(()).ok_or(error)
     });
 }

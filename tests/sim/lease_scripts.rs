@@ -312,27 +312,27 @@ mod self_preservation {
     use super::*;
 
     #[test]
-    fn crashed_fifth_of_an_application_is_held_on_request_and_reported() {
-        let mut cluster = ScriptedCluster::start(3, &[("self_preservation_above_floor", "true")]);
+    fn crashed_majority_of_an_application_is_held_and_reported() {
+        let mut cluster = ScriptedCluster::start(3, &[]);
         cluster.deploy("ORDERS", 20, 2);
-        cluster.silence("ORDERS", 0..4, Refusing);
+        cluster.silence("ORDERS", 0..11, Refusing);
         cluster.run_secs(LEASE_SECS + SLACK_SECS);
         let scope = preserved_scopes(&mut cluster)[0].take();
         assert_eq!([&scope["scope"], &scope["application"]], ["application", "ORDERS"], "{scope}");
-        assert_eq!([&scope["held"], &scope["silent"], &scope["leases"]], [4, 4, 20], "{scope}");
+        assert_eq!([&scope["held"], &scope["silent"], &scope["leases"]], [11, 11, 20], "{scope}");
         assert!(scope["since_ms"].as_i64() > Some(0), "{scope}");
         assert_eq!(
             scope["reason"],
-            "4 of 20 leases of application ORDERS missed heartbeats at the same time"
+            "11 of 20 leases of application ORDERS missed heartbeats at the same time"
         );
         assert_eq!(scope["held_instances"][3]["application"], "ORDERS", "{scope}");
         assert!(
             cluster
                 .get_text("/metrics")
-                .contains("rs_registry_self_preservation_held{application=\"ORDERS\"} 4")
+                .contains("rs_registry_self_preservation_held{application=\"ORDERS\"} 11")
         );
 
-        assert_shrinks_after(&mut cluster, HOLD_SECS - SLACK_SECS, "ORDERS", 20, 16);
+        assert_shrinks_after(&mut cluster, HOLD_SECS - SLACK_SECS, "ORDERS", 20, 9);
         assert_eq!(preserved_scopes(&mut cluster), json!([]));
         assert!(
             cluster

@@ -78,7 +78,7 @@ pub fn populate(addrs: &[SocketAddr], instances: u32) -> anyhow::Result<()> {
     // Every workload sends requests after registering; these options minimize them.
     let load =
         LoadCommand::new("renew", addrs).option("--rate", 1).option("--instances", instances).flag("--keep");
-    load.option("--duration-secs", 1).option("--warm-up-secs", 0).run().map(drop)
+    load.option("--duration", 1).option("--warm-up", 0).run().map(drop)
 }
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);

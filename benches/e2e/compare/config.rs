@@ -212,7 +212,7 @@ impl CompareConfig {
 
     /// Applies the configured duration and warm-up to a load.
     pub fn with_durations(&self, load: LoadCommand) -> LoadCommand {
-        load.option("--duration-secs", self.secs).option("--warm-up-secs", self.warm_up_secs)
+        load.option("--duration", self.secs).option("--warm-up", self.warm_up_secs)
     }
 }
 

@@ -185,7 +185,7 @@ pub fn measure_reads(
 /// 30 s with a response cache.
 fn populate_for_reads(addrs: &[SocketAddr]) -> anyhow::Result<()> {
     let load = LoadCommand::new("fetch", addrs).option("--instances", READ_INSTANCES).flag("--keep");
-    load.option("--duration-secs", 1).option("--warm-up-secs", 0).run()?;
+    load.option("--duration", 1).option("--warm-up", 0).run()?;
     thread::sleep(SETTLE_DELAY);
     Ok(())
 }
@@ -207,8 +207,8 @@ pub fn measure_paced_cpu(
     pids: Vec<u32>,
 ) -> anyhow::Result<f64> {
     let load = LoadCommand::new("paced", addrs).option("--instances", READ_INSTANCES).flag("--keep");
-    let load = load.option("--duration-secs", settings.secs).option("--connections", PACED_CONNECTIONS);
-    let load = load.option("--warm-up-secs", settings.paced_warm_up_secs);
+    let load = load.option("--duration", settings.secs).option("--connections", PACED_CONNECTIONS);
+    let load = load.option("--warm-up", settings.paced_warm_up_secs);
     let sampler = CpuSampler::start(pids);
     load.run()?;
     sampler.percent_over_last(Duration::from_secs(u64::from(settings.secs)))

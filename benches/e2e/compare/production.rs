@@ -157,11 +157,11 @@ impl Run<'_> {
             .flag("--allow-errors")
             .option("--ca-file", self.tls.ca_file.display())
             .option("--instances", clients)
-            .option("--renew-secs", interval_secs)
-            .option("--fetch-secs", interval_secs)
-            .option("--lease-secs", 3 * self.interval_secs)
-            .option("--warm-up-secs", 0)
-            .option("--duration-secs", secs)
+            .option("--renew-interval", interval_secs)
+            .option("--fetch-interval", interval_secs)
+            .option("--lease", 3 * self.interval_secs)
+            .option("--warm-up", 0)
+            .option("--duration", secs)
     }
 }
 

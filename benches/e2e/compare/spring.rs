@@ -177,9 +177,8 @@ impl<'a> Spring<'a> {
 
 fn warm_up(addrs: &[SocketAddr]) -> anyhow::Result<()> {
     for workload in ["renew", "register"] {
-        let load =
-            LoadCommand::new(workload, addrs).option("--duration-secs", JVM_WARM_UP_SECS * addrs.len());
-        let load = load.option("--warm-up-secs", 0).option("--instances", WRITE_INSTANCES);
+        let load = LoadCommand::new(workload, addrs).option("--duration", JVM_WARM_UP_SECS * addrs.len());
+        let load = load.option("--warm-up", 0).option("--instances", WRITE_INSTANCES);
         load.option("--connections", CONNECTIONS).flag("--allow-errors").run().context("warm-up failed")?;
     }
     Ok(())

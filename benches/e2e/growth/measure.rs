@@ -102,7 +102,7 @@ fn load(
     let load = LoadCommand::new(workload, addrs)
         .option("--instances", instances)
         .option("--connections", CONNECTIONS);
-    load.option("--duration-secs", secs).option("--warm-up-secs", 2).flag("--keep").run()
+    load.option("--duration", secs).option("--warm-up", 2).flag("--keep").run()
 }
 
 /// Kills and restarts all nodes, and returns the time until they are ready, in milliseconds.

@@ -24,8 +24,8 @@ pub fn steady_state(cluster: &mut Cluster, _: &Runtime) {
         .option("--instances", instances)
         .option("--rate", rate)
         .option("--connections", instances.div_ceil(INSTANCES_PER_CONNECTION))
-        .option("--warm-up-secs", RENEWAL_INTERVAL_SECS)
-        .option("--duration-secs", WINDOW.as_secs())
+        .option("--warm-up", RENEWAL_INTERVAL_SECS)
+        .option("--duration", WINDOW.as_secs())
         .flag("--keep");
     let result = load.run().expect("every request succeeds");
     let cpu_percent = sampler.percent_over_last(WINDOW).expect("CPU samples");

@@ -59,8 +59,8 @@ fn crashed_instances_expire_on_time_while_half_of_their_application_is_healthy()
 
 #[test]
 fn preserved_application_expires_after_max_hold() {
-    for (above_floor, crashed) in [(false, 11), (false, 20), (true, 4)] {
-        let mut sim = Simulation::new(SelfPreservationSettings { above_floor, ..settings() }, &[20, 200]);
+    for crashed in [11, 20] {
+        let mut sim = Simulation::new(settings(), &[20, 200]);
         sim.disconnect(0..crashed);
         sim.advance(DURATION_MS + INTERVAL_MS);
         assert_eq!(sim.active_scopes(), ["application APP-0"]);

@@ -453,8 +453,7 @@ mod tests {
                 next_step: String::new(),
             };
             let alert = AlertEvent { key: "key".into(), transition: AlertTransition::Resolved, notification };
-            let event = WebhookEvent::alert(0, &alert, WebhookEvents::Alerts.into(), dashboard_url)
-                .expect("an event");
+            let event = WebhookEvent::alert(0, &alert, dashboard_url);
             let data: Value = serde_json::from_str(&event.json).expect("JSON");
             assert_eq!(data["url"].as_str(), expected);
             assert_eq!(event.text.strip_prefix("Resolved: summary "), expected);

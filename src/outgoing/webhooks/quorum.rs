@@ -153,8 +153,7 @@ impl QuorumAnnouncer<'_> {
     async fn send(&self, at_ms: i64, event: &AlertEvent) -> Result<(), DeliveryFailure> {
         let webhook = self.webhook;
         let dashboard_url = webhook.dashboard_url.as_ref().and_then(|source| source());
-        let message = WebhookEvent::alert(at_ms, event, webhook.subscription, dashboard_url.as_deref())
-            .expect("every subscription can express the start and the resolution of a critical alert");
+        let message = WebhookEvent::alert(at_ms, event, dashboard_url.as_deref());
         webhook.send(slice::from_ref(&message)).await?;
         tracing::info!(webhook = webhook.name, summary = event.notification.summary, "sent quorum alert");
         Ok(())

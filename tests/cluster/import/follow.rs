@@ -27,7 +27,7 @@ impl ImportProcess {
         let log_file = File::create(&log).expect("create log file");
         let mut command = Command::new(&*SERVER);
         command.args(["import", "--from", from, "--to", &format!("http://{to}")]);
-        command.args(["--follow", "--interval-secs", "1"]).stdin(Stdio::null());
+        command.args(["--follow", "--interval", "1"]).stdin(Stdio::null());
         command.stdout(log_file.try_clone().expect("clone file handle")).stderr(log_file);
         let import = Self { child: command.spawn().expect("spawn import"), log, _dir: dir };
         import.wait_for_output("instances of");

@@ -90,8 +90,7 @@ fn documented_rotation_fails_no_heartbeat() {
         .expect("write");
     let site = Cluster::start_with(1, &["--config", config.to_str().expect("UTF-8")]);
     let source = Cluster::start(1);
-    let import =
-        spawn("import", format!("import --follow --interval-secs 1 --from http://{}", source.addrs()[0]));
+    let import = spawn("import", format!("import --follow --interval 1 --from http://{}", source.addrs()[0]));
     // The wrapped service is a node, which exits with its `run` process.
     let (port, peer) = (free_addr().port(), free_addr());
     let service = dir.path().join("service.sh");

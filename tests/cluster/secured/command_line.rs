@@ -14,7 +14,7 @@ const COMMANDS: [&str; 7] = [
     "drain DEMO demo-1 --force --settle 0s",
     "backup --force --out backup",
     "import --dry-run --from http://127.0.0.1:1",
-    "bench renew --instances 2 --connections 1 --warm-up-secs 0 --duration-secs 1",
+    "bench renew --instances 2 --connections 1 --warm-up 0 --duration 1",
 ];
 
 fn run(command: &str, url: &str, options: &[(&str, &str)], env_vars: &[(&str, &str)]) -> Output {

@@ -195,11 +195,11 @@ fn older_changes_load_without_gaps() {
 #[test]
 #[ignore = "needs Chromium: tests/system/dashboard/run.sh"]
 fn instances_held_by_self_preservation_are_shown_as_overdue() {
-    let cluster = Cluster::start_with(1, &["--self-preservation-above-floor", "true"]);
+    let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     for number in 1..=8 {
-        // Each instance sends only one heartbeat, so the two short leases become overdue.
-        let lease_secs = if number <= 2 { 3 } else { 600 };
+        // Each instance sends only one heartbeat, so the five short leases become overdue.
+        let lease_secs = if number <= 5 { 3 } else { 600 };
         let document = Document::new("QUIET", &format!("quiet-{number}")).lease_secs(lease_secs);
         assert_eq!(document.register().expect(addr).status, 204);
         assert_eq!(document.renew().expect(addr).status, 200);

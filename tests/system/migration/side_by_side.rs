@@ -101,7 +101,7 @@ impl SideBySide {
         let nodes = self.cluster.addrs();
         let urls: Vec<String> = nodes.iter().map(|addr| format!("http://{addr}")).collect();
         let mut command = Command::new(&*SERVER);
-        command.args(["import", "--follow", "--interval-secs", "1"]);
+        command.args(["import", "--follow", "--interval", "1"]);
         command.args(["--from", &service_url(self.eureka.addr), "--to", &urls.join(",")]);
         let import = ChildProcess::spawn(&mut command, self.cluster.scratch("import.log"));
         self.import = Some(import.expect("start the import"));

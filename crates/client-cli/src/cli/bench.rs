@@ -60,17 +60,17 @@ enum WorkloadCommand {
         #[command(flatten)]
         common: Common,
         /// Renewal interval of each client
-        #[arg(long, visible_alias = "renew-interval", value_name = "DURATION", default_value = "30s", value_parser = duration_in_range(1..=86_400))]
-        renew_secs: Duration,
+        #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration_in_range(1..=86_400))]
+        renew_interval: Duration,
         /// Fetch interval of each client
-        #[arg(long, visible_alias = "fetch-interval", value_name = "DURATION", default_value = "30s", value_parser = duration_in_range(1..=86_400))]
-        fetch_secs: Duration,
+        #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration_in_range(1..=86_400))]
+        fetch_interval: Duration,
         /// Give each client its own connection, on which it also registers and fetches the registry; ignores --connections
         #[arg(long)]
         connection_per_client: bool,
         /// Time after which a client with its own connection tries the next server
-        #[arg(long, visible_alias = "timeout", value_name = "DURATION", default_value = "2s", value_parser = duration_in_range(1..=30), requires = "connection_per_client")]
-        timeout_secs: Duration,
+        #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration_in_range(1..=30), requires = "connection_per_client")]
+        timeout: Duration,
     },
 }
 
@@ -95,12 +95,12 @@ struct Common {
     connections: u32,
 
     /// Measurement duration
-    #[arg(long, visible_alias = "duration", value_name = "DURATION", default_value = "10s", value_parser = duration_in_range(1..=86_400))]
-    duration_secs: Duration,
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration_in_range(1..=86_400))]
+    duration: Duration,
 
     /// Warm-up duration, excluded from the results
-    #[arg(long, visible_alias = "warm-up", value_name = "DURATION", default_value = "3s", value_parser = duration_in_range(0..=3_600))]
-    warm_up_secs: Duration,
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration_in_range(0..=3_600))]
+    warm_up: Duration,
 
     /// Number of instances to register before the measurement
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = integer_in_range::<u32>(1..=1_000_000))]
@@ -119,7 +119,7 @@ struct Common {
     document: DocumentKind,
 
     /// Lease duration; must be longer than the run
-    #[arg(long, visible_alias = "lease", value_name = "DURATION", default_value = "1h", value_parser = whole_seconds_in_range(1..=2_147_483))]
+    #[arg(long = "lease", value_name = "DURATION", default_value = "1h", value_parser = whole_seconds_in_range(1..=2_147_483))]
     lease_secs: u32,
 
     /// Requests per second across all connections [default: 0, unthrottled]
@@ -215,10 +215,11 @@ impl WorkloadCommand {
             }
             Self::Delta { common, no_gzip } => (Workload::Delta { gzip: !no_gzip }, common),
             Self::Visible(common) => (Workload::Visible, common),
-            Self::Paced { common, renew_secs, fetch_secs, connection_per_client, timeout_secs } => {
-                let (renew, fetch) = (renew_secs, fetch_secs);
+            Self::Paced { common, renew_interval, fetch_interval, connection_per_client, timeout } => {
+                let renew = renew_interval;
+                let fetch = fetch_interval;
                 if connection_per_client {
-                    let timing = ClientTiming { renew, fetch, timeout: timeout_secs };
+                    let timing = ClientTiming { renew, fetch, timeout };
                     return (Workload::Clients(timing), Common { connections: common.instances, ..common });
                 }
                 (Workload::Paced { renew, fetch }, common)
@@ -242,8 +243,8 @@ impl Common {
             urls: self.credentials.apply_to(urls)?.current().to_vec(),
             tls: tls.map(Arc::new),
             connections: self.connections as usize,
-            warm_up: self.warm_up_secs,
-            duration: self.duration_secs,
+            warm_up: self.warm_up,
+            duration: self.duration,
             instances: self.instances as usize,
             instances_per_app: self.instances_per_app as usize,
             app_prefix: self.app_prefix.clone(),

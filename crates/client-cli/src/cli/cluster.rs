@@ -97,12 +97,11 @@ enum ClusterCommand {
         /// Exit with 1 if the cluster is not healthy after this time, such as 90s or 5m
         #[arg(
             long,
-            visible_alias = "timeout",
             value_name = "DURATION",
             default_value = "60s",
             value_parser = duration_in_range(0..=1_000_000_000)
         )]
-        timeout_secs: Duration,
+        timeout: Duration,
         /// Also wait until this node has joined; can be repeated
         #[arg(long = "member", value_name = "ID", value_parser = node_id)]
         members: Vec<NodeId>,
@@ -143,8 +142,8 @@ async fn execute(
                 ClusterCommandOutcome::NoLeader
             });
         }
-        ClusterCommand::WaitHealthy { timeout_secs, members } => {
-            wait_healthy(client, output, &members, timeout_secs).await
+        ClusterCommand::WaitHealthy { timeout, members } => {
+            wait_healthy(client, output, &members, timeout).await
         }
         ClusterCommand::AddLearner { member: (node_id, peer_addr) } => {
             let body = json!(AddMemberRequest { node_id, peer_addr: peer_addr.to_string() });

@@ -107,13 +107,12 @@ pub struct ImportArgs {
     /// Interval between polls for changes
     #[arg(
         long,
-        visible_alias = "interval",
         value_name = "DURATION",
         default_value = "5s",
         requires = "follow",
         value_parser = duration_in_range(1..=300)
     )]
-    interval_secs: Duration,
+    interval: Duration,
 
     #[command(flatten)]
     output: OutputArgs,
@@ -190,7 +189,7 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
         signal = signals.next() => bail!("interrupted by {signal}; instances imported so far remain, and it is safe to run it again"),
     };
     if args.follow {
-        let syncer = ContinuousImport::new(sources, imported, writer, args.interval_secs);
+        let syncer = ContinuousImport::new(sources, imported, writer, args.interval);
         return follow(syncer, signals, args.output).await;
     }
     if args.dry_run { Ok(()) } else { finish(&imported, args.output) }

@@ -1,4 +1,4 @@
-//! Parsers for the `-secs` flags, which accept a unit, and read a bare number as seconds.
+//! Parsers for duration flags that accept a unit, and read a bare number as seconds.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -28,8 +28,6 @@ pub struct SelfPreservationSettings {
     pub enabled: bool,
     /// Self-preservation activates when more than this percentage of leases is expiring.
     pub threshold_percent: u32,
-    /// Whether the threshold alone decides for one application, even if half of its instances are healthy.
-    pub above_floor: bool,
     /// A lease counts as expiring this long before it expires. Capped at a third of the lease duration.
     pub window: Duration,
 }
@@ -61,8 +59,7 @@ impl SelfPreservationSettings {
     pub fn stays_active(self, scope: &PreservationScope, counts: ScopeCounts) -> bool {
         let exceeds_threshold =
             u64::from(counts.expiring) * 100 > u64::from(counts.leases) * u64::from(self.threshold_percent);
-        let needs_expiring_leases =
-            scope.application().is_none() || self.above_floor || counts.is_below_floor;
+        let needs_expiring_leases = scope.application().is_none() || counts.is_below_floor;
         self.enabled && exceeds_threshold && needs_expiring_leases
     }
 }

@@ -28,7 +28,6 @@ pub(crate) fn settings() -> SelfPreservationSettings {
     SelfPreservationSettings {
         enabled: true,
         threshold_percent: 15,
-        above_floor: false,
         window: Duration::from_millis(INTERVAL_MS),
     }
 }
