@@ -97,12 +97,6 @@ pub fn run_with(argv: impl IntoIterator<Item = OsString>, formats: StorageFormat
         suggestions::with_suggestion(error, &argv, &root_command).exit()
     });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    // Settings report their own warnings, because they have other sources too.
-    if !matches!(cli.subcommand, CliCommand::Serve(_) | CliCommand::Config(_)) {
-        suggestions::duration_warnings(&root_command, &matches)
-            .iter()
-            .for_each(|warning| print_to_stderr(warning));
-    }
     let _flush = FlushGuard;
     if cli.subcommand.maintains_leases()
         && let Err(error) = logging::start_queue()

@@ -1,9 +1,8 @@
 //! Suggests our equivalent when a user types another tool's command or option, such as `--endpoints`.
 
+use clap::Command;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
-use clap::{ArgMatches, Command};
-use rs_registry_support::input::month_warning;
 
 /// Names used by other tools, and the replacement or hint to suggest.
 type Suggestion = (&'static [&'static str], &'static str);
@@ -218,25 +217,6 @@ fn suggest_config_file(unknown: &str, command: &Command) -> Option<String> {
     Some(format!("to read a configuration file, use '--config {file}'"))
 }
 
-/// Warnings about durations on the command line that probably mean something else.
-pub(super) fn duration_warnings(command: &Command, matches: &ArgMatches) -> Vec<String> {
-    if let Some((name, matches)) = matches.subcommand()
-        && let Some(subcommand) = command.find_subcommand(name)
-    {
-        return duration_warnings(subcommand, matches);
-    }
-    let mut warnings = Vec::new();
-    for option in command.get_arguments() {
-        let placeholder = option.get_value_names().and_then(<[_]>::first);
-        if placeholder.is_some_and(|name| ["DURATION", "TIME", "SECS"].contains(&name.as_str())) {
-            let values = matches.get_raw(option.get_id().as_str()).into_iter().flatten();
-            let suspicious = values.filter_map(|value| month_warning(value.to_str()?));
-            warnings.extend(suspicious.map(|warning| format!("warning: {warning}")));
-        }
-    }
-    warnings
-}
-
 fn suggest_option(unknown: &str, command: &Command) -> Option<String> {
     let (_, replacement) = OPTION_SUGGESTIONS.iter().find(|(args, _)| args.contains(&unknown))?;
     let option = command.get_arguments().find(|option| {
@@ -286,20 +266,6 @@ mod tests {
         let misspelled = message("rs-registry drian");
         assert!(misspelled.contains("drain"), "{misspelled}");
         assert!(!message("rs-registry serve --endpoints a").contains("--urls"), "serve has no --urls option");
-    }
-
-    #[test]
-    fn uppercase_m_gets_a_warning_only_in_a_duration() {
-        for (line, count) in [
-            ("put-status A 6M down --for 6M --reason 6M", 1),
-            ("put-status A a-1 down --for 6m", 0),
-            ("alert silence A --for 6M --reason test", 1),
-            ("get changes --since 6M", 1),
-        ] {
-            let mut cli = command().no_binary_name(true);
-            let matches = cli.try_get_matches_from_mut(line.split(' ')).unwrap();
-            assert_eq!(duration_warnings(&cli, &matches).len(), count, "{line}");
-        }
     }
 
     #[test]

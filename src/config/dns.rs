@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
 use serde::Deserialize;
 use thiserror::Error;
 
@@ -87,29 +88,22 @@ impl FromStr for ZoneNetwork {
     }
 }
 
-/// An IP network: all addresses that share the first `prefix_len` bits of `address`.
+/// A network in CIDR notation, or a single address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct IpNetwork {
-    address: IpAddr,
-    prefix_len: u32,
-}
+pub struct IpNetwork(IpNet);
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("invalid network {0:?}: use CIDR notation (172.17.0.0/16, ::1/128) or a single address")]
 pub struct IpNetworkError(String);
 
 impl IpNetwork {
-    pub fn prefix_len(&self) -> u32 {
-        self.prefix_len
+    pub fn prefix_len(&self) -> u8 {
+        self.0.prefix_len()
     }
 
+    /// An IPv4-mapped address counts as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let common_prefix_len = match (self.address, address.to_canonical()) {
-            (IpAddr::V4(network), IpAddr::V4(other)) => (network.to_bits() ^ other.to_bits()).leading_zeros(),
-            (IpAddr::V6(network), IpAddr::V6(other)) => (network.to_bits() ^ other.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        common_prefix_len >= self.prefix_len
+        self.0.contains(&address.to_canonical())
     }
 }
 
@@ -117,15 +111,8 @@ impl FromStr for IpNetwork {
     type Err = IpNetworkError;
 
     fn from_str(text: &str) -> Result<Self, IpNetworkError> {
-        let malformed = || IpNetworkError(text.to_owned());
-        let (address, prefix_len) = match text.split_once('/') {
-            Some((address, prefix_len)) => (address, Some(prefix_len)),
-            None => (text, None),
-        };
-        let address: IpAddr = address.parse().map_err(|_| malformed())?;
-        let max_prefix_len = if address.is_ipv4() { 32 } else { 128 };
-        let prefix_len = prefix_len.map_or(Ok(max_prefix_len), str::parse).map_err(|_| malformed())?;
-        if prefix_len > max_prefix_len { Err(malformed()) } else { Ok(Self { address, prefix_len }) }
+        let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        network.map(Self).map_err(|_| IpNetworkError(text.to_owned()))
     }
 }
 
@@ -150,7 +137,7 @@ pub(crate) fn missing_prefix_warning(network: &str) -> Option<String> {
 
 impl fmt::Display for IpNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.prefix_len)
+        self.0.fmt(f)
     }
 }
 

@@ -1,13 +1,12 @@
 //! Opens the data directory, keeps its marker up to date, and quarantines diverged state.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
+use std::{fs, io};
 
 use anyhow::{Context, anyhow, bail};
 use rs_registry_core::cluster::StorageFormatRange;
@@ -27,7 +26,8 @@ use crate::raft::{
 use crate::state_machine::{StateMachine, StateObserver};
 use crate::storage::marker::{self, Marker, MarkerError};
 use crate::storage::{
-    self, FdExhaustion, RequiredLogError, SnapshotDir, StateStore, StateStoreError, StoredState, fix_hint,
+    self, FdExhaustion, RequiredLogError, SnapshotDir, StateStore, StateStoreError, StoredState, atomic_file,
+    fix_hint,
 };
 
 const THREAD_SPAWN_FAILED: &str = "cannot spawn a thread to open the log; raise this user's thread limit";
@@ -309,14 +309,8 @@ pub(crate) fn write_address_changes(
     let moved =
         changes.iter().map(|(id, addresses)| MovedMember { node_id: *id, addresses: addresses.clone() });
     let text = toml::to_string(&AddressesFile { moved: moved.collect() })?;
-    let (path, temp_path) = (dir.join(ADDRESSES_FILE), dir.join(format!("{ADDRESSES_FILE}.tmp")));
-    let result = File::create(&temp_path).and_then(|mut file| {
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temp_path, &path)?;
-        sync_dir(dir)
-    });
-    result.with_context(|| format!("cannot write {}", path.display()))
+    atomic_file::replace(dir, ADDRESSES_FILE, text.as_bytes())
+        .with_context(|| format!("cannot write {}", dir.join(ADDRESSES_FILE).display()))
 }
 
 /// Reads address changes that may not be in the log yet. A missing file means no changes.

@@ -8,19 +8,18 @@ mod provisioning;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 pub use provisioning::{Provisioning, provision};
 use rs_registry_core::cluster::{ClusterId, FormatError, StorageFormat, StorageFormatRange};
-use rs_registry_support::dir_lock::{
-    DirError, DirLock, LOCK_FILE_NAME, create_dir, is_empty_path, read_pid, sync_dir,
-};
+use rs_registry_support::dir_lock::{DirError, DirLock, LOCK_FILE_NAME, create_dir, is_empty_path, read_pid};
 use rs_registry_support::ownership::explain_denial;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use self::permissions::restrict_access;
+use super::atomic_file;
 
 /// The contents of the `MARKER` file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,14 +128,8 @@ impl Marker {
 
     fn write(&self, dir: &Path) -> Result<(), MarkerError> {
         let path = dir.join(MARKER_NAME);
-        let written = toml::to_string(self).map_err(io::Error::other).and_then(|text| {
-            let tmp = dir.join(MARKER_TMP_NAME);
-            let mut file = File::create(&tmp)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&tmp, &path)?;
-            sync_dir(dir)
-        });
+        let text = toml::to_string(self).map_err(io::Error::other);
+        let written = text.and_then(|text| atomic_file::replace(dir, MARKER_NAME, text.as_bytes()));
         written.map_err(|cause| MarkerError::Io {
             action: "cannot write",
             path,

@@ -259,7 +259,7 @@ fn encodings_and_line_endings_do_not_change_the_result() {
         for (encoding, bytes) in [
             ("UTF-8 with BOM", marked.clone().into_bytes()),
             ("UTF-16LE with BOM", marked.encode_utf16().flat_map(u16::to_le_bytes).collect()),
-            ("UTF-16BE", windows.encode_utf16().flat_map(u16::to_be_bytes).collect()),
+            ("UTF-16BE with BOM", marked.encode_utf16().flat_map(u16::to_be_bytes).collect()),
             ("ISO-8859-1", windows.chars().map(|c| u8::try_from(c).expect("Latin-1")).collect()),
             ("CR", text.replace('\n', "\r").into_bytes()),
         ] {
@@ -267,6 +267,18 @@ fn encodings_and_line_endings_do_not_change_the_result() {
         }
         assert_eq!(Translation::new(run_on("config.txt", text.as_bytes())).settings, expected.settings);
     }
+}
+
+#[test]
+fn legacy_encoding_is_an_error_only_in_a_value_that_is_used() {
+    let output = run_on("application.properties", b"# K\xf6ln\ninfo.city=K\xf6ln\nserver.port=8761\n");
+    assert!(
+        output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("UTF-8"),
+        "{output:?}"
+    );
+    let output = run_on("application.properties", b"server.servlet.context-path=/k\xf6ln\n");
+    let message = "context-path was not carried over: the value is not valid UTF-8; save the file as UTF-8";
+    assert!(String::from_utf8_lossy(&output.stderr).contains(message), "{output:?}");
 }
 
 #[test]

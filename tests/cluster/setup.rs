@@ -254,7 +254,7 @@ fn second_run_changes_only_the_certificates() {
     let workspace = Workspace::with_cluster();
     fs::write(
         workspace.path("a/node.toml"),
-        format!("# Ours\nhistory_retention_ms = '90M'\n{}", workspace.read("a/node.toml")),
+        format!("# Ours\nhistory_retention_ms = '90m'\n{}", workspace.read("a/node.toml")),
     )
     .unwrap();
     let before = workspace.files();
@@ -265,7 +265,7 @@ fn second_run_changes_only_the_certificates() {
     assert_eq!(Vec::from_iter(changed.into_keys()), ["./a/node.pem", "./b/node.pem", "./c/node.pem"]);
     assert_eq!(workspace.names("a"), "a lb.example localhost 127.0.0.1");
     let check = workspace.ok("$RS_REGISTRY config check --settings-only --config a/node.toml");
-    assert!(check.contains("90M is in minutes"), "{check}");
+    assert!(check.contains("5400000"), "{check}");
 }
 
 #[test]

@@ -1,10 +1,8 @@
 //! Fetches an issuer's discovery document and keys in the background, and caches them on disk. Requests only ever read
 //! the cached keys, so they work while the provider is down. Every well-formed key set replaces them, even an empty one.
 
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::keys::KeySet;
+use crate::storage::atomic_file;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// After a failure, and between the refreshes that tokens with unknown keys trigger.
@@ -245,10 +244,6 @@ impl Provider {
 
 /// Atomically writes a JSON file that only its owner can read.
 pub(in crate::auth) fn store(file: &Path, documents: &impl Serialize) -> std::io::Result<()> {
-    let staged = file.with_extension("tmp");
     file.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let mut output = File::options().write(true).create(true).truncate(true).mode(0o600).open(&staged)?;
-    output.write_all(&serde_json::to_vec(documents)?)?;
-    output.sync_data()?;
-    fs::rename(staged, file)
+    atomic_file::replace_with_mode(file, &serde_json::to_vec(documents)?, 0o600)
 }

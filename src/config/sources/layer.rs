@@ -8,9 +8,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use figment::value::{Dict, Map, Value};
 use figment::{Metadata, Profile, Provider};
-use rs_registry_support::input::{
-    MAX_FILE_BYTES, TomlFile, TomlLayout, closest_match, month_warning, read_file, unquoted,
-};
+use rs_registry_support::input::{MAX_FILE_BYTES, TomlFile, TomlLayout, closest_match, read_file, unquoted};
 
 use super::ConfigError;
 use super::near_miss::intended_security_variable;
@@ -37,11 +35,6 @@ impl ConfigLayer {
     ) -> Self {
         let values: Vec<(String, Value)> = values.into_iter().collect();
         let mut warnings = Vec::new();
-        for (key, value) in values.iter().filter(|(key, _)| key.ends_with("_ms")) {
-            if let Some(warning) = value.as_str().map(unquoted).and_then(month_warning) {
-                warnings.push(format!("{}: {warning}", describe_origin(key)));
-            }
-        }
         for (key, value) in values.iter().filter(|(key, _)| key.ends_with("_networks")) {
             let lists = value.as_array().unwrap_or(std::slice::from_ref(value));
             // An entry of dns_zone_networks is ZONE=NETWORK.

@@ -6,13 +6,15 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use bytesize::ByteSize;
 use clap::Arg;
 use clap::builder::BoolishValueParser;
 use figment::value::Value;
 use rs_registry_support::input::{self, PathParser, SecretParser, unquoted};
 use rs_registry_support::logging::log_filter;
+use rs_registry_support::runtime::millis;
 
-use crate::config::{EurekaPeers, GIB, InitialCluster, MIB, Webhooks};
+use crate::config::{EurekaPeers, InitialCluster, Webhooks};
 
 /// The syntax that a setting's value must follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,8 +22,8 @@ pub(crate) enum ValueSyntax {
     Bool,
     /// One of a fixed set of case-insensitive keywords.
     Keyword,
-    /// A number with an optional unit, given as `(suffix, multiplier to the setting's base unit)`.
-    Number(&'static [(&'static str, u64)]),
+    /// A whole number of this unit, or a quantity that names its own.
+    Number(Unit),
     Path,
     /// A listen address. Holds the conventional port, which error messages suggest.
     Socket(u16),
@@ -36,20 +38,15 @@ pub(crate) enum ValueSyntax {
     Other,
 }
 
-const SECOND_UNITS: [(&str, u64); 7] =
-    [("s", 1), ("sec", 1), ("secs", 1), ("m", 60), ("min", 60), ("h", 3600), ("d", 86_400)];
-const BYTE_UNITS: [(&str, u64); 10] = [
-    ("b", 1),
-    ("kib", 1024),
-    ("ki", 1024),
-    ("kb", 1000),
-    ("mib", MIB),
-    ("mi", MIB),
-    ("mb", 1_000_000),
-    ("gib", GIB),
-    ("gi", GIB),
-    ("gb", 1_000_000_000),
-];
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unit {
+    Milliseconds,
+    Seconds,
+    Bytes,
+    Percent,
+    Count,
+}
+
 /// Matches clap's `BoolishValueParser`.
 const TRUE_VALUES: [&str; 6] = ["true", "yes", "on", "1", "y", "t"];
 const FALSE_VALUES: [&str; 6] = ["false", "no", "off", "0", "n", "f"];
@@ -77,11 +74,11 @@ impl ValueSyntax {
             Self::Members
         } else if [TypeId::of::<u64>(), TypeId::of::<u32>(), TypeId::of::<usize>()].into_iter().any(is) {
             Self::Number(match name.rsplit('_').next() {
-                Some("ms") => &input::DURATION_UNITS,
-                Some("ttl") => &SECOND_UNITS,
-                Some("bytes") => &BYTE_UNITS,
-                Some("percent") => &[("%", 1)],
-                _ => &[],
+                Some("ms") => Unit::Milliseconds,
+                Some("ttl") => Unit::Seconds,
+                Some("bytes") => Unit::Bytes,
+                Some("percent") => Unit::Percent,
+                _ => Unit::Count,
             })
         } else if !setting.get_possible_values().is_empty() {
             Self::Keyword
@@ -99,7 +96,7 @@ impl ValueSyntax {
         match self {
             Self::Bool => parse_bool(text).map(Cow::Borrowed),
             Self::Keyword => Ok(text.to_ascii_lowercase().into()),
-            Self::Number(units) => number(text, units).map(|number| number.to_string().into()),
+            Self::Number(unit) => unit.parse(text).map(|number| number.to_string().into()),
             Self::Path => {
                 let path = input::expand_path(Path::new(raw)).map_err(|error| error.to_string())?;
                 let text = path.into_os_string().into_string();
@@ -148,19 +145,29 @@ fn parse_bool(text: &str) -> Result<&'static str, String> {
     }
 }
 
-fn number(text: &str, units: &[(&str, u64)]) -> Result<u64, String> {
-    let as_duration = || {
-        let ms = input::parse_duration(text).ok()?.as_millis();
-        input::parse_quantity(&format!("{}.{:03}s", ms / 1000, ms % 1000), units, None)
-    };
-    input::parse_quantity(text, units, Some(1)).or_else(as_duration).ok_or_else(|| match units.first() {
-        Some(("ms", _)) => format!("invalid duration {text:?}: use 2000, 2000ms or 2s (also m, h, d)"),
-        Some(("s", _)) => format!("invalid duration {text:?}: use whole seconds, 5 or 5s (also m, h, d)"),
-        Some(("b", _)) => {
-            format!("invalid size {text:?}: use 1048576 or 1MiB (also KiB, GiB, kB, MB, GB)")
+impl Unit {
+    fn parse(self, text: &str) -> Result<u64, String> {
+        let number = text.replace('_', "").parse().ok().or_else(|| self.convert(text));
+        number.ok_or_else(|| match self {
+            Self::Milliseconds => format!("invalid duration {text:?}: use 2000, 2000ms or 2s (also m, h, d)"),
+            Self::Seconds => format!("invalid duration {text:?}: use whole seconds, 5 or 5s (also m, h, d)"),
+            Self::Bytes => format!("invalid size {text:?}: use 1048576 or 1MiB (also KiB, GiB, kB, MB, GB)"),
+            Self::Percent | Self::Count => format!("{text:?} is not a non-negative integer"),
+        })
+    }
+
+    fn convert(self, quantity: &str) -> Option<u64> {
+        match self {
+            Self::Milliseconds => input::parse_duration(quantity).ok().map(millis),
+            Self::Seconds => {
+                let duration = input::parse_duration(quantity).ok()?;
+                (duration.subsec_nanos() == 0).then_some(duration.as_secs())
+            }
+            Self::Bytes => quantity.parse::<ByteSize>().ok().map(|size| size.as_u64()),
+            Self::Percent => quantity.strip_suffix('%')?.trim_end().parse().ok(),
+            Self::Count => None,
         }
-        _ => format!("{text:?} is not a non-negative integer"),
-    })
+    }
 }
 
 /// Parses a listen address. `port` is only used as a suggestion in error messages.
@@ -199,6 +206,9 @@ mod tests {
             ("max_body_bytes", "1MiB", "1048576"),
             ("snapshot_log_bytes", "0.5 GiB", "536870912"),
             ("snapshot_log_bytes", "64mb", "64000000"),
+            ("snapshot_log_bytes", "64MB", "64000000"),
+            ("snapshot_log_bytes", "64Mi", "67108864"),
+            ("max_body_bytes", "64KiB", "65536"),
             ("self_preservation_threshold_percent", "15%", "15"),
             ("max_connections", "10_000\r", "10000"),
             ("log_format", "JSON", "json"),
@@ -221,7 +231,9 @@ mod tests {
             ("write_timeout_ms", "soon", "2000ms or 2s"),
             ("write_timeout_ms", "0.5ms", "2000ms or 2s"),
             ("write_timeout_ms", "5 parsecs", "2000ms or 2s"),
-            ("max_body_bytes", "1M", "1MiB"),
+            ("max_body_bytes", "large", "1MiB"),
+            ("history_retention_ms", "6M", "2000ms or 2s"),
+            ("dns_ttl", "1500ms", "whole seconds"),
             ("max_connections", "-1", "not a non-negative integer"),
             ("max_connections", "99999999999999999999", "not a non-negative integer"),
             ("insecure", "maybe", "use true or false"),

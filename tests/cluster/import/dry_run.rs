@@ -133,8 +133,7 @@ fn every_format_and_encoding_gives_the_same_report() {
         for bytes in [
             marked.clone().into_bytes(),
             marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            dump.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-            dump.chars().map(|c| u8::try_from(c).expect("Latin-1")).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
             gzip.finish().expect("compression"),
             dump.into_bytes(),
         ] {

@@ -32,7 +32,7 @@ fn with_xml_declaration(encoding: &str, document: &Document) -> String {
 }
 
 #[test]
-fn document_encoding_is_detected() {
+fn declared_encodings_are_decoded() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let with_bom = |text: String| format!("\u{feff}{text}");
@@ -50,7 +50,9 @@ fn document_encoding_is_detected() {
             with_xml_declaration("utf-16", document).into_bytes()
         }),
         encoded_registration("Łódź, from PowerShell", JSON, |document| utf_16(&with_bom(document.json()))),
-        encoded_registration("Łódź, unmarked", JSON, |document| utf_16(&document.json())),
+        encoded_registration("Łódź, labeled", "application/json; charset=utf-16", |document| {
+            utf_16(&document.json())
+        }),
         encoded_registration("Köln, from a script", "application/json;charset=latin1", |document| {
             latin_1(&document.json())
         }),

@@ -118,7 +118,7 @@ pub(crate) struct SyntaxError {
 
 /// Stands in for a placeholder that is unresolvable or names a secret. Secrets are never expanded, so they cannot
 /// leak through another key, and a URL stays usable when only its password is unknown.
-pub(crate) const OPAQUE: char = '\u{fffd}';
+pub(crate) const OPAQUE: char = '\u{fffc}';
 
 /// Maximum placeholder nesting depth. Also bounds circular references.
 const MAX_DEPTH: usize = 32;

@@ -1,6 +1,5 @@
 //! Determines the active profiles and layers the matching documents and profile-specific files.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fs;
 use std::fs::File;
@@ -8,7 +7,7 @@ use std::io::{self, Read};
 use std::iter::Peekable;
 use std::path::{Path, PathBuf};
 
-use rs_registry_support::input::{self, TextEncodingError};
+use rs_registry_support::input;
 
 use super::environment::{Document, Environment, SyntaxError};
 use super::{display_key, properties, yaml};
@@ -238,7 +237,7 @@ pub(crate) enum FileError {
     Io(#[from] io::Error),
     #[error("the file exceeds the limit of {} MiB; pass application.yml or application.properties", MAX_FILE_BYTES >> 20)]
     TooLarge,
-    #[error("not a UTF-8, UTF-16 or ISO-8859-1 text file; extract application.yml from a JAR first")]
+    #[error("not a text file; save it as UTF-8, or extract application.yml from a JAR first")]
     Binary,
     #[error(transparent)]
     Syntax(#[from] SyntaxError),
@@ -249,7 +248,10 @@ pub(crate) fn read_documents(path: &Path) -> Result<Vec<Document>, FileError> {
     if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
         return Err(FileError::TooLarge);
     }
-    let text = decode(&bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+    let text = input::decode_lossy(&bytes).replace("\r\n", "\n").replace('\r', "\n");
+    if text.contains('\0') {
+        return Err(FileError::Binary);
+    }
     let is_properties = match path.extension().map(|extension| extension.to_ascii_lowercase()) {
         Some(extension) if extension == "properties" => true,
         Some(extension) if extension == "yml" || extension == "yaml" => false,
@@ -258,18 +260,6 @@ pub(crate) fn read_documents(path: &Path) -> Result<Vec<Document>, FileError> {
     let mut documents = if is_properties { properties::parse(&text) } else { yaml::parse(&text) }?;
     documents.retain(|document| !document.properties.is_empty());
     Ok(documents)
-}
-
-fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, FileError> {
-    let text = match input::decode(bytes) {
-        Ok(text) => text,
-        // ISO-8859-1 is Java's .properties encoding. It also tolerates comments in other legacy encodings.
-        Err(TextEncodingError::Utf8 { .. }) => {
-            bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).iter().copied().map(char::from).collect()
-        }
-        Err(TextEncodingError::Utf16) => return Err(FileError::Binary),
-    };
-    if text.contains('\0') { Err(FileError::Binary) } else { Ok(text) }
 }
 
 /// Detects the format of pipes and unknown extensions by whether the first entry is `key=value`.

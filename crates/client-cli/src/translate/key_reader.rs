@@ -60,7 +60,7 @@ impl<'a> KeyReader<'a> {
             self.outcomes.insert(canonical_key(alias), Some("the value is empty".to_owned()));
             return None;
         }
-        let parsed = parse(&expansion.text).map_err(|expected| {
+        let parsed = parse_decoded(&expansion.text, parse).map_err(|expected| {
             if !expansion.unresolved.is_empty() {
                 let names = Vec::from_iter(expansion.unresolved).join(", ");
                 format!("cannot resolve {names}; set it as an environment variable and rerun")
@@ -82,7 +82,7 @@ impl<'a> KeyReader<'a> {
         key: &str,
         parse: impl FnOnce(&str) -> Result<T, &'static str>,
     ) -> Option<T> {
-        parse(&self.environment.get(key)?.text).ok()
+        parse_decoded(&self.environment.get(key)?.text, parse).ok()
     }
 
     /// The printable names of the enabled keys in the files whose canonical form satisfies `is_match`.
@@ -124,6 +124,17 @@ impl<'a> KeyReader<'a> {
         let enabled = NEEDS_ATTENTION.into_iter().filter(|key| self.is_enabled(key));
         enabled.filter_map(|key| Some(format!("{key}: {}", for_key(&canonical_key(key))?)))
     }
+}
+
+/// Comments may have any encoding, so a file's invalid bytes are rejected only here.
+fn parse_decoded<T>(
+    text: &str,
+    parse: impl FnOnce(&str) -> Result<T, &'static str>,
+) -> Result<T, &'static str> {
+    if text.contains(char::REPLACEMENT_CHARACTER) {
+        return Err("the value is not valid UTF-8; save the file as UTF-8");
+    }
+    parse(text)
 }
 
 /// `logging.*` for `logging.level.root`, and `spring.jpa.*` for `spring.jpa.show-sql`.

@@ -434,7 +434,7 @@ mod tests {
 
     #[test]
     fn unescaped_password_is_fully_stripped() {
-        for password in ["1234,5678", "p@ss", "12/34", "p#s?s", "a b", "a:b", "\u{fffd}"] {
+        for password in ["1234,5678", "p@ss", "12/34", "p#s?s", "a b", "a:b", "\u{fffc}"] {
             let urls =
                 parse_list(&format!("http://u:{password}@a:1/eureka/ ,\nhttps://u:{password}@[::1]/eureka,"))
                     .unwrap();
@@ -452,7 +452,7 @@ mod tests {
             "a:8761/eureka",
             "http://a/eureka,b/eureka",
             "http://a;http://u:p@b",
-            "http://\u{fffd}:1",
+            "http://\u{fffc}:1",
             "http://a?password=x",
         ] {
             assert!(parse_list(list).is_err(), "{list}");

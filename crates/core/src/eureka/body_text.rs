@@ -1,9 +1,10 @@
-//! Character encoding detection and decoding for request bodies. Windows clients send UTF-16 and legacy code
-//! pages, and an XML declaration can specify any encoding.
+//! Decodes request bodies in the encoding that they declare. Windows clients send UTF-16 and legacy code pages.
 
 use std::borrow::Cow;
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
+use quick_xml::Reader;
+use quick_xml::events::Event;
 
 use super::decode::DecodeError;
 use super::format::RequestFormat;
@@ -20,15 +21,16 @@ pub(super) fn decode<'b>(
     limit: usize,
 ) -> Result<Cow<'b, str>, DecodeError> {
     check_length(body, limit)?;
-    let (encoding, body) = match Encoding::for_bom(body) {
-        Some((encoding, bom_len)) => (encoding, &body[bom_len..]),
-        None => (detect_encoding(format, charset, body), body),
+    let encoding = match charset {
+        Some(label) => Encoding::for_label_no_replacement(label.as_bytes()),
+        None if format == RequestFormat::Xml => declared_encoding(body),
+        None => None,
     };
-    if encoding == UTF_8 {
-        return from_utf8(body).map(Cow::Borrowed);
+    match encoding.unwrap_or(UTF_8).decode(body) {
+        (text, _, false) => Ok(text),
+        (_, encoding, true) if encoding == UTF_8 => from_utf8(body).map(Cow::Borrowed),
+        (_, encoding, true) => Err(DecodeError::InvalidEncoding(encoding.name())),
     }
-    let text = encoding.decode_without_bom_handling_and_without_replacement(body);
-    text.ok_or(DecodeError::InvalidEncoding(encoding.name()))
 }
 
 /// Decodes a body that must be UTF-8, stripping any BOM.
@@ -52,29 +54,12 @@ fn from_utf8(body: &[u8]) -> Result<&str, DecodeError> {
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
-fn detect_encoding(format: RequestFormat, charset: Option<&str>, body: &[u8]) -> &'static Encoding {
-    // JSON and XML start with an ASCII character, so a NUL in the first two bytes implies UTF-16.
-    match body {
-        [0, second, ..] if *second != 0 => return UTF_16BE,
-        [first, 0, ..] if *first != 0 => return UTF_16LE,
-        _ => {}
-    }
-    let declared_encoding = || if format == RequestFormat::Xml { declared_encoding(body) } else { None };
-    let labeled = charset
-        .or_else(declared_encoding)
-        .and_then(|name| Encoding::for_label_no_replacement(name.as_bytes()));
+fn declared_encoding(body: &[u8]) -> Option<&'static Encoding> {
+    let head = String::from_utf8_lossy(&body[..body.len().min(MAX_DECLARATION_BYTES)]);
+    let Ok(Event::Decl(declaration)) = Reader::from_str(&head).read_event() else { return None };
+    let label = declaration.encoding()?.ok()?;
     // .NET declares UTF-16 when it serializes XML to a string, regardless of the encoding on the wire.
-    labeled.filter(|encoding| *encoding != UTF_16LE && *encoding != UTF_16BE).unwrap_or(UTF_8)
-}
-
-/// Extracts the encoding label from the XML declaration.
-fn declared_encoding(body: &[u8]) -> Option<&str> {
-    let declaration = body.strip_prefix(b"<?xml")?;
-    let end = declaration.iter().take(MAX_DECLARATION_BYTES).position(|byte| *byte == b'>')?;
-    let (_, value) = std::str::from_utf8(&declaration[..end]).ok()?.split_once("encoding")?;
-    let value = value.trim_start().strip_prefix('=')?.trim_start();
-    let quote = value.chars().next().filter(|quote| matches!(quote, '"' | '\''))?;
-    value[1..].split(quote).next()
+    Encoding::for_label_no_replacement(label.as_bytes()).map(Encoding::output_encoding)
 }
 
 #[cfg(test)]
@@ -104,17 +89,18 @@ mod tests {
     }
 
     #[test]
-    fn detects_utf16_with_or_without_bom() {
+    fn decodes_utf16_that_has_a_bom_or_a_charset() {
         for sample in ["{\"a\":\"Köln 𝄞\"}", "<a>Köln</a>"] {
             for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
                 for charset in [None, Some("utf-16"), Some("UTF-8")] {
-                    assert_eq!(text(JSON, charset, &utf16(sample, bytes)).as_deref(), Ok(sample));
                     let with_bom = utf16(&format!("\u{feff}{sample}"), bytes);
                     assert_eq!(text(XML, charset, &with_bom).as_deref(), Ok(sample));
                 }
             }
+            assert_eq!(text(JSON, Some("utf-16"), &utf16(sample, u16::to_le_bytes)).as_deref(), Ok(sample));
+            assert_eq!(text(JSON, Some("UTF-16BE"), &utf16(sample, u16::to_be_bytes)).as_deref(), Ok(sample));
         }
-        assert_eq!(text(JSON, None, b"{\0\0\xd8"), Err(DecodeError::InvalidEncoding("UTF-16LE")));
+        assert_eq!(text(JSON, Some("utf-16"), b"{\0\0\xd8"), Err(DecodeError::InvalidEncoding("UTF-16LE")));
     }
 
     #[test]

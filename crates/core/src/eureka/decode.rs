@@ -59,6 +59,8 @@ pub enum DecodeError {
          charset=windows-1252"
     )]
     NotUtf8 { line: usize },
+    #[error("line {line} is not valid UTF-8; save the file as UTF-8")]
+    FileNotUtf8 { line: usize },
     #[error("body is not valid {0}, its declared encoding; send UTF-8")]
     InvalidEncoding(&'static str),
     #[error("the body is not well-formed JSON: {0}")]

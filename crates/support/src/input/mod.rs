@@ -4,9 +4,9 @@
 
 mod address;
 mod arguments;
+mod duration;
 mod file;
 mod names;
-mod quantity;
 mod text;
 mod time;
 mod toml_file;
@@ -19,11 +19,11 @@ pub use arguments::{
     CommaList, ListError, PathError, PathParser, SecretParser, expand_path, integer_in_range, is_pem,
 };
 use bytes::Bytes;
+pub use duration::{DurationError, parse_duration};
 pub use file::{MAX_FILE_BYTES, MAX_SECRET_FILE_BYTES, read_file};
 use flate2::read::MultiGzDecoder;
 pub use names::{NamePattern, closest_match, matches_wildcard, typo_count};
-pub use quantity::{DURATION_UNITS, DurationError, month_warning, parse_duration, parse_quantity};
-pub use text::{TextEncodingError, decode, escape_unprintable, printable, unquoted};
+pub use text::{TextEncodingError, decode, decode_lossy, escape_unprintable, printable, unquoted};
 pub use time::{PointInTime, TimeError, format_time};
 pub use toml_file::{TomlError, TomlFile, TomlLayout, without_input, word};
 pub use watched_file::{FileReadError, FileWatcher, ReloadCheck, Reloading, Watched, reload_failures};

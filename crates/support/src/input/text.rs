@@ -1,45 +1,33 @@
-//! Decodes text files saved by editors, PowerShell and spreadsheets: UTF-8 or UTF-16, with or without a byte
-//! order mark (BOM).
+//! Decodes text files as editors and PowerShell save them: UTF-8, or UTF-16 with a byte order mark (BOM).
 //!
 //! Also makes untrusted text safe to print: control characters can drive a terminal, and bidirectional formatting
 //! characters can make one name look like another.
 
 use std::borrow::Cow;
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
+use encoding_rs::UTF_8;
 
-/// The input is not valid text. Messages do not echo it, because it may contain a password.
+/// The input is not valid text. The message does not echo it, because it may contain a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum TextEncodingError {
-    #[error("line {line} is not valid UTF-8; save the file as UTF-8")]
-    Utf8 { line: usize },
-    #[error("the file looks like UTF-16 but is malformed; save the file as UTF-8")]
-    Utf16,
+#[error("line {line} is not valid UTF-8; save the file as UTF-8")]
+pub struct TextEncodingError {
+    pub line: usize,
 }
 
-/// Decodes UTF-8 or UTF-16 text and strips any BOM.
+/// Decodes text and strips any BOM. Rejects NUL, which would let UTF-16 without a BOM pass as UTF-8.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextEncodingError> {
-    let unit: fn([u8; 2]) -> u16 = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        // UTF-16 without a BOM: ASCII characters alternate with NUL bytes, which UTF-8 text never contains.
-        [1..=255, 0, 1..=255, 0, ..] => u16::from_le_bytes,
-        [0, 1..=255, 0, 1..=255, ..] => u16::from_be_bytes,
-        _ => return utf8(bytes).map(Cow::Borrowed),
-    };
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect();
-    let text = text.ok().filter(|_| rest.is_empty()).ok_or(TextEncodingError::Utf16)?;
-    Ok(Cow::Owned(text.strip_prefix(BYTE_ORDER_MARK).map(str::to_owned).unwrap_or(text)))
+    let (text, _, had_errors) = UTF_8.decode(bytes);
+    let is_invalid =
+        |character| character == '\0' || (had_errors && character == char::REPLACEMENT_CHARACTER);
+    match text.lines().position(|line| line.contains(is_invalid)) {
+        Some(index) => Err(TextEncodingError { line: index + 1 }),
+        None => Ok(text),
+    }
 }
 
-fn utf8(bytes: &[u8]) -> Result<&str, TextEncodingError> {
-    let text = std::str::from_utf8(bytes).map_err(|error| {
-        let valid = &bytes[..error.valid_up_to()];
-        let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
-        TextEncodingError::Utf8 { line }
-    })?;
-    Ok(text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text))
+/// Like [`decode`], for a file whose comments may have any encoding. Invalid bytes become U+FFFD.
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
 }
 
 /// Strips surrounding whitespace and quotes. Env files written on Windows leave a carriage return on each
@@ -89,14 +77,12 @@ mod tests {
     #[test]
     fn decodes_each_supported_encoding() {
         let text = "name = \"Zoë\"\r\n";
-        let with_bom = format!("{BYTE_ORDER_MARK}{text}");
+        let with_bom = format!("\u{feff}{text}");
         for saved in [
             text.as_bytes().to_vec(),
             with_bom.as_bytes().to_vec(),
             utf16(&with_bom, u16::to_le_bytes),
             utf16(&with_bom, u16::to_be_bytes),
-            utf16(text, u16::to_le_bytes),
-            utf16(text, u16::to_be_bytes),
         ] {
             assert_eq!(decode(&saved).as_deref(), Ok(text), "{saved:?}");
         }
@@ -106,10 +92,14 @@ mod tests {
     #[test]
     fn error_reports_line_without_content() {
         let error = decode(b"a = 1\nb = \"Zo\xeb\"\n").unwrap_err();
-        assert_eq!(error, TextEncodingError::Utf8 { line: 2 });
+        assert_eq!(error, TextEncodingError { line: 2 });
         assert!(!error.to_string().contains("Zo"), "{error}");
         let truncated = &utf16("\u{feff}ab", u16::to_le_bytes)[..5];
-        assert_eq!(decode(truncated), Err(TextEncodingError::Utf16));
+        let gbk = b"\xb6\xa9\xb5\xa5";
+        for bytes in [truncated, gbk, &utf16("ab", u16::to_le_bytes), &utf16("ab", u16::to_be_bytes)] {
+            assert_eq!(decode(bytes), Err(TextEncodingError { line: 1 }), "{bytes:?}");
+        }
+        assert_eq!(decode("\u{fffd}".as_bytes()).as_deref(), Ok("\u{fffd}"));
     }
 
     #[test]

@@ -129,9 +129,12 @@ pub fn without_input(message: &str) -> Cow<'_, str> {
 /// Suggests quoting the value if that alone would fix the line. The value is not echoed, because it may be a
 /// password.
 fn missing_quotes_hint(line: &str, layout: TomlLayout) -> Option<String> {
-    let (key, value) = line.split_once('=')?;
-    let (key, value) = (key.trim(), value.split(" #").next().unwrap_or_default().trim());
-    if value.is_empty() || value.contains(['"', '\'']) || !lookalike_hint(value).is_empty() {
+    // Trimming would also remove a no-break space, which is then the real mistake.
+    let code = line.split(" #").next().filter(|code| lookalike_hint(code).is_empty())?;
+    let (key, value) = code.split_once('=')?;
+    let key = key.trim();
+    let value = value.trim();
+    if value.is_empty() || value.contains(['"', '\'']) {
         return None;
     }
     let is_toml = |text: &str| DeTable::parse(text).is_ok();
@@ -165,9 +168,7 @@ fn lookalike_hint(line: &str) -> String {
 
 /// Describes an encoding error. Names the line's key but not its value, which may be a password.
 fn encoding_error(contents: &[u8], cause: TextEncodingError, layout: TomlLayout) -> TomlError {
-    let TextEncodingError::Utf8 { line } = cause else {
-        return TomlError { line: 1, problem: cause.to_string() };
-    };
+    let line = cause.line;
     let raw = contents.split(|byte| *byte == b'\n').nth(line - 1).unwrap_or_default();
     let key = raw.split(|byte| *byte == b'=').next().unwrap_or_default().trim_ascii();
     let key = str::from_utf8(key).ok().filter(|key| layout.is_known(key));
@@ -250,8 +251,13 @@ mod tests {
 
     #[test]
     fn reports_typographic_quotes_and_spaces() {
-        for (text, character) in [("\nlevel = “low”\n", "U+201C"), ("\nlevel\u{a0}= \"low\"\n", "U+00A0")]
-        {
+        for (text, character) in [
+            ("\nlevel = “low”\n", "U+201C"),
+            ("\nlevel\u{a0}= \"low\"\n", "U+00A0"),
+            ("\n\u{a0}size = 1\n", "U+00A0"),
+            ("\nsize =\u{a0}1\n", "U+00A0"),
+            ("\nsize = 1\u{a0}\n", "U+00A0"),
+        ] {
             let error = error(text.as_bytes());
             assert!(error.starts_with("line 2: invalid TOML") && error.contains(character), "{error}");
         }

@@ -121,9 +121,8 @@ pub(crate) fn certificates(file: &Path, contents: &[u8]) -> Result<Vec<Certifica
 /// Normalizes PEM text for the parser. Strips whitespace and the BOMs that concatenating files leaves behind,
 /// and splits END and BEGIN markers that share a line.
 fn lines(contents: &[u8]) -> Vec<u8> {
-    // Fall back to the raw bytes: comments between certificates can be in any encoding.
-    let text = input::decode(contents);
-    let contents = text.as_ref().map_or(contents, |text| text.as_bytes());
+    let text = input::decode_lossy(contents);
+    let contents = text.as_bytes();
     let mut lines = Vec::with_capacity(contents.len() + 1);
     for mut line in contents.split(|byte| matches!(byte, b'\n' | b'\r')) {
         while let Some(rest) = line.strip_prefix("\u{feff}".as_bytes()) {

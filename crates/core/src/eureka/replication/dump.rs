@@ -1,6 +1,4 @@
-//! Decodes a saved response to `GET apps`. A file has no `Content-Type`, so its format and encoding are detected.
-
-use encoding_rs::WINDOWS_1252;
+//! Decodes a saved response to `GET apps`. A file has no `Content-Type`, so its first character gives the format.
 
 use super::applications::{
     InvalidInstance, ListedInstance, MAX_APPLICATIONS_BYTES, MAX_LISTED_INSTANCES, decode_applications,
@@ -17,8 +15,9 @@ type Entry = Result<ListedInstance, InvalidInstance>;
 /// Fails if the dump is not a registry, is truncated, or exceeds a limit, possibly after calling `each`.
 pub fn decode_dump(dump: &[u8], each: impl FnMut(Entry)) -> Result<(), DecodeError> {
     let text = match body_text::decode(RequestFormat::Xml, None, dump, MAX_APPLICATIONS_BYTES) {
-        // Windows PowerShell's Set-Content and older editors write the system code page without declaring it.
-        Err(DecodeError::NotUtf8 { .. }) => WINDOWS_1252.decode_without_bom_handling(dump).0,
+        Err(DecodeError::NotUtf8 { line }) => return Err(DecodeError::FileNotUtf8 { line }),
+        // UTF-16 without a byte order mark.
+        Ok(text) if text.contains('\0') => return Err(DecodeError::FileNotUtf8 { line: 1 }),
         text => text?,
     };
     match text.trim_start().chars().next() {
@@ -132,6 +131,19 @@ mod tests {
         ] {
             assert!(ids(dump.as_bytes()).is_err(), "{dump}");
         }
+    }
+
+    #[test]
+    fn undeclared_encoding_is_rejected() {
+        let xml = |id: &[u8]| {
+            let start = b"<applications><application>\n<instance><instanceId>";
+            [start, id, b"</instanceId></instance></application></applications>"].concat()
+        };
+        let gbk = xml(b"\xb6\xa9\xb5\xa5");
+        assert_eq!(ids(&gbk), Err(DecodeError::FileNotUtf8 { line: 2 }));
+        assert_eq!(ids(&[b"<?xml version='1.0' encoding='GBK'?>", &gbk[..]].concat()).unwrap(), ["订单"]);
+        let utf16: Vec<u8> = xml(b"a").into_iter().flat_map(|byte| [byte, 0]).collect();
+        assert_eq!(ids(&utf16), Err(DecodeError::FileNotUtf8 { line: 1 }));
     }
 
     #[test]
