@@ -5,8 +5,6 @@ FROM rust:1.95.0-slim-bookworm AS build
 ENV RUSTUP_TOOLCHAIN=1.95.0
 WORKDIR /src
 COPY . .
-# --build-arg PGO=1 adds profile-guided optimization, which compiles twice.
-ARG PGO=0
 RUN INSTALL_TOOLS=1 deploy/build.sh \
     && INSTALL_TOOLS=1 packaging/release/layer.sh target/*-unknown-linux-musl/dist/rs-registry layer.tar \
     && mkdir /image \

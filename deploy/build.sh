@@ -1,31 +1,25 @@
 #!/usr/bin/env bash
 # build.sh [amd64|arm64 ...]: builds rs-registry for these processors, or else for this machine's, each as one static
 # binary that needs nothing of the Linux it runs on, and says where it is.
-# PGO=1 builds the one for this machine twice, as for a release: the first binary records a profile under load
-# (train.sh, whose ports must be free), and the second is optimized with it. It also enforces the release's size limit.
 # Needs rustup. If another tool is missing, prints the commands that install it; with INSTALL_TOOLS=1, runs them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . packaging/release/tools.sh
 
-limit_bytes=$((26 * 1000 * 1000))
 # Absolute: compilers of dependencies run elsewhere.
 target_dir=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-profile=$target_dir/counting/train.profdata
 
 [ $# -gt 0 ] || set -- "$own"
 need_build_tools "$@"
 require_tools
 
-# build ARCHITECTURE DIRECTORY [FLAG ...]: the binary is in DIRECTORY/TARGET/dist.
+# build ARCHITECTURE
 build() {
-    local target flags=(-C strip=symbols "${@:3}") variables=()
+    local target flags=(-C strip=symbols) variables=()
     target=$(machine "$1")-unknown-linux-musl
     if [ "$1" = amd64 ]; then
         # Where it may be anywhere in memory, a binary has half a megabyte of relocations, or packed next to nothing.
         flags+=(-C "link-arg=-Wl,-z,pack-relative-relocs")
-        # At the default level, this binary exceeds the size limit, with or without a profile.
-        [ "${PGO:-}" != 1 ] || variables=(CARGO_PROFILE_DIST_OPT_LEVEL=s)
     else
         # Linux on ARM64 has pages of 4, 16 or 64 KiB, and jemalloc runs with those that it was built for and smaller ones.
         # The compiler's own atomics need a function that only glibc has.
@@ -42,7 +36,7 @@ build() {
     fi
     # Not by RUSTFLAGS: a directory's name may have spaces.
     env "${variables[@]}" CARGO_ENCODED_RUSTFLAGS="$(IFS=$'\x1f' && echo "${flags[*]}")" \
-        cargo build --locked --profile dist --target "$target" --target-dir "$2" -p rs-registry
+        cargo build --locked --profile dist --target "$target" --target-dir "$target_dir" -p rs-registry
 }
 
 # check_allocator BINARY: a linker may leave out src/allocator_settings.c, and the program takes more memory then.
@@ -55,30 +49,9 @@ check_allocator() {
     fi
 }
 
-# For this machine.
-build_twice() {
-    local counting
-    counting=$target_dir/counting/$(machine "$own")-unknown-linux-musl/dist/rs-registry
-    # Where it goes by default is of no use: all programs that are run without being told elsewhere write there.
-    build "$own" "$target_dir/counting" -C "profile-generate=$target_dir/counting/untold"
-    if [ ! "$profile" -nt "$counting" ]; then
-        packaging/train.sh "$counting" "$profile"
-    fi
-    build "$own" "$target_dir" -C "profile-use=$profile"
-}
-
 for architecture in "$@"; do
-    if [ "${PGO:-}" = 1 ] && [ "$architecture" = "$own" ]; then
-        build_twice
-    else
-        build "$architecture" "$target_dir"
-    fi
+    build "$architecture"
     binary=$target_dir/$(machine "$architecture")-unknown-linux-musl/dist/rs-registry
     [ "$architecture" != "$own" ] || check_allocator "$binary"
-    bytes=$(stat -c %s "$binary")
-    if [ "${PGO:-}" = 1 ] && [ "$bytes" -gt "$limit_bytes" ]; then
-        echo "$binary is $bytes bytes, which exceeds the limit of $limit_bytes" >&2
-        exit 1
-    fi
-    echo "$binary: $bytes bytes"
+    echo "$binary: $(stat -c %s "$binary") bytes"
 done

@@ -2,7 +2,7 @@
 # deb.sh [PROGRAM [ARCHITECTURE SAME]]: packs a static program for Debian and Ubuntu, with its unit, user, man pages and
 # completions, and says where the package is. Without PROGRAM it takes the one that build.sh makes. If PROGRAM is for
 # another processor (amd64 or arm64), SAME is the one for this machine. Needs dpkg-deb.
-# DEB_MAINTAINER sets the maintainer, as "NAME <EMAIL>". For PGO=1, see build.sh.
+# DEB_MAINTAINER sets the maintainer, as "NAME <EMAIL>".
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -2,8 +2,7 @@
 # Writes the files of a release to target/release-VERSION, and tests them.
 #
 # Usage: deploy/release.sh [amd64=BINARY] [arm64=BINARY] [darwin-amd64=BINARY] [darwin-arm64=BINARY]
-#   Builds both Linux binaries unless one is given. One of them must run on this machine, and is built with
-#   profile-guided optimization.
+#   Builds both Linux binaries unless one is given. One of them must run on this machine.
 #   INSTALL_TOOLS=1  Install missing tools, instead of printing the commands that do.
 #   RELEASE_IMAGE    The chart's default image repository, such as ghcr.io/OWNER/rs-registry.
 #   DEB_MAINTAINER   See deb.sh.
@@ -36,7 +35,6 @@ fi
 if [ "${#linux[@]}" -gt 0 ]; then
     need_test_tools "${linux[@]%%=*}"
 else
-    export PGO=1
     need_build_tools amd64 arm64
     need_test_tools amd64 arm64
 fi

@@ -2,7 +2,7 @@
 # Checks for the tools that the build and release scripts need. A script calls the need_* functions, and then
 # require_tools, which installs what is missing only if INSTALL_TOOLS=1.
 
-missing_packages=() missing_architectures=() missing_targets=() missing_components=()
+missing_packages=() missing_architectures=() missing_targets=()
 
 case $(uname -m) in
     x86_64) own=amd64 ;;
@@ -34,21 +34,18 @@ install_toolchain() {
     RUSTUP_AUTO_INSTALL=0 rustup show active-toolchain >/dev/null 2>&1 || rustup toolchain install --no-self-update >&2
 }
 
-# need_build_tools ARCHITECTURE...: with PGO=1, includes the tools of train.sh.
+# need_build_tools ARCHITECTURE...
 need_build_tools() {
-    local architecture cpu targets components
+    local architecture cpu targets
     install_toolchain
     targets=$(rustup target list --installed)
-    components=$(rustup component list --installed)
     # jemalloc and ring contain C code.
     need_command make make
     need_command musl-gcc musl-tools
     for architecture in "$@"; do
         cpu=$(machine "$architecture")
         grep -qx "$cpu-unknown-linux-musl" <<<"$targets" || missing_targets+=("$cpu-unknown-linux-musl")
-        if [ "$architecture" = "$own" ]; then
-            [ "${PGO:-}" != 1 ] || grep -q '^llvm-tools' <<<"$components" || missing_components+=(llvm-tools)
-        elif ! command -v "$cpu-linux-musl-gcc" >/dev/null; then
+        if [ "$architecture" != "$own" ] && ! command -v "$cpu-linux-musl-gcc" >/dev/null; then
             missing_architectures+=("$architecture")
             missing_packages+=("musl-dev:$architecture")
         fi
@@ -77,7 +74,6 @@ require_tools() {
         commands+=("${sudo}env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends ${missing_packages[*]}")
     fi
     [ "${#missing_targets[@]}" -eq 0 ] || commands+=("rustup target add ${missing_targets[*]}")
-    [ "${#missing_components[@]}" -eq 0 ] || commands+=("rustup component add ${missing_components[*]}")
     [ "${#commands[@]}" -gt 0 ] || return 0
 
     if [ "${INSTALL_TOOLS:-}" != 1 ]; then

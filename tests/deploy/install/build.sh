@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Checks, with a stub compiler, that deploy/build.sh compiles once by default, and that PGO=1 compiles the native
-# binary twice, optimizes only the x86-64 binary for size, and enforces the size limit.
+# Checks, with a stub compiler, that deploy/build.sh reports the size of each binary, and checks the allocator.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 fail() { echo "build: $*" >&2; exit 1; }
@@ -8,7 +7,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cp --parents deploy/build.sh packaging/release/tools.sh "$work"
 cd "$work"
-unset CARGO_PROFILE_DIST_OPT_LEVEL CARGO_TARGET_DIR INSTALL_TOOLS PGO RUSTFLAGS
+unset CARGO_TARGET_DIR INSTALL_TOOLS RUSTFLAGS
 PATH=$work/bin:$PATH
 
 # stub PATH: creates a script from standard input.
@@ -22,26 +21,11 @@ stub bin/musl-gcc </dev/null
 stub bin/aarch64-linux-musl-gcc </dev/null
 stub bin/x86_64-linux-musl-gcc </dev/null
 stub bin/rustup <<<'cat installed'
-stub packaging/train.sh <<<'echo train >>calls'
 stub binary <<<'echo "opt.tcache_max: 8192"'
 stub bin/cargo <<'END'
-grep -oE 'profile-(generate|use)' <<<"$CARGO_ENCODED_RUSTFLAGS" >>calls || echo "$1" >>calls
 until [ "$1" = --target ]; do shift || exit; done
-echo "${2%%-*}=${CARGO_PROFILE_DIST_OPT_LEVEL:-default}" >>levels
 install -D binary "$4/$2/dist/rs-registry"
 END
-
-expect_calls() {
-    : >calls
-    deploy/build.sh >/dev/null
-    [ "$(xargs <calls)" = "$1" ] || fail "expected \"$1\", got \"$(xargs <calls)\""
-}
-
-expect_levels() {
-    : >levels
-    deploy/build.sh amd64 arm64 >/dev/null
-    [ "$(uniq levels | xargs)" = "$1" ] || fail "expected the optimization levels \"$1\", got \"$(xargs <levels)\""
-}
 
 expect_error() {
     if deploy/build.sh >log 2>&1 || ! grep -q "$1" log; then
@@ -49,20 +33,11 @@ expect_error() {
     fi
 }
 
+: >installed
+expect_error "rustup target add"
 printf '%s-unknown-linux-musl\n' x86_64 aarch64 >installed
-expect_calls build
-PGO=0 expect_calls build
-PGO=1 expect_error "rustup component add llvm-tools"
-echo llvm-tools >>installed
-PGO=1 expect_calls "profile-generate train profile-use"
-expect_levels "x86_64=default aarch64=default"
-PGO=1 expect_levels "x86_64=s aarch64=default"
-echo exit >>binary
-truncate --size 26000000 binary
-PGO=1 expect_calls "profile-generate train profile-use"
-truncate --size 26000001 binary
-PGO=1 expect_error "exceeds the limit"
-expect_calls build
+sizes=$(deploy/build.sh amd64 arm64 | grep -c "/dist/rs-registry: $(stat -c %s binary) bytes$") || true
+[ "$sizes" = 2 ] || fail "expected the sizes of two binaries, got $sizes"
 stub binary </dev/null
 expect_error "without the allocator settings"
 echo "build: passed"
