@@ -1,6 +1,5 @@
 //! Replicated alerting state: one history per application and one record per alert, both bounded in number.
 
-use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::{Arc, OnceLock};
 

@@ -162,8 +162,10 @@ pub(super) fn check_separate_from_peers(
     });
     // Names suffice for a CA that is not self-signed. A self-signed one may merely have the same name.
     let is_issued_by_peers = |ca: &CertificateDer<'_>| {
-        CertificateFields::parse(ca).is_ok_and(|CertificateFields { issuer, subject, .. }| {
-            issuer != subject && verifier.root_hint_subjects().iter().any(|peer| peer.as_ref() == issuer)
+        CertificateFields::parse(ca).is_ok_and(|fields| {
+            let issuer = fields.issuer().as_raw();
+            !fields.is_self_issued()
+                && verifier.root_hint_subjects().iter().any(|peer| peer.as_ref() == issuer)
         })
     };
     if has_same_key || certificates(clients.0, clients.1)?.iter().any(is_issued_by_peers) {

@@ -4,14 +4,13 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, SerialNumber,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose, SerialNumber,
 };
 use rustls::crypto::ring;
 use rustls::sign::CertifiedKey;
-use yasna::tags::{TAG_IA5STRING, TAG_PRINTABLESTRING};
 
-use super::fields::{CertificateFields, attributes, common_names};
+use super::fields::{CertificateFields, common_names};
 use super::own_certificate::chain_expiry;
 use super::pem::certificates;
 use super::{CertKeyFiles, TlsError};
@@ -29,7 +28,7 @@ pub enum IssuingError {
     #[error(transparent)]
     File(#[from] TlsError),
     #[error("the certificate is malformed")]
-    Malformed(#[from] yasna::ASN1Error),
+    Malformed(#[from] x509_parser::error::X509Error),
     #[error("the key is not an unencrypted PKCS #8 key; convert it with `openssl pkey`")]
     UnsupportedKey(#[source] rcgen::Error),
     #[error(
@@ -67,12 +66,14 @@ pub fn certificate_expiry(file: &Path, contents: &[u8]) -> Result<u64, IssuingEr
 
 /// Whether a certificate is from a CA that [`create_ca`] made, judging by the issuer's name.
 pub fn has_generated_issuer(file: &Path, contents: &[u8]) -> Result<bool, IssuingError> {
-    Ok(common_names(&issuer_name(file, contents)?)?.iter().any(|name| name.starts_with(CA_NAME_PREFIX)))
+    let certificates = certificates(file, contents)?;
+    let fields = CertificateFields::parse(&certificates[0])?;
+    Ok(common_names(fields.issuer()).iter().any(|name| name.starts_with(CA_NAME_PREFIX)))
 }
 
 /// The DER encoding of the issuer's name in the first certificate of a file.
 pub fn issuer_name(file: &Path, contents: &[u8]) -> Result<Vec<u8>, IssuingError> {
-    Ok(CertificateFields::parse(&certificates(file, contents)?[0])?.issuer)
+    Ok(CertificateFields::parse(&certificates(file, contents)?[0])?.issuer().as_raw().to_vec())
 }
 
 /// Whether two versions of a CA file have a certificate in common.
@@ -92,17 +93,14 @@ impl CertificateAuthority {
     pub fn parse(files: &CertKeyFiles, certs: &[u8], key: &[u8]) -> Result<Self, IssuingError> {
         let pair = files.parse(certs, key)?;
         let fields = CertificateFields::parse(&pair.certs[0])?;
-        let expires_at = chain_expiry(&pair.certs[..1]).unwrap_or(u64::MAX);
+        let subject = fields.subject().as_raw().to_vec();
+        let expires_at = fields.expiry();
         let signing_key = KeyPair::try_from(&pair.key).map_err(IssuingError::UnsupportedKey)?;
+        let issuer = Issuer::from_ca_cert_der(&pair.certs[0], signing_key)
+            .map_err(|_| IssuingError::UnsupportedName)?;
         CertifiedKey::from_der(pair.certs, pair.key, &ring::default_provider())
             .map_err(|error| files.mismatch(&error))?;
-
-        let mut params = CertificateParams::default();
-        params.distinguished_name = distinguished_name(&fields.subject)?;
-        if let Some(key_id) = fields.key_id()? {
-            params.key_identifier_method = KeyIdMethod::PreSpecified(key_id);
-        }
-        Ok(Self { issuer: Issuer::new(params, signing_key), subject: fields.subject, expires_at })
+        Ok(Self { issuer, subject, expires_at })
     }
 
     /// In seconds since the epoch. The certificates that it has issued stop working then too.
@@ -125,7 +123,7 @@ impl CertificateAuthority {
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let certificate = params.signed_by(&parse_key(key)?, &self.issuer)?;
         // Verifiers compare the names byte by byte.
-        if CertificateFields::parse(certificate.der())?.issuer != self.subject {
+        if CertificateFields::parse(certificate.der())?.issuer().as_raw() != self.subject {
             return Err(IssuingError::UnsupportedName);
         }
         Ok(certificate.pem())
@@ -150,18 +148,4 @@ fn certificate_params(
     params.not_before = now - MAX_CLOCK_SKEW;
     params.not_after = now + validity;
     Ok(params)
-}
-
-fn distinguished_name(der: &[u8]) -> Result<DistinguishedName, IssuingError> {
-    let mut name = DistinguishedName::new();
-    for (id, value) in attributes(der)? {
-        let text = String::from_utf8_lossy(value.value()).into_owned();
-        let value = match value.tag() {
-            TAG_PRINTABLESTRING => DnValue::PrintableString(text.try_into()?),
-            TAG_IA5STRING => DnValue::Ia5String(text.try_into()?),
-            _ => DnValue::Utf8String(text),
-        };
-        name.push(DnType::from_oid(id.components()), value);
-    }
-    Ok(name)
 }

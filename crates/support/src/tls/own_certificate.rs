@@ -15,6 +15,7 @@ use rustls::{CertificateError, Error, RootCertStore};
 use tokio::time::Instant;
 
 use super::CaVerifier;
+use super::fields::CertificateFields;
 use crate::metrics::{CertificateExpiry, Metrics, WarningKind};
 use crate::runtime::WallClock;
 
@@ -34,17 +35,8 @@ fn verify(certs: &[CertificateDer], roots: &RootCertStore, now: UnixTime) -> Res
 }
 
 /// Returns a certificate's expiry time in seconds since the Unix epoch, or `None` if it cannot be parsed.
-///
-/// rustls has no accessor for this. However, verification checks the validity period first and reports
-/// `not_after` in its error, so we verify the certificate at a time in the distant future.
 pub(crate) fn expiry(cert: &CertificateDer) -> Option<u64> {
-    let future = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
-    match verify(std::slice::from_ref(cert), &RootCertStore::empty(), future) {
-        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-            Some(not_after.as_secs())
-        }
-        _ => None,
-    }
+    CertificateFields::parse(cert).ok().map(|fields| fields.expiry())
 }
 
 /// Returns the earliest expiry time in a chain.

@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
 use super::TlsError;
-use super::fields::is_version_1;
+use super::fields::CertificateFields;
 use crate::input;
 use crate::metrics::CertificateExpiry;
 
@@ -52,7 +52,7 @@ impl CertKeyFiles {
     /// Parses the contents of both files and checks the order of the chain.
     pub fn parse(&self, certs: &[u8], key: &[u8]) -> Result<CertKeyPair, TlsError> {
         let certs = certificates(&self.cert_file, certs)?;
-        if is_version_1(&certs[0]) {
+        if CertificateFields::parse(&certs[0]).is_ok_and(|fields| fields.is_version_1()) {
             return Err(TlsError::Version1 { file: self.cert_file.display().to_string() });
         }
         let file = self.key_file.display().to_string();

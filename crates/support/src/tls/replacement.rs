@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
-use yasna::{ASN1Error, ASN1Result};
+use x509_parser::error::X509Error;
 
-use super::defect::{CertificateDefect, is_sha1};
+use super::defect::CertificateDefect;
 use super::fields::{CertificateFields, common_names};
 use super::{ClientTls, ClientTlsConfigs, PeerTls};
 use crate::metrics::{Metrics, WarningKind};
@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_SUBJECT: &str = "tls_cert_file replacement";
 
 /// Each message follows "the certificate", and includes the fix.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, PartialEq, thiserror::Error)]
 enum Regression {
     #[error("no longer covers {0:?}; reissue it with these subject alternative names")]
     LostHosts(Vec<String>),
@@ -32,7 +32,7 @@ enum Regression {
     #[error(transparent)]
     Defect(CertificateDefect),
     #[error("cannot be compared with the previous one ({0}); check both with openssl x509 -text")]
-    Unparsable(#[from] ASN1Error),
+    Unparsable(#[from] X509Error),
 }
 
 pub struct ReplacementMonitor {
@@ -112,14 +112,14 @@ fn compare(
     let is_new_self_signed = new_path[0].is_self_issued() && previous[0] != new[0];
     let previous_top = &previous_path[previous_path.len() - 1];
     for certificate in &new_path {
-        if !is_new_self_signed && has_same_issuer(certificate, previous_top)? {
+        if !is_new_self_signed && has_same_issuer(certificate, previous_top) {
             return Ok(());
         }
     }
     let new_top = &new_path[new_path.len() - 1];
-    let issuer = common_names(&new_top.issuer)?.join(", ");
+    let issuer = common_names(new_top.issuer()).join(", ");
     for (issued, intermediate) in previous_path.iter().zip(&previous_path[1..]) {
-        if !intermediate.is_self_issued() && has_same_issuer(issued, new_top)? {
+        if !intermediate.is_self_issued() && has_same_issuer(issued, new_top) {
             return Err(Regression::MissingIntermediate(issuer));
         }
     }
@@ -127,26 +127,24 @@ fn compare(
 }
 
 /// The leaf, followed by each issuer that the chain includes.
-fn issuer_path(chain: &[CertificateDer<'_>]) -> ASN1Result<Vec<CertificateFields>> {
-    let mut unused = chain.iter().map(|der| CertificateFields::parse(der)).collect::<ASN1Result<Vec<_>>>()?;
+fn issuer_path<'der>(chain: &'der [CertificateDer<'_>]) -> Result<Vec<CertificateFields<'der>>, X509Error> {
+    let mut unused = chain.iter().map(|der| CertificateFields::parse(der)).collect::<Result<Vec<_>, _>>()?;
     let mut path = Vec::new();
     let mut next = Some(0);
     while let Some(index) = next {
         let certificate = unused.remove(index);
-        let key_id = certificate.issuer_key_id()?;
         next = unused.iter().position(|issuer| {
-            issuer.subject == certificate.issuer
-                && issuer.key_id().is_ok_and(|own| may_be_same_key(own.as_deref(), key_id.as_deref()))
+            issuer.subject().as_raw() == certificate.issuer().as_raw()
+                && may_be_same_key(issuer.key_id(), certificate.issuer_key_id())
         });
         path.push(certificate);
     }
     Ok(path)
 }
 
-fn has_same_issuer(one: &CertificateFields, other: &CertificateFields) -> ASN1Result<bool> {
-    let one_id = one.issuer_key_id()?;
-    let other_id = other.issuer_key_id()?;
-    Ok(one.issuer == other.issuer && may_be_same_key(one_id.as_deref(), other_id.as_deref()))
+fn has_same_issuer(one: &CertificateFields, other: &CertificateFields) -> bool {
+    one.issuer().as_raw() == other.issuer().as_raw()
+        && may_be_same_key(one.issuer_key_id(), other.issuer_key_id())
 }
 
 /// Key IDs are optional.
@@ -156,16 +154,16 @@ fn may_be_same_key(one: Option<&[u8]>, other: Option<&[u8]>) -> bool {
 
 /// Clients do not verify a root's own signature.
 fn uses_sha1(path: &[CertificateFields]) -> bool {
-    path.iter().any(|certificate| !certificate.is_self_issued() && is_sha1(&certificate.signature_algorithm))
+    path.iter().any(|certificate| !certificate.is_self_issued() && certificate.is_signed_with_sha1())
 }
 
-fn lost_hosts(previous: &CertificateFields, new: &CertificateFields) -> ASN1Result<Vec<String>> {
+fn lost_hosts(previous: &CertificateFields, new: &CertificateFields) -> Result<Vec<String>, X509Error> {
     let mut hosts = previous.hosts()?;
     let mut patterns = new.hosts()?;
     // Clients that accepted a certificate without SANs match the CN.
     if hosts.is_empty() {
-        hosts = common_names(&previous.subject)?;
-        patterns.extend(common_names(&new.subject)?);
+        hosts = common_names(previous.subject());
+        patterns.extend(common_names(new.subject()));
     }
     hosts.retain(|host| !patterns.iter().any(|pattern| covers(pattern, host)));
     Ok(hosts)

@@ -23,7 +23,7 @@ use rustls::{
 };
 
 use super::defect::CertificateDefect;
-use super::fields::{CLIENT_AUTH, CertificateFields, SERVER_AUTH, common_names};
+use super::fields::{CertificateFields, Purpose, common_names};
 use super::pem::certificates;
 
 /// Parses the names and keys in a CA file. Fails if it has no certificates or any of them is invalid. The result includes
@@ -129,7 +129,7 @@ impl CaVerifier {
         now: UnixTime,
     ) -> Result<(), Error> {
         if self.is_listed(leaf) {
-            return verify_listed(leaf, &SERVER_AUTH, now);
+            return verify_listed(leaf, Purpose::Server, now);
         }
         let parsed = ParsedCertificate::try_from(leaf)?;
         let intermediates = self.allowed(intermediates);
@@ -169,12 +169,12 @@ impl CaVerifier {
     fn has_listed_non_ca_issuer(&self, certificate: &CertificateDer<'_>) -> bool {
         let Ok(fields) = CertificateFields::parse(certificate) else { return false };
         let mut listed = self.subjects.iter().zip(&self.listed);
-        listed.any(|(subject, listed)| subject.as_ref() == fields.issuer && !is_ca(listed))
+        listed.any(|(subject, listed)| subject.as_ref() == fields.issuer().as_raw() && !is_ca(listed))
     }
 }
 
 /// A listed certificate needs no issuer, so only its validity period and purpose are checked.
-fn verify_listed(leaf: &CertificateDer<'_>, purpose: &[u64], now: UnixTime) -> Result<(), Error> {
+fn verify_listed(leaf: &CertificateDer<'_>, purpose: Purpose, now: UnixTime) -> Result<(), Error> {
     use CertificateError::{InvalidPurposeContext, UnknownIssuer};
     let parsed = ParsedCertificate::try_from(leaf)?;
     // webpki reports each of the ignored errors only after it has checked the validity period.
@@ -190,7 +190,7 @@ fn contains_host(names: &[String], host: &str) -> bool {
     names.iter().any(|name| name.eq_ignore_ascii_case(host))
 }
 
-fn check_purpose(leaf: &CertificateDer<'_>, purpose: &[u64]) -> Result<(), Error> {
+fn check_purpose(leaf: &CertificateDer<'_>, purpose: Purpose) -> Result<(), Error> {
     match CertificateFields::parse(leaf).and_then(|fields| fields.allows(purpose)) {
         Ok(true) => Ok(()),
         Ok(false) => Err(CertificateError::InvalidPurpose.into()),
@@ -217,7 +217,7 @@ impl ServerCertVerifier for CaVerifier {
         if self.is_listed(leaf) && contains_host(&fields.names().unwrap_or_default(), &host) {
             return Ok(ServerCertVerified::assertion());
         }
-        if contains_host(&common_names(&fields.subject).unwrap_or_default(), &host) {
+        if contains_host(&common_names(fields.subject()), &host) {
             return Err(CertificateDefect::NameOnlyInCn { host: host.into_owned() }.into());
         }
         Err(mismatch)
@@ -258,7 +258,7 @@ impl ClientCertVerifier for CaVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if self.is_listed(leaf) {
-            return verify_listed(leaf, &CLIENT_AUTH, now).map(|()| ClientCertVerified::assertion());
+            return verify_listed(leaf, Purpose::Client, now).map(|()| ClientCertVerified::assertion());
         }
         let intermediates = self.allowed(intermediates);
         let result = match &self.clients {
