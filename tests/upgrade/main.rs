@@ -1,11 +1,14 @@
-//! Upgrade tests from each release to the current tree: mixed-version clusters work, a rolling upgrade under
-//! load fails no requests, and the current version opens the release's data directories and backups.
+//! Upgrade tests. The current version opens the recorded data of every release. With the previous release, it also runs
+//! in one cluster, and a rolling upgrade or rollback under load fails no requests.
 //!
-//! `tests/upgrade/run.sh` builds each release and runs these tests against it; they are ignored otherwise.
+//! `tests/upgrade/run.sh` builds the previous release and runs these tests; they are ignored otherwise.
 
+mod commands;
 mod init_files;
 mod mixed;
+mod recorded;
+mod recording;
 mod requests;
+mod rollback;
 mod rolling;
-mod stored;
 mod versions;

@@ -122,6 +122,32 @@ fn upgraded_node_reports_only_real_configuration_drift() {
     assert_eq!(drift, [r#"{setting="provisional_changes"}"#]);
 }
 
+#[test]
+#[ignore = "needs a released binary: tests/upgrade/run.sh"]
+fn node_does_not_start_beside_a_member_that_pins_an_old_format() {
+    let mut cluster = start_released(&["--max-format=8"]);
+    let upgraded = cluster.follower();
+    let node = &mut cluster.nodes[upgraded];
+    assert!(node.terminate().success());
+    node.spec.extra_flags.clear();
+    node.spec.binary = NodeBinary::Current;
+    node.start();
+    let status = until("the node exits", || node.exited().ok_or_else(|| "still running".to_owned()));
+    assert!(!status.success() && node.log().contains("has max_format = 8"), "{}", node.log());
+
+    // Follow the message.
+    node.kill();
+    node.spec.binary = NodeBinary::Released;
+    node.restart();
+    for binary in [NodeBinary::Released, NodeBinary::Current] {
+        for node in &mut cluster.nodes {
+            node.spec.extra_flags.clear();
+            node.restart_with(binary);
+        }
+    }
+    assert_upgraded(&mut cluster);
+}
+
 /// The index of the node whose version differs from the other two.
 const MINORITY: usize = 0;
 

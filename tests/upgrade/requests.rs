@@ -58,11 +58,7 @@ fn random_requests_get_the_same_responses() {
             // A backup's permit is released only after its response, so the next one may get a 503.
             let [released, current] = addrs.map(|addr| request.expect_available(addr));
             let sent = String::from_utf8_lossy(&request.bytes(addrs[1])).into_owned();
-            assert_eq!(
-                summary(&request, &current),
-                summary(&request, &released),
-                "seed {seed}, base path {base:?}:\n{sent}"
-            );
+            assert_eq!(summary(&current), summary(&released), "seed {seed}, base path {base:?}:\n{sent}");
             statuses.insert(current.status);
         }
         assert!(statuses.is_superset(&[200, 204, 400, 401, 403, 404, 405, 406, 415].into()), "{statuses:?}");
@@ -76,10 +72,7 @@ fn paths() -> Vec<&'static str> {
 }
 
 /// The parts of a response that depend on neither the time nor the version.
-fn summary<'r>(
-    request: &Request,
-    response: &'r Response,
-) -> (u16, BTreeMap<String, &'r str>, Option<String>) {
+fn summary(response: &Response) -> (u16, BTreeMap<String, &str>, Option<String>) {
     let headers = response.headers().iter().map(|(name, value)| {
         let name = name.to_lowercase();
         let value = if COMPARED_HEADERS.contains(&name.as_str()) { value.as_str() } else { "" };
@@ -88,13 +81,8 @@ fn summary<'r>(
     let mut headers: BTreeMap<_, _> = headers.collect();
     // Cookies are offered at a limited rate.
     headers.remove("set-cookie");
-    // 0.8.0 sends this optional header with only some of its empty responses to HEAD.
-    if request.method() == "HEAD" && response.header("content-length") == Some("0") {
-        headers.remove("content-length");
-    }
     let is_rejection = response.status >= 400 && response.status != 404;
-    // 0.8.0 has no `ids` in its list of valid parameters.
-    let text = is_rejection.then(|| response.text().replace("meta.NAME, ids,", "meta.NAME,"));
+    let text = is_rejection.then(|| response.text());
     (response.status, headers, text)
 }
 

@@ -1,4 +1,4 @@
-//! The documented rolling upgrade, under load.
+//! The documented rolling upgrade and its rollback, under load.
 
 use std::thread;
 use std::time::Duration;
@@ -43,19 +43,20 @@ fn upgrade_under_load(first: FirstUpgraded) {
     let urls: Vec<String> = cluster.addrs().iter().map(|addr| format!("http://{addr}")).collect();
     let clients = OperationLoad::start(&cluster.addrs(), (0..CLIENTS).map(client_script));
     thread::sleep(LOAD_DURATION);
-    for index in order {
-        cluster.nodes[index].restart_with(NodeBinary::Current);
-        run_ok(&["cluster", "wait-healthy", "--urls", &urls.join(",")]);
-        clients.assert_no_failures();
-        thread::sleep(LOAD_DURATION);
+    for binary in [NodeBinary::Current, NodeBinary::Released] {
+        for index in &order {
+            cluster.nodes[*index].restart_with(binary);
+            run_ok(&["cluster", "wait-healthy", "--urls", &urls.join(",")]);
+            clients.assert_no_failures();
+            thread::sleep(LOAD_DURATION);
+        }
     }
-    // The storage format is raised while the load continues.
     let operations = clients.finish();
     assert_upgraded(&mut cluster);
     for addr in cluster.addrs() {
         assert_eq!(applications(addr)["RESIDENT"].len(), CLIENTS, "at {addr}");
     }
-    println!("upgrade: 3 nodes, {operations} operations, none failed");
+    println!("upgrade and rollback: 3 nodes, {operations} operations, none failed");
 }
 
 const CLIENTS: usize = 6;

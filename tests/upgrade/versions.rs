@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use rs_registry_testkit::{Cluster, Document, Node, NodeBinary, Request, until};
+use rs_registry_testkit::{Applications, Cluster, Document, Node, NodeBinary, Request, applications, until};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 /// Flags for frequent snapshots and a short log.
@@ -55,11 +56,9 @@ pub fn transfer_leadership(cluster: &mut Cluster, to: usize) {
 pub fn assert_upgraded(cluster: &mut Cluster) {
     until("the cluster uses the newest format and has an ID", || {
         let views: Vec<Value> = cluster.nodes.iter().map(view).collect();
-        // Cluster IDs were introduced in format 2.
         let id = &views[0]["cluster_id"];
-        let has_id = views[0]["format"] == 1 || id.is_string();
         let upgraded = |view: &Value| view["format"] == view["newest_format"] && view["cluster_id"] == *id;
-        (has_id && views.iter().all(upgraded)).then_some(()).ok_or_else(|| format!("{views:?}"))
+        (id.is_string() && views.iter().all(upgraded)).then_some(()).ok_or_else(|| format!("{views:?}"))
     });
     cluster.assert_states_equal();
 }
@@ -75,6 +74,33 @@ pub fn assert_no_divergence(cluster: &mut Cluster) {
         assert!(views.iter().all(|view| view["state_differs_at"] == json!({})), "{views:?}");
         views.iter().all(compared).then_some(()).ok_or(format!("up to {checkpoint}: {views:?}"))
     });
+}
+
+/// The client-visible state of a registry.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct VisibleState {
+    applications: Applications,
+    delta: Value,
+    overrides: Value,
+}
+
+pub fn visible_state(addr: SocketAddr) -> VisibleState {
+    let mut delta = Request::get("/eureka/apps/delta").accept_json().expect(addr).value();
+    let delta = delta["applications"]["application"].take();
+    VisibleState {
+        applications: applications(addr),
+        delta: sort_delta(delta),
+        overrides: Request::get("/serverinfo/statusoverrides").expect(addr).value(),
+    }
+}
+
+/// Normalizes the delta order: old releases sort by time, while the current version lists removals last.
+fn sort_delta(mut delta: Value) -> Value {
+    for application in delta.as_array_mut().into_iter().flatten() {
+        let instances = application["instance"].as_array_mut().expect("instance list");
+        instances.sort_by_key(|instance| instance["instanceId"].to_string());
+    }
+    delta
 }
 
 fn view(node: &Node) -> Value {

@@ -10,6 +10,7 @@ pub mod arbitrary;
 mod clients;
 mod cluster;
 pub mod dev;
+mod faketime;
 pub mod golden;
 mod http;
 mod http2;

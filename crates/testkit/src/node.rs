@@ -40,7 +40,7 @@ pub fn worker_threads() -> usize {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeBinary {
     Current,
-    /// The release that `tests/upgrade/run.sh` is testing against.
+    /// The previous release, which `tests/upgrade/run.sh` builds.
     Released,
     /// A stand-in for a future version with a newer storage format. This is the `tests/cluster` executable
     /// running `upgrade::next_version_entry_point`, which reads its command line from `NEXT_VERSION_ARGS`.
@@ -94,7 +94,7 @@ pub struct NodeSpec {
     pub extra_flags: Vec<String>,
     pub environment: Vec<(String, String)>,
     pub timers: Timers,
-    /// Worker threads, or `None` for the server's default. A released binary always gets one.
+    /// Worker threads, or `None` for the server's default.
     pub threads: Option<usize>,
     /// Whether the test fails if the node hangs. Disable it only while the test itself keeps the node from responding.
     pub checks_liveness: bool,
@@ -146,9 +146,7 @@ impl NodeSpec {
         if !self.initial_cluster.contains(',') {
             command.env("RS_REGISTRY_BOOTSTRAP_REQUIRES_ALL", "false");
         }
-        // Releases up to 0.8.0 can deadlock with several workers.
-        let threads = if self.binary == NodeBinary::Released { Some(1) } else { self.threads };
-        if let Some(threads) = threads {
+        if let Some(threads) = self.threads {
             command.env(THREADS_VARIABLE, threads.to_string());
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value))).stdin(Stdio::null());

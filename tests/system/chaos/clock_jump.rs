@@ -11,8 +11,6 @@ use serde_json::Value;
 use super::topology::node_count;
 use super::trial::Trial;
 
-const LIBRARY_DIR: &str = "/usr/lib";
-const FAKETIME_LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 const HOUR_MS: i64 = 60 * 60 * 1000;
 /// Tolerance for reported timestamps; much smaller than any jump.
 const TOLERANCE_MS: i64 = 10 * 60 * 1000;
@@ -169,11 +167,10 @@ impl CookieClient {
 
 /// Starts a one-node cluster without load, whose wall clock the test controls.
 fn single_node(flags: &[&str]) -> (Cluster, FakeClocks) {
-    let library = library().expect("libfaketime is missing; tests/system/chaos/run.sh installs it");
     let clocks = FakeClocks { dir: tempfile::tempdir().expect("a temporary directory") };
     clocks.set(0, 0);
     let cluster = Cluster::start_prepared(1, |specs| {
-        clocks.install(&library, 0, &mut specs[0]);
+        clocks.install(0, &mut specs[0]);
         specs[0].extra_flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
     });
     // The cluster ID is assigned only after the storage format upgrade.
@@ -203,15 +200,8 @@ impl FakeClocks {
     }
 
     /// Configures a node to read its wall clock from the clock file at `index`.
-    fn install(&self, library: &Path, index: usize, spec: &mut NodeSpec) {
-        let variables = [
-            ("LD_PRELOAD", library.display().to_string()),
-            ("FAKETIME_TIMESTAMP_FILE", Self::file(self.dir.path(), index).display().to_string()),
-            ("FAKETIME_NO_CACHE", "1".to_owned()),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-            ("NO_FAKE_STAT", "1".to_owned()),
-        ];
-        spec.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
+    fn install(&self, index: usize, spec: &mut NodeSpec) {
+        spec.fake_wall_clock(&Self::file(self.dir.path(), index));
     }
 
     /// Sets a node's clock to the real time plus `hours`.
@@ -224,22 +214,14 @@ impl FakeClocks {
 }
 
 fn start(name: &str) -> (Trial, FakeClocks) {
-    let library = library()
-        .unwrap_or_else(|| panic!("{LIBRARY_DIR}/*/{FAKETIME_LIBRARY} not found: install libfaketime"));
     let clocks = FakeClocks { dir: tempfile::tempdir().expect("a temporary directory") };
     (0..node_count() as usize).for_each(|index| clocks.set(index, 0));
     let prepare = |specs: &mut [NodeSpec]| {
         for (index, spec) in specs.iter_mut().enumerate() {
-            clocks.install(&library, index, spec);
+            clocks.install(index, spec);
         }
     };
     (Trial::start_prepared(name, node_count(), prepare), clocks)
-}
-
-fn library() -> Option<PathBuf> {
-    let triplets = fs::read_dir(LIBRARY_DIR).ok()?;
-    let candidates = triplets.filter_map(|triplet| Some(triplet.ok()?.path().join(FAKETIME_LIBRARY)));
-    candidates.into_iter().find(|candidate| candidate.exists())
 }
 
 /// Asserts that client-visible timestamps are `hours` ahead of the real time.

@@ -66,8 +66,7 @@ jre=$(grep -o 'docker.io/[^ ]*' deploy/helm/rs-registry/templates/NOTES.txt)
 packaging/release/licenses.sh "$work/licenses"
 server_image "$CONTAINERS_DIR/bin/rs-registry" "$version"
 docker tag "$repository:$version" rs-registry:latest
-# Releases up to 0.8.0 can deadlock with several workers.
-TEST_WORKERS=1 server_image "$cache/releases/$PREVIOUS_RELEASE/rs-registry" "$previous_version"
+server_image "$cache/releases/$PREVIOUS_RELEASE/rs-registry" "$previous_version"
 busybox_root "$work/busybox"
 import_image "$busybox" "$work/busybox" 'ENV PATH=/bin'
 import_image images.example/pause "$work/busybox" 'CMD ["/bin/sh", "-c", "trap exit TERM; sleep 86400 & wait"]'

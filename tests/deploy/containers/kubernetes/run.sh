@@ -9,7 +9,8 @@ here=tests/deploy/containers/kubernetes
 
 # The later scripts share their files through this directory.
 export CONTAINERS_DIR=$PWD/target/kubernetes
-export PREVIOUS_RELEASE=aba3a57
+PREVIOUS_RELEASE=$(<tests/upgrade/previous-release)
+export PREVIOUS_RELEASE
 
 if [ "${1:-}" = --binary ]; then
     binary=$(realpath "$2")
@@ -21,8 +22,7 @@ fi
 rm -rf --one-file-system "$CONTAINERS_DIR"
 install -D "$binary" "$CONTAINERS_DIR/bin/rs-registry"
 
-[ -x "${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/releases/$PREVIOUS_RELEASE/rs-registry" ] ||
-    tests/upgrade/run.sh --no-run $PREVIOUS_RELEASE
+tests/upgrade/run.sh --print-binary >/dev/null
 tests/system/clients/build.sh spring
 $here/cluster.sh --install
 tests/deploy/containers/engine.sh $here/images.sh

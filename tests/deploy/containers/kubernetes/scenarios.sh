@@ -175,9 +175,7 @@ invalid_setting() {
 }
 
 upgrade_with_own_secrets() {
-    # Chart 0.7.0 generates no Secrets.
-    use_chart 75e5283
-    sed -i "s/^appVersion: .*/appVersion: $(previous_version)/" deploy/helm/rs-registry/Chart.yaml
+    use_chart "$PREVIOUS_RELEASE"
     follow "Use your own Secrets" 1 >/dev/null
     cp deploy/secrets/{ca.pem,admin.password,apps.password} .
     connect
@@ -197,10 +195,6 @@ upgrade_with_own_secrets() {
 roll_back() {
     helm rollback registry
     await_rollout
-}
-
-previous_version() {
-    git -C "$root" show "$PREVIOUS_RELEASE:deploy/helm/rs-registry/Chart.yaml" | sed -n 's/^version: //p'
 }
 
 upgrade_from_previous_release() {

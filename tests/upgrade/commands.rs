@@ -1,0 +1,42 @@
+//! The previous release's CLI manages a cluster of the current version.
+
+use std::process::Command;
+
+use rs_registry_testkit::{Cluster, RELEASED};
+
+use super::versions::document;
+
+#[test]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
+fn released_cli_works_with_current_nodes() {
+    let mut cluster = Cluster::start(3);
+    let addr = cluster.addrs()[0];
+    for id in ["o-1", "o-2", "o-3"] {
+        assert_eq!(document("ORDERS", id).register().expect(addr).status, 204);
+    }
+    let successor = cluster.follower() + 1;
+    for (arguments, expected) in [
+        ("cluster wait-healthy", "healthy"),
+        ("cluster status", "leader"),
+        ("whoami", "admin"),
+        ("get apps", "ORDERS"),
+        ("get ORDERS", "o-2"),
+        ("describe ORDERS o-1", "o-1"),
+        ("put-status ORDERS o-1 out-of-service --for 1h", "OUT_OF_SERVICE"),
+        ("get overrides", "o-1"),
+        ("get alerts", "ORDERS"),
+        ("alert silence ORDERS --for 1h --reason upgrade", "ORDERS"),
+        ("get changes", "ORDERS"),
+        ("get readers", "caller"),
+        ("drain ORDERS o-2 --settle 0s --peer-wait 0s", "every caller has fetched"),
+        ("delete ORDERS o-2", "o-2"),
+        ("backup --out backup", "2 instances"),
+        (&format!("cluster transfer-leader --to {successor}"), "is now the leader"),
+    ] {
+        let mut command = Command::new(&*RELEASED);
+        command.args(arguments.split(' ')).arg(format!("--urls=http://{addr}"));
+        let output = command.current_dir(cluster.scratch("")).output().unwrap();
+        let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+        assert!(output.status.success() && text.contains(expected), "{arguments}: {text}");
+    }
+}
