@@ -24,7 +24,7 @@ mod superseded;
 #[cfg(test)]
 pub(super) use connection::TcpConnector;
 pub use connection::{AddressBook, AddressChange, HandshakeError, PeerConnector};
-pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, PeerRpcClient, root_cause, was_accepted};
+pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, root_cause, was_accepted};
 pub use distance::Distance;
 pub(super) use forward_stream::{ForwardStream, NotSent};
 pub use forward_stream::{ForwardedBatch, LateBatchDetector, StreamClock};
