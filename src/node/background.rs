@@ -163,7 +163,8 @@ impl BackgroundTasks {
 
     /// Runs the lessor's clock and expires leases, for one term of leadership.
     async fn run_lessor(&self) {
-        tokio::join!(lessor::run(&self.lessor, &self.proposer), self.expire_leases());
+        // The clock goes first, so that a scan at the same instant does not miss a pulse and expire leases a tick late.
+        tokio::join!(biased; lessor::run(&self.lessor, &self.proposer), self.expire_leases());
     }
 
     async fn expire_leases(&self) {
