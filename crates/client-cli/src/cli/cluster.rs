@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use status::reasons;
 use tokio::time::{Instant, sleep};
 
-use self::health::{first_problem, missing_member, relies_on_leader};
+use self::health::{first_problem, missing_member};
 use self::survey::ClusterSurvey;
 use super::admin_client::{AdminClient, parse};
 use super::nodes::NodesArgs;
@@ -119,8 +119,6 @@ pub enum ClusterCommandOutcome {
     NoLeader,
 }
 
-/// The leader takes up to a second to detect that a member has stopped.
-const FAILURE_DETECTION_DELAY: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Fails if no node responds or the leader rejects the change.
@@ -222,8 +220,7 @@ async fn wait_healthy(
     members: &[NodeId],
     timeout: Duration,
 ) -> anyhow::Result<()> {
-    let start = Instant::now();
-    let deadline = start + timeout;
+    let deadline = Instant::now() + timeout;
     let mut last_reason = String::new();
     let mut committed = None;
     loop {
@@ -235,11 +232,6 @@ async fn wait_healthy(
                 match first_problem(&survey, committed.unwrap_or(0))
                     .or_else(|| missing_member(&survey, members))
                 {
-                    None if relies_on_leader(&survey) && start.elapsed() < FAILURE_DETECTION_DELAY => {
-                        "some members are visible only through the leader, which may not have detected a \
-                         failure yet"
-                            .to_owned()
-                    }
                     None => {
                         let summary = status::summary(&survey.status);
                         let json = json!({"healthy": true, "message": summary, "status": survey.json()});

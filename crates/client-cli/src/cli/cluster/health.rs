@@ -95,11 +95,6 @@ fn reported_problem(survey: &ClusterSurvey, leader: NodeId) -> Option<String> {
     })
 }
 
-/// Whether any member's status comes only from the leader, which detects failures with a delay.
-pub(crate) fn relies_on_leader(survey: &ClusterSurvey) -> bool {
-    survey.status.nodes.keys().any(|id| !survey.members.contains_key(id))
-}
-
 /// Describes how a member's own status differs from the leader's.
 fn member_problem(member: &NodeReport, leader: &NodeReport, committed: u64) -> Option<String> {
     if let Some(reason) = &member.not_ready {
@@ -151,15 +146,28 @@ mod tests {
         serde_json::from_value(status).unwrap()
     }
 
+    /// A survey in which every member reports what the leader does.
+    fn unanimous(status: ClusterStatus) -> ClusterSurvey {
+        let mut survey = ClusterSurvey::from_status(status);
+        survey.members = survey.status.nodes.keys().map(|id| (*id, Ok(survey.status.report()))).collect();
+        survey
+    }
+
+    #[test]
+    fn member_without_a_report_is_not_healthy() {
+        let mut survey = unanimous(status(|_| ()));
+        survey.members.remove(&3);
+        assert_eq!(first_problem(&survey, 0).unwrap(), "node 3 is unreachable from here");
+        survey.status.leader_id = Some(3);
+        assert_eq!(first_problem(&survey, 0).unwrap(), "node 3 is the leader but is unreachable from here");
+    }
+
     #[test]
     fn healthy_when_every_member_responds_and_has_caught_up() {
-        let first_problem = |change: fn(&mut serde_json::Value)| {
-            first_problem(&ClusterSurvey::from_status(status(change)), 0)
-        };
+        let first_problem = |change: fn(&mut serde_json::Value)| first_problem(&unanimous(status(change)), 0);
         assert_eq!(first_problem(|_| ()), None);
         let reason = |change| first_problem(change).unwrap();
         assert_eq!(reason(|it| it["leader_id"] = json!(null)), "no leader is known");
-        assert!(reason(|it| it["leader_id"] = json!(2)).contains("is unreachable"));
         assert!(reason(|it| it["failing"] = json!(["the state cannot be written"])).contains("the state"));
         assert!(
             reason(|it| {
@@ -179,11 +187,9 @@ mod tests {
             let mut report = survey.status.report();
             report.applied_index = 5000;
             survey.members.insert(1, Ok(report.clone()));
-            assert!(relies_on_leader(&survey), "two members have not reported");
             survey.members.insert(3, Ok(report.clone()));
             change(&mut report);
             survey.members.insert(2, Ok(report));
-            assert!(!relies_on_leader(&survey));
             first_problem(&survey, 5000)
         };
         assert_eq!(member(|_| ()), None);
@@ -194,7 +200,7 @@ mod tests {
         );
         assert!(member(|it| it.leader_id = Some(3)).unwrap().contains("does not follow the leader"));
         assert!(member(|it| drop(it.members.remove(&3))).unwrap().contains("list of members differs"));
-        let mut survey = ClusterSurvey::from_status(status(|it| {
+        let mut survey = unanimous(status(|it| {
             it["obstacles"] = json!([{"code": "runs_twice", "text": "node 3 runs twice"}]);
         }));
         assert_eq!(first_problem(&survey, 0).unwrap(), "node 3 runs twice");
@@ -214,7 +220,7 @@ mod tests {
     #[test]
     fn members_must_have_equal_hashes_at_equal_indexes() {
         let with_member = |index: u64, hash: Option<&str>| {
-            let mut survey = ClusterSurvey::from_status(status(|it| {
+            let mut survey = unanimous(status(|it| {
                 it["applied_index"] = json!(5000);
                 it["state_hash"] = json!("aa");
             }));
@@ -229,7 +235,7 @@ mod tests {
         assert_eq!(with_member(5000, None), None);
         let reason = with_member(5000, Some("bb")).unwrap();
         assert!(reason.starts_with("nodes 1 and 2 have different states at log index 5000"), "{reason}");
-        let under_load = ClusterSurvey::from_status(status(|it| it["state_differs_at"] = json!({"2": 4992})));
+        let under_load = unanimous(status(|it| it["state_differs_at"] = json!({"2": 4992})));
         let reason = first_problem(&under_load, 0).unwrap();
         assert!(reason.starts_with("nodes 1 and 2 have different states at log index 4992"), "{reason}");
     }
