@@ -52,7 +52,7 @@ fn rejoin_warning(config: &Config, mut others: Members, voters: usize) -> Option
         if BootstrapNodes::from_config(config).is_some_and(|nodes| nodes.can_split_cluster(voters)) {
             "could bootstrap a second cluster"
         } else if !lists_a_member {
-            "would not find its cluster"
+            "would not find its cluster by itself"
         } else {
             return None;
         };

@@ -72,18 +72,18 @@ fn last_node_recovers_as_single_member_and_new_nodes_join() {
     register(&cluster.nodes[1], "together");
     cluster.assert_states_equal();
 
-    // After a disk loss, the survivor starts no second cluster, and the line that it printed leads it back.
+    // After a disk loss, the survivor starts no second cluster: it rejoins when the other member calls it.
     until("the survivor warns about its list", || {
         let status = run_ok(&["cluster", "--urls", &urls, "status"]);
         status.contains(&format!("additional_members = \"4={peer}\"")).then_some(()).ok_or(status)
     });
     let survivor = &mut cluster.nodes[0];
+    let recovered_id = id(survivor);
     survivor.kill();
     wipe_data_dir(survivor);
     survivor.start();
-    survivor.wait_unready("may only join a cluster");
-    survivor.spec.extra_flags.push(format!("--additional-members=4={peer}"));
-    survivor.restart();
+    survivor.wait_ready();
+    assert_eq!(id(survivor), recovered_id);
     assert_eq!(applications(survivor.spec.http)["DEMO"].len(), 32);
 }
 
