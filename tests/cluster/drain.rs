@@ -43,13 +43,15 @@ impl PollingReader {
             (stop_flag.clone(), saw_out_of_service.clone(), Arc::<AtomicUsize>::clone(&reads));
         let mut addrs = addrs.to_vec();
         let handle = thread::spawn(move || {
-            let read = Request::get(client.path).accept_json().header("User-Agent", client.user_agent);
+            // Clients fetch the whole registry before their first delta.
+            let mut path = client.path.trim_end_matches("/delta");
             let mut cookie: Option<String> = None;
             while !stopped.load(Ordering::Relaxed) {
                 let next = Instant::now() + interval;
+                let read = Request::get(path).accept_json().header("User-Agent", client.user_agent);
                 let read = match &cookie {
-                    Some(cookie) => read.clone().header("Cookie", cookie),
-                    None => read.clone(),
+                    Some(cookie) => read.header("Cookie", cookie),
+                    None => read,
                 };
                 let Ok(response) = read.send(addrs[0]) else {
                     addrs.rotate_left(1);
@@ -59,6 +61,7 @@ impl PollingReader {
                 if let Some(set_cookie) = response.header("Set-Cookie").filter(|_| client.sends_cookies) {
                     cookie = set_cookie.split(';').next().map(str::to_owned);
                 }
+                path = client.path;
                 saw_change.store(response.text().contains("OUT_OF_SERVICE"), Ordering::Relaxed);
                 read_count.fetch_add(1, Ordering::Relaxed);
                 while Instant::now() < next && !stopped.load(Ordering::Relaxed) {

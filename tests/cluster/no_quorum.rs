@@ -11,7 +11,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 #[test]
 #[ignore = "slow: .ci/run"]
 fn minority_node_serves_reads_and_rejects_writes() {
-    let mut cluster = Cluster::start_with_production_timers(3, &[]);
+    // By default, reads would show the rejected writes provisionally.
+    let mut cluster = Cluster::start_with_production_timers(3, &["--provisional-changes=false"]);
     let document = Document::new("ALONE", "i-1");
     let survivor = cluster.follower();
     let addr = cluster.addrs()[survivor];

@@ -206,7 +206,9 @@ fn a_change_leaves_the_delta_after_six_proven_deliveries() {
     for (options, is_enabled, expected) in
         [("", true, 7), ("only-ORDERS/", true, 7), ("lane-a/", true, 12), ("", false, 12)]
     {
-        let cluster = Cluster::start_with(1, &[&format!("--short-deltas={is_enabled}")]);
+        // With provisional changes, a client that starts with the delta is sent to a full fetch.
+        let flags = [&format!("--short-deltas={is_enabled}"), "--provisional-changes=false"];
+        let cluster = Cluster::start_with(1, &flags);
         let addr = cluster.addrs()[0];
         Document::new("ORDERS", "o-1").register().expect_eventually(addr, 204);
         let mut connection = rs_registry_testkit::Connection::open(addr, Duration::from_secs(30)).unwrap();
@@ -255,6 +257,8 @@ fn cookie_that_a_proxy_hands_to_another_client_shortens_no_delta_and_credits_no_
             first.get("apps/delta", addr);
         }
         assert!(second.get("apps/delta", addr).text().contains(&instance.id), "{user_agent}");
+        // Its cache is unknown, so the node asks for a full fetch.
+        second.get("apps", addr);
 
         Request::put(&format!("{}/status?value=OUT_OF_SERVICE", instance.path()))
             .expect_eventually(addr, 200);
