@@ -235,7 +235,7 @@ impl RegistryQuota {
     }
 }
 
-/// The text has no usage figures, because a joining node logs each new text.
+/// The text omits the current usage, because a joining node logs each new text.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "its max_registry_bytes, {:.1} MiB, would become the quota of the whole cluster, and leaves no room for new \

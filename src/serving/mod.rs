@@ -28,7 +28,7 @@ pub enum ServingState {
     /// The node lost contact with the leader or fell behind, and has not caught up since. Other nodes may have newer data.
     Stale,
     /// The node is stale, and knows that other nodes have a leader. A client that got a response here would never move.
-    Outdated,
+    Superseded,
     /// The node is no longer a member, so its data will never change again.
     Removed,
     /// The node has had no leader for so long that other nodes probably have none either.
@@ -98,7 +98,7 @@ impl ServingState {
     /// Whether this node serves `kind`. Stale data is better than none, unless another node has newer data.
     pub fn serves(self, kind: ClientKind) -> bool {
         match self {
-            Self::Empty | Self::Outdated | Self::Removed => false,
+            Self::Empty | Self::Superseded | Self::Removed => false,
             Self::CatchingUp => kind == ClientKind::Polling,
             Self::Stale | Self::Stopping => kind != ClientKind::Streaming,
             Self::Current | Self::Isolated => true,
@@ -113,7 +113,7 @@ impl ServingState {
         Some(match self {
             Self::Empty => "this node has no registry data yet",
             Self::CatchingUp => "this node has not caught up with the cluster since it started",
-            Self::Outdated => "this node's data is stale, and other nodes have a leader",
+            Self::Superseded => "this node's data is stale, and other nodes have a leader",
             Self::Removed => "this node is not a cluster member",
             Self::Stale | Self::Stopping | Self::Current | Self::Isolated => {
                 "this node is not caught up, or is shutting down"
@@ -132,14 +132,14 @@ impl ServingState {
             peer_reports_leader,
             is_removed,
         } = inputs;
-        let is_recovering = self == Self::Outdated && !is_caught_up;
+        let is_recovering = self == Self::Superseded && !is_caught_up;
         if !has_state {
             Self::Empty
         } else if is_removed || (self == Self::Removed && !follows_leader) {
             // The removal still holds once the peers that reported it are unreachable.
             Self::Removed
         } else if peer_reports_leader || (follows_leader && (is_behind || is_recovering)) {
-            Self::Outdated
+            Self::Superseded
         } else if !was_caught_up && since_leader_contact < ISOLATED_AFTER {
             Self::CatchingUp
         } else if is_stopping {
@@ -249,23 +249,23 @@ mod tests {
 
     #[test]
     fn stale_node_serves_only_while_no_peer_reports_a_leader() {
-        use ServingState::{CatchingUp, Isolated, Outdated, Stale};
+        use ServingState::{CatchingUp, Isolated, Stale, Superseded};
         let cut_off = ServingInputs { peer_reports_leader: true, ..HEALTHY };
         for state in [Stale, Isolated, CatchingUp] {
-            assert_eq!(states(state, cut_off, &[6, 60]), [Outdated, Outdated]);
+            assert_eq!(states(state, cut_off, &[6, 60]), [Superseded, Superseded]);
         }
-        assert_eq!(KINDS.map(|kind| Outdated.serves(kind)), [false; 3]);
-        assert_eq!(states(Outdated, HEALTHY, &[6, 60]), [Stale, Isolated]);
+        assert_eq!(KINDS.map(|kind| Superseded.serves(kind)), [false; 3]);
+        assert_eq!(states(Superseded, HEALTHY, &[6, 60]), [Stale, Isolated]);
     }
 
     #[test]
-    fn follower_that_falls_behind_is_outdated_until_it_has_caught_up() {
-        use ServingState::{CatchingUp, Current, Empty, Outdated};
+    fn follower_that_falls_behind_is_superseded_until_it_has_caught_up() {
+        use ServingState::{CatchingUp, Current, Empty, Superseded};
         let following = ServingInputs { follows_leader: true, ..HEALTHY };
         let lagging = ServingInputs { is_caught_up: false, ..following };
-        assert_eq!(Current.next(ServingInputs { is_behind: true, ..following }, false), Outdated);
-        assert_eq!(Outdated.next(lagging, false), Outdated);
-        assert_eq!(Outdated.next(following, false), Current);
+        assert_eq!(Current.next(ServingInputs { is_behind: true, ..following }, false), Superseded);
+        assert_eq!(Superseded.next(lagging, false), Superseded);
+        assert_eq!(Superseded.next(following, false), Current);
         assert_eq!(Current.next(lagging, false), Current);
         assert_eq!(Empty.next(ServingInputs { was_caught_up: false, ..lagging }, false), CatchingUp);
     }

@@ -209,8 +209,8 @@ pub(crate) async fn add_member(
 ) -> Result<HttpResponse, ApiError> {
     peer_addr.parse::<HostPort>().map_err(ApiError::invalid)?;
     if !state.config.has_peer_port() {
-        let reason = "this node has no cluster settings, so other nodes cannot connect to it; see \"Grow a single node \
-                      into three\" in docs/operate/membership.md";
+        let reason = "this node has no cluster settings, so other nodes cannot connect to it; see \
+                      \"Grow a single node into three\" in docs/operate/membership.md";
         return Err(ApiError::Rejected(StatusCode::CONFLICT, reason.to_owned()));
     }
     change_membership(&state, requester, MembershipChange::AddLearner { node_id, peer_addr }).await
