@@ -110,6 +110,7 @@ mod tests {
             cli.try_get_matches_from(["rs-registry", "serve", flag]).unwrap_err().to_string()
         };
         assert!(help("-h").lines().count() <= 24 && help("-h").contains("--config"), "{}", help("-h"));
-        assert!(help("--help").contains("--lease-tick-ms") && help("--help").contains("Examples:"));
+        assert!(help("--help").contains("--snapshot-log-bytes") && help("--help").contains("Examples:"));
+        assert!(!help("--help").contains("--lease-tick-ms"));
     }
 }

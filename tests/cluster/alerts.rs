@@ -113,6 +113,7 @@ fn a_team_can_acknowledge_and_silence_only_its_own_alerts() {
         for (path, body) in [
             ("/api/alerts/acknowledge", json!({"key": key})),
             ("/api/alerts/unacknowledge", json!({"key": key})),
+            ("/api/alerts/acknowledge", json!({"key": key, "who": "ignored"})),
             ("/api/alerts/silence", json!({"key": key, "duration": "1h", "reason": "test"})),
             ("/api/alerts/unsilence", json!({"key": key})),
         ] {

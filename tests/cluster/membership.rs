@@ -289,9 +289,11 @@ fn valid_removal_does_not_wait_for_a_dead_voter() {
 
 #[test]
 fn learner_that_just_died_is_not_promoted() {
-    let cluster = Cluster::start_with(1, &SLOW_DETECTION);
-    let leader = &cluster.nodes[0];
+    let mut cluster = Cluster::start_with(1, &SLOW_DETECTION);
     let mut learner = joining_node(&cluster, 2, "--auto-join");
+    let leader = &mut cluster.nodes[0];
+    leader.spec.extra_flags.push(format!("--additional-members=2={}", learner.spec.peer));
+    leader.restart();
     learner.spec.extra_flags.extend(SLOW_DETECTION.map(str::to_owned));
     learner.start();
     cluster_command(leader, &["wait-healthy", "--member=2"]).expect("healthy");

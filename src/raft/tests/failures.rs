@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use openraft::Vote;
 use openraft::raft::AppendEntriesRequest;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
 use tokio::time::{Instant, timeout};
 
 use super::*;
@@ -18,6 +20,7 @@ use crate::raft::types::{Node, RaftMembership};
 use crate::raft::{NodeLog, Peers, Resolver, restore};
 use crate::state_machine::{EntryContent, LogPosition};
 use crate::storage::DiskPart;
+use rs_registry_core::encoding::EncodedCommands;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -158,6 +161,8 @@ async fn entry_is_applied_once_leader_reports_commit() {
 async fn node_that_was_ready_once_has_state_to_serve() {
     let dir = tempfile::tempdir().unwrap();
     let consensus = leader(dir.path()).await;
+    let raise = EncodedCommands::single(&Command::RaiseFormat { to: StorageFormat::OLDEST_WRITTEN });
+    consensus.write(raise.into_batch(0, StorageFormat::FIRST)).await.unwrap();
     let ready = async {
         while consensus.not_ready_reason().is_some() {
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -112,7 +112,8 @@ fn each_envoy_validates_tls_instances_with_its_own_ca_file() {
         previous: None,
         cause: ChangeCause::Registered(Origin::Client),
     };
-    let (view, catalog) = (View::default().update(&[put], 1), ResourceCatalog::default());
+    let view = View::default().update(&[put], 1);
+    let catalog = ResourceCatalog::default();
     let sockets = |agent: &str, ca_file: &str| {
         let metadata = Some(crate::xds::clusters::string_struct([("upstream_ca_file", ca_file)]));
         let client =

@@ -106,9 +106,9 @@ fn invalid_target_response_is_reported_in_one_line() {
             "returned 300 results for 1 items",
         ),
         (raw_response(401, "", ""), "returned 401: no credentials; pass a token"),
-        (raw_response(403, "", ""), "needs the write role"),
+        (raw_response(403, "", "ann needs the write role"), "returned 403: ann needs the write role"),
         (raw_response(404, "", ""), "check that it is an rs-registry node"),
-        (raw_response(400, "", ""), "may be running an older version"),
+        (raw_response(400, "", ""), "cannot parse the batch (400)"),
     ];
     for (bytes, expected) in cases {
         let target = FakeImportServer::start(move |request| {

@@ -230,10 +230,10 @@ fn each_problem_with_a_certificate_has_its_own_advice() {
 }
 
 #[test]
-fn whoami_reports_an_older_node() {
-    let older = FakeImportServer::start(|_| raw_response(404, "", ""));
-    let output = rs_registry_testkit::run_err(&["whoami", "--urls", &older.url()]);
-    assert!(output.contains("older version that does not support whoami"), "{output}");
+fn whoami_reports_a_server_that_is_not_a_node() {
+    let other = FakeImportServer::start(|_| raw_response(404, "", ""));
+    let output = rs_registry_testkit::run_err(&["whoami", "--urls", &other.url()]);
+    assert!(output.contains("returned 404; check that --urls points to a node"), "{output}");
 }
 
 #[test]

@@ -320,7 +320,8 @@ fn keys_rotate_and_outlast_a_provider_outage() {
     *provider.jwks.lock().unwrap() = old.jwks();
     let mut cluster = configure(|_| old.auth_entry_with(""));
     cluster.start_nodes();
-    let (addr, admin) = (cluster.addrs()[0], cluster.nodes[0].spec.credentials.clone());
+    let addr = cluster.addrs()[0];
+    let admin = cluster.nodes[0].spec.credentials.clone();
     let signed_by = |issuer: &TestIssuer| whoami(addr, &bearer(&issuer.token(json!({}))));
     until_starts_with("jwt ann@example.org write", || signed_by(&old));
 
@@ -361,7 +362,8 @@ fn key_set_without_a_usable_key_revokes_tokens_across_restarts() {
     publish(issuer.jwks());
     let mut cluster = configure(|_| issuer.auth_entry_with(""));
     cluster.start_nodes();
-    let (addr, admin) = (cluster.addrs()[0], cluster.nodes[0].spec.credentials.clone());
+    let addr = cluster.addrs()[0];
+    let admin = cluster.nodes[0].spec.credentials.clone();
     let token = bearer(&issuer.token(json!({})));
     let cache_dir = cluster.nodes[0].spec.data_dir.join("issuers");
     let is_key_cached = || {
@@ -403,7 +405,8 @@ fn keys_file_without_a_usable_key_revokes_tokens() {
     let issuer = TestIssuer::new("https://sso.example");
     let mut cluster = configure(|cluster| issuer.auth_entry(&cluster.scratch("")));
     cluster.start_nodes();
-    let (addr, token) = (cluster.addrs()[0], bearer(&issuer.token(json!({}))));
+    let addr = cluster.addrs()[0];
+    let token = bearer(&issuer.token(json!({})));
     assert_eq!(whoami(addr, &token), "jwt ann@example.org write");
 
     fs::write(cluster.scratch("jwks.json"), r#"{"keys": []}"#).unwrap();

@@ -24,7 +24,8 @@ fn data_files(dir: &Path) -> Names {
 #[test]
 fn file_names_are_unchanged() {
     let cluster = Cluster::start_with(1, &["--snapshot-entries", "100", "--snapshot-keep-entries", "20"]);
-    let (addr, data_dir) = (cluster.addrs()[0], &cluster.nodes[0].spec.data_dir);
+    let addr = cluster.addrs()[0];
+    let data_dir = &cluster.nodes[0].spec.data_dir;
     // Enough log entries for a snapshot.
     for _ in 0..120 {
         assert_eq!(Document::new("ORDERS", "b").register().expect(addr).status, 204);

@@ -127,7 +127,8 @@ impl Caller {
     /// Starts two Envoys that verify instances with the CAs in `ca`. One names the file in its node metadata, and the
     /// other has it as its system bundle.
     pub fn envoys_with_upstream_ca(cluster: &Cluster, ca: &Path) -> [Self; 2] {
-        let (first, second) = (free_addr(), free_addr());
+        let first = free_addr();
+        let second = free_addr();
         let command = with_file(ca, "/etc/ssl/certs/ca-certificates.crt", &installed("envoy"));
         [
             Self::envoy_with(

@@ -74,7 +74,8 @@ fn grpc_clients_connect_over_tls_with_a_generated_token() {
 #[test]
 #[ignore = "needs clients: tests/system/xds/run.sh"]
 fn envoy_calls_only_tls_instances_with_a_valid_certificate() {
-    let (ca, other_ca) = (TestCa::new(), TestCa::new());
+    let ca = TestCa::new();
+    let other_ca = TestCa::new();
     let cluster = Cluster::start(3);
     for (name, host_name, issued) in [
         ("name", "a.internal", ca.issue("a.internal")),

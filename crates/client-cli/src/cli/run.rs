@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn invalid_options_are_explained() {
         for (argv, reason) in [
-            (&["--settle", "40", "--", "true"][..], "use a number and a unit"),
+            (&["--settle", "40", "--", "true"][..], "use a number and a lowercase unit"),
             (&["--settle", "61m", "--", "true"], "longer than 60m"),
             (&["--check-interval", "0s", "--", "true"], "shorter than 100ms"),
             (&["--check", "http://u:secret@10.0.0.1/health", "--", "true"], "is on another machine"),

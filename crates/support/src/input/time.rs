@@ -43,7 +43,7 @@ impl PointInTime {
 /// Formats epoch milliseconds as an RFC 3339 time in UTC, to the second.
 pub fn format_time(epoch_ms: i64) -> String {
     Timestamp::from_second(epoch_ms.div_euclid(1000))
-        .map_or_else(|_| epoch_ms.to_string(), |it| it.to_string())
+        .map_or_else(|_| epoch_ms.to_string(), |time| time.to_string())
 }
 
 #[cfg(test)]
@@ -56,7 +56,7 @@ mod tests {
         let parse =
             |text: &str| text.parse::<PointInTime>().map(|time| time.epoch_ms(THREE_AM_MS + 7_200_000));
         for text in
-            ["2h", " 120 MIN", "2026-01-31T03:00:00Z", "2026-01-31t04:00:00.000+01:00", "2026-01-31 03:00z "]
+            ["2h", " 120 min", "2026-01-31T03:00:00Z", "2026-01-31t04:00:00.000+01:00", "2026-01-31 03:00z "]
         {
             assert_eq!(parse(text), Ok(THREE_AM_MS), "{text}");
         }

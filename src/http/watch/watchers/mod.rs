@@ -299,7 +299,7 @@ mod tests {
     fn invalid_parameters_produce_helpful_errors() {
         for (query, part) in [
             ("position=x", "expected an event ID"),
-            ("wait=5", "use a number and a unit"),
+            ("wait=5", "use a number and a lowercase unit"),
             ("wait=11m", "at most 10m"),
             ("application=A", "expected app, vip"),
             ("status=OK", "OUT_OF_SERVICE"),

@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn undeclared_encoding_is_rejected() {
         let xml = |id: &[u8]| {
-            let start = b"<applications><application>\n<instance><instanceId>";
+            let start = b"<applications><application>\n<instance><app>A</app><instanceId>";
             [start, id, b"</instanceId></instance></application></applications>"].concat()
         };
         let gbk = xml(b"\xb6\xa9\xb5\xa5");
