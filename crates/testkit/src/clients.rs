@@ -176,12 +176,14 @@ impl ReaderPoolState {
         let mut stream = TcpStream::connect(addr).await?;
         stream.set_nodelay(true)?;
         let mut cookie = String::new();
+        // Clients fetch the whole registry before their first delta.
+        let mut path = self.path.trim_end_matches("/delta");
         loop {
             let request = format!(
-                "GET {} HTTP/1.1\r\nHost: {addr}\r\nUser-Agent: many readers\r\nAccept: application/json\r\n\
-                 Accept-Encoding: gzip\r\n{cookie}\r\n",
-                self.path
+                "GET {path} HTTP/1.1\r\nHost: {addr}\r\nUser-Agent: many readers\r\nAccept: application/json\r\n\
+                 Accept-Encoding: gzip\r\n{cookie}\r\n"
             );
+            path = &self.path;
             stream.write_all(request.as_bytes()).await?;
             let response = receive(&mut stream).await?;
             if let Some(sent) = response.cookie {
