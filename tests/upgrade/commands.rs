@@ -31,7 +31,7 @@ fn released_cli_works_with_current_nodes() {
         ("drain ORDERS o-2 --settle 0s --peer-wait 0s", "every caller has fetched"),
         ("delete ORDERS o-2", "o-2"),
         ("backup --out backup", "2 instances"),
-        (&format!("cluster transfer-leader --to {successor}"), "is now the leader"),
+        (&format!("cluster transfer-leader {successor}"), "is now the leader"),
     ] {
         let mut command = Command::new(&*RELEASED);
         command.args(arguments.split(' ')).arg(format!("--urls=http://{addr}"));
