@@ -183,7 +183,6 @@ impl ReaderPoolState {
                 "GET {path} HTTP/1.1\r\nHost: {addr}\r\nUser-Agent: many readers\r\nAccept: application/json\r\n\
                  Accept-Encoding: gzip\r\n{cookie}\r\n"
             );
-            path = &self.path;
             stream.write_all(request.as_bytes()).await?;
             let response = receive(&mut stream).await?;
             if let Some(sent) = response.cookie {
@@ -191,7 +190,10 @@ impl ReaderPoolState {
             }
             self.indexes[number].store(response.index, Ordering::Relaxed);
             self.responses.fetch_add(1, Ordering::Relaxed);
-            sleep(self.interval).await;
+            if path == self.path {
+                sleep(self.interval).await;
+            }
+            path = &self.path;
         }
     }
 }
