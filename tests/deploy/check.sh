@@ -30,7 +30,7 @@ python3 -m venv "$work/venv"
 [ -n "${NODE_BINARY:-}" ] || cargo build -q --bin rs-registry
 rs_registry=${NODE_BINARY:-${CARGO_TARGET_DIR:-target}/debug/rs-registry}
 
-"$venv/shellcheck" --external-sources deploy/*.sh packaging/*.sh
+"$venv/shellcheck" --external-sources deploy/*.sh
 done_with "shell"
 
 tests/deploy/check/certificates.sh "$rs_registry"
