@@ -16,7 +16,7 @@ use openraft::alias::EntryOf;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, LogId};
 use rs_registry::http::{QueryParameters, resolve_route};
-use rs_registry::lessor::Lessor;
+use rs_registry::leases::lessor::Lessor;
 use rs_registry::raft::TypeConfig;
 use rs_registry::state_machine::StateMachine;
 use rs_registry::storage::{SnapshotDir, StateStore};

@@ -52,7 +52,8 @@ macro_rules! injected {
 
 // The core.
 pub mod http;
-pub mod lessor;
+pub mod leases;
+pub mod propose;
 pub mod raft;
 pub mod state_machine;
 pub mod storage;
@@ -61,8 +62,11 @@ pub mod storage;
 pub mod auth;
 pub mod cli;
 pub mod config;
+mod diagnosis;
 pub mod memory_budget;
 pub mod node;
+mod peer_service;
+pub mod peers;
 mod quota;
 mod serving;
 mod setup;
@@ -75,7 +79,6 @@ pub mod xds;
 
 // Keeping callers away from instances that are stopping or dead.
 mod drain;
-pub mod probes;
 pub mod provisional;
 pub mod readers;
 

@@ -23,10 +23,11 @@ use super::notifier::Notifier;
 use super::quorum::QuorumObservation;
 use super::scan::HealthClock;
 use super::steady::DigestCache;
-use crate::raft::propose::{Proposer, Submission};
-use crate::raft::{
-    BlockerKind, Consensus, GapDetector, Peers, ReadinessBlocker, Role, StateComparison, readiness_blockers,
-};
+use crate::diagnosis::readiness_blockers;
+use crate::leases::GapDetector;
+use crate::peers::Peers;
+use crate::propose::{Proposer, Submission};
+use crate::raft::{BlockerKind, Consensus, ReadinessBlocker, Role, StateComparison};
 use crate::state_machine::StateMachine;
 
 const TICK: Duration = Duration::from_secs(1);

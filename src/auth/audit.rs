@@ -11,7 +11,7 @@ use rs_registry_support::logging::AUDIT_TARGET;
 
 use crate::auth::{ANONYMOUS, IdentitySource, Principal};
 use crate::config::AuditLevel;
-use crate::raft::propose::{ClientConnection, ProposeError};
+use crate::propose::{ClientConnection, ProposeError};
 use crate::raft::{MembershipChange, MembershipError};
 
 /// The principal, address and connection behind a request, where known, and the reason the client supplied.

@@ -4,8 +4,8 @@ use rs_registry_core::command::Command;
 use rs_registry_core::registry::Author;
 
 use super::audit::{AuditLog, Requester};
-use crate::raft::CommittedBatch;
-use crate::raft::propose::{ProposeError, Proposer, Submission, WriteMode};
+use crate::peers::CommittedBatch;
+use crate::propose::{ProposeError, Proposer, Submission, WriteMode};
 
 /// Every write on behalf of a client goes through this type. It does not check permissions.
 #[derive(Clone)]

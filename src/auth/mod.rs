@@ -41,7 +41,7 @@ use rs_registry_api::auth::Identity;
 use rs_registry_core::registry::IssuerId;
 pub use sign_in::{PendingSignIn, SignInOption, describe_provider_error};
 
-use crate::raft::propose::ClientToken;
+use crate::propose::ClientToken;
 
 /// Roles in ascending order of privilege. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]

@@ -12,7 +12,8 @@ use super::load_node_config;
 use super::output::OutputArgs;
 use crate::config::{Config, InitialCluster};
 use crate::node::{RecoveryPlan, StoppedNode};
-use crate::raft::{AddressChange, NodeId};
+use crate::peers::AddressChange;
+use crate::raft::NodeId;
 
 /// Recover a cluster that permanently lost quorum, or whose addresses have all changed
 ///

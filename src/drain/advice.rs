@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::MAX_LISTED;
 use super::callers::PendingCallers;
-use crate::raft::{DEFAULT_POLL_INTERVAL, NodeId};
-use crate::readers::ReaderInfo;
+use crate::raft::NodeId;
+use crate::readers::{DEFAULT_POLL_INTERVAL, ReaderInfo};
 
 /// A caller counts as overdue once it is late by this much plus an eighth of its poll interval.
 const OVERDUE_GRACE: Duration = Duration::from_secs(1);

@@ -14,8 +14,11 @@ use tokio::time::Instant;
 
 use super::lost_cookies::{self, LostCookies};
 use crate::config::EurekaPeer;
-use crate::raft::{ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, NodeId, Peers};
-use crate::readers::{ReaderId, ReaderInfo, ReaderQuery, ReaderTracker};
+use crate::peers::Peers;
+use crate::raft::NodeId;
+use crate::readers::{
+    ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ReaderId, ReaderInfo, ReaderQuery, ReaderTracker,
+};
 
 /// How long a Spring client with default settings waits for a frozen node.
 const DEFAULT_SOCKET_TIMEOUT: Duration = Duration::from_secs(180);

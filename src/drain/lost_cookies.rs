@@ -14,8 +14,9 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
-use crate::raft::{ClusterReaders, ReadersAtAddresses};
-use crate::readers::{Fetch, Interest, ReaderFetches, ReaderId, ReaderInfo};
+use crate::readers::{
+    ClusterReaders, Fetch, Interest, ReaderFetches, ReaderId, ReaderInfo, ReadersAtAddresses,
+};
 
 /// The time between two fetches of a process may differ from its interval by this fraction.
 const JITTER_DIVISOR: u32 = 8;

@@ -16,9 +16,9 @@ use crate::http::eureka::register::DeniedAddressError;
 use crate::http::path::PathError;
 use crate::http::rejection::with_reason;
 use crate::http::response::{HttpResponse, empty, json_error, text, with_header};
+use crate::propose::ProposeError;
 use crate::quota::QuotaExceeded;
-use crate::raft::NoQuorum;
-use crate::raft::propose::ProposeError;
+use crate::serving::NoQuorum;
 
 /// The error of the Eureka API.
 #[derive(Debug, thiserror::Error)]

@@ -10,8 +10,8 @@ use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, MAX_REASON_BY
 
 use crate::auth::ClientCertificate;
 use crate::http::error::HttpError;
-use crate::probes::ConnectionHeartbeats;
-use crate::raft::propose::ClientConnection;
+use crate::leases::probes::ConnectionHeartbeats;
+use crate::propose::ClientConnection;
 
 const REPLICATION: HeaderName = HeaderName::from_static("x-netflix-discovery-replication");
 const EUREKA_ACCEPT: HeaderName = HeaderName::from_static("x-eureka-accept");

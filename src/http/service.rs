@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::http::overload::LoadShedder;
 use crate::http::state::AppState;
-use crate::probes::Prober;
+use crate::leases::probes::Prober;
 use crate::serving::ClientKind;
 use crate::xds::XdsService;
 

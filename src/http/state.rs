@@ -23,14 +23,15 @@ use crate::http::overload::LoadShedder;
 use crate::http::unsent_pages::UnsentPages;
 use crate::http::watch::long_poll::LongPolls;
 use crate::http::watch::watchers::snapshot::WatchSnapshots;
+use crate::leases::probes::Prober;
 use crate::outgoing::eureka_peers::EurekaPeers;
-use crate::probes::Prober;
+use crate::peers::Peers;
+use crate::propose::Proposer;
 use crate::provisional::ProvisionalChanges;
 use crate::quota::RegistryQuota;
-use crate::raft::propose::Proposer;
-use crate::raft::{Consensus, Linearizer, Peers, StateComparison};
+use crate::raft::{Consensus, StateComparison};
 use crate::readers::ReaderTracker;
-use crate::serving::ServingMonitor;
+use crate::serving::{Linearizer, ServingMonitor};
 use crate::state_machine::StateMachine;
 use crate::xds::XdsService;
 
@@ -54,7 +55,7 @@ pub struct AppState {
     pub(super) client_writes: AuditedProposer,
     pub quota: RegistryQuota,
     pub audit: AuditLog,
-    pub linearizer: Linearizer,
+    pub(super) linearizer: Linearizer,
     pub write_permissions: WriteAuthorizer,
     /// Decides which kinds of clients this node serves.
     pub serving: Arc<ServingMonitor>,

@@ -15,8 +15,8 @@ use crate::auth::audit::Requester;
 use crate::auth::{Forbidden, WriteIntent};
 use crate::http::error::HttpError;
 use crate::http::state::AppState;
-use crate::raft::CommittedBatch;
-use crate::raft::propose::{ProposeError, WriteMode};
+use crate::peers::CommittedBatch;
+use crate::propose::{ProposeError, WriteMode};
 
 impl AppState {
     /// Authorizes one command, checks the quota, and commits it.

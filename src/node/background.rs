@@ -18,14 +18,16 @@ use super::node_core::bootstrap_or_join;
 use super::supervisor::TaskSupervisor;
 use crate::auth::WriteAuthorizer;
 use crate::config::Config;
+use crate::diagnosis::{check_forwarding, log_readiness_blockers};
 use crate::http::AppState;
-use crate::lessor::{self, Lessor};
+use crate::leases::lessor;
+use crate::leases::lessor::Lessor;
 use crate::outgoing::webhooks::Webhook;
 use crate::outgoing::{ChangeSink, Outgoing, checkpoint_progress};
-use crate::raft::propose::Proposer;
+use crate::peers::Peers;
+use crate::propose::Proposer;
 use crate::raft::{
-    Comparer, Consensus, Peers, check_forwarding, log_readiness_blockers, sync_peers_with_membership,
-    warn_about_two_voters, watch_role_changes,
+    Comparer, Consensus, sync_peers_with_membership, warn_about_two_voters, watch_role_changes,
 };
 use crate::state_machine::StateMachine;
 

@@ -19,9 +19,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
 use crate::history::HistorySettings;
+use crate::peers::AddressChange;
 use crate::raft::{
-    AddressChange, Consensus, ConsensusError, LOG_FILE_BYTES, LogError, LogStore, NodeId, NodeLog,
-    OfflineStorage, StateDeviation,
+    Consensus, ConsensusError, LOG_FILE_BYTES, LogError, LogStore, NodeId, NodeLog, OfflineStorage,
+    StateDeviation,
 };
 use crate::state_machine::{StateMachine, StateObserver};
 use crate::storage::marker::{self, Marker, MarkerError};

@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::Config;
 use crate::dns;
-use crate::probes;
+use crate::leases::probes;
 use crate::raft::LOG_FILE_BYTES;
 use crate::storage::{DiskFailures, DiskPart, FdExhaustion};
 

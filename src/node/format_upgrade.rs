@@ -11,8 +11,9 @@ use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::InitialImport;
 
-use crate::raft::propose::{Proposer, Submission};
-use crate::raft::{Consensus, Peers, new_cluster_id};
+use crate::peers::Peers;
+use crate::propose::{Proposer, Submission};
+use crate::raft::{Consensus, new_cluster_id};
 use crate::state_machine::StateMachine;
 
 /// How often the leader polls the members for their supported formats.

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use super::initial_source::{InitialSource, check_trial, used_directory};
 use crate::config::Config;
-use crate::raft::propose::{Proposer, Submission};
+use crate::propose::{Proposer, Submission};
 use crate::raft::{Consensus, Leader};
 use crate::state_machine::StateMachine;
 

@@ -4,7 +4,7 @@
 //! [`NodeCore`] is everything except the listeners and the data directory, so that the simulation can run it
 //! on simulated disks, networks and clocks.
 
-mod background;
+pub(crate) mod background;
 mod data_dir;
 mod disk_recovery;
 mod dry_start;
@@ -13,7 +13,6 @@ mod format_upgrade;
 mod initial_import;
 mod initial_source;
 mod node_core;
-mod path_monitor;
 mod peer_connections;
 mod peer_tls_reload;
 mod preflight;
@@ -54,12 +53,12 @@ use tonic::transport::server::TcpIncoming;
 
 use crate::auth::Authenticator;
 use crate::config::Config;
-use crate::lessor::Lessor;
+use crate::leases::lessor::Lessor;
+use crate::leases::probes::TcpInstanceConnector;
 use crate::outgoing::Outgoing;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::outgoing::webhooks::Webhooks;
-use crate::probes::TcpInstanceConnector;
-use crate::raft::{AddressBook, PeerConnector, Resolver};
+use crate::peers::{AddressBook, PeerConnector, Resolver};
 use crate::serving::ClientKind;
 use crate::{dns, http};
 

@@ -15,23 +15,23 @@ use tonic::transport::server::Connected;
 use super::background::{BackgroundTasks, publish_warnings};
 use super::initial_import::InitialImporter;
 use super::initial_source::InitialSource;
-use super::path_monitor::PathMonitor;
 use super::quota_monitor::monitor_quota;
 use super::supervisor::{TaskSupervisor, first_panic, unexpected_exit};
 use crate::auth::IssuerActivity;
 use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
-use crate::lessor::Lessor;
+use crate::leases::lessor::Lessor;
+use crate::leases::path_monitor::PathMonitor;
+use crate::leases::probes::{InstanceConnector, Prober};
 use crate::outgoing::Outgoing;
-use crate::probes::{InstanceConnector, Prober};
+use crate::peer_service::{PeerService, RecipientCheck};
+use crate::peers::peer::peer_server::PeerServer;
+use crate::peers::{AddressBook, ClusterIdentity, PeerConnector, Peers, peer_server_builder};
+use crate::propose::{Batcher, ProposalTimeouts, Proposer};
 use crate::provisional::ProvisionalChanges;
-use crate::raft::peer::peer_server::PeerServer;
-use crate::raft::peer_service::{PeerService, RecipientCheck};
-use crate::raft::propose::{Batcher, ProposalTimeouts, Proposer};
 use crate::raft::{
-    AddressBook, BlockerKind, ClusterIdentity, Comparer, Consensus, ConsensusError, MeteredConnection,
-    NodeLog, PeerConnector, Peers, StateComparison, StateDeviation, auto_join, last_entry_ms,
-    peer_server_builder, replace_lost_node, restore, run_admission,
+    BlockerKind, Comparer, Consensus, ConsensusError, MeteredConnection, NodeLog, StateComparison,
+    StateDeviation, auto_join, last_entry_ms, replace_lost_node, restore, run_admission,
 };
 use crate::serving::ServingMonitor;
 use crate::state_machine::StateMachine;

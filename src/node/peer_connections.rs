@@ -25,7 +25,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 use tonic::transport::{Channel, Endpoint, Error};
 use tower::{Service, service_fn};
 
-use crate::raft::{HandshakeError, PeerConnector, Resolver};
+use crate::peers::{HandshakeError, PeerConnector, Resolver};
 
 /// Connects to peers without TLS, and reports a helpful error if a peer expects TLS.
 #[derive(Debug)]

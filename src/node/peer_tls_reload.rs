@@ -20,7 +20,7 @@ use rs_registry_support::tls::{PeerTlsConfigs, describe_handshake_error, tls_err
 use tokio::time::Instant;
 
 use super::peer_connections::probe_handshake;
-use crate::raft::{Peers, Resolver};
+use crate::peers::{Peers, Resolver};
 
 /// Rejected files are probed less often than they are read, because peers log each failed handshake.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);

@@ -8,8 +8,8 @@ use rs_registry_core::registry::{DELTA_RETENTION_MS, Registry};
 use rs_registry_support::metrics::WarningKind;
 
 use crate::http::AppState;
+use crate::propose::Submission;
 use crate::raft::Leader;
-use crate::raft::propose::Submission;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const MAX_IDLE_MS: i64 = 5000;

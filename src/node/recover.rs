@@ -15,7 +15,8 @@ use rs_registry_support::metrics::Metrics;
 
 use super::data_dir;
 use super::data_dir::{open_log, open_state};
-use crate::raft::{AddressChange, NodeId, OfflineStatus, OfflineStorage, SeededCluster, seed};
+use crate::peers::AddressChange;
+use crate::raft::{NodeId, OfflineStatus, OfflineStorage, SeededCluster, seed};
 use crate::state_machine::{StateMachine, StateObserver};
 use crate::storage::Backup;
 use crate::storage::marker::{self, Marker};

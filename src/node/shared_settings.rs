@@ -17,7 +17,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::auth::Accounts;
 use crate::config::Config;
-use crate::raft::{NodeId, Peers, SharedSettings};
+use crate::peers::{Peers, SharedSettings};
+use crate::raft::NodeId;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A rolling change may take this long before a difference becomes a warning.

@@ -11,9 +11,10 @@ use tonic::transport::{Channel, Endpoint, Error};
 
 use super::{NodeCore, NodeDependencies};
 use crate::config::Config;
-use crate::lessor::Lessor;
+use crate::leases::lessor::Lessor;
 use crate::outgoing::Outgoing;
-use crate::raft::{LOG_FILE_BYTES, Leader, LogStore, PeerConnector};
+use crate::peers::PeerConnector;
+use crate::raft::{LOG_FILE_BYTES, Leader, LogStore};
 use crate::state_machine::StateMachine;
 use crate::storage::{SnapshotDir, StateStore};
 
@@ -48,7 +49,7 @@ pub async fn single_node_leader(dir: &Path) -> NodeCore {
         lessor,
         outgoing: Outgoing::default(),
         connector: Arc::new(NoPeers),
-        instance_connector: Arc::new(crate::probes::TcpInstanceConnector),
+        instance_connector: Arc::new(crate::leases::probes::TcpInstanceConnector),
         wall_clock: WallClock::new(|| 1_700_000_000_000),
     };
     let node = NodeCore::start(&config, dependencies).await.unwrap();

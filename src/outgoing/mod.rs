@@ -18,8 +18,8 @@ use rs_registry_support::runtime::blocking;
 use webhooks::Webhooks;
 
 use crate::alerting::HealthMonitor;
+use crate::propose::{Proposer, Submission};
 use crate::quota::RegistryQuota;
-use crate::raft::propose::{Proposer, Submission};
 use crate::state_machine::StateMachine;
 
 /// An external destination for changes.

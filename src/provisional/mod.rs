@@ -45,7 +45,8 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, sleep};
 
-use crate::raft::{Consensus, Peers};
+use crate::peers::Peers;
+use crate::raft::Consensus;
 use crate::serving::STALE_AFTER;
 use crate::state_machine::StateMachine;
 

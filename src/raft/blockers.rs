@@ -82,12 +82,12 @@ pub struct ReadinessBlockers {
 }
 
 impl ReadinessBlockers {
-    pub(super) fn set_forwarding_failure(&self, reason: Option<String>) {
+    pub(crate) fn set_forwarding_failure(&self, reason: Option<String>) {
         *lock(&self.forwarding_failure) = reason;
     }
 
     /// Why this node cannot call its leader.
-    pub(super) fn forwarding_failure(&self) -> Option<String> {
+    pub(crate) fn forwarding_failure(&self) -> Option<String> {
         lock(&self.forwarding_failure).clone()
     }
 

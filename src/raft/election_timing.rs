@@ -20,8 +20,8 @@ use rs_registry_support::runtime::{lock, millis};
 use tokio::time::Instant;
 
 use super::log::NodeLog;
-use super::transport::PeerLinks;
 use super::types::{NodeId, RaftEntry, RaftLogId, RaftVote, TypeConfig};
+use crate::peers::PeerLinks;
 
 /// The other node's sync may have to wait for one that is already in flight.
 const SYNCS_PER_STEP: u32 = 2;

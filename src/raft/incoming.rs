@@ -17,8 +17,10 @@ use tokio::time::Instant;
 use super::consensus::{
     AppendStreamGuard, Consensus, DivergedHistory, FounderMismatch, LeaderMessage, NotAdmitted,
 };
-use super::rpc::{self, peer};
+use super::rpc;
 use super::types::{NodeId, TypeConfig, log_id_at, position};
+use crate::peers::peer;
+use crate::raft::types::batches;
 use crate::state_machine::LogPosition;
 
 #[derive(Debug, thiserror::Error)]
@@ -109,7 +111,7 @@ impl Consensus {
         let request = rpc::append_from_message(request, self.formats)
             .inspect_err(|error| self.log_decode_error(error))?;
         self.check_append(&request)?;
-        self.identity().record_proposed_id(&request.entries);
+        self.identity().record_proposed_id(batches(&request.entries));
         let leader_commit = leader_commit_index(&request);
         Ok((request, LeaderMessage { received_at: Instant::now(), leader_commit, quorum_contact_age }))
     }

@@ -9,10 +9,9 @@ use openraft::{Instant as _, ServerState};
 use rand::RngExt;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use crate::peers::{PeerConnection, Peers};
 use crate::raft::consensus::{Consensus, Leader, Role};
-use crate::raft::peers::Peers;
 use crate::raft::runtime::RaftRuntime;
-use crate::raft::transport::PeerConnection;
 use crate::raft::types::NodeId;
 
 /// An exiting process closes its sockets one by one, so its address is probed more than once.

@@ -15,14 +15,7 @@ use super::types::{
     RaftLogId, TypeConfig, entry_from_message, entry_to_message, log_id_from_message, log_id_to_message,
     vote_from_message, vote_to_message,
 };
-
-/// Maximum size of a peer message. Must fit the largest entry, because an append holds at least one.
-pub const MAX_MESSAGE_BYTES: usize = 32 << 20;
-
-/// The generated messages of `peer.proto`.
-pub mod peer {
-    include!("../../proto/generated/rs_registry.peer.v1.rs");
-}
+use crate::peers::peer;
 
 type Vote = VoteOf<TypeConfig>;
 

@@ -9,9 +9,15 @@ use openraft::OptionalSend;
 use openraft::impls::TokioRuntime;
 use openraft::rt::AsyncRuntime;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
+use rs_registry_core::cluster::ClusterId;
 use rs_registry_support::runtime::{blocking, next_seed};
 use tokio::sync::watch;
+
+/// Generates a random cluster ID.
+pub fn new_cluster_id() -> ClusterId {
+    ClusterId::new(RaftRuntime::thread_rng().random())
+}
 
 #[derive(Debug)]
 pub struct RaftRuntime(TokioRuntime);

@@ -14,7 +14,15 @@ use super::runtime::RaftRuntime;
 use crate::state_machine::LogPosition;
 
 /// A node's permanent ID, which it retains even after losing its disk.
-pub type NodeId = u64;
+pub use crate::peers::NodeId;
+
+/// The batches of commands in these entries.
+pub(crate) fn batches(entries: &[RaftEntry]) -> impl DoubleEndedIterator<Item = &EncodedBatch> {
+    entries.iter().filter_map(|entry| match &entry.payload {
+        EntryPayload::Normal(batch) => Some(batch),
+        _ => None,
+    })
+}
 
 /// The per-member data stored in the membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

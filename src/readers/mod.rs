@@ -5,11 +5,13 @@
 //! `User-Agent`. It expires after two poll intervals without a read.
 
 mod address_index;
+mod cluster;
 mod combined;
 mod deliveries;
 mod fetch_history;
 mod identity;
 mod info;
+mod messages;
 mod shard;
 mod subscribers;
 #[cfg(test)]
@@ -20,6 +22,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use address_index::{AddressIndex, InstancesByAddress};
+pub use cluster::{
+    ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ReadersAtAddresses, handle_readers_request,
+};
 pub use combined::ReaderFetches;
 pub use deliveries::{BulkRequest, BulkResponse, DeliveryHistory};
 pub use fetch_history::Fetch;

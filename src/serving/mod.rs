@@ -1,5 +1,8 @@
 //! The node's serving state: the single source of truth for which kinds of clients it may serve.
 
+mod linearize;
+
+pub(crate) use linearize::{Linearizer, NoQuorum};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,7 +11,8 @@ use rs_registry_support::runtime::lock;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::raft::{Consensus, Leader, Peers};
+use crate::peers::Peers;
+use crate::raft::{Consensus, Leader};
 
 /// How often the serving state is recomputed.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);

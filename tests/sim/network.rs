@@ -13,7 +13,7 @@ use futures_util::Stream;
 use hyper_util::rt::TokioIo;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use rs_registry::raft::PeerConnector;
+use rs_registry::peers::PeerConnector;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tonic::transport::server::Connected;

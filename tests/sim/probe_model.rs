@@ -19,7 +19,7 @@ use futures_util::future::{BoxFuture, pending};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
-use rs_registry::probes::{ConnectionHeartbeats, InstanceConnector};
+use rs_registry::leases::probes::{ConnectionHeartbeats, InstanceConnector};
 use rs_registry::raft::Role;
 use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, ProbeResult};
 use rs_registry_support::runtime::lock;

@@ -24,7 +24,7 @@ use crate::http::extract::{Path, Query};
 use crate::http::request_body::Json;
 use crate::http::response::HttpResponse;
 use crate::http::state::AppState;
-use crate::raft::propose::WriteMode;
+use crate::propose::WriteMode;
 
 pub(crate) const DEFAULT_LIMIT: usize = 100;
 const MAX_LIMIT: usize = 10_000;

@@ -20,6 +20,7 @@ use rs_registry_support::runtime::millis;
 use crate::alerting::holds::HoldEstimator;
 use crate::auth::audit::Requester;
 use crate::config::HostPort;
+use crate::diagnosis::readiness_blockers;
 use crate::http::admin::health_checks::disk_failures;
 use crate::http::error::{ApiError, HttpError};
 use crate::http::extract::{Path, Query};
@@ -27,7 +28,7 @@ use crate::http::request_body::Json;
 use crate::http::response::{HttpResponse, json as json_response};
 use crate::http::state::AppState;
 use crate::outgoing::eureka_peers::{PeerCounts, PeerStatus};
-use crate::raft::propose::{ClientConnection, ProposeError, Proposer, Submission, WriteMode};
+use crate::propose::{ClientConnection, ProposeError, Proposer, Submission, WriteMode};
 use crate::raft::{self, MembershipChange, MembershipError, Role};
 
 /// `GET /api/cluster`. Shows the last known peer statuses. With `?ask=members`, queries the peers first,
@@ -76,7 +77,7 @@ pub(crate) fn cluster_state(state: &AppState) -> ClusterStatus {
             answered_ms_ago: is_leader.then(|| since_last_response.map(millis)),
         }
     };
-    let blockers = raft::readiness_blockers(consensus, &state.cluster.peers).into_iter();
+    let blockers = readiness_blockers(consensus, &state.cluster.peers).into_iter();
     ClusterStatus {
         node_id: consensus.node_id(),
         cluster_id: consensus.identity().id().map(|id| id.to_string()),

@@ -6,11 +6,12 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use serde_json::json;
 
+use crate::diagnosis::readiness_blockers;
 use crate::http::extract::Query;
 use crate::http::request::QueryParameters;
 use crate::http::response::{HttpResponse, json as json_response, text};
 use crate::http::state::AppState;
-use crate::raft::{BlockerKind, ReadinessBlocker, readiness_blockers};
+use crate::raft::{BlockerKind, ReadinessBlocker};
 use crate::serving::ClientKind;
 use crate::storage::DiskPart;
 

@@ -29,8 +29,8 @@ use crate::http::extract::{Path, Query};
 use crate::http::request::{self, QueryParameters};
 use crate::http::response::{HttpResponse, json as json_response, json_error};
 use crate::http::state::AppState;
-use crate::raft::{ClusterReaders, NodeId};
-use crate::readers::{Interest, ReaderInfo, ReaderQuery};
+use crate::raft::NodeId;
+use crate::readers::{ClusterReaders, Interest, ReaderInfo, ReaderQuery};
 
 /// Maximum time a request waits for a permit before it is rejected.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);

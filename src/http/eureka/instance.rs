@@ -23,7 +23,7 @@ use crate::http::request::{self, AfterIdle, ConnectedClient, QueryParameters};
 use crate::http::response::{HttpResponse, empty, text};
 use crate::http::state::AppState;
 use crate::http::watch::drain;
-use crate::raft::propose::WriteMode;
+use crate::propose::WriteMode;
 
 /// `PUT apps/{app}/{id}`: renews a lease. The outcome always comes from the Raft log, never from possibly
 /// stale local state: a wrong 404 makes the client re-register, and a wrong 200 hides a lost lease.

@@ -18,7 +18,7 @@ use crate::http::eureka::rejection_log;
 use crate::http::extract::Arrival;
 use crate::http::state::AppState;
 use crate::http::{request, request_body};
-use crate::raft::propose::WriteMode;
+use crate::propose::WriteMode;
 
 pub(crate) async fn register(
     State(state): State<Arc<AppState>>,

@@ -23,8 +23,8 @@ use crate::http::extract::Arrival;
 use crate::http::request_body;
 use crate::http::response::{HttpResponse, text};
 use crate::http::state::AppState;
+use crate::propose::WriteMode;
 use crate::quota::Reservation;
-use crate::raft::propose::WriteMode;
 
 /// rs-registry extension: marks a batch as an import instead of peer replication.
 const IMPORT: HeaderName = HeaderName::from_static("x-registry-import");

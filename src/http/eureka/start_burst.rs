@@ -7,7 +7,7 @@ use std::time::Duration;
 use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 
-use crate::raft::propose::WriteMode;
+use crate::propose::WriteMode;
 
 const WINDOW: Duration = Duration::from_millis(200);
 /// Below this many starts per window, sharing saves too little to justify the delay.

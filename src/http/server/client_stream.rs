@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_io_timeout::TimeoutWriter;
 
-use crate::raft::propose::{ClientConnection, ClientSocket};
+use crate::propose::{ClientConnection, ClientSocket};
 
 /// Poll event for a peer that closed its write side. It fires even if unread data precedes the EOF.
 #[cfg(target_os = "linux")]

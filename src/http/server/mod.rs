@@ -40,7 +40,7 @@ pub(crate) use crate::http::server::listener::LISTEN_BACKLOG;
 use crate::http::server::listener::{AcceptedConnection, LimitedListener};
 use crate::http::server::read_ahead::ReadAhead;
 use crate::http::service::HttpService;
-use crate::probes::ConnectionHeartbeats;
+use crate::leases::probes::ConnectionHeartbeats;
 
 /// Header read timeout for single-request connections.
 const SINGLE_REQUEST_HEAD_TIMEOUT: Duration = Duration::from_millis(500);

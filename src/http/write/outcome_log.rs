@@ -12,7 +12,7 @@ use rs_registry_core::registry::{
 use tracing::Level;
 
 use crate::auth::audit::Requester;
-use crate::raft::CommittedBatch;
+use crate::peers::CommittedBatch;
 use crate::state_machine::StateMachine;
 
 /// The registration that each `Register` command of a batch is about to replace.

@@ -28,8 +28,8 @@ use super::{EurekaPeer, QueueStatus};
 use crate::alerting::HealthMonitor;
 use crate::changes::{ChangeKind, FeedPosition};
 use crate::outgoing::{ChangeSink, run_blocking};
+use crate::propose::{ClientConnection, Proposer, Submission, WriteMode};
 use crate::quota::RegistryQuota;
-use crate::raft::propose::{ClientConnection, Proposer, Submission, WriteMode};
 use crate::state_machine::StateMachine;
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ use super::reconcile::{PendingMessage, pending};
 use super::{Webhook, Webhooks};
 use crate::alerting::HealthMonitor;
 use crate::outgoing::run_blocking;
-use crate::raft::propose::{Proposer, Submission};
+use crate::propose::{Proposer, Submission};
 use crate::state_machine::StateMachine;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -21,7 +21,7 @@ use super::delivery::{DeliveryFailure, DeliveryFailureKind, WebhookSender};
 use super::message::WebhookEvent;
 use crate::alerting::{HealthMonitor, QUORUM_RESTORED, QuorumNotifier, QuorumState};
 use crate::outgoing::run_blocking;
-use crate::raft::Peers;
+use crate::peers::Peers;
 
 /// A stalled disk may be the reason for the quorum loss, so it must not delay the messages.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);

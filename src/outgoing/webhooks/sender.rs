@@ -24,8 +24,8 @@ use super::{CHECKPOINT_INTERVAL, Webhook};
 use crate::alerting::HealthMonitor;
 use crate::changes::PositionOutOfRange;
 use crate::outgoing::{ChangeSink, run_blocking};
+use crate::propose::Proposer;
 use crate::quota::RegistryQuota;
-use crate::raft::propose::Proposer;
 use crate::state_machine::StateMachine;
 
 /// The Standard Webhooks specification recommends at least 15 s.

@@ -34,10 +34,10 @@ use rs_registry_core::cluster::ClusterId;
 use tokio::time::Instant;
 
 use crate::config::Config;
+use crate::peers::peer::DescribeRequest;
+use crate::peers::{POLL_INTERVAL, Peers, UnsupportedPeer};
 use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::Consensus;
-use crate::raft::peers::{POLL_INTERVAL, Peers, UnsupportedPeer};
-use crate::raft::rpc::peer::DescribeRequest;
 use crate::raft::types::{NodeId, TypeConfig, position};
 use crate::state_machine::LogPosition;
 use crate::storage::{RequiredLog, RequiredLogError};
@@ -403,7 +403,7 @@ impl Consensus {
     }
 
     /// Lets an empty node probe a caller that has a cluster ID, and therefore has this node in its cluster.
-    pub(in crate::raft) fn record_member_call(&self, peers: &Peers, caller: &DescribeRequest) {
+    pub(crate) fn record_member_call(&self, peers: &Peers, caller: &DescribeRequest) {
         let is_unknown = caller.node_id != self.node_id() && peers.connection(caller.node_id).is_none();
         if is_unknown && self.is_probing_without_log() {
             peers.merge(BTreeMap::from([(caller.node_id, caller.peer_addr.clone())]));

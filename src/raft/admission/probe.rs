@@ -10,11 +10,9 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::decision::{Barrier, LeaderProgress, PeerLogState, confirm_barrier};
+use crate::peers::{ForwardedBatch, PeerConnection, Peers, UnsupportedPeer, peer};
 use crate::raft::consensus::{Consensus, Leader};
 use crate::raft::incoming::{IncomingError, stopped};
-use crate::raft::peers::{Peers, UnsupportedPeer};
-use crate::raft::rpc::peer;
-use crate::raft::transport::{ForwardedBatch, PeerConnection};
 use crate::raft::types::{NodeId, TypeConfig, log_id_to_message, stored_membership_to_message};
 use crate::state_machine::LogPosition;
 

@@ -45,7 +45,7 @@ impl Consensus {
     }
 
     /// Set while a write to the log hangs. Raft may be waiting for it, so the node can appear to be cut off.
-    pub(in crate::raft) fn disk_stall(&self) -> Option<String> {
+    pub(crate) fn disk_stall(&self) -> Option<String> {
         (self.log_failures.log_write_age() > self.write_timeout).then(|| {
             format!(
                 "the disk is stalled: a write to the log has taken over {} ms; check the disk of this node",

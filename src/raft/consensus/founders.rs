@@ -78,7 +78,7 @@ impl Consensus {
     }
 
     /// How many empty nodes this node's configuration needs for a bootstrap; `None` if it may only join.
-    pub(in crate::raft) fn bootstrap_quorum(&self) -> Option<usize> {
+    pub(crate) fn bootstrap_quorum(&self) -> Option<usize> {
         self.founders.bootstrap_quorum
     }
 

@@ -37,23 +37,21 @@ use openraft::{Raft, ReadPolicy, SnapshotPolicy};
 use pending_writes::PendingWrites;
 use rs_registry_core::cluster::{FormatError, StorageFormatRange};
 use rs_registry_core::encoding::EncodedBatch;
-use rs_registry_core::registry::CommandOutcome;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::{blocking, lock};
 pub use status::{Leader, RaftStatus, Role};
 
 use super::blockers::ReadinessBlockers;
 use super::election_timing::{ElectionTiming, TimedLog};
-use super::identity::ClusterIdentity;
-use super::log::LogSegments;
-use super::log::NodeLog;
+use super::log::{LogSegments, NodeLog};
 use super::metrics_reader::MetricsReader;
 use super::quorum_contact::QuorumContact;
 use super::runtime::PanicMonitor;
-use super::transport::{AddressBook, LogRetention, NetworkFactory, PeerConnector, PeerLinks};
+use super::transport::{LogRetention, NetworkFactory};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
 use crate::config::Config;
-use crate::raft::types::position;
+use crate::peers::{AddressBook, ClusterIdentity, CommittedBatch, PeerConnector, PeerLinks};
+use crate::raft::types::{batches, position};
 use crate::state_machine::{LogPosition, StateMachine};
 use crate::storage::{DiskFailures, DiskPart, RequiredLogError, fix_hint};
 
@@ -67,11 +65,11 @@ pub struct Consensus {
     pub(super) contact: Arc<LeaderContact>,
     pub(super) election_timing: ElectionTiming,
     pending_writes: Arc<Mutex<PendingWrites>>,
-    pub(super) write_timeout: Duration,
+    pub(crate) write_timeout: Duration,
     /// Serializes membership changes.
     pub(super) change_queue: Arc<ChangeQueue<Self>>,
     pub(super) addresses: AddressBook,
-    pub(super) links: PeerLinks,
+    pub(crate) links: PeerLinks,
     machine: StateMachine,
     pub(super) log_segments: Arc<dyn LogSegments>,
     pub(super) log_retention: LogRetention,
@@ -82,7 +80,7 @@ pub struct Consensus {
     unsupported_format: Arc<OnceLock<FormatError>>,
     diverged: Arc<OnceLock<DivergedHistory>>,
     blockers: ReadinessBlockers,
-    pub(super) admission: Admission,
+    pub(crate) admission: Admission,
     founders: Arc<FounderLists>,
     /// Whether this node had registry state at startup.
     had_state: bool,
@@ -93,7 +91,7 @@ pub struct Consensus {
     pub(super) leader_lease: Duration,
     pub(super) heartbeat_interval: Duration,
     /// This node's own setting.
-    pub(super) max_registry_bytes: u64,
+    pub(crate) max_registry_bytes: u64,
 }
 
 impl Consensus {
@@ -118,7 +116,7 @@ impl Consensus {
             let written = write_task.await.map_err(|error| ConsensusError::Start(error.to_string()))?;
             written.map_err(|error| ConsensusError::Start(error.to_string()))?;
         }
-        identity.record_proposed_id(&unapplied_entries(&log, &machine).await?);
+        identity.record_proposed_id(batches(&unapplied_entries(&log, &machine).await?));
         let had_state = machine.last_applied() > 0;
         let metrics = machine.metrics().clone();
         let log_retention = LogRetention::default();
@@ -196,7 +194,7 @@ impl Consensus {
         self.node_id
     }
 
-    pub(super) fn machine(&self) -> &StateMachine {
+    pub(crate) fn machine(&self) -> &StateMachine {
         &self.machine
     }
 
@@ -300,15 +298,6 @@ pub(crate) fn openraft_config(config: &Config) -> Result<openraft::Config, openr
         ..openraft::Config::default()
     };
     settings.validate()
-}
-
-/// The result of a committed batch.
-#[derive(Debug)]
-pub struct CommittedBatch {
-    pub log_index: u64,
-    /// The entry's term; 0 if unknown.
-    pub term: u64,
-    pub outcomes: Vec<CommandOutcome>,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -62,7 +62,7 @@ impl Consensus {
     }
 
     /// The age of this leader's oldest uncommitted write. Zero on any other node.
-    pub(in crate::raft) fn oldest_write_age(&self) -> Duration {
+    pub(crate) fn oldest_write_age(&self) -> Duration {
         if self.leader() != Leader::ThisNode {
             return Duration::ZERO;
         }

@@ -8,7 +8,7 @@ use openraft::{Instant as _, LogIdOptionExt, RaftMetrics, ServerState};
 use tokio::time::timeout;
 
 use super::Consensus;
-use crate::raft::transport::Distance;
+use crate::peers::Distance;
 use crate::raft::types::{Node, NodeId, RaftVote, TypeConfig};
 use crate::storage::DiskPart;
 
@@ -98,7 +98,7 @@ impl RaftStatus {
 
 impl Consensus {
     /// The distance that this node's writes must cover: to its leader, or to the voters that commit them.
-    pub(in crate::raft) fn write_distance(&self) -> Distance {
+    pub(crate) fn write_distance(&self) -> Distance {
         if self.links.farthest().is_local() {
             return Distance::default();
         }
@@ -186,7 +186,7 @@ impl Consensus {
         self.unless_log_failed(self.raft_metrics.read(Leader::from_metrics))
     }
 
-    pub(in crate::raft) fn current_vote(&self) -> RaftVote {
+    pub(crate) fn current_vote(&self) -> RaftVote {
         self.raft_metrics.read(|metrics| metrics.vote)
     }
 

@@ -11,8 +11,8 @@ use tokio::time::{Instant, timeout};
 use super::confirm::CONFIRM_TIMEOUT;
 use super::message::{MembershipChange, MembershipError};
 use super::rules::{MembershipAction, plan_change};
+use crate::peers::Peers;
 use crate::raft::consensus::{Consensus, Leader};
-use crate::raft::peers::Peers;
 use crate::raft::types::{Node, NodeId, RaftMembership, TypeConfig};
 
 /// How long a change may take to commit.

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::change::CHANGE_TIMEOUT;
 use super::message::{MembershipChange, MembershipError};
+use crate::peers::{NodeReport, Peers};
 use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::Consensus;
-use crate::raft::peers::{NodeReport, Peers};
 use crate::raft::types::NodeId;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

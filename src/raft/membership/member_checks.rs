@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::message::MembershipError;
+use crate::peers::{PeerDescription, Peers};
 use crate::quota::check_new_member_quota;
 use crate::raft::admission::decision::can_split_cluster;
 use crate::raft::consensus::Consensus;
-use crate::raft::peers::{PeerDescription, Peers};
 use crate::raft::types::NodeId;
 
 /// How long a new node may take to respond, and how often it is probed.

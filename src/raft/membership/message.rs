@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use tonic::Request;
 
+use crate::peers::peer::membership_change::Change;
+use crate::peers::peer::membership_response::Result as ChangeResult;
+use crate::peers::{Peers, peer};
 use crate::raft::consensus::ChangeQueueError;
-use crate::raft::peers::Peers;
-use crate::raft::rpc::peer;
-use crate::raft::rpc::peer::membership_change::Change;
-use crate::raft::rpc::peer::membership_response::Result as ChangeResult;
 use crate::raft::types::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

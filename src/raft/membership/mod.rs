@@ -21,8 +21,8 @@ use openraft::RaftMetrics;
 pub use replace::replace_lost_node;
 use rs_registry_api::cluster::{TWO_VOTERS_ADVICE, voter_count_warning};
 
+use crate::peers::{NodeReport, Peers};
 use crate::raft::consensus::Consensus;
-use crate::raft::peers::{NodeReport, Peers};
 use crate::raft::types::{NodeId, TypeConfig};
 
 /// Updates the peers on every membership change. Runs until dropped or until Raft stops.

@@ -11,11 +11,10 @@ use super::change::await_commit;
 use super::confirm::CONFIRM_TIMEOUT;
 use super::message::MembershipError;
 use super::rules::check_quorum;
+use crate::peers::peer::join_response::Result as JoinResult;
+use crate::peers::{Peers, peer};
 use crate::raft::blockers::BlockerKind;
 use crate::raft::consensus::{Consensus, Leader, MAX_CAUGHT_UP_LAG, RaftStatus, Role};
-use crate::raft::peers::Peers;
-use crate::raft::rpc::peer;
-use crate::raft::rpc::peer::join_response::Result as JoinResult;
 use crate::raft::types::{Node, NodeId};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

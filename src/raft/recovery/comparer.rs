@@ -7,9 +7,9 @@ use rs_registry_support::runtime::blocking;
 use tokio::sync::watch;
 
 use super::comparison::{ReplicaHashes, StateComparison, check_source, compare};
+use crate::peers::Peers;
 use crate::raft::consensus::Consensus;
 use crate::raft::incoming::UntrustedSnapshot;
-use crate::raft::peers::Peers;
 use crate::raft::types::NodeId;
 use crate::storage::Provenance;
 

@@ -18,13 +18,12 @@ use rs_registry_support::runtime::blocking;
 use tokio::time::Instant;
 
 use super::comparer::check_snapshot_source;
+use crate::peers::{PeerConnection, Peers, peer};
 use crate::raft::consensus::{Consensus, RestoreError};
 use crate::raft::incoming::{IncomingError, stopped};
 use crate::raft::log::NodeLog;
-use crate::raft::peers::Peers;
-use crate::raft::rpc::peer;
 use crate::raft::snapshot::{RaftSnapshot, SnapshotData, verify_for_transfer};
-use crate::raft::transport::{PeerConnection, download_snapshot, snapshot_chunks};
+use crate::raft::transport::{download_snapshot, snapshot_chunks};
 use crate::raft::types::{
     RaftLogId, RaftVote, TypeConfig, log_id_at, log_id_from_message, log_id_to_message, position,
     stored_membership_from_message, stored_membership_to_message, vote_from_message, vote_to_message,

@@ -12,9 +12,10 @@ use rs_registry_core::command::Command;
 use rs_registry_core::encoding::EncodedCommands;
 use rs_registry_support::runtime::blocking;
 
-use crate::raft::identity::{new_cluster_id, proposed_id};
+use crate::peers::proposed_id;
 use crate::raft::log::LogStore;
-use crate::raft::types::{Node, NodeId, RaftEntry, RaftLogId, RaftMembership, TypeConfig, log_id};
+use crate::raft::new_cluster_id;
+use crate::raft::types::{Node, NodeId, RaftEntry, RaftLogId, RaftMembership, TypeConfig, batches, log_id};
 use crate::state_machine::StateMachine;
 
 /// Term increment. Must exceed any number of elections that the lost nodes could have held, or one of their
@@ -98,7 +99,7 @@ impl OfflineStorage {
         let mut previous = self.machine.cluster_ids().borrow().current();
         if previous.is_none() {
             let unapplied = self.log.try_get_log_entries(self.machine.last_applied() + 1..).await?;
-            previous = proposed_id(&unapplied);
+            previous = proposed_id(batches(&unapplied));
         }
         Ok(previous.map(|previous| {
             let command = Command::SetClusterId { id: new_cluster_id(), replaces: Some(previous) };

@@ -12,12 +12,11 @@ use tokio::time::{Instant, timeout};
 
 use super::*;
 use crate::config::Config;
+use crate::peers::{ClusterIdentity, PeerConnector, Peers, Resolver, TcpConnector};
 use crate::raft::consensus::{Consensus, Leader};
-use crate::raft::identity::ClusterIdentity;
 use crate::raft::rpc::append_to_message;
-use crate::raft::transport::{PeerConnector, TcpConnector};
 use crate::raft::types::{Node, RaftMembership};
-use crate::raft::{NodeLog, Peers, Resolver, restore};
+use crate::raft::{NodeLog, restore};
 use crate::state_machine::{EntryContent, LogPosition};
 use crate::storage::DiskPart;
 use rs_registry_core::encoding::EncodedCommands;

@@ -7,10 +7,9 @@ use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::config::{Config, ConfigFlags};
-use crate::raft::identity::ClusterIdentity;
-use crate::raft::transport::{PeerConnector, TcpConnector};
+use crate::peers::{ClusterIdentity, PeerConnector, Peers, Resolver, TcpConnector};
 use crate::raft::types::{Node, RaftMembership};
-use crate::raft::{Consensus, Leader, MembershipChange, MembershipError, Peers, Resolver, VoterChange};
+use crate::raft::{Consensus, Leader, MembershipChange, MembershipError, VoterChange};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -21,11 +21,12 @@ use tower::service_fn;
 
 use super::*;
 use crate::config::Config;
+use crate::peers::{AddressBook, ClusterIdentity, PeerConnector, peer};
 use crate::raft::consensus::{RaftHandle, openraft_config};
 use crate::raft::metrics_reader::MetricsReader;
 use crate::raft::transport::{LogRetention, NetworkFactory};
 use crate::raft::types::{Node, RaftLogId};
-use crate::raft::{AddressBook, ClusterIdentity, NodeId, PeerConnector, peer, rpc};
+use crate::raft::{NodeId, rpc};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const FOLLOWER: NodeId = 2;

@@ -5,7 +5,6 @@ mod failures;
 mod joint_consensus;
 mod late_responses;
 mod log_clock;
-mod missed_readers;
 mod released_formats;
 mod skipped_snapshot;
 mod snapshots;

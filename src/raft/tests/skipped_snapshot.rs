@@ -14,13 +14,14 @@ use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::config::Config;
+use crate::peers::{ClusterIdentity, PeerConnector, Peers, Resolver, TcpConnector, peer};
 use crate::raft::snapshot::SnapshotData;
-use crate::raft::transport::{TcpConnector, snapshot_chunks};
+use crate::raft::transport::snapshot_chunks;
 use crate::raft::types::{
     Node, RaftLogId, RaftMembership, RaftVote, log_id_to_message, stored_membership_to_message,
     vote_to_message,
 };
-use crate::raft::{ClusterIdentity, Consensus, NodeLog, PeerConnector, Peers, Resolver, peer};
+use crate::raft::{Consensus, NodeLog};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 

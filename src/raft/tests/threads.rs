@@ -12,9 +12,9 @@ use super::failures::leader;
 use super::*;
 use crate::config::Config;
 use crate::history::tests::{TestNode, register};
-use crate::raft::transport::TcpConnector;
+use crate::peers::{ClusterIdentity, Resolver, TcpConnector};
+use crate::raft::Consensus;
 use crate::raft::types::{Node, RaftMembership};
-use crate::raft::{ClusterIdentity, Consensus, Resolver};
 
 /// A reader that borrows a channel twice deadlocks once Raft queues for its write lock in between.
 #[test]

@@ -16,15 +16,15 @@ use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 use tonic::{Request, Streaming};
 
-use super::connection::PeerConnection;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
-use super::revocable::{RevokeOnDrop, revocable};
 use super::superseded::skip_superseded_appends;
 use super::{RpcError, malformed, network_error};
+use crate::peers::{PeerConnection, peer};
 use crate::raft::quorum_contact::QuorumContact;
 use crate::raft::rpc;
-use crate::raft::rpc::{AppendRange, peer};
+use crate::raft::rpc::AppendRange;
+use crate::raft::transport::revocable::{RevokeOnDrop, revocable};
 use crate::raft::types::TypeConfig;
 
 /// How often to check for an overdue response.
@@ -230,8 +230,8 @@ mod tests {
     use tonic::transport::{Channel, Endpoint};
 
     use super::*;
-    use crate::raft::identity::ClusterIdentity;
-    use crate::raft::transport::PeerConnector;
+    use crate::peers::ClusterIdentity;
+    use crate::peers::PeerConnector;
     use crate::raft::types::{RaftEntry, log_id};
 
     /// A request with `entries` entries after index `prev`.

@@ -9,33 +9,16 @@
 //! `retention` keeps the log that a slow follower still needs.
 
 mod append_stream;
-mod connection;
-mod distance;
-mod forward_stream;
-mod keep_alive;
-mod links;
 mod outgoing;
 mod progress;
-mod resolver;
 mod retention;
 mod revocable;
 mod superseded;
 
-#[cfg(test)]
-pub(super) use connection::TcpConnector;
-pub use connection::{AddressBook, AddressChange, HandshakeError, PeerConnector};
-pub(super) use connection::{CONNECT_TIMEOUT, PeerConnection, root_cause, was_accepted};
-pub use distance::Distance;
-pub(super) use forward_stream::{ForwardStream, NotSent};
-pub use forward_stream::{ForwardedBatch, LateBatchDetector, StreamClock};
-pub(super) use keep_alive::TRANSFER_WINDOW_BYTES;
-pub use keep_alive::peer_server_builder;
-pub use links::PeerLinks;
 use openraft::errors::{NetworkError, RPCError};
 pub(super) use outgoing::{NetworkFactory, snapshot_chunks};
 pub(super) use progress::download_snapshot;
 pub use progress::{MeteredConnection, ReceivedBytes};
-pub use resolver::Resolver;
 pub(super) use retention::LogRetention;
 use rs_registry_core::encoding::DecodeError;
 

@@ -26,18 +26,16 @@ use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status};
 
 use super::append_stream::append_stream;
-use super::connection::{
-    AddressBook, CONNECT_TIMEOUT, ConnectError, PeerConnection, PeerConnector, PeerRpcClient,
-};
-use super::links::PeerLinks;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
-use super::{Distance, RpcError, malformed, network_error};
+use super::{RpcError, malformed, network_error};
+use crate::peers::{
+    AddressBook, CONNECT_TIMEOUT, ClusterIdentity, ConnectError, Distance, PeerConnection, PeerConnector,
+    PeerLinks, PeerRpcClient, peer,
+};
 use crate::raft::election_timing::ElectionTiming;
-use crate::raft::identity::ClusterIdentity;
 use crate::raft::quorum_contact::QuorumContact;
 use crate::raft::rpc;
-use crate::raft::rpc::peer;
 use crate::raft::snapshot::{RaftSnapshot, SnapshotData, verify_for_transfer};
 use crate::raft::types::{
     Node, NodeId, TypeConfig, log_id_to_message, stored_membership_to_message, vote_from_message,

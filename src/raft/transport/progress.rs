@@ -20,9 +20,7 @@ use tokio::time::timeout;
 use tonic::transport::server::Connected;
 use tonic::{Status, Streaming};
 
-use super::connection::{PeerConnection, PeerRpcClient};
-use super::keep_alive::TRANSFER_WINDOW_BYTES;
-use crate::raft::rpc::peer;
+use crate::peers::{PeerConnection, PeerRpcClient, TRANSFER_WINDOW_BYTES, peer};
 
 /// Well below the append timeout.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);

@@ -12,7 +12,7 @@ use rs_registry_support::runtime::lock;
 use rs_registry_support::stream::{PollIo, StreamHook};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::raft::propose::{ClientConnection, ClientSocket};
+use crate::propose::{ClientConnection, ClientSocket};
 
 /// Input that is newer than this does not delay a write, or a busy connection could never write. A reset that
 /// recent is like one that arrives during the commit.

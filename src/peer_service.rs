@@ -1,0 +1,356 @@
+//! The gRPC peer service.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::encoding::{EncodedCommands, encode_outcome};
+use rs_registry_support::logging::DistinctLogThrottle;
+use rs_registry_support::runtime::{blocking, lock};
+use rs_registry_support::trace::TraceParent;
+use tokio::time::Instant;
+use tonic::metadata::MetadataMap;
+use tonic::service::Interceptor;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::config::Config;
+use crate::peers::peer::forward_response::Result as ForwardResult;
+use crate::peers::peer::peer_server::{Peer, PeerServer};
+use crate::peers::{
+    CLUSTER_ID_HEADER, ClusterIdentity, ForwardedBatch, LateBatchDetector, MAX_MESSAGE_BYTES, Peers,
+    RECIPIENT_HEADER, SENDER_HEADER, SenderIdentity, StreamClock, peer,
+};
+use crate::propose::{ProposeError, Proposer, Submission};
+use crate::raft::{Consensus, IncomingError, MembershipChange, NodeId, ReceivedBytes};
+use crate::readers::{ReaderTracker, handle_readers_request};
+use crate::state_machine::{Checkpoint, STATE_HASH_VERSION, StateMachine};
+
+/// Maximum number of batches from one follower that are proposed concurrently. Followers stay well below it.
+const MAX_CONCURRENT_FORWARDS: usize = 16;
+
+pub(crate) struct PeerService {
+    consensus: Consensus,
+    machine: StateMachine,
+    proposer: Proposer,
+    peers: Arc<Peers>,
+    readers: Arc<ReaderTracker>,
+    http_addr: String,
+    max_format: StorageFormat,
+}
+
+impl PeerService {
+    pub(crate) fn new(
+        consensus: Consensus,
+        machine: StateMachine,
+        proposer: Proposer,
+        peers: Arc<Peers>,
+        readers: Arc<ReaderTracker>,
+        config: &Config,
+    ) -> Self {
+        Self {
+            consensus,
+            machine,
+            proposer,
+            peers,
+            readers,
+            http_addr: config.advertised_http_addr().to_string(),
+            max_format: config.highest_format(),
+        }
+    }
+
+    /// Rejects senders without the cluster ID. Guards RPCs that change the log or elect a leader.
+    fn check_cluster<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        match self.consensus.identity().check(request.metadata()) {
+            Ok(SenderIdentity::SameCluster) => Ok(()),
+            Ok(SenderIdentity::Unidentified) => Err(Status::failed_precondition(format!(
+                "this node belongs to cluster {}, but the request does not carry that cluster ID",
+                self.consensus.identity()
+            ))),
+            Err(error) => Err(Status::failed_precondition(error.to_string())),
+        }
+    }
+
+    pub(crate) fn into_server(self) -> PeerServer<Self> {
+        PeerServer::new(self)
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES)
+    }
+}
+
+fn to_status(error: IncomingError) -> Status {
+    match error {
+        IncomingError::Malformed(_) => Status::invalid_argument(error.to_string()),
+        IncomingError::Interrupted(_) => Status::aborted(error.to_string()),
+        IncomingError::CorruptSnapshot(_) => Status::data_loss(error.to_string()),
+        IncomingError::Disk(_)
+        | IncomingError::DiskStalled(_)
+        | IncomingError::SnapshotPending
+        | IncomingError::Untrusted(_)
+        | IncomingError::Diverged(_)
+        | IncomingError::Founders(_)
+        | IncomingError::Stopped(_)
+        | IncomingError::NotAdmitted(_) => Status::unavailable(error.to_string()),
+    }
+}
+
+type RpcResult<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl Peer for PeerService {
+    type AppendStreamStream = BoxStream<'static, Result<peer::AppendResponse, Status>>;
+    type WatchProgressStream = BoxStream<'static, Result<peer::ProgressReport, Status>>;
+    type ForwardStreamStream = BoxStream<'static, Result<peer::ForwardResponse, Status>>;
+    type FetchSnapshotStream = BoxStream<'static, Result<peer::SnapshotChunk, Status>>;
+
+    async fn append(&self, request: Request<peer::AppendRequest>) -> RpcResult<peer::AppendResponse> {
+        self.check_cluster(&request)?;
+        self.consensus.append(request.into_inner()).await.map(Response::new).map_err(to_status)
+    }
+
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<peer::AppendRequest>>,
+    ) -> RpcResult<Self::AppendStreamStream> {
+        self.check_cluster(&request)?;
+        let responses = self.consensus.append_stream(request.into_inner()).await.map_err(to_status)?;
+        Ok(Response::new(responses.map(|response| response.map_err(to_status)).boxed()))
+    }
+
+    async fn watch_progress(
+        &self,
+        request: Request<Streaming<peer::WatchProgressRequest>>,
+    ) -> RpcResult<Self::WatchProgressStream> {
+        let received = request.extensions().get::<ReceivedBytes>().cloned();
+        let received = received.ok_or_else(|| Status::internal("the connection is not metered"))?;
+        Ok(Response::new(received.reports().map(Ok).boxed()))
+    }
+
+    async fn vote(&self, request: Request<peer::VoteRequest>) -> RpcResult<peer::VoteResponse> {
+        self.check_cluster(&request)?;
+        self.consensus.vote(request.into_inner()).await.map(Response::new).map_err(to_status)
+    }
+
+    async fn pre_vote(&self, request: Request<peer::VoteRequest>) -> RpcResult<peer::VoteResponse> {
+        self.check_cluster(&request)?;
+        self.consensus.pre_vote(request.into_inner()).await.map(Response::new).map_err(to_status)
+    }
+
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<peer::SnapshotChunk>>,
+    ) -> RpcResult<peer::InstallSnapshotResponse> {
+        self.check_cluster(&request)?;
+        let installed = self.consensus.install_snapshot(request.into_inner(), &self.peers).await;
+        installed.map(Response::new).map_err(to_status)
+    }
+
+    async fn fetch_snapshot(
+        &self,
+        request: Request<peer::FetchSnapshotRequest>,
+    ) -> RpcResult<Self::FetchSnapshotStream> {
+        let peer::FetchSnapshotRequest { least_index } = request.into_inner();
+        let chunks = self.consensus.offer_snapshot(least_index).await.map_err(to_status)?;
+        Ok(Response::new(chunks.map(Ok as fn(_) -> _).boxed()))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<peer::TransferLeaderRequest>,
+    ) -> RpcResult<peer::TransferLeaderResponse> {
+        self.check_cluster(&request)?;
+        self.consensus.transfer_leader(request.into_inner()).await.map(Response::new).map_err(to_status)
+    }
+
+    async fn forward_stream(
+        &self,
+        request: Request<Streaming<peer::ForwardRequest>>,
+    ) -> RpcResult<Self::ForwardStreamStream> {
+        let (proposer, formats) = (self.proposer.clone(), self.consensus.formats());
+        let mut late_batches = LateBatchDetector::new(StreamClock::start());
+        let links = self.peers.links();
+        let sender: Option<NodeId> =
+            request.metadata().get(SENDER_HEADER).and_then(|id| id.to_str().ok()?.parse().ok());
+        let responses = request.into_inner().map(move |request| {
+            let proposer = proposer.clone();
+            let checked_at_ms = request.as_ref().ok().and_then(|request| request.looked_at_ms);
+            let distance = sender.map(|id| links.distance_to(id)).unwrap_or_default();
+            let is_late =
+                checked_at_ms.is_some_and(|checked_at_ms| late_batches.is_late(checked_at_ms, distance));
+            async move {
+                let peer::ForwardRequest { commands, count, id, format, deferrable, trace_parent, .. } =
+                    request?;
+                if is_late {
+                    tracing::debug!("dropping forwarded batch that arrived late");
+                    return Ok(peer::ForwardResponse { result: Some(ForwardResult::NotLeader(true)), id });
+                }
+                let format = StorageFormat::from_stored(format);
+                let commands = EncodedCommands::from_forwarded(&commands, count, format, formats)
+                    .map_err(|error| Status::invalid_argument(error.to_string()))?;
+                let span = match TraceParent::parse(&trace_parent) {
+                    TraceParent::Sampled(span) => Some(span),
+                    TraceParent::NotSampled | TraceParent::None => None,
+                };
+                let request = ForwardedBatch { commands, format, deferrable, span };
+                let result = Some(propose(&proposer, request).await);
+                Ok(peer::ForwardResponse { result, id })
+            }
+        });
+        Ok(Response::new(responses.buffer_unordered(MAX_CONCURRENT_FORWARDS).boxed()))
+    }
+
+    async fn read_index(&self, _: Request<peer::ReadIndexRequest>) -> RpcResult<peer::ReadIndexResponse> {
+        let log_index = self.consensus.read_index().await;
+        Ok(Response::new(peer::ReadIndexResponse { log_index }))
+    }
+
+    async fn join(&self, request: Request<peer::JoinRequest>) -> RpcResult<peer::JoinResponse> {
+        Ok(Response::new(self.consensus.handle_join(&self.peers, request.into_inner()).await))
+    }
+
+    async fn change_membership(
+        &self,
+        request: Request<peer::MembershipChange>,
+    ) -> RpcResult<peer::MembershipResponse> {
+        let change = MembershipChange::from_message(request.into_inner())
+            .ok_or_else(|| Status::unimplemented("membership change not supported by this version"))?;
+        let changed = self.consensus.change_membership_as_leader(&self.peers, &change).await;
+        Ok(Response::new(changed.into()))
+    }
+
+    async fn describe_log(
+        &self,
+        request: Request<peer::DescribeLogRequest>,
+    ) -> RpcResult<peer::DescribeLogResponse> {
+        self.consensus
+            .describe_log(request.into_inner(), &self.peers)
+            .await
+            .map(Response::new)
+            .map_err(to_status)
+    }
+
+    async fn describe(&self, request: Request<peer::DescribeRequest>) -> RpcResult<peer::DescribeResponse> {
+        if request.metadata().contains_key(CLUSTER_ID_HEADER) {
+            self.consensus.record_member_call(&self.peers, request.get_ref());
+        }
+        self.peers.record_caller(request.get_ref());
+        let hashes = self.machine.state_hashes();
+        let (checkpoints, unconfirmed_checkpoints) = hashes
+            .checkpoints
+            .iter()
+            .map(|&Checkpoint { index, term, hash }| peer::Checkpoint { index, term, hash })
+            .partition(|checkpoint| hashes.is_computed_independently_at(checkpoint.index));
+        let formats = self.consensus.formats();
+        let readers = self.readers.clone();
+        // Takes tens of milliseconds with 100,000 readers.
+        let max_poll_interval = blocking(move || readers.max_interval(Instant::now())).await;
+        let max_poll_interval = max_poll_interval.unwrap_or_default();
+        let settings = self.peers.local_settings();
+        Ok(Response::new(peer::DescribeResponse {
+            max_format: Some(self.max_format.to_stored()),
+            setting_digests: settings
+                .digests
+                .into_iter()
+                .map(|(name, digest)| (name, digest.into()))
+                .collect(),
+            session_key: settings.session_key.into(),
+            node_id: self.consensus.node_id(),
+            http_addr: self.http_addr.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            checkpoint_form: STATE_HASH_VERSION,
+            oldest_format: formats.oldest().to_stored(),
+            newest_format: formats.newest().to_stored(),
+            checkpoints,
+            unconfirmed_checkpoints,
+            report: Some(self.consensus.report(&self.peers).into()),
+            longest_interval_ms: u64::try_from(max_poll_interval.as_millis()).ok(),
+            token_ages_ms: self.peers.local_token_ages_ms(),
+            unreachable_leader: self.peers.unreachable_leader(self.consensus.current_vote().leader_id.term),
+            quorum_alerts: self.peers.local_quorum_alerts(),
+            max_registry_bytes: Some(self.consensus.max_registry_bytes),
+            bootstrap_quorum: self.consensus.bootstrap_quorum().map(|quorum| quorum as u32),
+        }))
+    }
+
+    async fn readers(&self, request: Request<peer::ReadersRequest>) -> RpcResult<peer::ReadersResponse> {
+        let (readers, request) = (self.readers.clone(), request.into_inner());
+        let response = blocking(move || handle_readers_request(&readers, request)).await;
+        response.map(Response::new).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+async fn propose(proposer: &Proposer, request: ForwardedBatch) -> ForwardResult {
+    match proposer.propose(Submission::Forwarded(request)).await {
+        Ok(written) => ForwardResult::Decided(peer::Decided {
+            log_index: written.log_index,
+            term: written.term,
+            outcomes: written.outcomes.iter().map(encode_outcome).collect(),
+        }),
+        Err(ProposeError::NotLeader | ProposeError::NoQuorum | ProposeError::ClientDisconnected) => {
+            ForwardResult::NotLeader(true)
+        }
+        Err(ProposeError::Overloaded | ProposeError::UnsupportedFormat | ProposeError::Bootstrapping) => {
+            ForwardResult::Overloaded(true)
+        }
+        Err(ProposeError::Unknown | ProposeError::Stopped) => ForwardResult::Unknown(true),
+    }
+}
+
+/// Minimum interval between identical log lines: several senders may each retry many times per second.
+const LOG_THROTTLE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Rejects requests addressed to another cluster or node. If this node responded, the sender would mistake it
+/// for the intended recipient.
+#[derive(Clone)]
+pub(crate) struct RecipientCheck {
+    identity: ClusterIdentity,
+    node_id: NodeId,
+    log_throttle: Arc<Mutex<DistinctLogThrottle>>,
+}
+
+impl RecipientCheck {
+    pub(crate) fn new(identity: ClusterIdentity, node_id: NodeId) -> Self {
+        Self {
+            identity,
+            node_id,
+            log_throttle: Arc::new(Mutex::new(DistinctLogThrottle::new(LOG_THROTTLE_INTERVAL))),
+        }
+    }
+
+    /// The error names both this node and the intended recipient.
+    fn check(&self, headers: &MetadataMap) -> Result<(), String> {
+        let to = headers.get(RECIPIENT_HEADER).and_then(|to| to.to_str().ok()).unwrap_or("?");
+        let checked = self.identity.check(headers);
+        if to.parse() == Ok(self.node_id) && checked.is_ok() {
+            return Ok(());
+        }
+        let (this, other) = match checked {
+            Ok(_) => (self.identity.to_string(), self.identity.to_string()),
+            Err(clusters) => (clusters.this, clusters.other),
+        };
+        Err(format!("this is node {} of cluster {this}, not node {to} of cluster {other}", self.node_id))
+    }
+
+    fn log(&self, rejection: &str) {
+        if lock(&self.log_throttle).should_log(rejection) {
+            tracing::warn!(
+                "rejected peer request addressed to another node: {rejection}; check both peer addresses"
+            );
+        }
+    }
+}
+
+impl Interceptor for RecipientCheck {
+    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+        match self.check(request.metadata()) {
+            Ok(()) => Ok(request),
+            Err(rejection) => {
+                self.log(&rejection);
+                let mut status = Status::failed_precondition(rejection);
+                status.metadata_mut().insert(RECIPIENT_HEADER, self.node_id.into());
+                Err(status)
+            }
+        }
+    }
+}

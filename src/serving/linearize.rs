@@ -1,0 +1,56 @@
+//! Linearizable reads: a node serves from its local state once it has applied the leader's read index.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::peers::Peers;
+use crate::raft::{Consensus, Leader};
+
+/// Delay before retrying when there is no leader or it has no quorum.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("timed out waiting for a leader with a quorum, or for this node to catch up with it")]
+pub(crate) struct NoQuorum;
+
+/// Waits until this node's state is fresh enough for a linearizable read.
+#[derive(Clone)]
+pub(crate) struct Linearizer {
+    consensus: Consensus,
+    peers: Arc<Peers>,
+    timeout: Duration,
+}
+
+impl Linearizer {
+    pub(crate) fn new(consensus: Consensus, peers: Arc<Peers>, timeout: Duration) -> Self {
+        Self { consensus, peers, timeout }
+    }
+
+    /// Waits until this node has applied every entry committed before the call.
+    /// Returns [`NoQuorum`] on timeout or if this node has failed.
+    pub(crate) async fn wait(&self) -> Result<(), NoQuorum> {
+        inject!(SkipsReadIndex => return Ok(()));
+        let deadline = Instant::now() + self.timeout;
+        let index = loop {
+            if let Some(index) = self.read_index(deadline).await {
+                break index;
+            }
+            if Instant::now() + RETRY_DELAY >= deadline || self.consensus.failure().is_some() {
+                return Err(NoQuorum);
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        };
+        if self.consensus.wait_applied(index, deadline).await { Ok(()) } else { Err(NoQuorum) }
+    }
+
+    async fn read_index(&self, deadline: Instant) -> Option<u64> {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        match self.consensus.leader() {
+            Leader::ThisNode => tokio::time::timeout(remaining, self.consensus.read_index()).await.ok()?,
+            Leader::Other(node) => self.peers.read_index(node, remaining).await,
+            Leader::Unknown => None,
+        }
+    }
+}
