@@ -62,6 +62,7 @@ pub mod storage;
 pub mod auth;
 pub mod cli;
 pub mod config;
+pub mod context;
 mod diagnosis;
 pub mod memory_budget;
 pub mod node;

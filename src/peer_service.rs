@@ -1,81 +1,74 @@
 //! The gRPC peer service.
 
+use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::encoding::{EncodedCommands, encode_outcome};
 use rs_registry_support::logging::DistinctLogThrottle;
 use rs_registry_support::runtime::{blocking, lock};
 use rs_registry_support::trace::TraceParent;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::server::Connected;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::config::Config;
+use crate::context::NodeContext;
 use crate::peers::peer::forward_response::Result as ForwardResult;
 use crate::peers::peer::peer_server::{Peer, PeerServer};
 use crate::peers::{
-    CLUSTER_ID_HEADER, ClusterIdentity, ForwardedBatch, LateBatchDetector, MAX_MESSAGE_BYTES, Peers,
-    RECIPIENT_HEADER, SENDER_HEADER, SenderIdentity, StreamClock, peer,
+    CLUSTER_ID_HEADER, ClusterIdentity, ForwardedBatch, LateBatchDetector, MAX_MESSAGE_BYTES,
+    RECIPIENT_HEADER, SENDER_HEADER, SenderIdentity, StreamClock, peer, peer_server_builder,
 };
 use crate::propose::{ProposeError, Proposer, Submission};
-use crate::raft::{Consensus, IncomingError, MembershipChange, NodeId, ReceivedBytes};
-use crate::readers::{ReaderTracker, handle_readers_request};
-use crate::state_machine::{Checkpoint, STATE_HASH_VERSION, StateMachine};
+use crate::raft::{IncomingError, MembershipChange, MeteredConnection, NodeId, ReceivedBytes};
+use crate::readers::handle_readers_request;
+use crate::state_machine::{Checkpoint, STATE_HASH_VERSION};
 
 /// Maximum number of batches from one follower that are proposed concurrently. Followers stay well below it.
 const MAX_CONCURRENT_FORWARDS: usize = 16;
 
-pub(crate) struct PeerService {
-    consensus: Consensus,
-    machine: StateMachine,
-    proposer: Proposer,
-    peers: Arc<Peers>,
-    readers: Arc<ReaderTracker>,
-    http_addr: String,
-    max_format: StorageFormat,
+/// Serves the peers that connect through `incoming`, until `stopped` resolves.
+pub(crate) async fn serve<C>(
+    node: Arc<NodeContext>,
+    incoming: impl Stream<Item = io::Result<C>>,
+    stopped: impl Future<Output = ()>,
+) where
+    C: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
+{
+    let recipient_check = RecipientCheck::new(node.consensus.identity().clone(), node.config.node_id);
+    let service = PeerServer::new(PeerService { node })
+        .max_decoding_message_size(MAX_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_MESSAGE_BYTES);
+    let serving = peer_server_builder()
+        .add_service(InterceptedService::new(service, recipient_check))
+        .serve_with_incoming_shutdown(incoming.map_ok(MeteredConnection::new), stopped);
+    if let Err(error) = serving.await {
+        tracing::error!(%error, "peer server failed");
+    }
+}
+
+struct PeerService {
+    node: Arc<NodeContext>,
 }
 
 impl PeerService {
-    pub(crate) fn new(
-        consensus: Consensus,
-        machine: StateMachine,
-        proposer: Proposer,
-        peers: Arc<Peers>,
-        readers: Arc<ReaderTracker>,
-        config: &Config,
-    ) -> Self {
-        Self {
-            consensus,
-            machine,
-            proposer,
-            peers,
-            readers,
-            http_addr: config.advertised_http_addr().to_string(),
-            max_format: config.highest_format(),
-        }
-    }
-
     /// Rejects senders without the cluster ID. Guards RPCs that change the log or elect a leader.
     fn check_cluster<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        match self.consensus.identity().check(request.metadata()) {
+        match self.node.consensus.identity().check(request.metadata()) {
             Ok(SenderIdentity::SameCluster) => Ok(()),
             Ok(SenderIdentity::Unidentified) => Err(Status::failed_precondition(format!(
                 "this node belongs to cluster {}, but the request does not carry that cluster ID",
-                self.consensus.identity()
+                self.node.consensus.identity()
             ))),
             Err(error) => Err(Status::failed_precondition(error.to_string())),
         }
-    }
-
-    pub(crate) fn into_server(self) -> PeerServer<Self> {
-        PeerServer::new(self)
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 }
 
@@ -106,7 +99,7 @@ impl Peer for PeerService {
 
     async fn append(&self, request: Request<peer::AppendRequest>) -> RpcResult<peer::AppendResponse> {
         self.check_cluster(&request)?;
-        self.consensus.append(request.into_inner()).await.map(Response::new).map_err(to_status)
+        self.node.consensus.append(request.into_inner()).await.map(Response::new).map_err(to_status)
     }
 
     async fn append_stream(
@@ -114,7 +107,7 @@ impl Peer for PeerService {
         request: Request<Streaming<peer::AppendRequest>>,
     ) -> RpcResult<Self::AppendStreamStream> {
         self.check_cluster(&request)?;
-        let responses = self.consensus.append_stream(request.into_inner()).await.map_err(to_status)?;
+        let responses = self.node.consensus.append_stream(request.into_inner()).await.map_err(to_status)?;
         Ok(Response::new(responses.map(|response| response.map_err(to_status)).boxed()))
     }
 
@@ -129,12 +122,12 @@ impl Peer for PeerService {
 
     async fn vote(&self, request: Request<peer::VoteRequest>) -> RpcResult<peer::VoteResponse> {
         self.check_cluster(&request)?;
-        self.consensus.vote(request.into_inner()).await.map(Response::new).map_err(to_status)
+        self.node.consensus.vote(request.into_inner()).await.map(Response::new).map_err(to_status)
     }
 
     async fn pre_vote(&self, request: Request<peer::VoteRequest>) -> RpcResult<peer::VoteResponse> {
         self.check_cluster(&request)?;
-        self.consensus.pre_vote(request.into_inner()).await.map(Response::new).map_err(to_status)
+        self.node.consensus.pre_vote(request.into_inner()).await.map(Response::new).map_err(to_status)
     }
 
     async fn install_snapshot(
@@ -142,7 +135,7 @@ impl Peer for PeerService {
         request: Request<Streaming<peer::SnapshotChunk>>,
     ) -> RpcResult<peer::InstallSnapshotResponse> {
         self.check_cluster(&request)?;
-        let installed = self.consensus.install_snapshot(request.into_inner(), &self.peers).await;
+        let installed = self.node.consensus.install_snapshot(request.into_inner(), &self.node.peers).await;
         installed.map(Response::new).map_err(to_status)
     }
 
@@ -151,7 +144,7 @@ impl Peer for PeerService {
         request: Request<peer::FetchSnapshotRequest>,
     ) -> RpcResult<Self::FetchSnapshotStream> {
         let peer::FetchSnapshotRequest { least_index } = request.into_inner();
-        let chunks = self.consensus.offer_snapshot(least_index).await.map_err(to_status)?;
+        let chunks = self.node.consensus.offer_snapshot(least_index).await.map_err(to_status)?;
         Ok(Response::new(chunks.map(Ok as fn(_) -> _).boxed()))
     }
 
@@ -160,16 +153,16 @@ impl Peer for PeerService {
         request: Request<peer::TransferLeaderRequest>,
     ) -> RpcResult<peer::TransferLeaderResponse> {
         self.check_cluster(&request)?;
-        self.consensus.transfer_leader(request.into_inner()).await.map(Response::new).map_err(to_status)
+        self.node.consensus.transfer_leader(request.into_inner()).await.map(Response::new).map_err(to_status)
     }
 
     async fn forward_stream(
         &self,
         request: Request<Streaming<peer::ForwardRequest>>,
     ) -> RpcResult<Self::ForwardStreamStream> {
-        let (proposer, formats) = (self.proposer.clone(), self.consensus.formats());
+        let (proposer, formats) = (self.node.proposer.clone(), self.node.consensus.formats());
         let mut late_batches = LateBatchDetector::new(StreamClock::start());
-        let links = self.peers.links();
+        let links = self.node.peers.links();
         let sender: Option<NodeId> =
             request.metadata().get(SENDER_HEADER).and_then(|id| id.to_str().ok()?.parse().ok());
         let responses = request.into_inner().map(move |request| {
@@ -201,12 +194,12 @@ impl Peer for PeerService {
     }
 
     async fn read_index(&self, _: Request<peer::ReadIndexRequest>) -> RpcResult<peer::ReadIndexResponse> {
-        let log_index = self.consensus.read_index().await;
+        let log_index = self.node.consensus.read_index().await;
         Ok(Response::new(peer::ReadIndexResponse { log_index }))
     }
 
     async fn join(&self, request: Request<peer::JoinRequest>) -> RpcResult<peer::JoinResponse> {
-        Ok(Response::new(self.consensus.handle_join(&self.peers, request.into_inner()).await))
+        Ok(Response::new(self.node.consensus.handle_join(&self.node.peers, request.into_inner()).await))
     }
 
     async fn change_membership(
@@ -215,7 +208,7 @@ impl Peer for PeerService {
     ) -> RpcResult<peer::MembershipResponse> {
         let change = MembershipChange::from_message(request.into_inner())
             .ok_or_else(|| Status::unimplemented("membership change not supported by this version"))?;
-        let changed = self.consensus.change_membership_as_leader(&self.peers, &change).await;
+        let changed = self.node.consensus.change_membership_as_leader(&self.node.peers, &change).await;
         Ok(Response::new(changed.into()))
     }
 
@@ -223,8 +216,9 @@ impl Peer for PeerService {
         &self,
         request: Request<peer::DescribeLogRequest>,
     ) -> RpcResult<peer::DescribeLogResponse> {
-        self.consensus
-            .describe_log(request.into_inner(), &self.peers)
+        self.node
+            .consensus
+            .describe_log(request.into_inner(), &self.node.peers)
             .await
             .map(Response::new)
             .map_err(to_status)
@@ -232,49 +226,52 @@ impl Peer for PeerService {
 
     async fn describe(&self, request: Request<peer::DescribeRequest>) -> RpcResult<peer::DescribeResponse> {
         if request.metadata().contains_key(CLUSTER_ID_HEADER) {
-            self.consensus.record_member_call(&self.peers, request.get_ref());
+            self.node.consensus.record_member_call(&self.node.peers, request.get_ref());
         }
-        self.peers.record_caller(request.get_ref());
-        let hashes = self.machine.state_hashes();
+        self.node.peers.record_caller(request.get_ref());
+        let hashes = self.node.state_machine.state_hashes();
         let (checkpoints, unconfirmed_checkpoints) = hashes
             .checkpoints
             .iter()
             .map(|&Checkpoint { index, term, hash }| peer::Checkpoint { index, term, hash })
             .partition(|checkpoint| hashes.is_computed_independently_at(checkpoint.index));
-        let formats = self.consensus.formats();
-        let readers = self.readers.clone();
+        let formats = self.node.consensus.formats();
+        let readers = self.node.readers.clone();
         // Takes tens of milliseconds with 100,000 readers.
         let max_poll_interval = blocking(move || readers.max_interval(Instant::now())).await;
         let max_poll_interval = max_poll_interval.unwrap_or_default();
-        let settings = self.peers.local_settings();
+        let settings = self.node.peers.local_settings();
         Ok(Response::new(peer::DescribeResponse {
-            max_format: Some(self.max_format.to_stored()),
+            max_format: Some(self.node.config.highest_format().to_stored()),
             setting_digests: settings
                 .digests
                 .into_iter()
                 .map(|(name, digest)| (name, digest.into()))
                 .collect(),
             session_key: settings.session_key.into(),
-            node_id: self.consensus.node_id(),
-            http_addr: self.http_addr.clone(),
+            node_id: self.node.consensus.node_id(),
+            http_addr: self.node.config.advertised_http_addr().to_string(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             checkpoint_form: STATE_HASH_VERSION,
             oldest_format: formats.oldest().to_stored(),
             newest_format: formats.newest().to_stored(),
             checkpoints,
             unconfirmed_checkpoints,
-            report: Some(self.consensus.report(&self.peers).into()),
+            report: Some(self.node.consensus.report(&self.node.peers).into()),
             longest_interval_ms: u64::try_from(max_poll_interval.as_millis()).ok(),
-            token_ages_ms: self.peers.local_token_ages_ms(),
-            unreachable_leader: self.peers.unreachable_leader(self.consensus.current_vote().leader_id.term),
-            quorum_alerts: self.peers.local_quorum_alerts(),
-            max_registry_bytes: Some(self.consensus.max_registry_bytes),
-            bootstrap_quorum: self.consensus.bootstrap_quorum().map(|quorum| quorum as u32),
+            token_ages_ms: self.node.peers.local_token_ages_ms(),
+            unreachable_leader: self
+                .node
+                .peers
+                .unreachable_leader(self.node.consensus.current_vote().leader_id.term),
+            quorum_alerts: self.node.peers.local_quorum_alerts(),
+            max_registry_bytes: Some(self.node.config.max_registry_bytes),
+            bootstrap_quorum: self.node.consensus.bootstrap_quorum().map(|quorum| quorum as u32),
         }))
     }
 
     async fn readers(&self, request: Request<peer::ReadersRequest>) -> RpcResult<peer::ReadersResponse> {
-        let (readers, request) = (self.readers.clone(), request.into_inner());
+        let (readers, request) = (self.node.readers.clone(), request.into_inner());
         let response = blocking(move || handle_readers_request(&readers, request)).await;
         response.map(Response::new).map_err(|error| Status::internal(error.to_string()))
     }
@@ -303,14 +300,14 @@ const LOG_THROTTLE_INTERVAL: Duration = Duration::from_secs(60);
 /// Rejects requests addressed to another cluster or node. If this node responded, the sender would mistake it
 /// for the intended recipient.
 #[derive(Clone)]
-pub(crate) struct RecipientCheck {
+struct RecipientCheck {
     identity: ClusterIdentity,
     node_id: NodeId,
     log_throttle: Arc<Mutex<DistinctLogThrottle>>,
 }
 
 impl RecipientCheck {
-    pub(crate) fn new(identity: ClusterIdentity, node_id: NodeId) -> Self {
+    fn new(identity: ClusterIdentity, node_id: NodeId) -> Self {
         Self {
             identity,
             node_id,

@@ -2,7 +2,6 @@
 //! Each readiness blocker includes a remedy.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::peers::{NodeReport, PeerPollResult, Peers};
@@ -94,7 +93,7 @@ pub(crate) fn readiness_blockers(consensus: &Consensus, peers: &Peers) -> Vec<Re
 }
 
 /// Logs each blocker once, and again only if it cleared while there was a leader. Runs until dropped.
-pub(crate) async fn log_readiness_blockers(consensus: Consensus, peers: Arc<Peers>) {
+pub(crate) async fn log_readiness_blockers(consensus: &Consensus, peers: &Peers) {
     let mut logged = BTreeSet::new();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -107,9 +106,8 @@ pub(crate) async fn log_readiness_blockers(consensus: Consensus, peers: Arc<Peer
         }
         // Blockers registered by other components are logged when they are set.
         let registered = consensus.blockers().list();
-        let diagnosed = readiness_blockers(&consensus, &peers)
-            .into_iter()
-            .filter(|blocker| !registered.contains(blocker));
+        let diagnosed =
+            readiness_blockers(consensus, peers).into_iter().filter(|blocker| !registered.contains(blocker));
         let diagnosed: Vec<ReadinessBlocker> = diagnosed.collect();
         if has_leader {
             logged.retain(|text| diagnosed.iter().any(|blocker| blocker.text == *text));

@@ -1,8 +1,86 @@
 //! Everything that decides when a lease expires.
+//!
+//! The [`lessor`] tracks deadlines on the leader, and proposes `Expire`. `path_monitor` finds the faults that keep
+//! clients from renewing, for which the lessor holds their leases. [`probes`] find instances that are dead.
 
 mod gap;
 pub mod lessor;
-pub(crate) mod path_monitor;
+mod path_monitor;
 pub mod probes;
 
+use std::sync::Arc;
+use std::time::Duration;
+
 pub use gap::GapDetector;
+use lessor::Lessor;
+use path_monitor::PathMonitor;
+use probes::Prober;
+use rs_registry_support::runtime::WallClock;
+
+use crate::auth::IssuerActivity;
+use crate::config::Config;
+use crate::peers::Peers;
+use crate::propose::Proposer;
+use crate::raft::{Consensus, watch_role_changes};
+use crate::state_machine::StateMachine;
+
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The owner of a node's leases. Each of its `async` methods is a task that runs until it is dropped.
+pub struct Leases {
+    pub(crate) config: Arc<Config>,
+    pub(crate) consensus: Consensus,
+    pub(crate) state_machine: StateMachine,
+    pub(crate) proposer: Proposer,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) wall_clock: WallClock,
+    pub(crate) issuers: Option<Arc<dyn IssuerActivity>>,
+    pub(crate) lessor: Arc<Lessor>,
+    /// `None` unless `probe_networks` is set.
+    pub prober: Option<Prober>,
+}
+
+impl Leases {
+    /// Promotes and demotes the lessor as this node gains and loses leadership.
+    pub(crate) async fn follow_role(&self) {
+        let change_role = |is_leader| if is_leader { self.promote() } else { self.lessor.demote() };
+        watch_role_changes(self.consensus.clone(), change_role).await;
+    }
+
+    fn promote(&self) {
+        self.state_machine.with_registry(|registry| self.lessor.promote(registry));
+    }
+
+    /// Runs the lessor's clock and expires leases, for one term of leadership.
+    pub(crate) async fn run_lessor(&self) {
+        // The clock goes first, so that a scan at the same instant does not miss a pulse and expire leases a tick late.
+        tokio::join!(biased; lessor::run(&self.lessor, &self.proposer), self.expire_leases());
+    }
+
+    async fn expire_leases(&self) {
+        let Self { config, consensus, state_machine, proposer, lessor, .. } = self;
+        if state_machine.import_gate().awaits_import() {
+            // Clients cannot renew during the import, so their leases start when it ends.
+            state_machine.import_gate().wait_until_open().await;
+            self.promote();
+        }
+        // The takeover must follow the entries of earlier terms.
+        while !consensus.caught_up() {
+            tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
+        }
+        let tick = Duration::from_millis(config.lease_tick_ms);
+        let take_over = || state_machine.with_registry(|registry| lessor.take_over(registry));
+        lessor::expire(lessor, proposer, tick, take_over).await;
+    }
+
+    pub(crate) async fn monitor_paths(&self) {
+        PathMonitor::new(self).run().await;
+    }
+
+    /// Returns immediately if probes are off.
+    pub(crate) async fn run_probes(&self) {
+        if let Some(prober) = &self.prober {
+            prober.run().await;
+        }
+    }
+}

@@ -18,11 +18,11 @@ use rs_registry_support::runtime::blocking;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
+use crate::context::NodeContext;
 use crate::history::HistorySettings;
 use crate::peers::AddressChange;
 use crate::raft::{
-    Consensus, ConsensusError, LOG_FILE_BYTES, LogError, LogStore, NodeId, NodeLog, OfflineStorage,
-    StateDeviation,
+    ConsensusError, LOG_FILE_BYTES, LogError, LogStore, NodeId, NodeLog, OfflineStorage, StateDeviation,
 };
 use crate::state_machine::{StateMachine, StateObserver};
 use crate::storage::marker::{self, Marker, MarkerError};
@@ -242,13 +242,15 @@ const MARKER_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Keeps the storage format and cluster ID in the marker up to date. An older version checks the format
 /// there and does not start if it is unsupported.
-pub(crate) async fn update_marker(config: Config, machine: StateMachine) {
+pub(crate) async fn update_marker(node: Arc<NodeContext>) {
+    let machine = &node.state_machine;
+    let formats = node.config.formats;
     let (mut format, mut cluster_ids) = (machine.watch_format(), machine.cluster_ids());
     loop {
-        let dir = config.data_dir.clone();
+        let dir = node.config.data_dir.clone();
         let current_format = *format.borrow_and_update();
         let id = cluster_ids.borrow_and_update().current();
-        match blocking(move || Marker::update(&dir, current_format, id, config.formats)).await {
+        match blocking(move || Marker::update(&dir, current_format, id, formats)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::warn!(%error, "failed to update the data directory marker; retrying");
@@ -327,8 +329,9 @@ pub(crate) fn read_address_changes(dir: &Path) -> anyhow::Result<BTreeMap<NodeId
 }
 
 /// Waits until the address changes are in the Raft log, then deletes `ADDRESSES_FILE`, which must exist.
-pub(crate) async fn remove_logged_address_changes(dir: PathBuf, consensus: Consensus) {
-    while !consensus.addresses().is_written() {
+pub(crate) async fn remove_logged_address_changes(node: Arc<NodeContext>) {
+    let dir = node.config.data_dir.clone();
+    while !node.consensus.addresses().is_written() {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
     let remove = move || fs::remove_file(dir.join(ADDRESSES_FILE)).and_then(|()| sync_dir(&dir));

@@ -4,6 +4,7 @@
 //! unconditionally, because admission has checked that the members support that. The same entry assigns
 //! the cluster ID, and begins the import of an initial registry. A later format needs the support of every member.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -11,8 +12,8 @@ use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::InitialImport;
 
-use crate::peers::Peers;
-use crate::propose::{Proposer, Submission};
+use crate::context::NodeContext;
+use crate::propose::Submission;
 use crate::raft::{Consensus, new_cluster_id};
 use crate::state_machine::StateMachine;
 
@@ -21,29 +22,18 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a new leader checks whether it has applied all committed entries.
 const APPLIED_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Upgrades the format as members are upgraded. Returns once the cluster has reached `highest`.
-pub(crate) async fn upgrade_format(
-    consensus: &Consensus,
-    machine: &StateMachine,
-    peers: &Peers,
-    proposer: &Proposer,
-    highest: StorageFormat,
-) {
-    let mut current_format = machine.watch_format();
-    let upgrade = || upgrade_while_leading(consensus, machine, peers, proposer, highest);
+/// Upgrades the format as members are upgraded. Returns once the cluster has reached this node's highest one.
+pub(super) async fn upgrade_format(node: Arc<NodeContext>) {
+    let highest = node.config.highest_format();
+    let mut current_format = node.state_machine.watch_format();
     tokio::select! {
         _ = current_format.wait_for(|format| *format >= highest).map(drop) => {}
-        () = consensus.while_leading(upgrade) => {}
+        () = node.consensus.while_leading(|| upgrade_while_leading(&node, highest)) => {}
     }
 }
 
-async fn upgrade_while_leading(
-    consensus: &Consensus,
-    machine: &StateMachine,
-    peers: &Peers,
-    proposer: &Proposer,
-    highest: StorageFormat,
-) {
+async fn upgrade_while_leading(node: &NodeContext, highest: StorageFormat) {
+    let NodeContext { consensus, state_machine: machine, peers, proposer, .. } = node;
     while !consensus.caught_up() {
         tokio::time::sleep(APPLIED_CHECK_INTERVAL).await;
     }

@@ -20,7 +20,7 @@ use rs_registry_support::metrics::WarningKind;
 use tokio::time::{Instant, sleep};
 
 use super::initial_source::{InitialSource, check_trial, used_directory};
-use crate::config::Config;
+use crate::context::NodeContext;
 use crate::propose::{Proposer, Submission};
 use crate::raft::{Consensus, Leader};
 use crate::state_machine::StateMachine;
@@ -45,13 +45,8 @@ pub(super) struct InitialImporter {
 
 impl InitialImporter {
     /// Returns `None` without the setting. Call before the node serves clients or peers.
-    pub(super) fn new(
-        config: &Config,
-        checked: InitialSource,
-        consensus: &Consensus,
-        machine: &StateMachine,
-        proposer: &Proposer,
-    ) -> Option<Self> {
+    pub(super) fn new(node: &NodeContext, checked: InitialSource) -> Option<Self> {
+        let NodeContext { config, consensus, state_machine: machine, proposer, .. } = node;
         let source = config.initial_registry.clone()?;
         if !config.joins_existing_cluster() {
             machine.import_gate().expect_import();

@@ -2,9 +2,9 @@
 //!
 //! [`run`] drives the whole lifecycle; `Node::start` and `Node::stop` define the order of the steps.
 //! [`NodeCore`] is everything except the listeners and the data directory, so that the simulation can run it
-//! on simulated disks, networks and clocks.
+//! on simulated disks, networks and clocks. `tasks` lists everything that it runs.
 
-pub(crate) mod background;
+mod bootstrap;
 mod data_dir;
 mod disk_recovery;
 mod dry_start;
@@ -21,8 +21,10 @@ mod recover;
 mod rejoin_check;
 mod security;
 mod shared_settings;
+mod state_flush;
 mod supervisor;
 mod systemd;
+mod tasks;
 #[cfg(test)]
 mod test_leader;
 
@@ -31,9 +33,10 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use data_dir::DataDir;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 pub use node_core::{NodeCore, NodeDependencies};
 use peer_connections::{PlainPeerConnector, TlsPeerConnector};
 pub use preflight::{PreflightReport, check_files, peer_reachability_warning, preflight};
@@ -44,6 +47,7 @@ use rs_registry_support::runtime::{WallClock, blocking, check_no_listener};
 use rs_registry_support::tls;
 use rs_registry_support::trace::{OtlpSink, ServiceIdentity, Traces};
 use rustix::io::Errno;
+use supervisor::Supervisor;
 #[cfg(test)]
 pub use test_leader::single_node_leader;
 use tokio::net::{TcpListener, TcpSocket};
@@ -53,6 +57,7 @@ use tonic::transport::server::TcpIncoming;
 
 use crate::auth::Authenticator;
 use crate::config::Config;
+use crate::context::NodeContext;
 use crate::leases::lessor::Lessor;
 use crate::leases::probes::TcpInstanceConnector;
 use crate::outgoing::Outgoing;
@@ -87,11 +92,9 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
     let http_listener = listen(config.http_addr).await.context("http_addr")?;
     let peer_listener = listen_for_peers(peer_addr).await?;
     let dns_sockets = listen_for_dns(&config).await?;
-    let started = Node::start(&config, http_listener, peer_listener).await;
+    let started = Node::start(&config, http_listener, peer_listener, dns_sockets).await;
     let mut node = started.map_err(|error| data_dir::with_corruption_remedy(error, &config))?;
-    if let Some(sockets) = dns_sockets {
-        node.serve_dns(&config, sockets);
-    }
+    let consensus = node.core.context().consensus.clone();
     tracing::info!(
         node = config.node_id,
         http = %config.http_addr,
@@ -101,17 +104,16 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
         "serving"
     );
     let mut status_reports = JoinSet::new();
-    status_reports.spawn(systemd::report_status(node.core.consensus().clone()).boxed());
+    status_reports.spawn(systemd::report_status(consensus.clone()).boxed());
     tokio::select! {
         () = &mut stop => {}
         // The state has diverged, so exit without transferring leadership or persisting it.
         divergence = node.core.divergence() => return Err(data_dir::quarantine(&config, divergence).await),
-        error = node.core.join_failure() => return Err(error),
-        () = disk_recovery::log_can_recover(&config, node.core.consensus().clone()) => {
+        () = disk_recovery::log_can_recover(&config, consensus.clone()) => {
             tracing::info!("disk space is available again; restarting");
             return Ok(NodeExit::Restart);
         }
-        () = disk_recovery::state_can_recover(&config, node.core.consensus().clone()) => {
+        () = disk_recovery::state_can_recover(&config, consensus.clone()) => {
             tracing::info!("the state can be written again; restarting");
             node.stop_serving(&config).await;
             // The new process would not know of a signal that arrived in the meantime.
@@ -119,7 +121,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
             return Ok(if is_stopped { NodeExit::Stop } else { NodeExit::Restart });
         }
         // Do not persist the state: a panic may have left it partially updated, and the log has every change.
-        reason = node.fatal_error() => bail!("{reason}; exiting, restart the node to recover"),
+        error = node.fatal_error() => return Err(error),
     }
     tracing::info!("stopping");
     status_reports.shutdown().await;
@@ -134,20 +136,22 @@ struct Node {
     peers: JoinHandle<()>,
     stop_http: watch::Sender<bool>,
     stop_peers: watch::Sender<bool>,
-    /// Tasks that reload changed files and update the node's own files.
-    file_tasks: JoinSet<()>,
-    metrics: Arc<Metrics>,
     _lock: DirLock,
 }
 
 impl Node {
     /// Loads certificates and credentials, opens the data directory, starts the core, and then starts the
     /// peer and client servers.
-    async fn start(config: &Config, http: TcpListener, peer: Option<TcpListener>) -> anyhow::Result<Self> {
-        let mut file_tasks = JoinSet::new();
+    async fn start(
+        config: &Config,
+        http: TcpListener,
+        peer: Option<TcpListener>,
+        dns: Option<dns::DnsSockets>,
+    ) -> anyhow::Result<Self> {
+        let mut reloaders = Vec::new();
         let metrics = Arc::new(Metrics::with_traces(traces(config)?));
         let (peer_tls, peer_tls_watcher) = security::peer_tls(config, &metrics)?.unzip();
-        let guard = security::http_guard(config, peer_tls.clone(), &metrics, &mut file_tasks)?;
+        let guard = security::http_guard(config, peer_tls.clone(), &metrics, &mut reloaders)?;
         let authenticator = guard.access_control.authenticator();
 
         let tick = Duration::from_millis(config.lease_tick_ms);
@@ -158,7 +162,7 @@ impl Node {
         let DataDir { lock, log, state_machine } = opened;
         if let Some(authenticator) = authenticator {
             let key_cache = config.data_dir.join("issuers");
-            file_tasks.spawn(authenticator.maintain_issuers(key_cache, metrics.clone()).boxed());
+            reloaders.push(authenticator.maintain_issuers(key_cache, metrics.clone()).boxed());
         }
         let initial_source = initial_source::InitialSource::check(config, &state_machine, has_data).await?;
         let address_changes = data_dir::read_address_changes(&config.data_dir)?;
@@ -173,6 +177,7 @@ impl Node {
             state_machine,
             lessor,
             issuers: authenticator.map(Authenticator::issuer_activity),
+            accounts: authenticator.map(Authenticator::watch_accounts),
             outgoing,
             connector,
             addresses: AddressBook::with_changes(address_changes),
@@ -181,26 +186,16 @@ impl Node {
             initial_source,
         };
         let mut core = NodeCore::start(config, dependencies).await?;
-        if has_address_changes {
-            let cleanup =
-                data_dir::remove_logged_address_changes(config.data_dir.clone(), core.consensus().clone());
-            file_tasks.spawn(cleanup.boxed());
-        }
-        file_tasks.spawn(data_dir::update_marker(config.clone(), core.state_machine().clone()).boxed());
-        let accounts = authenticator.map(Authenticator::watch_accounts);
-        let exchange =
-            shared_settings::SettingsExchange::new(config, accounts, core.peers().clone(), metrics.clone());
-        file_tasks.spawn(exchange.run().boxed());
-        let list_check =
-            rejoin_check::warn_about_stale_lists(config.clone(), core.consensus().clone(), metrics.clone());
-        file_tasks.spawn(list_check.boxed());
         if let Some(watcher) = peer_tls_watcher {
-            let peer_addr = config.peer_addr.to_string();
-            let check = peer_tls_reload::PeerTlsCheck::new(peer_addr, core.peers().clone(), metrics.clone());
-            file_tasks.spawn(watcher.run_with(check).boxed());
+            let peers = core.context().peers.clone();
+            let check = peer_tls_reload::PeerTlsCheck::new(config.peer_addr.to_string(), peers, metrics);
+            reloaders.push(watcher.run_with(check).boxed());
         }
-        core.serve_subscribers();
-        spawn_monitors(config, &mut core);
+        start_host_tasks(&mut core.tasks, reloaders, has_address_changes);
+        if let Some(sockets) = dns {
+            core.tasks.restartable_with("dns", &Arc::new(sockets), serve_dns);
+            tracing::info!(addr = ?config.dns_addr, domain = %config.dns_domain, "DNS server started");
+        }
 
         let (stop_peers, _) = watch::channel(false);
         let peers_stopped = shutdown_signal(&stop_peers);
@@ -213,37 +208,16 @@ impl Node {
         };
         let (stop_http, _) = watch::channel(false);
         let http_stopped = shutdown_signal(&stop_http);
-        let service = core.http_service();
-        let http_metrics = metrics.clone();
-        let http_config = config.clone();
-        let server =
-            async move { http::serve(service, http, &http_config, guard, http_metrics, http_stopped).await };
-        let http = tokio::spawn(server.boxed());
-        Ok(Self { core, http, peers, stop_http, stop_peers, file_tasks, metrics, _lock: lock })
+        let http = tokio::spawn(http::serve(core.http_state(), http, guard, http_stopped).boxed());
+        Ok(Self { core, http, peers, stop_http, stop_peers, _lock: lock })
     }
 
-    /// Serves DNS until the node shuts down.
-    fn serve_dns(&mut self, config: &Config, sockets: dns::DnsSockets) {
-        let serving_monitor = self.core.serving_monitor().clone();
-        let provisional = self.core.provisional().clone();
-        let servable_view = move || {
-            let is_serving = serving_monitor.current().serves(ClientKind::NoFailover);
-            if is_serving { Some(provisional.local_view()) } else { None }
-        };
-        let responder = dns::Responder::new(config);
-        let service = Arc::new(dns::DnsService::new(responder, self.metrics.clone(), servable_view));
-        let sockets = Arc::new(sockets);
-        self.core.supervisor().spawn("dns", move || service.clone().serve(sockets.clone()));
-        tracing::info!(addr = ?config.dns_addr, domain = %config.dns_domain, "DNS server started");
-    }
-
-    /// Resolves with the reason when a component fails in a way that requires a process restart.
-    async fn fatal_error(&mut self) -> String {
+    /// Resolves when a component fails in a way that ends the process.
+    async fn fatal_error(&mut self) -> anyhow::Error {
         tokio::select! {
-            reason = self.core.fatal_error() => reason,
-            reason = supervisor::unexpected_exit("the HTTP server", &mut self.http) => reason,
-            reason = supervisor::unexpected_exit("the peer server", &mut self.peers) => reason,
-            reason = supervisor::first_panic(&mut self.file_tasks) => reason,
+            error = self.core.fatal_error() => error,
+            error = supervisor::unexpected_exit("the HTTP server", &mut self.http) => error,
+            error = supervisor::unexpected_exit("the peer server", &mut self.peers) => error,
         }
     }
 
@@ -262,12 +236,12 @@ impl Node {
     /// Each step gets a share of `stop_timeout_ms`.
     async fn stop(mut self, config: &Config) -> anyhow::Result<()> {
         let stop_timeout = Duration::from_millis(config.stop_timeout_ms);
+        let traces = self.core.context().metrics.traces.clone();
         let shutdown = async {
             self.stop_serving(config).await;
             self.stop_peers.send_replace(true);
             let stored = self.core.stop(stop_timeout / 4).await;
             self.peers.abort();
-            let traces = self.metrics.traces.clone();
             // Losing the last traces does not make the shutdown a failure.
             drop(blocking(move || traces.shutdown(stop_timeout / 10)).await);
             stored
@@ -281,16 +255,36 @@ impl Node {
     }
 }
 
-/// Spawns monitors for certificate expiry, an unreachable peer address and file descriptor exhaustion.
-fn spawn_monitors(config: &Config, core: &mut NodeCore) {
-    let metrics = core.state_machine().metrics().clone();
-    let failures = core.state_machine().failures().clone();
-    let data_dir = config.data_dir.clone();
-    let config = config.clone();
-    let tasks = core.supervisor();
-    tasks.spawn("certificates", move || tls::warn_before_expiry(metrics.clone(), WallClock::system()));
-    tasks.spawn("reachability", move || preflight::warn_if_unreachable(config.clone()));
-    tasks.spawn("open_files", move || file_limit::monitor_exhaustion(data_dir.clone(), failures.clone()));
+/// Starts the tasks that watch the host's files and sockets, which the simulation lacks. `tasks` has all others.
+fn start_host_tasks(
+    tasks: &mut Supervisor,
+    reloaders: Vec<BoxFuture<'static, ()>>,
+    has_address_changes: bool,
+) {
+    for reloader in reloaders {
+        tasks.critical("reload", |_| reloader);
+    }
+    if has_address_changes {
+        tasks.critical("address_changes", data_dir::remove_logged_address_changes);
+    }
+    tasks.critical("marker", data_dir::update_marker);
+    tasks.restartable("certificates", |node| {
+        tls::warn_before_expiry(node.metrics.clone(), WallClock::system())
+    });
+    tasks.restartable("reachability", |node| preflight::warn_if_unreachable(Config::clone(&node.config)));
+    tasks.restartable("open_files", |node| {
+        file_limit::monitor_exhaustion(node.config.data_dir.clone(), node.state_machine.failures().clone())
+    });
+}
+
+async fn serve_dns(node: Arc<NodeContext>, sockets: Arc<dns::DnsSockets>) {
+    let responder = dns::Responder::new(&node.config);
+    let metrics = node.metrics.clone();
+    let servable_view = move || {
+        let is_serving = node.serving.current().serves(ClientKind::NoFailover);
+        if is_serving { Some(node.provisional.local_view()) } else { None }
+    };
+    Arc::new(dns::DnsService::new(responder, metrics, servable_view)).serve(sockets).await;
 }
 
 /// Builds the configured Eureka peers and webhooks.

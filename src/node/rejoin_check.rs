@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rs_registry_support::metrics::{Metrics, WarningKind};
+use rs_registry_support::metrics::WarningKind;
 
 use crate::config::Config;
+use crate::context::NodeContext;
+use crate::raft::NodeId;
 use crate::raft::admission_decision::BootstrapNodes;
-use crate::raft::{Consensus, NodeId};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -19,7 +20,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 type Members = BTreeMap<NodeId, String>;
 
 /// Maintains the node warning, and logs each new text. Runs until dropped.
-pub(super) async fn warn_about_stale_lists(config: Config, consensus: Consensus, metrics: Arc<Metrics>) {
+pub(super) async fn warn_about_stale_lists(node: Arc<NodeContext>) {
+    let NodeContext { config, consensus, metrics, .. } = &*node;
     let mut previous = None;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -29,7 +31,7 @@ pub(super) async fn warn_about_stale_lists(config: Config, consensus: Consensus,
         }
         let status = consensus.status();
         let members = status.nodes.into_iter().map(|(id, node)| (id, node.peer_addr)).collect();
-        let warning = rejoin_warning(&config, members, status.voters.len());
+        let warning = rejoin_warning(config, members, status.voters.len());
         if warning == previous {
             continue;
         }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use rs_registry_support::input::FileWatcher;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::tls::{self, PeerTls, PeerTlsConfigs, ReplacementMonitor};
-use tokio::task::JoinSet;
 
 use crate::auth::{Authenticator, SignInOption};
 use crate::config::{Config, UnprotectedListener};
@@ -26,14 +26,14 @@ pub(crate) fn http_guard(
     config: &Config,
     peer_tls: Option<PeerTls>,
     metrics: &Arc<Metrics>,
-    watchers: &mut JoinSet<()>,
+    watchers: &mut Vec<BoxFuture<'static, ()>>,
 ) -> anyhow::Result<PortSecurity> {
     let tls = match config.client_tls() {
         None => None,
         Some(files) => {
             let (tls, watcher) = tls::load_client_tls(files, metrics.clone()).context("client TLS")?;
-            watchers.spawn(ReplacementMonitor::new(tls.clone(), peer_tls, metrics.clone()).run().boxed());
-            watchers.spawn(watcher.run().boxed());
+            watchers.push(ReplacementMonitor::new(tls.clone(), peer_tls, metrics.clone()).run().boxed());
+            watchers.push(watcher.run().boxed());
             Some(tls)
         }
     };
@@ -41,7 +41,7 @@ pub(crate) fn http_guard(
         None => None,
         Some(file) => {
             let (authenticator, watcher) = Authenticator::from_file(file.clone(), tls.clone())?;
-            watchers.spawn(watcher.run().boxed());
+            watchers.push(watcher.run().boxed());
             if authenticator.accounts().has_certificates() && config.tls_client_ca_file.is_none() {
                 tracing::warn!("[[certificate]] in the auth file has no effect without tls_client_ca_file");
             }

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use ring::digest::{SHA256, digest};
 use rs_registry_support::input::Watched;
-use rs_registry_support::metrics::{Metrics, Warning, WarningKind};
+use rs_registry_support::metrics::{Warning, WarningKind};
 use rs_registry_support::runtime::blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::auth::Accounts;
 use crate::config::Config;
-use crate::peers::{Peers, SharedSettings};
+use crate::context::NodeContext;
+use crate::peers::SharedSettings;
 use crate::raft::NodeId;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -29,47 +30,40 @@ const AUTH_FILE: &str = "auth_file";
 type Digests = BTreeMap<String, Vec<u8>>;
 
 pub(super) struct SettingsExchange {
-    node_id: NodeId,
+    node: Arc<NodeContext>,
     /// Without the auth file, which can change.
     digests: Digests,
     accounts: Option<Watched<Accounts>>,
     keys_file: PathBuf,
-    peers: Arc<Peers>,
-    metrics: Arc<Metrics>,
 }
 
 impl SettingsExchange {
     /// Publishes this node's settings. Call it before serving peers.
-    pub(super) fn new(
-        config: &Config,
-        accounts: Option<Watched<Accounts>>,
-        peers: Arc<Peers>,
-        metrics: Arc<Metrics>,
-    ) -> Self {
-        let keys_file = config.data_dir.join("issuers/sessions.key");
+    pub(super) fn new(node: Arc<NodeContext>, accounts: Option<Watched<Accounts>>) -> Self {
+        let keys_file = node.config.data_dir.join("issuers/sessions.key");
         if let Some(accounts) = &accounts {
             accounts.current().session_keys.load(&keys_file);
         }
-        let exchange =
-            Self { node_id: config.node_id, digests: digests(config), accounts, keys_file, peers, metrics };
+        let exchange = Self { digests: digests(&node.config), accounts, keys_file, node };
         exchange.publish();
         exchange
     }
 
     /// Runs until dropped.
     pub(super) async fn run(self) {
+        let NodeContext { config, peers, metrics, .. } = &*self.node;
         let mut detector = DriftDetector::default();
         loop {
             sleep(CHECK_INTERVAL).await;
-            let mut nodes = BTreeMap::from([(self.node_id, self.publish())]);
+            let mut nodes = BTreeMap::from([(config.node_id, self.publish())]);
             let mut session_keys = BTreeMap::new();
-            let mut descriptions = self.peers.descriptions();
-            for id in self.peers.ids() {
+            let mut descriptions = peers.descriptions();
+            for id in peers.ids() {
                 let settings = descriptions.remove(&id).map(|description| description.settings);
                 session_keys.insert(id, settings.as_ref().map(|settings| settings.session_key.clone()));
                 nodes.extend(settings.map(|settings| (id, settings.digests)));
             }
-            self.metrics.warnings.replace(&WarningKind::DRIFT, detector.check(self.node_id, &nodes));
+            metrics.warnings.replace(&WarningKind::DRIFT, detector.check(config.node_id, &nodes));
             if let Some(accounts) = self.accounts.as_ref().map(Watched::current) {
                 accounts.session_keys.update_peers(session_keys);
                 self.store_session_keys(accounts).await;
@@ -85,7 +79,7 @@ impl SettingsExchange {
             accounts.as_ref().map(|accounts| accounts.digest.clone()).unwrap_or_default(),
         );
         let session_key = accounts.map(|accounts| accounts.session_keys.public_key()).unwrap_or_default();
-        self.peers.set_local_settings(SharedSettings { digests: digests.clone(), session_key });
+        self.node.peers.set_local_settings(SharedSettings { digests: digests.clone(), session_key });
         digests
     }
 

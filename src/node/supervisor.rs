@@ -1,4 +1,4 @@
-//! Supervises the node's tasks. A non-critical task that panics is restarted while the node continues. If a
+//! Owns the node's tasks. A restartable task that panics is started again while the node continues. If a
 //! critical task fails, the process exits so that its service manager can restart it.
 
 use std::any::Any;
@@ -7,59 +7,138 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use futures_util::FutureExt;
-use rs_registry_support::metrics::Metrics;
+use futures_util::future::BoxFuture;
 #[cfg(test)]
 use tokio::sync::watch;
-use tokio::task::{JoinError, JoinHandle, JoinSet};
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
+
+use crate::context::NodeContext;
 
 /// Delay before restarting a task, so that one that always panics does not spin a CPU.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-pub struct TaskSupervisor {
-    tasks: JoinSet<()>,
-    metrics: Arc<Metrics>,
-    /// Sending on this channel makes every running task panic.
+/// Any task may return, which is not a failure. Dropping the supervisor aborts all of them.
+pub(super) struct Supervisor {
+    node: Arc<NodeContext>,
+    tasks: JoinSet<anyhow::Result<()>>,
+    /// Sending on this channel makes every restartable task panic.
     #[cfg(test)]
-    pub panics: watch::Sender<()>,
+    panics: watch::Sender<()>,
 }
 
-impl TaskSupervisor {
-    pub fn new(metrics: Arc<Metrics>) -> Self {
+impl Supervisor {
+    pub(super) fn new(node: Arc<NodeContext>) -> Self {
         Self {
+            node,
             tasks: JoinSet::new(),
-            metrics,
             #[cfg(test)]
             panics: watch::Sender::new(()),
         }
     }
 
-    /// Runs the future returned by `start` until it completes or the node shuts down, calling `start` again
-    /// after each panic. `name` is the metric label.
-    pub fn spawn<P>(&mut self, name: &'static str, start: impl Fn() -> P + Send + Sync + 'static)
+    pub(super) fn critical<F>(&mut self, name: &'static str, start: impl FnOnce(Arc<NodeContext>) -> F)
     where
-        P: Future<Output = ()> + Send + 'static,
+        F: Future<Output = ()> + Send + 'static,
     {
-        let panics = self.metrics.component_panics(name);
-        #[cfg(test)]
-        let start = with_injected_panic(start, self.panics.clone());
-        self.tasks.spawn(
-            async move {
-                while let Err(panic) = AssertUnwindSafe(start()).catch_unwind().await {
-                    panics.inc();
-                    let reason = panic_message(&*panic).unwrap_or("no panic message");
-                    tracing::error!(part = name, reason, "background task panicked; restarting");
-                    sleep(RESTART_DELAY).await;
-                }
-            }
-            .boxed(),
-        );
+        self.fallible(name, |node| start(node).map(Ok));
     }
 
-    pub async fn stop(&mut self) {
+    pub(super) fn critical_on_leader<F>(
+        &mut self,
+        name: &'static str,
+        start: impl Fn(Arc<NodeContext>) -> F + Send + Sync + 'static,
+    ) where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.critical(name, |node| while_leading(node, Arc::new(start)));
+    }
+
+    /// Starts a critical task whose error also ends the process.
+    pub(super) fn fallible<F>(&mut self, name: &'static str, start: impl FnOnce(Arc<NodeContext>) -> F)
+    where
+        F: Future<Output = anyhow::Result<()>> + Send + 'static,
+    {
+        self.spawn(name, start(self.node.clone()).boxed());
+    }
+
+    pub(super) fn restartable<F>(
+        &mut self,
+        name: &'static str,
+        start: impl Fn(Arc<NodeContext>) -> F + Send + Sync + 'static,
+    ) where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let node = self.node.clone();
+        let panics = node.metrics.component_panics(name);
+        let start = move || start(node.clone());
+        #[cfg(test)]
+        let start = with_injected_panic(start, self.panics.clone());
+        self.critical(name, async move |_| {
+            while let Err(panic) = AssertUnwindSafe(start()).catch_unwind().await {
+                panics.inc();
+                let reason = panic_message(&*panic);
+                tracing::error!(part = name, reason, "background task panicked; restarting");
+                sleep(RESTART_DELAY).await;
+            }
+        });
+    }
+
+    /// Passes a clone of `input` to each run of the task.
+    pub(super) fn restartable_with<T, F>(
+        &mut self,
+        name: &'static str,
+        input: &T,
+        start: fn(Arc<NodeContext>, T) -> F,
+    ) where
+        T: Clone + Send + Sync + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let input = input.clone();
+        self.restartable(name, move |node| start(node, input.clone()));
+    }
+
+    pub(super) fn restartable_on_leader<F>(
+        &mut self,
+        name: &'static str,
+        start: impl Fn(Arc<NodeContext>) -> F + Send + Sync + 'static,
+    ) where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let start = Arc::new(start);
+        self.restartable(name, move |node| while_leading(node, start.clone()));
+    }
+
+    fn spawn(&mut self, name: &'static str, task: BoxFuture<'static, anyhow::Result<()>>) {
+        self.tasks.spawn(async move {
+            AssertUnwindSafe(task).catch_unwind().await.unwrap_or_else(|panic| {
+                Err(restart_needed(&format!("a critical task panicked: {name}: {}", panic_message(&*panic))))
+            })
+        });
+    }
+
+    /// Resolves when a critical task panics or fails.
+    pub(super) async fn first_failure(&mut self) -> anyhow::Error {
+        while let Some(result) = self.tasks.join_next().await {
+            if let Ok(Err(error)) = result {
+                return error;
+            }
+        }
+        pending().await
+    }
+
+    pub(super) async fn stop(&mut self) {
         self.tasks.shutdown().await;
     }
+}
+
+async fn while_leading<F: Future<Output = ()>>(
+    node: Arc<NodeContext>,
+    start: Arc<impl Fn(Arc<NodeContext>) -> F>,
+) {
+    node.proposer.while_leading(|| start(node.clone())).await;
 }
 
 /// Wraps a task so that it panics when `panics` changes.
@@ -67,7 +146,7 @@ impl TaskSupervisor {
 fn with_injected_panic<P>(
     start: impl Fn() -> P,
     panics: watch::Sender<()>,
-) -> impl Fn() -> futures_util::future::BoxFuture<'static, ()>
+) -> impl Fn() -> BoxFuture<'static, ()>
 where
     P: Future<Output = ()> + Send + 'static,
 {
@@ -82,35 +161,21 @@ where
     }
 }
 
-/// Resolves when one of `tasks` panics. Tasks that finish normally are ignored.
-pub(crate) async fn first_panic(tasks: &mut JoinSet<()>) -> String {
-    while let Some(result) = tasks.join_next().await {
-        if let Err(error) = result
-            && error.is_panic()
-        {
-            return format!("a critical task panicked: {}", join_error_message(error));
-        }
-    }
-    pending().await
-}
-
-/// Resolves when `task`, which should run for the lifetime of the node, exits.
-pub(crate) async fn unexpected_exit(name: &str, task: &mut JoinHandle<()>) -> String {
-    match task.await {
-        Ok(()) => format!("{name} exited unexpectedly"),
-        Err(error) => format!("{name} exited unexpectedly: {}", join_error_message(error)),
+/// Resolves when `server`, which should run for the lifetime of the node, exits.
+pub(super) async fn unexpected_exit(name: &str, server: &mut JoinHandle<()>) -> anyhow::Error {
+    match server.await {
+        Ok(()) => restart_needed(&format!("{name} exited unexpectedly")),
+        Err(error) => restart_needed(&format!("{name} exited unexpectedly: {error}")),
     }
 }
 
-fn join_error_message(error: JoinError) -> String {
-    let text = error.to_string();
-    let panic = error.try_into_panic().ok();
-    panic.as_deref().and_then(panic_message).map_or(text, str::to_owned)
+pub(super) fn restart_needed(reason: &str) -> anyhow::Error {
+    anyhow!("{reason}; exiting, restart the node to recover")
 }
 
-/// Returns the panic payload if it is a string.
-pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> Option<&str> {
-    panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let message = panic.downcast_ref::<&str>().copied();
+    message.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no panic message")
 }
 
 #[cfg(test)]
@@ -150,7 +215,7 @@ mod tests {
             "dataCenterInfo": {{"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"}}}}}}"#
         );
         let request = Request::post("/eureka/apps/ORDERS").header(header::CONTENT_TYPE, "application/json");
-        let response = node.core.http_service().handle(request.body(Body::from(instance)).unwrap()).await;
+        let response = node.core.http_state().handle(request.body(Body::from(instance)).unwrap()).await;
         assert_eq!(response.status().as_u16(), 204);
     }
 
@@ -163,15 +228,14 @@ mod tests {
         config.webhook = format!("http://{}/", hook.local_addr().unwrap()).parse().unwrap();
         tokio::spawn(receive_events(hook, events));
         let http = listen(any_port).await.unwrap();
-        let mut node = Node::start(&config, http, None).await.unwrap();
         let sockets = dns::DnsSockets::bind(any_port).await.unwrap();
         let dns_addr = sockets.local_addr().unwrap();
-        node.serve_dns(&config, sockets);
+        let mut node = Node::start(&config, http, None, Some(sockets)).await.unwrap();
         register(&node, "first").await;
         timeout(TIMEOUT, received.recv()).await.expect("event in time").expect("channel is open");
 
-        node.core.supervisor().panics.send_replace(());
-        let metrics = node.metrics.clone();
+        node.core.tasks.panics.send_replace(());
+        let metrics = node.core.context().metrics.clone();
         for task in
             ["certificates", "changes", "dashboard", "dns", "open_files", "progress", "standing", "webhook"]
         {
@@ -204,46 +268,42 @@ mod tests {
         let config = Config::single_node(dir);
         let any_port = "127.0.0.1:0".parse().unwrap();
         let http = listen(any_port).await.unwrap();
-        Node::start(&config, http, None).await.unwrap()
+        Node::start(&config, http, None, None).await.unwrap()
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn losing_a_server_or_critical_task_is_fatal() {
         const TIMEOUT: Duration = Duration::from_secs(60);
         type InjectFault = fn(&mut Node);
-        let faults: [(InjectFault, &str); 3] = [
+        let faults: [(InjectFault, &str); 4] = [
             (|node| node.http.abort(), "the HTTP server exited"),
             (|node| node.peers.abort(), "the peer server exited"),
-            (|node| drop(node.file_tasks.spawn(async { panic!("injected") })), "panicked: injected"),
+            (
+                |node| node.core.tasks.critical("test", async |_| panic!("no {}", "space")),
+                "panicked: test: no space",
+            ),
+            (|node| node.core.tasks.fallible("test", async |_| Err(anyhow!("cannot join"))), "cannot join"),
         ];
         for (inject, reason) in faults {
             let dir = tempfile::tempdir().unwrap();
             let mut node = node(dir.path()).await;
+            node.core.tasks.critical("returns", async |_| {});
             assert!(
                 timeout(Duration::from_millis(200), node.fatal_error()).await.is_err(),
                 "node failed early"
             );
             inject(&mut node);
-            let message = timeout(TIMEOUT, node.fatal_error()).await.expect("failure is detected");
+            let message =
+                timeout(TIMEOUT, node.fatal_error()).await.expect("failure is detected").to_string();
             assert!(message.contains(reason), "{message}");
         }
     }
 
     #[tokio::test]
-    async fn first_panic_ignores_normal_completion() {
-        let mut tasks = JoinSet::new();
-        tasks.spawn(async {});
-        tasks.spawn(pending());
-        tasks.spawn(async { panic!("no {}", "space") });
-        assert_eq!(first_panic(&mut tasks).await, "a critical task panicked: no space");
-    }
-
-    #[tokio::test]
     async fn any_server_exit_is_reported() {
-        assert_eq!(unexpected_exit("task", &mut tokio::spawn(async {})).await, "task exited unexpectedly");
-        assert_eq!(
-            unexpected_exit("task", &mut tokio::spawn(async { panic!("bad") })).await,
-            "task exited unexpectedly: bad"
-        );
+        let returned = unexpected_exit("task", &mut tokio::spawn(async {})).await.to_string();
+        assert!(returned.starts_with("task exited unexpectedly;"), "{returned}");
+        let panicked = unexpected_exit("task", &mut tokio::spawn(async { panic!("bad") })).await.to_string();
+        assert!(panicked.starts_with("task exited unexpectedly: ") && panicked.contains("bad"), "{panicked}");
     }
 }

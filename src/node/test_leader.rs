@@ -44,6 +44,7 @@ pub async fn single_node_leader(dir: &Path) -> NodeCore {
         initial_source: Default::default(),
         addresses: Default::default(),
         issuers: None,
+        accounts: None,
         log,
         state_machine: StateMachine::open(store, None, snapshots, lessor.clone(), metrics).unwrap(),
         lessor,
@@ -53,6 +54,6 @@ pub async fn single_node_leader(dir: &Path) -> NodeCore {
         wall_clock: WallClock::new(|| 1_700_000_000_000),
     };
     let node = NodeCore::start(&config, dependencies).await.unwrap();
-    node.consensus().wait_until_leader(|leader| leader == Leader::ThisNode).await;
+    node.context().consensus.wait_until_leader(|leader| leader == Leader::ThisNode).await;
     node
 }

@@ -65,8 +65,19 @@ impl Outgoing {
         eureka_peers.chain(webhooks).collect()
     }
 
+    /// Records in the log what each sink has received, so that the next leader continues there. Runs on the leader.
+    pub(crate) async fn record_progress(&self, machine: &StateMachine, proposer: &Proposer) {
+        let sinks = self.checkpointed_sinks();
+        let cleanup = self.webhooks.remove_stale_deliveries(machine, proposer);
+        if sinks.is_empty() {
+            cleanup.await;
+        } else {
+            tokio::join!(checkpoint_progress(&sinks, machine, proposer), cleanup);
+        }
+    }
+
     /// The sinks that resume from a checkpoint. Alert records track their own deliveries.
-    pub fn checkpointed_sinks(&self) -> Vec<Arc<dyn ChangeSink>> {
+    fn checkpointed_sinks(&self) -> Vec<Arc<dyn ChangeSink>> {
         let mut sinks = self.sinks();
         sinks.retain(|sink| !self.webhooks.receives_alerts(sink.key()));
         sinks
@@ -80,7 +91,7 @@ const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) const NOTHING_RECEIVED_MS: i64 = 1;
 
 /// Proposes a checkpoint for all sinks whenever one of them has advanced far enough. Runs until dropped.
-pub async fn checkpoint_progress(sinks: &[Arc<dyn ChangeSink>], machine: &StateMachine, proposer: &Proposer) {
+async fn checkpoint_progress(sinks: &[Arc<dyn ChangeSink>], machine: &StateMachine, proposer: &Proposer) {
     let mut delay = INITIAL_POLL_INTERVAL;
     loop {
         tokio::time::sleep(delay).await;

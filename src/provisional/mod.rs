@@ -45,6 +45,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, sleep};
 
+use crate::config::Config;
 use crate::peers::Peers;
 use crate::raft::Consensus;
 use crate::serving::STALE_AFTER;
@@ -171,8 +172,12 @@ impl ProvisionalChanges {
         ProvisionalList { node_id: self.consensus.node_id(), total: changes.len() + writes.count(), changes }
     }
 
-    /// Ends entries, at the latest `limit` after the quorum has returned. Runs until dropped.
-    pub async fn run(self: Arc<Self>, limit: Duration) {
+    /// Ends entries, at the latest `provisional_limit_ms` after the quorum has returned. Runs until dropped.
+    pub async fn run(&self, config: &Config) {
+        if !config.provisional_changes {
+            return;
+        }
+        let limit = Duration::from_millis(config.provisional_limit_ms);
         let mut isolated_at = Instant::now();
         let mut leaderless_at = Instant::now();
         loop {

@@ -9,6 +9,7 @@ use openraft::{Instant as _, ServerState};
 use rand::RngExt;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use crate::config::Config;
 use crate::peers::{PeerConnection, Peers};
 use crate::raft::consensus::{Consensus, Leader, Role};
 use crate::raft::runtime::RaftRuntime;
@@ -29,18 +30,18 @@ async fn has_exited(connection: &PeerConnection) -> bool {
 }
 
 impl Consensus {
-    /// Campaigns once the leader's process has exited. Followers campaign `stagger` apart to avoid a split
+    /// Campaigns once the leader's process has exited. Followers campaign a heartbeat apart to avoid a split
     /// vote. Runs until dropped.
     ///
     /// Followers normally wait for the election timeout, because an unresponsive leader may only be slow. If
     /// its append stream closes and its address refuses connections, the process has exited, and it will not
     /// resume leadership after a restart.
-    pub async fn replace_dead_leader(&self, peers: &Peers, stagger: Duration) {
+    pub async fn replace_dead_leader(&self, peers: &Peers) {
         loop {
             self.contact.stream_closed().await;
             let (vote, leader) = (self.current_vote(), self.leader());
             let Leader::Other(leader) = leader else { continue };
-            let Some(delay) = self.campaign_delay(leader, stagger) else { continue };
+            let Some(delay) = self.campaign_delay(leader) else { continue };
             if !self.admission.state().may_campaign() {
                 continue;
             }
@@ -59,13 +60,17 @@ impl Consensus {
     }
 
     /// One turn for each voter with a lower ID, other than `leader`. `None` if this node is not a voter.
-    fn campaign_delay(&self, leader: NodeId, stagger: Duration) -> Option<Duration> {
+    fn campaign_delay(&self, leader: NodeId) -> Option<Duration> {
         let voters = self.status().voters;
         if !voters.contains(&self.node_id()) {
             return None;
         }
         let earlier = voters.range(..self.node_id()).filter(|id| **id != leader);
-        Some(earlier.map(|id| stagger + self.links.distance_to(*id).campaign_allowance()).sum())
+        Some(
+            earlier
+                .map(|id| self.heartbeat_interval + self.links.distance_to(*id).campaign_allowance())
+                .sum(),
+        )
     }
 
     /// Campaigns a few times before Raft's own timer takes over. The delays are randomized to avoid split votes.
@@ -73,7 +78,8 @@ impl Consensus {
     /// A follower normally waits for the election timeout before it campaigns. A node that has just started
     /// has no leader to wait for, so it sends PreVote requests sooner (Raft thesis, §9.6). Peers that are in
     /// contact with a leader reject them.
-    pub async fn campaign_early(&self, min_election_timeout: Duration) {
+    pub async fn campaign_early(&self, config: &Config) {
+        let min_election_timeout = Duration::from_millis(config.election_timeout_min_ms);
         self.wait_for_admission().await;
         let (start, term) = (Instant::now(), self.status().term);
         loop {
@@ -99,10 +105,10 @@ impl Consensus {
             && metrics.membership_config.membership().voter_ids().any(|id| id == self.node_id())
     }
 
-    /// Sends a heartbeat every `interval` while this node is leader, unless all followers have recently
+    /// Sends heartbeats while this node is leader, unless all followers have recently
     /// acknowledged another message. Runs until dropped.
-    pub async fn run_heartbeats(&self, interval: Duration) {
-        self.while_leading(|| self.send_heartbeats(interval)).await;
+    pub async fn run_heartbeats(&self) {
+        self.while_leading(|| self.send_heartbeats(self.heartbeat_interval)).await;
     }
 
     async fn send_heartbeats(&self, interval: Duration) {

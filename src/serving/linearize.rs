@@ -13,7 +13,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("timed out waiting for a leader with a quorum, or for this node to catch up with it")]
-pub(crate) struct NoQuorum;
+pub struct NoQuorum;
 
 /// Waits until this node's state is fresh enough for a linearizable read.
 #[derive(Clone)]

@@ -14,7 +14,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rs_registry::auth::{IssuerActivity, Principal};
 use rs_registry::config::{Config, ConfigFlags};
-use rs_registry::http::{AccessControl, ConnectedClient, HttpService, Pipeline};
+use rs_registry::http::{AccessControl, AppState, ConnectedClient, Pipeline};
 use rs_registry::leases::lessor::Lessor;
 use rs_registry::leases::probes::Prober;
 use rs_registry::node::{NodeCore, NodeDependencies};
@@ -113,7 +113,7 @@ pub struct SimHost {
 struct NodeProcess {
     consensus: Consensus,
     machine: StateMachine,
-    http_service: HttpService,
+    http_state: Arc<AppState>,
     pipeline: Arc<Pipeline>,
     /// `None` once shutdown has started.
     replica: Option<NodeCore>,
@@ -225,6 +225,7 @@ impl SimHost {
                 log,
                 state_machine: machine,
                 lessor,
+                accounts: None,
                 outgoing: Outgoing::default(),
                 issuers: Some(self.newest_token.clone()),
                 connector: Arc::new(SimConnector {
@@ -279,10 +280,10 @@ impl SimHost {
         self.uptime_ms = 0;
         let access_control = Arc::new(AccessControl::new(&self.config, None));
         self.process = Some(NodeProcess {
-            pipeline: Arc::new(Pipeline::new(replica.http_service(), access_control, &self.config)),
-            consensus: replica.consensus().clone(),
-            machine: replica.state_machine().clone(),
-            http_service: replica.http_service(),
+            pipeline: Arc::new(Pipeline::new(replica.http_state(), access_control)),
+            consensus: replica.context().consensus.clone(),
+            machine: replica.context().state_machine.clone(),
+            http_state: replica.http_state(),
             replica: Some(replica),
             stopping: None,
             runtime,
@@ -313,7 +314,7 @@ impl SimHost {
     /// Whether the node reports a state mismatch that no majority resolves.
     pub fn has_dispute(&self) -> bool {
         let replica = self.process.as_ref().and_then(|process| process.replica.as_ref());
-        replica.is_some_and(|replica| !replica.comparison().disputes.is_empty())
+        replica.is_some_and(|replica| !replica.context().comparison.borrow().disputes.is_empty())
     }
 
     pub fn purged_index(&self) -> u64 {
@@ -510,7 +511,10 @@ impl SimHost {
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         });
-        let divergence = process.replica.as_ref().and_then(|replica| replica.comparison().deviation);
+        let divergence = process
+            .replica
+            .as_ref()
+            .and_then(|replica| replica.context().comparison.borrow().deviation.clone());
         if divergence.is_some() && self.has_corrupt_state() {
             self.is_outvoted = true;
         } else if divergence.is_some() || process.stopping.as_ref().is_some_and(JoinHandle::is_finished) {
@@ -536,7 +540,7 @@ impl SimHost {
     /// The last log index at which the process compared its state with a peer's, or 0 if it never did.
     pub fn compared_index(&self) -> u64 {
         let replica = self.process.as_ref().and_then(|process| process.replica.as_ref());
-        replica.map_or(0, |replica| replica.comparison().index)
+        replica.map_or(0, |replica| replica.context().comparison.borrow().index)
     }
 
     /// Hands a request to the process, or drops `reply` if it is not running. If the client disconnects, the
@@ -597,7 +601,7 @@ impl SimHost {
     /// Calls the running process's prober, on that process's clock.
     pub fn with_prober(&self, call: impl FnOnce(&Prober)) {
         if let Some(process) = &self.process
-            && let Some(prober) = process.http_service.prober()
+            && let Some(prober) = process.http_state.leases.prober.as_ref()
         {
             let _clock = process.runtime.enter();
             call(prober);
@@ -618,7 +622,7 @@ impl SimHost {
 
     pub fn provisional_changes(&self) -> usize {
         let replica = self.process.as_ref().and_then(|process| process.replica.as_ref());
-        replica.map_or(0, |replica| replica.provisional().active_entries())
+        replica.map_or(0, |replica| replica.context().provisional.active_entries())
     }
 
     /// The last applied log index, or 0 if the process is not running.

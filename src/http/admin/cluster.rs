@@ -36,7 +36,7 @@ use crate::raft::{self, MembershipChange, MembershipError, Role};
 pub(crate) async fn cluster(State(state): State<Arc<AppState>>, query: Query) -> HttpResponse {
     let query_peers = query.parameters().first("ask").as_deref() == Some("members");
     if query_peers {
-        state.cluster.peers.poll_all().await;
+        state.peers.poll_all().await;
     }
     json_response(
         StatusCode::OK,
@@ -49,11 +49,11 @@ pub(crate) fn cluster_state(state: &AppState) -> ClusterStatus {
     let applied = state.state_machine.applied_state();
     let status = consensus.status();
     let is_leader = status.role == Role::Leader;
-    let peer_descriptions = state.cluster.peers.descriptions();
-    let poll_results = state.cluster.peers.poll_results();
+    let peer_descriptions = state.peers.descriptions();
+    let poll_results = state.peers.poll_results();
     // Compare now, so that `wait-healthy` sees a divergence as soon as the members have reported it.
-    let comparison = raft::compare_with_peers(consensus, &state.cluster.peers);
-    let compared_index = comparison.index.max(state.cluster.comparison.borrow().index);
+    let comparison = raft::compare_with_peers(consensus, &state.peers);
+    let compared_index = comparison.index.max(state.comparison.borrow().index);
     let member = |id: &u64, peer_addr: &String| {
         let is_self = *id == consensus.node_id();
         let (peer, polled) = (peer_descriptions.get(id), poll_results.get(id).map(|(_, polled)| polled));
@@ -77,7 +77,7 @@ pub(crate) fn cluster_state(state: &AppState) -> ClusterStatus {
             answered_ms_ago: is_leader.then(|| since_last_response.map(millis)),
         }
     };
-    let blockers = readiness_blockers(consensus, &state.cluster.peers).into_iter();
+    let blockers = readiness_blockers(consensus, &state.peers).into_iter();
     ClusterStatus {
         node_id: consensus.node_id(),
         cluster_id: consensus.identity().id().map(|id| id.to_string()),
@@ -110,7 +110,7 @@ pub(crate) fn cluster_state(state: &AppState) -> ClusterStatus {
         not_ready: consensus.not_recovered_reason(),
         blockers: blockers.map(|it| Blocker { code: it.kind.as_str().to_owned(), text: it.text }).collect(),
         self_preservation: preservation_status(state),
-        probes: state.cluster.prober.as_ref().map(|prober| prober.coverage()),
+        probes: state.leases.prober.as_ref().map(|prober| prober.coverage()),
         eureka_peers: peer_statuses(state),
         members_asked: None,
     }
@@ -119,7 +119,7 @@ pub(crate) fn cluster_state(state: &AppState) -> ClusterStatus {
 /// For `/api/cluster`.
 pub(crate) fn peer_statuses(state: &AppState) -> Vec<EurekaPeerStatus> {
     let progress = state.state_machine.with_registry(|registry| registry.peer_progress().clone());
-    let statuses = state.cluster.eureka_peers.statuses().into_iter();
+    let statuses = state.outgoing.eureka_peers.statuses().into_iter();
     statuses.map(|peer| peer_status(&progress, peer)).collect()
 }
 
@@ -266,7 +266,7 @@ async fn change_membership(
     requester: Requester,
     change: MembershipChange,
 ) -> Result<HttpResponse, ApiError> {
-    let (consensus, peers) = (state.consensus.clone(), state.cluster.peers.clone());
+    let (consensus, peers) = (state.consensus.clone(), state.peers.clone());
     let audit = state.audit;
     let proposer = state.proposer.clone();
     // Spawned so that the audit line is written even if the client disconnects. Timeouts bound the task.

@@ -39,7 +39,7 @@ pub(crate) async fn ready(State(state): State<Arc<AppState>>, query: Query) -> H
     match reason {
         None => text(StatusCode::OK, "text/plain", ready_body(&disk_failures(&state))),
         Some(reason) => {
-            let blockers = readiness_blockers(&state.consensus, &state.cluster.peers);
+            let blockers = readiness_blockers(&state.consensus, &state.peers);
             text(StatusCode::SERVICE_UNAVAILABLE, "text/plain", not_ready_body(&reason, &blockers))
         }
     }

@@ -128,7 +128,7 @@ pub(crate) async fn instance(
                     .state_machine
                     .with_registry(|registry| explain_lease(&mut detail.lease, registry, &key, clock, state));
                 detail.probe =
-                    state.cluster.prober.as_ref().and_then(|prober| prober.detail(&key, clock.now_ms));
+                    state.leases.prober.as_ref().and_then(|prober| prober.detail(&key, clock.now_ms));
                 let condition = if detail.is_failing_probes() {
                     "; sooner if its failed probe is confirmed"
                 } else {
@@ -281,7 +281,7 @@ pub(crate) async fn readers(
     query: Query,
 ) -> Result<HttpResponse, ApiError> {
     let (mut query, callers_of) = parse(&query.parameters()).map_err(ApiError::invalid)?;
-    let peers = &state.cluster.peers;
+    let peers = &state.peers;
     let cluster_readers = match callers_of {
         Some(app) => {
             let mut callers =

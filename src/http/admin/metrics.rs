@@ -57,7 +57,7 @@ pub(crate) async fn metrics(State(state): State<Arc<AppState>>, headers: HeaderM
     self_preservation(&mut to, &active_scopes(state));
     held_leases(&mut to, state);
     config_drift(&mut to, state);
-    eureka_peers(&mut to, &state.cluster.eureka_peers.statuses());
+    eureka_peers(&mut to, &state.outgoing.eureka_peers.statuses());
     if let Some(process) = process {
         process.register(&mut to);
     }
@@ -83,7 +83,7 @@ fn consensus(to: &mut Scrape, state: &AppState) {
     to.gauge("committed_index", "Highest log index known to be committed", status.committed_index);
     to.gauge("applied_index", "Highest log index applied on this node", state.state_machine.last_applied());
     to.gauge("snapshot_index", "Last log index included in this node's snapshot", status.snapshot_index);
-    let comparison = state.cluster.comparison.borrow().clone();
+    let comparison = state.comparison.borrow().clone();
     let help = "Log index of the last state consistency check against a peer";
     to.gauge("state_compared_index", help, comparison.index);
     let help = "Peers whose state diverges from this node's at the same log index; must be 0";
@@ -142,7 +142,7 @@ fn active_scopes(state: &AppState) -> Vec<ActiveScope> {
 fn config_drift(to: &mut Scrape, state: &AppState) {
     let differs =
         |setting: &str| WarningKind::DRIFT.iter().any(|kind| state.metrics.warnings.contains(*kind, setting));
-    let settings = state.cluster.peers.local_settings().digests;
+    let settings = state.peers.local_settings().digests;
     let series = settings.keys().map(|setting| (setting.as_str(), u64::from(differs(setting))));
     to.gauges("config_drift", "1 if this node differs from the others, by `setting`", "setting", series);
 }

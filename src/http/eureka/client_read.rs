@@ -265,7 +265,7 @@ fn delta_source(state: &AppState, provisional: Option<&ProvisionalView>) -> Delt
         cluster: state.state_machine.cluster_tag(),
         horizon: state.state_machine.delta_horizon().index,
         provisional: provisional.map(|provisional| provisional.covered_versions.clone()),
-        peers_ready_for: state.cluster.peers.all_ready_for(),
+        peers_ready_for: state.peers.all_ready_for(),
         allows_short_deltas: state.config.short_deltas,
         allows_provisional_changes: state.config.provisional_changes,
     }

@@ -81,7 +81,7 @@ fn renewal(key: InstanceKey, origin: Origin, parameters: &QueryParameters<'_>) -
 
 /// Lets the prober suspect the instance when the connection that carries its heartbeats ends.
 fn watch_connection(state: &AppState, client: &ConnectedClient, key: &InstanceKey, request: &Request) {
-    let Some(prober) = &state.cluster.prober else { return };
+    let Some(prober) = &state.leases.prober else { return };
     let Some(heartbeats) = &client.heartbeats else { return };
     let is_newly_watched = prober.record_heartbeat(heartbeats, key);
     if is_newly_watched && resends_after_reset(request) {

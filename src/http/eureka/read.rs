@@ -188,7 +188,7 @@ pub(crate) async fn server_status(mut fetch: Fetch) -> Result<impl IntoResponse,
 fn status_document(state: &AppState, format: WireFormat) -> HttpResponse {
     let consensus = &state.consensus;
     let status = consensus.status();
-    let peer_descriptions = state.cluster.peers.descriptions();
+    let peer_descriptions = state.peers.descriptions();
     let replicas: Vec<String> = status
         .nodes
         .keys()

@@ -29,7 +29,6 @@ use instrumented::RequestTimer;
 use rs_registry_support::metrics::RouteLabel;
 use tower::Service;
 
-use crate::config::Config;
 use crate::http::error::HttpError;
 use crate::http::extract::{Arrival, RequestContext};
 use crate::http::overload::{MAX_CHEAP_INSTANCES, Work};
@@ -38,7 +37,6 @@ use crate::http::rejection::{log_if_rejected, with_reason};
 use crate::http::request::ConnectedClient;
 use crate::http::response::{HttpResponse, redirect, retry_after};
 use crate::http::routing::{Endpoint, Shedding, lookup, router};
-use crate::http::service::HttpService;
 use crate::http::state::AppState;
 use crate::http::watch::long_poll::LastSentIndex;
 
@@ -68,11 +66,11 @@ pub struct Pipeline {
 }
 
 impl Pipeline {
-    pub fn new(service: HttpService, access_control: Arc<AccessControl>, config: &Config) -> Self {
-        let cors = Cors::new(config.cors_origins.clone());
-        let middleware = Arc::new(RouteMiddleware { cors, access_control, state: service.state.clone() });
+    pub fn new(state: Arc<AppState>, access_control: Arc<AccessControl>) -> Self {
+        let cors = Cors::new(state.config.cors_origins.clone());
+        let middleware = Arc::new(RouteMiddleware { cors, access_control, state: state.clone() });
         let router = router(move |endpoint, request| middleware.clone().serve(endpoint, request));
-        Self { router, state: service.state }
+        Self { router, state }
     }
 
     /// Serves a request as if it were the only one on its connection, and had been delivered. For the simulation,

@@ -14,7 +14,7 @@ use crate::config::BasePath;
 use crate::http::base_options::{BaseOptionError, BaseOptions};
 use crate::http::middleware::ConnectionState;
 use crate::http::path::{PathError, RequestPath, is_prefix, segments};
-use crate::http::{AccessControl, ConnectedClient, HttpService, Pipeline};
+use crate::http::{AccessControl, AppState, ConnectedClient, Pipeline};
 use crate::node::single_node_leader;
 
 thread_local! {
@@ -22,9 +22,9 @@ thread_local! {
     pub(super) static LAST_HANDLER: Cell<Option<&'static str>> = const { Cell::new(None) };
 }
 
-impl HttpService {
+impl AppState {
     /// Serves a request on behalf of the [`Requester`] in its extensions, if it has one.
-    pub(crate) async fn handle(&self, mut request: Request) -> Response {
+    pub(crate) async fn handle(self: &Arc<Self>, mut request: Request) -> Response {
         let requester: Requester = request.extensions_mut().remove().unwrap_or_default();
         if let Some(principal) = requester.principal {
             request.extensions_mut().insert(principal);
@@ -33,9 +33,9 @@ impl HttpService {
         self.pipeline(None).handle_without_socket(request, client).await.map(Body::from)
     }
 
-    fn pipeline(&self, authenticator: Option<Authenticator>) -> Pipeline {
-        let config = &self.state.config;
-        Pipeline::new(self.clone(), Arc::new(AccessControl::new(config, authenticator)), config)
+    fn pipeline(self: &Arc<Self>, authenticator: Option<Authenticator>) -> Pipeline {
+        let config = &self.config;
+        Pipeline::new(self.clone(), Arc::new(AccessControl::new(config, authenticator)))
     }
 }
 
@@ -147,7 +147,7 @@ fn no_handler_runs_without_its_role() {
     let file = dir.path().join("auth.toml");
     std::fs::write(&file, ROLES.map(Role::as_str).map(user).concat()).unwrap();
     let (authenticator, _watcher) = Authenticator::from_file(file, None).unwrap();
-    let pipeline = node.http_service().pipeline(Some(authenticator));
+    let pipeline = node.http_state().pipeline(Some(authenticator));
     let required = required_roles();
     // Returns the name of the handler that ran, unless it was a fallback.
     let call = |method: &Method, path: &str, role: Option<Role>| {

@@ -81,7 +81,7 @@ pub(super) async fn serve(
     mut stop: watch::Receiver<()>,
 ) {
     let rejection = is_single_request.then_some(requests::SINGLE_REQUEST_REASON);
-    let rejection = rejection.or_else(|| port.service.xds_rejection_reason());
+    let rejection = rejection.or_else(|| port.state.xds_rejection_reason());
     if let Some(reason) = rejection {
         // A gRPC client tries its next address only if the connection closes before the handshake. Armeria also
         // waits for the handshake, and then falls back to HTTP/1.1.
@@ -140,7 +140,7 @@ pub(super) async fn serve(
             biased;
             _ = stop.changed(), if is_running => lifecycle.xds_ended_at = Some(Instant::now()),
             // A gRPC client does not fail over while its connection is open, even after its stream has ended.
-            () = port.service.xds().closed(), if is_running && usage.has_grpc => {
+            () = port.state.subscriptions.xds.closed(), if is_running && usage.has_grpc => {
                 lifecycle.xds_ended_at = Some(Instant::now());
             }
             change = usage_change => match change {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::service::service_fn;
-use rs_registry_support::metrics::{GaugeGuard, Metrics};
+use rs_registry_support::metrics::GaugeGuard;
 use rs_registry_support::stream::HookedStream;
 use rs_registry_support::tls::{
     ClientTls, RemoteSide, log_if_certificate_rejected, log_if_client_certificate_unusable,
@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 use crate::auth::ClientCertificate;
-use crate::config::Config;
+use crate::http::AppState;
 use crate::http::middleware::access_control::AccessControl;
 use crate::http::middleware::idle_marker::IdleMarker;
 use crate::http::middleware::{ConnectionState, Pipeline};
@@ -39,7 +39,6 @@ use crate::http::server::http2::{Http2Port, is_http2};
 pub(crate) use crate::http::server::listener::LISTEN_BACKLOG;
 use crate::http::server::listener::{AcceptedConnection, LimitedListener};
 use crate::http::server::read_ahead::ReadAhead;
-use crate::http::service::HttpService;
 use crate::leases::probes::ConnectionHeartbeats;
 
 /// Header read timeout for single-request connections.
@@ -52,8 +51,7 @@ struct ClientPort {
     http2: Http2Port,
     tls: Option<ClientTls>,
     pipeline: Pipeline,
-    service: HttpService,
-    metrics: Arc<Metrics>,
+    state: Arc<AppState>,
 }
 
 /// TLS and access control for the client port.
@@ -64,22 +62,20 @@ pub struct PortSecurity {
 
 /// Serves until `stop` resolves, then waits for in-flight requests.
 pub async fn serve(
-    service: HttpService,
+    state: Arc<AppState>,
     listener: TcpListener,
-    config: &Config,
     security: PortSecurity,
-    metrics: Arc<Metrics>,
     stop: impl Future<Output = ()>,
 ) {
+    let config = state.config.clone();
     let PortSecurity { tls, access_control } = security;
     let access_control = Arc::new(access_control);
     let port = Arc::new(ClientPort {
         head_timeout: Duration::from_millis(config.request_header_timeout_ms),
-        http2: Http2Port::new(service.xds(), access_control.clone(), config.max_connections),
+        http2: Http2Port::new(&state.subscriptions.xds, access_control.clone(), config.max_connections),
         tls,
-        pipeline: Pipeline::new(service.clone(), access_control, config),
-        service,
-        metrics,
+        pipeline: Pipeline::new(state.clone(), access_control),
+        state,
     });
     let mut acceptor = LimitedListener::new(listener, config.max_connections);
     let stopping = watch::Sender::new(());
@@ -87,7 +83,7 @@ pub async fn serve(
     loop {
         let accepted = tokio::select! {
             () = &mut stop => break,
-            accepted = acceptor.next(|| port.service.load_shedder().record_accept_overflow()) => accepted,
+            accepted = acceptor.next(|| port.state.load_shedder.record_accept_overflow()) => accepted,
         };
         tokio::spawn(port.clone().serve_connection(accepted, stopping.subscribe()));
         // Under a flood of connections, the excess waits in the kernel's backlog instead of delaying Raft.
@@ -105,9 +101,9 @@ impl ClientPort {
         let Some((mut stream, client)) = Box::pin(self.handshake(stream, from)).await else {
             return;
         };
-        let _open = GaugeGuard::new(&self.metrics.http.connections);
+        let _open = GaugeGuard::new(&self.state.metrics.http.connections);
         let _close_reporter =
-            client.heartbeats.clone().map(|heartbeats| CloseReporter { service: &self.service, heartbeats });
+            client.heartbeats.clone().map(|heartbeats| CloseReporter { state: &self.state, heartbeats });
         let max_head_timeout = if is_single_request { SINGLE_REQUEST_HEAD_TIMEOUT } else { Duration::MAX };
         let settings = Http1Settings {
             keep_alive: !is_single_request,
@@ -154,13 +150,13 @@ impl ClientPort {
             }
         }
         let stream = ClientStream::new(stream);
-        let heartbeats = self.service.prober().map(|_| Arc::default());
+        let heartbeats = self.state.leases.prober.as_ref().map(|_| Arc::default());
         let client = ConnectedClient { from, connection: stream.connection(), certificate: None, heartbeats };
         let Some(tls) = &self.tls else {
             return Some((with_write_timeout(stream), client));
         };
         // The first step does the expensive part. Later ones wait for the client, so they must not hold the slot.
-        drop(self.service.load_shedder().admit(Work::Handshake).await?);
+        drop(self.state.load_shedder.admit(Work::Handshake).await?);
         if client.connection.is_disconnected() {
             return None;
         }
@@ -194,14 +190,14 @@ impl ClientPort {
 
 /// Reports the end of a connection to the prober.
 struct CloseReporter<'s> {
-    service: &'s HttpService,
+    state: &'s AppState,
     heartbeats: Arc<ConnectionHeartbeats>,
 }
 
 impl Drop for CloseReporter<'_> {
     fn drop(&mut self) {
-        if let Some(prober) = self.service.prober()
-            && !self.service.is_stopping()
+        if let Some(prober) = self.state.leases.prober.as_ref()
+            && !self.state.serving.is_stopping()
         {
             prober.record_close(&self.heartbeats);
         }

@@ -158,8 +158,14 @@ impl LongPollWaiter<'_> {
     }
 }
 
+/// Wakes long polls, watchers and xDS streams after each change. Runs until dropped.
+pub(crate) async fn wake_subscribers(state: Arc<AppState>) {
+    let machine = &state.state_machine;
+    machine.changes().wake_listeners(machine.applied_index(), || encode_awaited_delta(state.clone())).await;
+}
+
 /// Encodes the delta once, before all waiting long polls request it concurrently.
-pub async fn encode_awaited_delta(state: Arc<AppState>) {
+async fn encode_awaited_delta(state: Arc<AppState>) {
     let awaited = state.subscriptions.long_polls.take_awaited();
     if !awaited.is_empty() {
         let view = state.state_machine.view();

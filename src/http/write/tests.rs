@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::auth::audit::Requester;
 use crate::auth::{Principal, Role};
 use crate::http::routing::RouteAccess;
-use crate::http::{HttpService, routes};
+use crate::http::{AppState, routes};
 use crate::node::single_node_leader;
 
 /// How a route treats a user without write permission for the application.
@@ -72,7 +72,7 @@ fn unrestricted_user() -> Principal {
 }
 
 async fn send(
-    service: &HttpService,
+    service: &Arc<AppState>,
     principal: Principal,
     (method, path, body): (Method, String, Value),
 ) -> (StatusCode, Bytes) {
@@ -138,7 +138,7 @@ fn every_write_route_has_a_rule() {
 async fn writes_require_permission_for_the_application() {
     let dir = tempfile::tempdir().expect("create temp dir");
     let node = single_node_leader(dir.path()).await;
-    let service = node.http_service();
+    let service = node.http_state();
     for (raw_name, is_allowed) in NAMES {
         for (route, rule) in RULES {
             // Drains are slow, so run only one.
@@ -185,7 +185,7 @@ async fn writes_require_permission_for_the_application() {
 async fn registration_requires_permission_for_every_vip() {
     let dir = tempfile::tempdir().expect("create temp dir");
     let node = single_node_leader(dir.path()).await;
-    let service = node.http_service();
+    let service = node.http_state();
     for (app, vip, secure_vip, status) in [
         ("ORDERS", "orders", "orders", 204),
         ("ORDERS", " orders-eu ,ORDERS,,", "", 204),
@@ -205,7 +205,7 @@ async fn registration_requires_permission_for_every_vip() {
 async fn multi_instance_drain_is_denied_as_a_whole() {
     let dir = tempfile::tempdir().expect("create temp dir");
     let node = single_node_leader(dir.path()).await;
-    let service = node.http_service();
+    let service = node.http_state();
     let register = |app| request("POST /eureka/apps/{app}", app);
     for app in ["ORDERS", "CART"] {
         assert_eq!(send(&service, unrestricted_user(), register(app)).await.0, StatusCode::NO_CONTENT);
@@ -227,7 +227,7 @@ async fn multi_instance_drain_is_denied_as_a_whole() {
 async fn batch_items_are_authorized_individually() {
     let dir = tempfile::tempdir().expect("create temp dir");
     let node = single_node_leader(dir.path()).await;
-    let service = node.http_service();
+    let service = node.http_state();
     let item = |app: &str, action: &str| {
         let mut item = json!({"appName": app, "id": "i-1", "action": action, "status": "DOWN"});
         if action == "Register" {

@@ -16,14 +16,13 @@ use futures_util::future::join_all;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{PathFault, PathFaultCause, Registry};
 use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
-use rs_registry_support::runtime::{WallClock, lock, millis};
+use rs_registry_support::runtime::{lock, millis};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracker::{Dependency, FaultTracker, Observation};
 
-use crate::auth::IssuerActivity;
+use super::Leases;
 use crate::leases::GapDetector;
-use crate::node::background::BackgroundTasks;
 use crate::propose::Submission;
 use crate::raft::{NodeId, RaftStatus, Role};
 
@@ -34,10 +33,8 @@ const MAX_STALL: Duration = Duration::from_secs(1);
 const RECORDING_LAG: Duration = Duration::from_secs(1);
 const MIN_VERIFY_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(crate) struct PathMonitor {
-    node: BackgroundTasks,
-    issuers: Option<Arc<dyn IssuerActivity>>,
-    wall_clock: WallClock,
+pub(super) struct PathMonitor<'l> {
+    leases: &'l Leases,
     /// When each node last refused a connection.
     refused_at: Mutex<BTreeMap<NodeId, Instant>>,
     /// When the last completed poll of the peers began.
@@ -46,37 +43,26 @@ pub(crate) struct PathMonitor {
     unreplicated: watch::Sender<Option<Vec<PathFault>>>,
 }
 
-impl PathMonitor {
-    pub(crate) fn new(
-        node: BackgroundTasks,
-        issuers: Option<Arc<dyn IssuerActivity>>,
-        wall_clock: WallClock,
-    ) -> Self {
+impl<'l> PathMonitor<'l> {
+    pub(super) fn new(leases: &'l Leases) -> Self {
         let polled_at = Mutex::new(Instant::now());
-        Self {
-            node,
-            issuers,
-            wall_clock,
-            refused_at: Mutex::default(),
-            polled_at,
-            unreplicated: watch::Sender::new(None),
-        }
+        Self { leases, refused_at: Mutex::default(), polled_at, unreplicated: watch::Sender::new(None) }
     }
 
     /// Runs until dropped.
-    pub(crate) async fn run(self) {
+    pub(super) async fn run(self) {
         let lead = || async {
             tokio::join!(self.probe_unresponsive_nodes(), self.verify_suspect_paths(), self.replicate());
         };
-        tokio::join!(self.track_faults(), self.node.proposer.while_leading(lead));
+        tokio::join!(self.track_faults(), self.leases.proposer.while_leading(lead));
     }
 
     fn now_ms(&self) -> i64 {
-        self.node.state_machine.log_clock().steady_estimate_ms(self.wall_clock.epoch_ms())
+        self.leases.state_machine.log_clock().steady_estimate_ms(self.leases.wall_clock.epoch_ms())
     }
 
     async fn track_faults(&self) {
-        let BackgroundTasks { config, consensus, state_machine, proposer, peers, lessor, .. } = &self.node;
+        let Leases { config, consensus, state_machine, proposer, peers, lessor, .. } = self.leases;
         let mut tracker = FaultTracker::new(config.path_hold_limits());
         // The term in which this node leads, and since when it has sent heartbeats without a pause.
         let mut leadership: Option<(u64, Instant)> = None;
@@ -87,7 +73,7 @@ impl PathMonitor {
             sleep(TICK).await;
             let status = consensus.status();
             let mut gap_since_ms =
-                gap_detector.poll(consensus, &status, state_machine.log_clock(), &self.wall_clock);
+                gap_detector.poll(consensus, &status, state_machine.log_clock(), &self.leases.wall_clock);
             // Log time jumps when a term begins after a restart, so it must be no older than those two.
             let now = Instant::now();
             let now_ms = self.now_ms();
@@ -146,8 +132,8 @@ impl PathMonitor {
     /// Such a gap counts only if it has outlasted a lease. A working leader does not leave the log idle for that long,
     /// and after a shorter gap, the restarted leases of a leader change outlast the clients' backoff.
     fn unrecorded_gap(&self, detector: &GapDetector, now_ms: i64) -> Option<i64> {
-        let since_ms = detector.unrecorded_gap(self.node.state_machine.log_clock(), now_ms)?;
-        let has_outlasted_lease = self.node.state_machine.with_registry(|registry| {
+        let since_ms = detector.unrecorded_gap(self.leases.state_machine.log_clock(), now_ms)?;
+        let has_outlasted_lease = self.leases.state_machine.with_registry(|registry| {
             let mut leases = registry.registrations().map(|(_, registration)| &registration.lease);
             leases.any(|lease| {
                 lease.heartbeat_ms() <= since_ms && lease.duration_ms <= now_ms.abs_diff(since_ms)
@@ -158,12 +144,12 @@ impl PathMonitor {
 
     fn cutoff_ms(&self, worked_until_ms: i64) -> i64 {
         inject!(HoldsLapsedLeases => return 0);
-        self.node.state_machine.with_registry(|registry| registry.fault_cutoff_ms(worked_until_ms))
+        self.leases.state_machine.with_registry(|registry| registry.fault_cutoff_ms(worked_until_ms))
     }
 
     /// The previous leader has recorded every fault that began before this time.
     fn verified_by_predecessor_ms(&self, status: &RaftStatus) -> i64 {
-        let last_entry_ms = self.node.state_machine.log_clock().previous_term_end_ms();
+        let last_entry_ms = self.leases.state_machine.log_clock().previous_term_end_ms();
         let timeouts = status.nodes.keys().map(|id| status.unresponsive_after(*id));
         let detection_lag = timeouts.max().unwrap_or_default();
         last_entry_ms.saturating_sub_unsigned(millis(detection_lag + RECORDING_LAG))
@@ -189,9 +175,9 @@ impl PathMonitor {
     /// Makes this node's newest tokens available to the leader. Returns the URLs of all issuers.
     fn publish_tokens(&self) -> Vec<Arc<str>> {
         let mut urls = Vec::new();
-        for (url, issued_at) in self.issuers.iter().flat_map(|issuers| issuers.newest_tokens()) {
+        for (url, issued_at) in self.leases.issuers.iter().flat_map(|issuers| issuers.newest_tokens()) {
             if let Some(issued_at) = issued_at {
-                self.node.peers.record_token(&url, issued_at);
+                self.leases.peers.record_token(&url, issued_at);
             }
             urls.push(url);
         }
@@ -202,7 +188,7 @@ impl PathMonitor {
         let overloaded =
             Observation::Broken { cause: PathFaultCause::NodeOverloaded(id), age: Duration::ZERO };
         if id == status.node_id {
-            let warnings = &self.node.state_machine.metrics().warnings;
+            let warnings = &self.leases.state_machine.metrics().warnings;
             let is_overloaded = warnings.contains(WarningKind::Overload, RENEWALS_AT_RISK);
             return if is_overloaded { overloaded } else { Observation::Working { age: Duration::ZERO } };
         }
@@ -216,7 +202,7 @@ impl PathMonitor {
             if self.cannot_forward(id, status) {
                 return Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age };
             }
-            if self.node.peers.warns(id, WarningKind::Overload, RENEWALS_AT_RISK) {
+            if self.leases.peers.warns(id, WarningKind::Overload, RENEWALS_AT_RISK) {
                 return overloaded;
             }
             return Observation::Working { age: age.max(lock(&self.polled_at).elapsed()) };
@@ -230,13 +216,13 @@ impl PathMonitor {
 
     fn cannot_forward(&self, id: NodeId, status: &RaftStatus) -> bool {
         inject!(IgnoresForwardingFailures => return false);
-        self.node.peers.cannot_forward(id, status.node_id, status.term)
+        self.leases.peers.cannot_forward(id, status.node_id, status.term)
     }
 
     async fn probe_unresponsive_nodes(&self) {
         loop {
-            let status = self.node.consensus.status();
-            let interval = Duration::from_millis(self.node.config.heartbeat_interval_ms) * 5 / 2;
+            let status = self.leases.consensus.status();
+            let interval = Duration::from_millis(self.leases.config.heartbeat_interval_ms) * 5 / 2;
             let probes = status.nodes.keys().map(|id| self.probe_if_late(*id, &status, interval));
             // A distant node is late only after a while, and must be probed before it has restarted.
             let delay = if status.distances.is_empty() { interval } else { interval / 5 };
@@ -247,7 +233,7 @@ impl PathMonitor {
     async fn probe_if_late(&self, id: NodeId, status: &RaftStatus, interval: Duration) {
         let max_age = interval + status.distance_to(id).ack_allowance();
         let is_late = status.last_ack.get(&id).copied().flatten().is_none_or(|age| age > max_age);
-        if is_late && self.node.peers.refuses_connections(id, max_age).await {
+        if is_late && self.leases.peers.refuses_connections(id, max_age).await {
             lock(&self.refused_at).insert(id, Instant::now());
         }
     }
@@ -259,11 +245,11 @@ impl PathMonitor {
         loop {
             if is_due {
                 let started_at = Instant::now();
-                self.node.peers.poll_all().await;
+                self.leases.peers.poll_all().await;
                 *lock(&self.polled_at) = started_at;
             }
             sleep(MIN_VERIFY_INTERVAL).await;
-            is_due = self.node.lessor.take_newly_overdue();
+            is_due = self.leases.lessor.take_newly_overdue();
         }
     }
 
@@ -272,7 +258,7 @@ impl PathMonitor {
         while unreplicated.changed().await.is_ok() {
             let Some(faults) = unreplicated.borrow_and_update().clone() else { continue };
             let command = Command::SetPathFaults { faults };
-            if let Err(error) = self.node.proposer.propose(Submission::Leader(&[command])).await {
+            if let Err(error) = self.leases.proposer.propose(Submission::Leader(&[command])).await {
                 tracing::debug!(%error, "path faults were not replicated");
             }
         }

@@ -101,7 +101,7 @@ impl Prober {
     }
 
     /// Runs until dropped.
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub(crate) async fn run(&self) {
         tokio::join!(
             self.maintain_baselines(),
             self.investigate(CLOSED_CONNECTION_SCAN_INTERVAL, Self::closed_connections),

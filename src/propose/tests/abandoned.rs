@@ -9,7 +9,7 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 
 use crate::auth::audit::Requester;
-use crate::http::{AfterIdle, HttpService};
+use crate::http::{AfterIdle, AppState};
 use crate::node::single_node_leader;
 use crate::propose::{ClientConnection, ClientSocket};
 use crate::state_machine::StateMachine;
@@ -68,7 +68,7 @@ fn write_requests() -> Vec<(Method, String, Value)> {
 }
 
 async fn send(
-    service: &HttpService,
+    service: &Arc<AppState>,
     socket: &Arc<FakeSocket>,
     (method, path, body): &(Method, String, Value),
     is_deferrable: bool,
@@ -95,7 +95,7 @@ async fn send(
 async fn writes_from_disconnected_clients_are_dropped() {
     let dir = tempfile::tempdir().unwrap();
     let node = single_node_leader(dir.path()).await;
-    let (service, machine) = (node.http_service(), node.state_machine());
+    let (service, machine) = (node.http_state(), &node.context().state_machine);
     let dropped_writes = &machine.metrics().proposals.failed.client_gone;
     for (index, request) in write_requests().iter().enumerate() {
         let (connected, disconnected) = (Arc::default(), Arc::new(FakeSocket::default()));
@@ -118,7 +118,7 @@ async fn writes_from_disconnected_clients_are_dropped() {
 async fn deferred_renewal_is_dropped_if_the_client_disconnects() {
     let dir = tempfile::tempdir().unwrap();
     let node = single_node_leader(dir.path()).await;
-    let (service, machine) = (node.http_service(), node.state_machine());
+    let (service, machine) = (node.http_state(), &node.context().state_machine);
     let socket = Arc::new(FakeSocket::default());
     let write_requests = write_requests();
     assert_eq!(send(&service, &socket, &write_requests[0], false).await, StatusCode::NO_CONTENT);
@@ -134,7 +134,7 @@ async fn deferred_renewal_is_dropped_if_the_client_disconnects() {
 async fn write_waits_for_a_possible_reset_without_delaying_others() {
     let dir = tempfile::tempdir().unwrap();
     let node = single_node_leader(dir.path()).await;
-    let (service, requests) = (node.http_service(), write_requests());
+    let (service, requests) = (node.http_state(), write_requests());
     let (register, renew, cancel) = (&requests[0], &requests[1], requests.last().unwrap());
     let (other, unread) = (Arc::default(), Arc::new(FakeSocket::default()));
     assert_eq!(send(&service, &other, register, false).await, StatusCode::NO_CONTENT);

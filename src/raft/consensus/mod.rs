@@ -91,7 +91,7 @@ pub struct Consensus {
     pub(super) leader_lease: Duration,
     pub(super) heartbeat_interval: Duration,
     /// This node's own setting.
-    pub(crate) max_registry_bytes: u64,
+    pub(super) max_registry_bytes: u64,
 }
 
 impl Consensus {

@@ -12,7 +12,6 @@ mod replace;
 mod rules;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 pub use change::VoterChange;
 pub use join::auto_join;
@@ -28,10 +27,10 @@ use crate::raft::types::{NodeId, TypeConfig};
 /// Updates the peers on every membership change. Runs until dropped or until Raft stops.
 ///
 /// Before this node is a member, its peer list comes from the peers' reports instead.
-pub async fn sync_peers_with_membership(consensus: Consensus, peers: Arc<Peers>) {
+pub async fn sync_peers_with_membership(consensus: &Consensus, peers: &Peers) {
     let mut changes = consensus.raft_metrics.watch_role();
     loop {
-        consensus.set_peers(&peers, changes.read(member_addresses));
+        consensus.set_peers(peers, changes.read(member_addresses));
         if changes.changed().await.is_err() {
             return;
         }

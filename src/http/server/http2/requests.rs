@@ -93,7 +93,7 @@ impl Http2Requests {
     async fn handle_grpc(&self, request: Request<Incoming>) -> Response<tonic::body::Body> {
         let go_away = || lock(&self.state).usage.needs_goaway = true;
         let rejection = self.is_single_request.then_some(SINGLE_REQUEST_REASON);
-        if let Some(reason) = rejection.or_else(|| self.port.service.xds_unavailable_reason()) {
+        if let Some(reason) = rejection.or_else(|| self.port.state.xds_unavailable_reason()) {
             log_stream_rejection(self.client.from, reason);
             go_away();
             return Status::unavailable(reason).into_http();
