@@ -2,8 +2,10 @@
 
 mod callers;
 mod connection;
+mod description;
 mod distance;
 mod forward_stream;
+mod forwarding;
 mod identity;
 mod keep_alive;
 mod links;
@@ -14,9 +16,8 @@ mod resolver;
 mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use callers::DescribeCallers;
 #[cfg(test)]
@@ -25,25 +26,24 @@ pub use connection::{AddressBook, AddressChange, HandshakeError, PeerConnector};
 pub(crate) use connection::{
     CONNECT_TIMEOUT, ConnectError, PeerConnection, PeerRpcClient, root_cause, was_accepted,
 };
+pub use description::{PeerDescription, SharedSettings};
 pub use distance::Distance;
 use forward_stream::{ForwardStream, NotSent};
 pub use forward_stream::{ForwardedBatch, LateBatchDetector, StreamClock};
+pub use forwarding::{CommittedBatch, ForwardError};
 pub(crate) use identity::{CLUSTER_HEADER, CLUSTER_ID_HEADER, SENDER_HEADER, proposed_id};
 pub use identity::{ClusterIdentity, ClusterMismatch, RECIPIENT_HEADER, SenderIdentity};
 pub(crate) use keep_alive::TRANSFER_WINDOW_BYTES;
 pub use keep_alive::peer_server_builder;
 pub use links::PeerLinks;
 use peer::DescribeRequest;
+pub use polling::PeerPollResult;
 pub(crate) use polling::{MaxPollInterval, POLL_INTERVAL};
-pub use polling::{PeerDescription, PeerPollResult, SharedSettings};
 pub use resolver::Resolver;
 pub(crate) use rs_registry_api::cluster::NodeReport;
-use rs_registry_core::encoding::decode_outcome;
-use rs_registry_core::registry::CommandOutcome;
 use rs_registry_support::runtime::lock;
 pub(crate) use support::UnsupportedPeer;
 use tokio::time::Instant;
-use tonic::Request;
 
 pub type NodeId = u64;
 
@@ -53,15 +53,6 @@ pub const MAX_MESSAGE_BYTES: usize = 32 << 20;
 /// The generated messages of `peer.proto`.
 pub mod peer {
     include!("../../proto/generated/rs_registry.peer.v1.rs");
-}
-
-/// The result of a committed batch.
-#[derive(Debug)]
-pub struct CommittedBatch {
-    pub log_index: u64,
-    /// The entry's term; 0 if unknown.
-    pub term: u64,
-    pub outcomes: Vec<CommandOutcome>,
 }
 
 pub struct Peers {
@@ -171,132 +162,10 @@ impl Peers {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum ForwardError {
-    #[error("node {0} is not the leader, is unreachable, or received the batch late; nothing was proposed")]
-    NotProposed(NodeId),
-    #[error(
-        "connecting to node {0} took so long that the batch's clients may have left; nothing was proposed"
-    )]
-    SlowConnection(NodeId),
-    #[error("node {0} is overloaded; nothing was proposed")]
-    Overloaded(NodeId),
-    #[error("node {node} may or may not have proposed the batch: {reason}")]
-    Unknown { node: NodeId, reason: String },
-}
-
-/// How long a batch may wait for its stream to open before its clients must be checked again.
-fn max_unchecked_wait() -> Duration {
-    inject!(ForwardsAfterSlowConnection => return Duration::MAX);
-    Duration::from_millis(20)
-}
-
-impl Peers {
-    /// Forwards a batch to the leader and waits for the result. `checked_at` is when the batch's clients were
-    /// last known to be connected; the leader drops the batch if that is too long ago on arrival.
-    /// The [`ForwardError`] variant determines whether a retry is safe.
-    pub async fn forward(
-        &self,
-        leader: NodeId,
-        forwarded: ForwardedBatch,
-        checked_at: Instant,
-        timeout: Duration,
-    ) -> Result<CommittedBatch, ForwardError> {
-        use peer::forward_response::Result as ResponseResult;
-        let not_proposed = |_| ForwardError::NotProposed(leader);
-        let unknown = |reason: &str| ForwardError::Unknown { node: leader, reason: reason.to_owned() };
-        let started_at = Instant::now();
-        let deadline = started_at + timeout;
-        let Ok(opened) = tokio::time::timeout_at(deadline, self.forward_stream(leader)).await else {
-            self.reconnect(leader);
-            return Err(ForwardError::NotProposed(leader));
-        };
-        if opened.is_ok() && started_at.elapsed() > max_unchecked_wait() {
-            return Err(ForwardError::SlowConnection(leader));
-        }
-        let response_rx =
-            opened.and_then(|stream| stream.send(forwarded, checked_at)).map_err(not_proposed)?;
-        let response = match tokio::time::timeout_at(deadline, response_rx).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(_)) => return Err(unknown("connection lost")),
-            Err(_) => {
-                self.reconnect(leader);
-                return Err(unknown("request timed out"));
-            }
-        };
-        match response.result {
-            Some(ResponseResult::Decided(decided)) => {
-                let outcomes = decided.outcomes.into_iter().map(decode_outcome).collect::<Result<_, _>>();
-                let outcomes = outcomes.map_err(|error| unknown(&error.to_string()))?;
-                Ok(CommittedBatch { log_index: decided.log_index, term: decided.term, outcomes })
-            }
-            Some(ResponseResult::NotLeader(_)) => {
-                // If clock drift made the batch look late, a new stream resynchronizes the clocks.
-                lock(&self.forward_streams).remove(&leader);
-                Err(ForwardError::NotProposed(leader))
-            }
-            Some(ResponseResult::Overloaded(_)) => Err(ForwardError::Overloaded(leader)),
-            Some(ResponseResult::Unknown(_)) | None => Err(unknown("leadership changed during the write")),
-        }
-    }
-
-    pub(crate) fn record_failed_forward(&self) {
-        self.has_failed_forward.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn take_failed_forward(&self) -> bool {
-        self.has_failed_forward.swap(false, Ordering::Relaxed)
-    }
-
-    /// The leader from which this node receives the log, but to which it cannot forward writes.
-    pub(crate) fn unreachable_leader(&self, term: u64) -> Option<NodeId> {
-        let (leader, failed_in_term) = (*lock(&self.unreachable_leader))?;
-        // A leader that has restarted can be elected again.
-        (failed_in_term == term).then_some(leader)
-    }
-
-    pub(crate) fn set_unreachable_leader(&self, leader_and_term: Option<(NodeId, u64)>) {
-        *lock(&self.unreachable_leader) = leader_and_term;
-    }
-
-    /// Returns the open forwarding stream to `leader`, or opens one.
-    async fn forward_stream(&self, leader: NodeId) -> Result<ForwardStream, NotSent> {
-        let open = lock(&self.forward_streams).get(&leader).filter(|stream| !stream.is_closed()).cloned();
-        if let Some(open) = open {
-            return Ok(open);
-        }
-        let connection = self.connection(leader).ok_or(NotSent)?;
-        let opened = ForwardStream::open(&connection, self.describe_request().node_id).await?;
-        lock(&self.forward_streams).insert(leader, opened.clone());
-        Ok(opened)
-    }
-
-    /// Makes the next request use a new connection. Requests in flight on the old one may still complete.
-    fn reconnect(&self, leader: NodeId) {
-        lock(&self.forward_streams).remove(&leader);
-        if let Some(connection) = self.connection(leader) {
-            connection.reset();
-        }
-    }
-
-    /// Requests a read index from the leader. `None` if it is unreachable or cannot confirm its leadership.
-    pub async fn read_index(&self, leader: NodeId, timeout: Duration) -> Option<u64> {
-        let connection = self.connection(leader)?;
-        let mut client = connection.client().await.ok()?;
-        let mut request = Request::new(peer::ReadIndexRequest {});
-        request.set_timeout(timeout);
-        match tokio::time::timeout(timeout, client.read_index(request)).await {
-            Ok(Ok(response)) => response.into_inner().log_index,
-            Ok(Err(_)) | Err(_) => {
-                connection.reset();
-                None
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::peers::{Resolver, TcpConnector};
 
