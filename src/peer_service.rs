@@ -9,10 +9,9 @@ use futures_util::{Stream, StreamExt, TryStreamExt};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::encoding::{EncodedCommands, encode_outcome};
 use rs_registry_support::logging::DistinctLogThrottle;
-use rs_registry_support::runtime::{blocking, lock};
+use rs_registry_support::runtime::{blocking, lock, millis};
 use rs_registry_support::trace::TraceParent;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -23,7 +22,7 @@ use crate::context::NodeContext;
 use crate::peers::peer::forward_response::Result as ForwardResult;
 use crate::peers::peer::peer_server::{Peer, PeerServer};
 use crate::peers::{
-    CLUSTER_ID_HEADER, ClusterIdentity, ForwardedBatch, LateBatchDetector, MAX_MESSAGE_BYTES,
+    CLUSTER_ID_HEADER, ClusterIdentity, ForwardedBatch, LateBatchDetector, LocalStatus, MAX_MESSAGE_BYTES,
     RECIPIENT_HEADER, SENDER_HEADER, SenderIdentity, StreamClock, peer, peer_server_builder,
 };
 use crate::propose::{ProposeError, Proposer, Submission};
@@ -224,6 +223,7 @@ impl Peer for PeerService {
             .map_err(to_status)
     }
 
+    /// The caller measures its round trip with this request, so nothing here may take time that grows with the load.
     async fn describe(&self, request: Request<peer::DescribeRequest>) -> RpcResult<peer::DescribeResponse> {
         if request.metadata().contains_key(CLUSTER_ID_HEADER) {
             self.node.consensus.record_member_call(&self.node.peers, request.get_ref());
@@ -236,11 +236,14 @@ impl Peer for PeerService {
             .map(|&Checkpoint { index, term, hash }| peer::Checkpoint { index, term, hash })
             .partition(|checkpoint| hashes.is_computed_independently_at(checkpoint.index));
         let formats = self.node.consensus.formats();
-        let readers = self.node.readers.clone();
-        // Takes tens of milliseconds with 100,000 readers.
-        let max_poll_interval = blocking(move || readers.max_interval(Instant::now())).await;
-        let max_poll_interval = max_poll_interval.unwrap_or_default();
-        let settings = self.node.peers.local_settings();
+        let LocalStatus { settings, newest_tokens, quorum_alerts, unreachable_leader, max_poll_interval } =
+            self.node.peers.local_status();
+        // Nodes exchange ages, which do not depend on their wall clocks.
+        let token_ages_ms =
+            newest_tokens.into_iter().map(|(issuer, issued_at)| (issuer, millis(issued_at.elapsed())));
+        // A leader that has restarted can be elected again.
+        let term = self.node.consensus.current_vote().leader_id.term;
+        let unreachable_leader = unreachable_leader.filter(|(_, failed_in_term)| *failed_in_term == term);
         Ok(Response::new(peer::DescribeResponse {
             max_format: Some(self.node.config.highest_format().to_stored()),
             setting_digests: settings
@@ -258,13 +261,10 @@ impl Peer for PeerService {
             checkpoints,
             unconfirmed_checkpoints,
             report: Some(self.node.consensus.report(&self.node.peers).into()),
-            longest_interval_ms: u64::try_from(max_poll_interval.as_millis()).ok(),
-            token_ages_ms: self.node.peers.local_token_ages_ms(),
-            unreachable_leader: self
-                .node
-                .peers
-                .unreachable_leader(self.node.consensus.current_vote().leader_id.term),
-            quorum_alerts: self.node.peers.local_quorum_alerts(),
+            longest_interval_ms: Some(millis(max_poll_interval)),
+            token_ages_ms: token_ages_ms.collect(),
+            unreachable_leader: unreachable_leader.map(|(leader, _)| leader),
+            quorum_alerts: quorum_alerts.into_iter().collect(),
             max_registry_bytes: Some(self.node.config.max_registry_bytes),
             bootstrap_quorum: self.node.consensus.bootstrap_quorum().map(|quorum| quorum as u32),
         }))
@@ -349,5 +349,24 @@ impl Interceptor for RecipientCheck {
                 Err(status)
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::node::single_node_leader;
+
+    #[tokio::test]
+    async fn describe_reports_the_published_interval_without_waiting_for_a_scan() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = single_node_leader(dir.path()).await;
+        let service = PeerService { node: node.context().clone() };
+        service.node.peers.update_local_status(|status| status.max_poll_interval = Duration::from_secs(45));
+        let response = service.describe(Request::new(peer::DescribeRequest::default())).now_or_never();
+        let response = response.expect("the response is immediate").unwrap();
+        assert_eq!(response.get_ref().longest_interval_ms, Some(45_000));
     }
 }

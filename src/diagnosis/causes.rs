@@ -64,11 +64,10 @@ impl ConfigMismatch {
 
 /// Returns the reasons why this node is not ready or there is no leader. Empty if the node is healthy.
 pub(crate) fn readiness_blockers(consensus: &Consensus, peers: &Peers) -> Vec<ReadinessBlocker> {
-    let introduction = peers.describe_request();
     let disk_stall = if consensus.knows_leader() { None } else { consensus.disk_stall() };
     let input = DiagnosisInput {
         node_id: consensus.node_id(),
-        peer_addr: introduction.peer_addr,
+        peer_addr: peers.local_addr().to_owned(),
         local_report: consensus.report(peers),
         failure: consensus
             .failure()
@@ -98,11 +97,8 @@ pub(crate) async fn log_readiness_blockers(consensus: &Consensus, peers: &Peers)
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let has_leader = consensus.knows_leader();
-        if !has_leader {
-            peers.poll_all().await;
-            if consensus.last_contact() < LEADERLESS_GRACE_PERIOD {
-                continue;
-            }
+        if !has_leader && consensus.last_contact() < LEADERLESS_GRACE_PERIOD {
+            continue;
         }
         // Blockers registered by other components are logged when they are set.
         let registered = consensus.blockers().list();

@@ -24,7 +24,7 @@ pub(crate) fn check_forwarding(consensus: Consensus, peers: Arc<Peers>) -> impl 
             let Some(leader) =
                 leader.filter(|id| *id == consensus.node_id() || peers.connection(*id).is_some())
             else {
-                peers.set_unreachable_leader(None);
+                peers.update_local_status(|status| status.unreachable_leader = None);
                 sleep(LEADER_POLL_INTERVAL).await;
                 continue;
             };
@@ -32,13 +32,14 @@ pub(crate) fn check_forwarding(consensus: Consensus, peers: Arc<Peers>) -> impl 
             let last_failure = || Some(peers.poll_results().get(&leader)?.1.failure()?.to_owned());
             // An earlier failure may date from before that node started.
             if peers.take_failed_forward() || failures > 0 || last_failure().is_some() {
-                peers.refresh(leader).await;
+                peers.poll(leader).await;
             }
             let failure =
                 last_failure().map(|reason| format!("cannot forward writes to node {leader}: {reason}"));
             failures = if failure.is_some() { failures.saturating_add(1) } else { 0 };
             // The leader must hold short leases before this node would become unready.
-            peers.set_unreachable_leader(failure.is_some().then_some((leader, term)));
+            let unreachable_leader = failure.is_some().then_some((leader, term));
+            peers.update_local_status(|status| status.unreachable_leader = unreachable_leader);
             if failures == 0 || failures >= MAX_FAILURES {
                 consensus.blockers().set_forwarding_failure(failure);
             }

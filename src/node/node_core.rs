@@ -83,8 +83,13 @@ impl NodeCore {
         let other_members = config.known_members().filter(|(id, _)| **id != config.node_id);
         let other_members = other_members.map(|(id, addr)| (*id, addr.to_string()));
         let identity = ClusterIdentity::new(&config.cluster_name, &state_machine);
-        let peers = Arc::new(Peers::new(&identity, other_members, &connector));
-        peers.set_local_node(config.node_id, &config.peer_addr.to_string());
+        let peers = Arc::new(Peers::new(
+            identity.clone(),
+            config.node_id,
+            config.peer_addr.as_str(),
+            connector.clone(),
+        ));
+        peers.set(other_members);
         // The clients of a replaced Eureka server have cached the registry, like those of an earlier process.
         let has_run_before =
             log.last_index() > 0 || state_machine.last_applied() > 0 || config.initial_registry.is_some();
@@ -116,7 +121,7 @@ impl NodeCore {
             wall_clock.clone(),
             timeouts,
         );
-        let (comparer, comparison) = Comparer::new(consensus.clone());
+        let (comparer, comparison) = Comparer::new(consensus.clone(), peers.clone());
         let prober = (!config.probe_networks.is_empty()).then(|| {
             Prober::new(
                 config.probe_networks.clone(),

@@ -79,7 +79,8 @@ impl SettingsExchange {
             accounts.as_ref().map(|accounts| accounts.digest.clone()).unwrap_or_default(),
         );
         let session_key = accounts.map(|accounts| accounts.session_keys.public_key()).unwrap_or_default();
-        self.node.peers.set_local_settings(SharedSettings { digests: digests.clone(), session_key });
+        let settings = SharedSettings { digests: digests.clone(), session_key };
+        self.node.peers.update_local_status(|status| status.settings = settings);
         digests
     }
 

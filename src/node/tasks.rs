@@ -21,6 +21,7 @@ use crate::outgoing::ChangeSink;
 use crate::outgoing::webhooks::Webhook;
 use crate::propose::Batcher;
 use crate::raft::{Comparer, sync_peers_with_membership, warn_about_two_voters};
+use crate::readers::publish_max_poll_interval;
 
 /// The values that only one task uses.
 pub(super) struct TaskInputs {
@@ -38,7 +39,7 @@ pub(super) fn start_tasks(tasks: &mut Supervisor, http: &Arc<AppState>, inputs: 
     tasks.critical("compaction", |node| node.consensus.compaction(&node.config).run());
     tasks.critical("state_flush", flush_state);
     tasks.critical("format_upgrade", upgrade_format);
-    tasks.critical("comparison", async |node| comparer.run(&node.peers).await);
+    tasks.critical("comparison", |_| comparer.run());
 
     // Leadership and membership.
     tasks.critical("heartbeats", async |node| node.consensus.run_heartbeats().await);
@@ -51,6 +52,7 @@ pub(super) fn start_tasks(tasks: &mut Supervisor, http: &Arc<AppState>, inputs: 
     tasks.critical("member_lists", warn_about_stale_lists);
 
     // Peers.
+    tasks.critical("poller", async |node| node.peers.run_poller(|| node.consensus.knows_leader()).await);
     tasks.critical("peer_set", async |node| sync_peers_with_membership(&node.consensus, &node.peers).await);
     tasks.critical("peer_address", reconcile_peer_address);
     tasks.critical("forwarding", |node| check_forwarding(node.consensus.clone(), node.peers.clone()));
@@ -67,6 +69,7 @@ pub(super) fn start_tasks(tasks: &mut Supervisor, http: &Arc<AppState>, inputs: 
     // Clients.
     tasks.critical("provisional", async |node| node.provisional.run(&node.config).await);
     tasks.restartable("standing", async |node| node.serving.run().await);
+    tasks.restartable("readers", async |node| publish_max_poll_interval(&node.readers, &node.peers).await);
     tasks.restartable("quota", monitor_quota);
     tasks.restartable_with("changes", http, |_, http| wake_subscribers(http));
 

@@ -14,7 +14,6 @@ use eureka_peers::EurekaPeers;
 use futures_util::future::BoxFuture;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::PeerProgress;
-use rs_registry_support::runtime::blocking;
 use webhooks::Webhooks;
 
 use crate::alerting::HealthMonitor;
@@ -44,11 +43,6 @@ pub trait ChangeSink: Send + Sync + 'static {
         health: &'s Arc<HealthMonitor>,
         quota: &'s RegistryQuota,
     ) -> BoxFuture<'s, ()>;
-}
-
-/// Runs work that scales with the registry size on a blocking thread. Propagates panics.
-async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    blocking(work).await.expect("blocking task panicked")
 }
 
 /// The configured sinks.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rs_registry_api::cluster::NodeReport;
 use rs_registry_core::cluster::{StorageFormat, StorageFormatRange};
+use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 
@@ -32,6 +33,8 @@ pub struct PeerDescription {
     pub newest_tokens: BTreeMap<String, Instant>,
     /// The leader to which the peer cannot forward writes.
     pub unreachable_leader: Option<NodeId>,
+    /// Whether the peer is so overloaded that it may keep clients from renewing.
+    pub sheds_renewals: bool,
     /// The webhooks that the peer has notified of a lost quorum, and not yet of its return.
     pub quorum_alerts: Vec<String>,
     /// `None` only from an unsupported version, which must not lower the quota to zero.
@@ -74,7 +77,14 @@ pub(crate) async fn describe(
         .token_ages_ms
         .into_iter()
         .filter_map(|(issuer, age_ms)| Some((issuer, sent_at.checked_sub(Duration::from_millis(age_ms))?)));
+    let report = NodeReport::from(response.report.unwrap_or_default());
+    // The message has no field for this.
+    let sheds_renewals = report
+        .warning_sources
+        .iter()
+        .any(|(kind, subject)| kind == WarningKind::Overload.as_str() && subject == RENEWALS_AT_RISK);
     Ok(PeerDescription {
+        sheds_renewals,
         newest_tokens: newest_tokens.collect(),
         unreachable_leader: response.unreachable_leader,
         quorum_alerts: response.quorum_alerts,
@@ -85,7 +95,7 @@ pub(crate) async fn describe(
         version: response.version,
         formats: StorageFormatRange::from_stored(response.oldest_format, response.newest_format),
         state_hashes,
-        report: response.report.unwrap_or_default().into(),
+        report,
         max_poll_interval: Duration::from_millis(response.longest_interval_ms.unwrap_or_default()),
         max_format: StorageFormat::from_stored(response.max_format.unwrap_or(response.newest_format)),
         settings: SharedSettings {

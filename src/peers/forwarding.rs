@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use rs_registry_core::encoding::decode_outcome;
 use rs_registry_core::registry::CommandOutcome;
-use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 use tonic::Request;
 
@@ -81,7 +80,7 @@ impl Peers {
             }
             Some(ResponseResult::NotLeader(_)) => {
                 // If clock drift made the batch look late, a new stream resynchronizes the clocks.
-                lock(&self.forward_streams).remove(&leader);
+                self.links.update(leader, |peer| peer.forward_stream = None);
                 Err(ForwardError::NotProposed(leader))
             }
             Some(ResponseResult::Overloaded(_)) => Err(ForwardError::Overloaded(leader)),
@@ -97,32 +96,21 @@ impl Peers {
         self.has_failed_forward.swap(false, Ordering::Relaxed)
     }
 
-    /// The leader from which this node receives the log, but to which it cannot forward writes.
-    pub(crate) fn unreachable_leader(&self, term: u64) -> Option<NodeId> {
-        let (leader, failed_in_term) = (*lock(&self.unreachable_leader))?;
-        // A leader that has restarted can be elected again.
-        (failed_in_term == term).then_some(leader)
-    }
-
-    pub(crate) fn set_unreachable_leader(&self, leader_and_term: Option<(NodeId, u64)>) {
-        *lock(&self.unreachable_leader) = leader_and_term;
-    }
-
     /// Returns the open forwarding stream to `leader`, or opens one.
     async fn forward_stream(&self, leader: NodeId) -> Result<ForwardStream, NotSent> {
-        let open = lock(&self.forward_streams).get(&leader).filter(|stream| !stream.is_closed()).cloned();
-        if let Some(open) = open {
+        let open = self.links.records().get(&leader).and_then(|peer| peer.forward_stream.clone());
+        if let Some(open) = open.filter(|stream| !stream.is_closed()) {
             return Ok(open);
         }
         let connection = self.connection(leader).ok_or(NotSent)?;
-        let opened = ForwardStream::open(&connection, self.describe_request().node_id).await?;
-        lock(&self.forward_streams).insert(leader, opened.clone());
+        let opened = ForwardStream::open(&connection, self.local_id()).await?;
+        self.links.update(leader, |peer| peer.forward_stream = Some(opened.clone()));
         Ok(opened)
     }
 
     /// Makes the next request use a new connection. Requests in flight on the old one may still complete.
     fn reconnect(&self, leader: NodeId) {
-        lock(&self.forward_streams).remove(&leader);
+        self.links.update(leader, |peer| peer.forward_stream = None);
         if let Some(connection) = self.connection(leader) {
             connection.reset();
         }

@@ -2,34 +2,55 @@
 //!
 //! The polls keep these connections open, so votes use them too: a handshake would triple each step of an election.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use rs_registry_support::runtime::{lock, millis};
 
+use super::record::{PeerRecord, ROUND_TRIP_SAMPLES};
 use super::{CONNECT_TIMEOUT, Distance, NodeId, PeerConnection};
 
-/// A peer's round trip is the shortest of this many polls, so that a brief stall does not count.
-const SAMPLES: usize = 3;
-
-/// Clones share their state.
+/// The part of the peers' records that Raft reads. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct PeerLinks(Arc<LinkState>);
 
 #[derive(Debug, Default)]
 struct LinkState {
-    connections: Mutex<BTreeMap<NodeId, PeerConnection>>,
-    samples: Mutex<BTreeMap<NodeId, VecDeque<Duration>>>,
+    records: Mutex<BTreeMap<NodeId, PeerRecord>>,
     /// Cached, because every request reads it.
     longest_round_trip_ms: AtomicU64,
     max_round_trip: OnceLock<Duration>,
 }
 
 impl PeerLinks {
-    pub(crate) fn connections(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerConnection>> {
-        lock(&self.0.connections)
+    pub(super) fn records(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerRecord>> {
+        lock(&self.0.records)
+    }
+
+    pub(super) fn update_all(&self, update: impl FnOnce(&mut BTreeMap<NodeId, PeerRecord>)) {
+        let mut records = self.records();
+        update(&mut records);
+        let longest = records.values().map(PeerRecord::round_trip).max().unwrap_or_default();
+        self.0.longest_round_trip_ms.store(millis(longest), Ordering::Relaxed);
+    }
+
+    /// Does nothing if the node is not a peer, so a late response cannot bring back a removed one.
+    pub(super) fn update(&self, id: NodeId, update: impl FnOnce(&mut PeerRecord)) {
+        self.update_all(|records| {
+            if let Some(peer) = records.get_mut(&id) {
+                update(peer);
+            }
+        });
+    }
+
+    pub(crate) fn ids(&self) -> Vec<NodeId> {
+        self.records().keys().copied().collect()
+    }
+
+    pub(crate) fn connection(&self, id: NodeId) -> Option<PeerConnection> {
+        Some(self.records().get(&id)?.connection.clone())
     }
 
     /// Call this once, with the longest round trip that the Raft timeouts allow.
@@ -42,27 +63,8 @@ impl PeerLinks {
         self.0.max_round_trip.get().copied().unwrap_or_default()
     }
 
-    pub(crate) fn record_round_trip(&self, peer: NodeId, round_trip: Duration) {
-        let mut samples = lock(&self.0.samples);
-        let recent = samples.entry(peer).or_default();
-        recent.push_front(round_trip);
-        recent.truncate(SAMPLES);
-        drop(samples);
-        self.refresh();
-    }
-
-    /// Call this after removing a connection.
-    pub(crate) fn refresh(&self) {
-        let peers: Vec<NodeId> = self.connections().keys().copied().collect();
-        let mut samples = lock(&self.0.samples);
-        samples.retain(|id, _| peers.contains(id));
-        let longest = samples.values().filter_map(|recent| recent.iter().min()).max();
-        let longest_ms = millis(longest.copied().unwrap_or_default());
-        self.0.longest_round_trip_ms.store(longest_ms, Ordering::Relaxed);
-    }
-
     pub(crate) fn distance_to(&self, peer: NodeId) -> Distance {
-        let shortest = lock(&self.0.samples).get(&peer).and_then(|recent| recent.iter().min().copied());
+        let shortest = self.records().get(&peer).map(PeerRecord::round_trip);
         Distance::new(shortest.unwrap_or_default(), self.max_round_trip())
     }
 
@@ -74,9 +76,9 @@ impl PeerLinks {
 
     /// The round trips of the peers that have been polled often enough to report them.
     pub(crate) fn round_trips(&self) -> BTreeMap<NodeId, Duration> {
-        let samples = lock(&self.0.samples);
-        let complete = samples.iter().filter(|(_, recent)| recent.len() == SAMPLES);
-        complete.filter_map(|(id, recent)| Some((*id, *recent.iter().min()?))).collect()
+        let records = self.records();
+        let complete = records.iter().filter(|(_, peer)| peer.round_trips.len() == ROUND_TRIP_SAMPLES);
+        complete.map(|(id, peer)| (*id, peer.round_trip())).collect()
     }
 }
 
@@ -94,20 +96,19 @@ mod tests {
             let connector = Arc::new(TcpConnector(Resolver::system()));
             let connection =
                 PeerConnection::new(&ClusterIdentity::named("test"), id, "peer.test:1", connector);
-            links.connections().insert(id, connection.unwrap());
+            links.records().insert(id, PeerRecord::new(connection.unwrap()));
         }
         for (peer, round_trip_ms, expected_ms) in
             [(2, 10, 0), (2, 900, 0), (3, 200, 200), (2, 900, 200), (2, 900, 250), (2, 1, 200)]
         {
-            links.record_round_trip(peer, Duration::from_millis(round_trip_ms));
+            links.update(peer, |record| record.record_round_trip(Duration::from_millis(round_trip_ms)));
             assert_eq!(millis(links.farthest().round_trip()), expected_ms);
         }
         assert_eq!(links.round_trips(), BTreeMap::from([(2, Duration::from_millis(1))]));
         assert!(links.distance_to(2).is_local());
         assert_eq!(millis(links.distance_to(3).round_trip()), 200);
 
-        links.connections().remove(&3);
-        links.refresh();
+        links.update_all(|records| records.retain(|id, _| *id != 3));
         assert!(links.farthest().is_local());
     }
 }

@@ -1,4 +1,10 @@
-//! The other nodes of the cluster: one connection each for non-Raft RPCs, and their latest poll results.
+//! The other nodes of the cluster: a connection to each, and what each last reported.
+//!
+//! [`Peers`] has one `record` per node, which `polling` fills from that node's `description`. In turn, this node
+//! reports its `local_status` to its `callers`. `forwarding` sends writes to the leader over a `forward_stream`.
+//!
+//! Each `connection` carries this node's cluster `identity`, and the `resolver` resolves its host name. `links` gives Raft
+//! the open connections and their round trips, from which `distance` derives longer timeouts.
 
 mod callers;
 mod connection;
@@ -9,17 +15,16 @@ mod forwarding;
 mod identity;
 mod keep_alive;
 mod links;
-mod newest_tokens;
+mod local_status;
 mod polling;
-mod quorum_alerts;
+mod record;
 mod resolver;
 mod support;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use callers::DescribeCallers;
 #[cfg(test)]
 pub(crate) use connection::TcpConnector;
 pub use connection::{AddressBook, AddressChange, HandshakeError, PeerConnector};
@@ -36,13 +41,15 @@ pub use identity::{ClusterIdentity, ClusterMismatch, RECIPIENT_HEADER, SenderIde
 pub(crate) use keep_alive::TRANSFER_WINDOW_BYTES;
 pub use keep_alive::peer_server_builder;
 pub use links::PeerLinks;
+pub(crate) use local_status::LocalStatus;
 use peer::DescribeRequest;
-pub use polling::PeerPollResult;
-pub(crate) use polling::{MaxPollInterval, POLL_INTERVAL};
+pub(crate) use polling::POLL_INTERVAL;
+pub use record::PeerPollResult;
+use record::PeerRecord;
 pub use resolver::Resolver;
 pub(crate) use rs_registry_api::cluster::NodeReport;
-use rs_registry_support::runtime::lock;
 pub(crate) use support::UnsupportedPeer;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub type NodeId = u64;
@@ -58,107 +65,106 @@ pub mod peer {
 pub struct Peers {
     identity: ClusterIdentity,
     connector: Arc<dyn PeerConnector>,
+    /// Identifies this process in its requests.
+    local_node: DescribeRequest,
+    local_status: Mutex<LocalStatus>,
+    /// Holds the records.
     links: PeerLinks,
-    forward_streams: Mutex<BTreeMap<NodeId, ForwardStream>>,
-    descriptions: Mutex<BTreeMap<NodeId, PeerDescription>>,
-    pub(crate) max_poll_intervals: Mutex<BTreeMap<NodeId, MaxPollInterval>>,
-    /// Identifies this node in `Describe` requests.
-    describe_request: Mutex<DescribeRequest>,
-    poll_results: Mutex<BTreeMap<NodeId, PeerPollResult>>,
-    /// The last report of a leader other than this node, by the peer that sent it in its latest poll.
-    leader_reported_at: Mutex<BTreeMap<NodeId, Instant>>,
+    rounds: watch::Sender<()>,
     /// When a peer was last unreachable or not ready. Before this process started, any may have been.
     peer_fault_at: Mutex<Instant>,
-    local_settings: Mutex<SharedSettings>,
-    local_tokens: Mutex<BTreeMap<String, Instant>>,
-    local_quorum_alerts: Mutex<BTreeSet<String>>,
-    callers: DescribeCallers,
+    /// When another process last polled this one with this node's own ID.
+    duplicate_at: Mutex<Option<Instant>>,
     /// Whether a forwarded batch has failed since the leader was last checked.
     has_failed_forward: AtomicBool,
-    /// With the term in which it was unreachable.
-    unreachable_leader: Mutex<Option<(NodeId, u64)>>,
 }
 
 impl Peers {
-    /// `addresses` are the other nodes' peer addresses. A node is skipped if its address or the cluster name
-    /// cannot be encoded in a request, because it could never be reached.
+    /// Starts without peers. `node_id` and `peer_addr` are this node's own.
     pub fn new(
-        identity: &ClusterIdentity,
-        addresses: impl IntoIterator<Item = (NodeId, String)>,
-        connector: &Arc<dyn PeerConnector>,
+        identity: ClusterIdentity,
+        node_id: NodeId,
+        peer_addr: &str,
+        connector: Arc<dyn PeerConnector>,
     ) -> Self {
-        let peers = Self {
-            identity: identity.clone(),
-            connector: connector.clone(),
+        Self {
+            identity,
+            connector,
+            local_node: DescribeRequest { node_id, peer_addr: peer_addr.to_owned(), run: rand::random() },
+            local_status: Mutex::default(),
             links: PeerLinks::default(),
-            forward_streams: Mutex::default(),
-            descriptions: Mutex::default(),
-            max_poll_intervals: Mutex::default(),
-            describe_request: Mutex::default(),
-            poll_results: Mutex::default(),
-            leader_reported_at: Mutex::default(),
+            rounds: watch::Sender::new(()),
             peer_fault_at: Mutex::new(Instant::now()),
-            local_settings: Mutex::default(),
-            local_tokens: Mutex::default(),
-            local_quorum_alerts: Mutex::default(),
-            callers: DescribeCallers::default(),
+            duplicate_at: Mutex::default(),
             has_failed_forward: AtomicBool::new(false),
-            unreachable_leader: Mutex::default(),
-        };
-        peers.set(addresses);
-        peers
+        }
     }
 
-    /// Replaces the peer set, reusing connections whose address is unchanged.
+    /// Replaces the peer set. A node is skipped if its address or the cluster name cannot be encoded in a request,
+    /// because it could never be reached.
     pub fn set(&self, addresses: impl IntoIterator<Item = (NodeId, String)>) {
-        self.replace(&mut self.links.connections(), addresses);
-        self.links.refresh();
+        let addresses: BTreeMap<NodeId, String> = addresses.into_iter().collect();
+        self.links.update_all(|records| {
+            records.retain(|id, _| addresses.contains_key(id));
+            self.connect(records, addresses);
+        });
     }
 
     /// Adds these peers or changes their addresses. Keeps all others, even one that [`Self::set`] adds concurrently.
-    pub(crate) fn merge(&self, mut addresses: BTreeMap<NodeId, String>) {
-        let mut connections = self.links.connections();
-        for (id, connection) in connections.iter() {
-            addresses.entry(*id).or_insert_with(|| connection.addr().to_owned());
-        }
-        self.replace(&mut connections, addresses);
+    pub(crate) fn merge(&self, addresses: BTreeMap<NodeId, String>) {
+        self.links.update_all(|records| self.connect(records, addresses));
     }
 
-    fn replace(
-        &self,
-        connections: &mut BTreeMap<NodeId, PeerConnection>,
-        addresses: impl IntoIterator<Item = (NodeId, String)>,
-    ) {
-        let mut previous = std::mem::take(connections);
+    /// Reuses the connections whose address is unchanged.
+    fn connect(&self, records: &mut BTreeMap<NodeId, PeerRecord>, addresses: BTreeMap<NodeId, String>) {
         for (id, addr) in addresses {
-            let reused = previous.remove(&id).filter(|connection| connection.addr() == addr);
-            if reused.is_none() {
-                lock(&self.forward_streams).remove(&id);
+            if records.get(&id).is_some_and(|peer| peer.connection.addr() == addr) {
+                continue;
             }
-            let connection = reused
-                .or_else(|| PeerConnection::new(&self.identity, id, &addr, self.connector.clone()).ok());
-            connections.extend(connection.map(|connection| (id, connection)));
+            let previous = records.remove(&id);
+            let Ok(connection) = PeerConnection::new(&self.identity, id, &addr, self.connector.clone())
+            else {
+                continue;
+            };
+            let record = match previous {
+                Some(previous) => PeerRecord { connection, forward_stream: None, ..previous },
+                None => PeerRecord::new(connection),
+            };
+            records.insert(id, record);
         }
-        lock(&self.descriptions).retain(|id, _| connections.contains_key(id));
-        lock(&self.leader_reported_at).retain(|id, _| connections.contains_key(id));
-        lock(&self.max_poll_intervals).retain(|id, _| connections.contains_key(id));
-        lock(&self.forward_streams).retain(|id, _| connections.contains_key(id));
+    }
+
+    pub(crate) fn local_id(&self) -> NodeId {
+        self.local_node.node_id
+    }
+
+    pub(crate) fn local_addr(&self) -> &str {
+        &self.local_node.peer_addr
     }
 
     pub fn links(&self) -> PeerLinks {
         self.links.clone()
     }
 
+    pub fn ids(&self) -> Vec<NodeId> {
+        self.links.ids()
+    }
+
     pub fn peer_addrs(&self) -> Vec<String> {
-        self.links.connections().values().map(|connection| connection.addr().to_owned()).collect()
+        self.select(|peer| Some(peer.connection.addr().to_owned())).into_values().collect()
     }
 
     pub(crate) fn connections(&self) -> BTreeMap<NodeId, PeerConnection> {
-        self.links.connections().clone()
+        self.select(|peer| Some(peer.connection.clone()))
     }
 
     pub(crate) fn connection(&self, id: NodeId) -> Option<PeerConnection> {
-        self.links.connections().get(&id).cloned()
+        self.links.connection(id)
+    }
+
+    /// Copies a value out of each record that has one.
+    fn select<T>(&self, value: impl Fn(&PeerRecord) -> Option<T>) -> BTreeMap<NodeId, T> {
+        self.links.records().iter().filter_map(|(id, peer)| Some((*id, value(peer)?))).collect()
     }
 }
 
@@ -172,7 +178,7 @@ mod tests {
     #[test]
     fn discovery_keeps_a_member_that_is_added_concurrently() {
         let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
-        let peers = Peers::new(&ClusterIdentity::named("test"), [], &connector);
+        let peers = Peers::new(ClusterIdentity::named("test"), 1, "", connector);
         let address = |id: NodeId| (id, format!("node{id}.test:1"));
         std::thread::scope(|scope| {
             let membership = scope.spawn(|| {

@@ -48,7 +48,7 @@ impl ElectionTiming {
 
     /// From a pre-vote request until the vote request arrives. Whole seconds, so that jitter does not change it.
     pub(crate) fn max_campaign_time(&self) -> Duration {
-        let turns = self.links.connections().len() as u32 + 1;
+        let turns = self.links.ids().len() as u32 + 1;
         let time = self.links.farthest().campaign_allowance() * turns;
         Duration::from_secs(millis(time).div_ceil(1000))
     }

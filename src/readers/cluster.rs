@@ -6,19 +6,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use rs_registry_support::runtime::{blocking, lock, millis};
-use tokio::time::{Instant, timeout};
+use rs_registry_support::runtime::{blocking, millis, run_blocking};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Status};
 
 use super::messages::{
     from_fetches_message, from_message, to_fetches_message, to_key, to_message, to_request,
 };
 use crate::peers::peer::{ReadersRequest, ReadersResponse};
-use crate::peers::{CONNECT_TIMEOUT, NodeId, PeerConnection, Peers};
+use crate::peers::{CONNECT_TIMEOUT, NodeId, POLL_INTERVAL, PeerConnection, Peers};
 use crate::readers::{ReaderFetches, ReaderId, ReaderInfo, ReaderQuery, ReaderSelection, ReaderTracker};
 
 /// The peer scans all of its readers, and sometimes all instances.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
+const MIN_SCAN_INTERVAL: Duration = Duration::from_millis(500);
+/// Bounds the CPU usage of the periodic scan, which takes tens of milliseconds with 100,000 readers.
+const SCAN_INTERVAL_MULTIPLIER: u32 = 100;
 /// Assumed for a node that has never reported an interval. Matches the Eureka client default.
 pub const DEFAULT_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Time for a client to detect that its node is down and fail over to the next one.
@@ -136,14 +139,13 @@ impl Peers {
         });
         let (local, responses) = tokio::join!(local, join_all(queries));
         let mut result = ClusterReaders::default();
-        let local_id = self.describe_request().node_id;
+        let local_id = self.local_id();
         match local {
             Ok(local) => result.add(local_id, local, None),
             Err(_) => result.unresponsive.push((local_id, None)),
         }
-        let intervals = lock(&self.max_poll_intervals).clone();
         for (id, response) in responses {
-            let max_interval = intervals.get(&id).map(|max_interval| max_interval.get());
+            let max_interval = self.max_poll_interval(id);
             match response {
                 Ok(response) => result.add(id, response, max_interval),
                 Err(_) => {
@@ -175,8 +177,7 @@ impl Peers {
         if !result.undecided.is_empty() {
             // Without a node's fetches, a reader that is behind can go unnoticed.
             for id in unresponsive {
-                let max_interval = lock(&self.max_poll_intervals).get(&id).map(|interval| interval.get());
-                result.unresponsive.push((id, max_interval));
+                result.unresponsive.push((id, self.max_poll_interval(id)));
                 result.frozen.insert(id);
             }
         }
@@ -188,7 +189,7 @@ impl Peers {
             combined
         });
         combining.await.unwrap_or_else(|_| {
-            result.unresponsive.push((self.describe_request().node_id, None));
+            result.unresponsive.push((self.local_id(), None));
             result
         })
     }
@@ -237,7 +238,7 @@ impl Peers {
             }
         });
         let responses = join_all(queries).await.into_iter();
-        let local = (self.describe_request().node_id, Some(handle_readers_request(readers, request)));
+        let local = (self.local_id(), Some(handle_readers_request(readers, request)));
         let mut deliveries = Deliveries::default();
         for (node, response) in responses.chain([local]) {
             let Some(response) = response else {
@@ -250,6 +251,18 @@ impl Peers {
             );
         }
         deliveries
+    }
+}
+
+/// Keeps this node's longest poll interval current in the status that it reports. Runs until dropped.
+pub(crate) async fn publish_max_poll_interval(readers: &Arc<ReaderTracker>, peers: &Peers) {
+    loop {
+        let started_at = Instant::now();
+        let readers = readers.clone();
+        let interval = run_blocking(move || readers.max_interval(started_at)).await;
+        peers.update_local_status(|status| status.max_poll_interval = interval);
+        let delay = started_at.elapsed() * SCAN_INTERVAL_MULTIPLIER;
+        sleep(delay.clamp(MIN_SCAN_INTERVAL, POLL_INTERVAL)).await;
     }
 }
 

@@ -22,6 +22,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use address_index::{AddressIndex, InstancesByAddress};
+pub(crate) use cluster::publish_max_poll_interval;
 pub use cluster::{
     ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ReadersAtAddresses, handle_readers_request,
 };

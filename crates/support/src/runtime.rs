@@ -30,6 +30,11 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     result.await.map_err(io::Error::other)
 }
 
+/// Like [`blocking`], but a panic of `work` continues in the caller, whose supervisor then restarts it.
+pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    blocking(work).await.expect("blocking task panicked")
+}
+
 /// Returns `duration` in milliseconds, saturating at `u64::MAX`.
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)

@@ -142,7 +142,7 @@ fn active_scopes(state: &AppState) -> Vec<ActiveScope> {
 fn config_drift(to: &mut Scrape, state: &AppState) {
     let differs =
         |setting: &str| WarningKind::DRIFT.iter().any(|kind| state.metrics.warnings.contains(*kind, setting));
-    let settings = state.peers.local_settings().digests;
+    let settings = state.peers.local_status().settings.digests;
     let series = settings.keys().map(|setting| (setting.as_str(), u64::from(differs(setting))));
     to.gauges("config_drift", "1 if this node differs from the others, by `setting`", "setting", series);
 }

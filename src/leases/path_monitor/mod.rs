@@ -23,6 +23,7 @@ use tracker::{Dependency, FaultTracker, Observation};
 
 use super::Leases;
 use crate::leases::GapDetector;
+use crate::peers::PeerDescription;
 use crate::propose::Submission;
 use crate::raft::{NodeId, RaftStatus, Role};
 
@@ -177,7 +178,10 @@ impl<'l> PathMonitor<'l> {
         let mut urls = Vec::new();
         for (url, issued_at) in self.leases.issuers.iter().flat_map(|issuers| issuers.newest_tokens()) {
             if let Some(issued_at) = issued_at {
-                self.leases.peers.record_token(&url, issued_at);
+                self.leases.peers.update_local_status(|status| {
+                    let newest = status.newest_tokens.entry(url.to_string()).or_insert(issued_at);
+                    *newest = issued_at.max(*newest);
+                });
             }
             urls.push(url);
         }
@@ -199,10 +203,11 @@ impl<'l> PathMonitor<'l> {
         let unresponsive_after = status.unresponsive_after(id);
         if age < unresponsive_after {
             // Such a node keeps each write waiting until it times out, so its clients hang as on a frozen one.
-            if self.cannot_forward(id, status) {
+            let description = self.leases.peers.current_description(id);
+            if description.as_ref().is_some_and(|peer| cannot_forward(peer, status)) {
                 return Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age };
             }
-            if self.leases.peers.warns(id, WarningKind::Overload, RENEWALS_AT_RISK) {
+            if description.is_some_and(|peer| peer.sheds_renewals) {
                 return overloaded;
             }
             return Observation::Working { age: age.max(lock(&self.polled_at).elapsed()) };
@@ -212,11 +217,6 @@ impl<'l> PathMonitor<'l> {
             return Observation::Unknown;
         }
         Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age: unresponsive_after }
-    }
-
-    fn cannot_forward(&self, id: NodeId, status: &RaftStatus) -> bool {
-        inject!(IgnoresForwardingFailures => return false);
-        self.leases.peers.cannot_forward(id, status.node_id, status.term)
     }
 
     async fn probe_unresponsive_nodes(&self) {
@@ -263,4 +263,10 @@ impl<'l> PathMonitor<'l> {
             }
         }
     }
+}
+
+/// Whether the peer has reported that it cannot forward writes to this leader, in this term.
+fn cannot_forward(peer: &PeerDescription, leader: &RaftStatus) -> bool {
+    inject!(IgnoresForwardingFailures => return false);
+    peer.report.term == leader.term && peer.unreachable_leader == Some(leader.node_id)
 }

@@ -15,7 +15,7 @@ use rs_registry_core::registry::{
     Author, ChangeCause, DELTA_RETENTION_MS, InstanceKey, LaneApp, Origin, Registration, Status,
 };
 use rs_registry_support::http_client::ClientRequest;
-use rs_registry_support::runtime::{WallClock, millis};
+use rs_registry_support::runtime::{WallClock, millis, run_blocking};
 use tokio::time::{Instant, timeout_at};
 
 use super::drains::{DrainTracker, drained_instances};
@@ -27,7 +27,7 @@ use super::response::{BatchResult, FollowUp, SentItem, follow_up};
 use super::{EurekaPeer, QueueStatus};
 use crate::alerting::HealthMonitor;
 use crate::changes::{ChangeKind, FeedPosition};
-use crate::outgoing::{ChangeSink, run_blocking};
+use crate::outgoing::ChangeSink;
 use crate::propose::{ClientConnection, Proposer, Submission, WriteMode};
 use crate::quota::RegistryQuota;
 use crate::state_machine::StateMachine;

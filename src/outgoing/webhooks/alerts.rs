@@ -14,9 +14,9 @@ use super::message::{WebhookEvent, batch_len};
 use super::reconcile::{PendingMessage, pending};
 use super::{Webhook, Webhooks};
 use crate::alerting::HealthMonitor;
-use crate::outgoing::run_blocking;
 use crate::propose::{Proposer, Submission};
 use crate::state_machine::StateMachine;
+use rs_registry_support::runtime::run_blocking;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// With jitter and the timeout of a hung request, a retry follows well within a minute.

@@ -20,8 +20,8 @@ use super::alerts::{POLL_INTERVAL, backoff};
 use super::delivery::{DeliveryFailure, DeliveryFailureKind, WebhookSender};
 use super::message::WebhookEvent;
 use crate::alerting::{HealthMonitor, QUORUM_RESTORED, QuorumNotifier, QuorumState};
-use crate::outgoing::run_blocking;
 use crate::peers::Peers;
+use rs_registry_support::runtime::run_blocking;
 
 /// A stalled disk may be the reason for the quorum loss, so it must not delay the messages.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -78,7 +78,18 @@ impl QuorumAnnouncer<'_> {
             None
         });
         self.open = since_ms.map(|since_ms| OpenAlert { since_ms, is_confirmed: true });
-        self.peers.set_quorum_alert(&self.webhook.progress_key, self.open.is_some());
+        self.report_to_peers(self.open.is_some());
+    }
+
+    fn report_to_peers(&self, is_announced: bool) {
+        let receiver = &self.webhook.progress_key;
+        self.peers.update_local_status(|status| {
+            if is_announced {
+                status.quorum_alerts.insert(receiver.to_string());
+            } else {
+                status.quorum_alerts.retain(|announced| **announced != **receiver);
+            }
+        });
     }
 
     async fn run(&mut self) {
@@ -161,7 +172,7 @@ impl QuorumAnnouncer<'_> {
 
     async fn set_open(&mut self, open: Option<OpenAlert>) {
         let was_open = std::mem::replace(&mut self.open, open).is_some();
-        self.peers.set_quorum_alert(&self.webhook.progress_key, open.is_some_and(|open| open.is_confirmed));
+        self.report_to_peers(open.is_some_and(|open| open.is_confirmed));
         if was_open == open.is_some() {
             return;
         }

@@ -12,7 +12,7 @@ use hyper::header::{HeaderName, HeaderValue, USER_AGENT};
 use rs_registry_support::http_client::{ClientRequest, HttpClientError};
 use rs_registry_support::input::NamePattern;
 use rs_registry_support::metrics::WarningKind;
-use rs_registry_support::runtime::WallClock;
+use rs_registry_support::runtime::{WallClock, run_blocking};
 use tokio::time::timeout;
 
 use super::delivery::{
@@ -23,7 +23,7 @@ use super::resume::{ResumePoint, initial_progress};
 use super::{CHECKPOINT_INTERVAL, Webhook};
 use crate::alerting::HealthMonitor;
 use crate::changes::PositionOutOfRange;
-use crate::outgoing::{ChangeSink, run_blocking};
+use crate::outgoing::ChangeSink;
 use crate::propose::Proposer;
 use crate::quota::RegistryQuota;
 use crate::state_machine::StateMachine;

@@ -36,7 +36,7 @@ pub(super) async fn probe_supported(
         return Ok(None);
     }
     if peers.description(peer_id).is_none() {
-        peers.refresh(peer_id).await;
+        peers.poll(peer_id).await;
     }
     let Some(description) = peers.description(peer_id) else { return Ok(None) };
     description.check_supported(peer_id)?;

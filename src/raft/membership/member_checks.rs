@@ -77,7 +77,7 @@ impl Consensus {
             let reported_quorum = || peers.description(id).map(|peer| peer.bootstrap_quorum);
             if reported_quorum().is_none_or(allows_split) {
                 // The member may have just joined, or restarted with a new list.
-                peers.refresh(id).await;
+                peers.poll(id).await;
             }
             let Some(quorum) = reported_quorum() else {
                 return Err(MembershipError::Rejected(format!(

@@ -71,7 +71,7 @@ impl Peers {
     pub(in crate::raft) async fn discover_members(&self) -> bool {
         self.poll_all().await;
         let mut members = self.latest_report().map(|latest| latest.members).unwrap_or_default();
-        members.remove(&self.describe_request().node_id);
+        members.remove(&self.local_id());
         let mut discovered = BTreeMap::new();
         for (id, addr) in members {
             if self.connection(id).is_none() || self.has_moved_to(id, &addr).await {

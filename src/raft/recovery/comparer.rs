@@ -2,6 +2,7 @@
 //! and decides whose snapshot may replace the state.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use rs_registry_support::runtime::blocking;
 use tokio::sync::watch;
@@ -39,6 +40,8 @@ pub(super) fn check_snapshot_source(
 /// Runs the comparison after each poll of the peers.
 pub struct Comparer {
     consensus: Consensus,
+    peers: Arc<Peers>,
+    rounds: watch::Receiver<()>,
     latest: watch::Sender<StateComparison>,
     /// For each node with a different state, the log index up to which the difference has been logged.
     logged: BTreeMap<NodeId, u64>,
@@ -46,23 +49,21 @@ pub struct Comparer {
 
 impl Comparer {
     /// Returns a comparer, and a receiver of its results.
-    pub fn new(consensus: Consensus) -> (Self, watch::Receiver<StateComparison>) {
+    pub fn new(consensus: Consensus, peers: Arc<Peers>) -> (Self, watch::Receiver<StateComparison>) {
         let (latest, results) = watch::channel(StateComparison::default());
-        (Self { consensus, latest, logged: BTreeMap::new() }, results)
+        (Self { consensus, rounds: peers.watch_rounds(), peers, latest, logged: BTreeMap::new() }, results)
     }
 
     /// Runs until it is dropped.
-    pub async fn run(mut self, peers: &Peers) {
-        loop {
-            peers.poll_all().await;
+    pub async fn run(mut self) {
+        while self.rounds.changed().await.is_ok() {
             let before = self.consensus.machine().provenance().get();
-            let mut comparison = compare_with_peers(&self.consensus, peers);
+            let mut comparison = compare_with_peers(&self.consensus, &self.peers);
             // Keep the reported index monotonic: the hash at the applied index is lost on the next entry.
             comparison.index = comparison.index.max(self.latest.borrow().index);
             self.report(&comparison);
             self.latest.send_replace(comparison.clone());
             self.persist(before, comparison).await;
-            tokio::time::sleep(peers.poll_interval()).await;
         }
     }
 

@@ -227,7 +227,7 @@ impl Consensus {
         self.admission.state().check_leader(vote.leader_id.term)?;
         self.check_history(&vote, meta.last_log_id)?;
         let leader = vote.leader_id.voted_for;
-        peers.refresh(leader).await;
+        peers.poll(leader).await;
         check_snapshot_source(leader, self, peers)?;
         self.machine().mark_copied(&loaded).await?;
         Ok((vote, RaftSnapshot { meta, snapshot: SnapshotData::Received(loaded) }))

@@ -100,7 +100,9 @@ async fn last_index_after_start(applied: LogPosition) -> u64 {
     log.purge(log_id(1, 2)).await.unwrap();
     machine.apply_entry(applied, EntryContent::Blank).unwrap();
     let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
-    restore(&mut log, &machine, &Peers::new(&ClusterIdentity::named("test"), [], &connector)).await.unwrap();
+    restore(&mut log, &machine, &Peers::new(ClusterIdentity::named("test"), 1, "", connector.clone()))
+        .await
+        .unwrap();
     log.last_index()
 }
 

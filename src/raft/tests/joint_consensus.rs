@@ -44,7 +44,7 @@ async fn next_leader_completes_joint_change() {
     let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
     let machine = machine(dir.path());
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
-    let peers = Arc::new(Peers::new(&identity, [], &connector));
+    let peers = Arc::new(Peers::new(identity.clone(), 1, "", connector.clone()));
     let consensus =
         Consensus::start(&config, identity, log, machine, connector, Default::default(), Default::default())
             .await

@@ -105,7 +105,7 @@ async fn skipped_snapshot_is_acknowledged_only_after_its_entries_are_synced() {
     let (config, machine) = (Config::single_node(dir.path()), machine(dir.path()));
     let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
-    let peers = Peers::new(&identity, [], &connector);
+    let peers = Peers::new(identity.clone(), 1, "", connector.clone());
     let (unsynced, mut callbacks) = mpsc::unbounded_channel();
     let log = SlowDiskLog { log: log(dir.path()), unsynced };
     let follower =

@@ -153,8 +153,8 @@ impl Network {
     /// For a single small request, which should not wait for a handshake.
     fn shared_connection(&mut self) -> Result<PeerConnection, Unreachable<TypeConfig>> {
         let own = self.connection()?.clone();
-        match self.factory.links.connections().get(&self.target) {
-            Some(shared) if shared.addr() == own.addr() => Ok(shared.clone()),
+        match self.factory.links.connection(self.target) {
+            Some(shared) if shared.addr() == own.addr() => Ok(shared),
             _ => Ok(own),
         }
     }
@@ -338,7 +338,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         }
         // Random timeouts separate candidates only if they differ by more than a round trip, so distant ones take
         // turns. An earlier candidate then rejects this request, however long it needs to sync its own vote.
-        let rank = self.factory.links.connections().range(..self.factory.node_id).count();
+        let rank = self.factory.links.ids().partition_point(|id| *id < self.factory.node_id);
         let delay = self.distance().campaign_allowance() * rank as u32;
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;

@@ -59,7 +59,8 @@ impl PeerConnector for ScriptedPeer {
 async fn node_is_unresponsive_only_if_its_fetches_are_missing() {
     for (sends_fetches, expected) in [(true, vec![]), (false, vec![(2, None)])] {
         let connector: Arc<dyn PeerConnector> = Arc::new(ScriptedPeer { sends_fetches });
-        let peers = Peers::new(&ClusterIdentity::named("test"), [(2, "node2.test:1".to_owned())], &connector);
+        let peers = Peers::new(ClusterIdentity::named("test"), 1, "", connector);
+        peers.set([(2, "node2.test:1".to_owned())]);
         let view = Arc::new(View::from_registry(&Default::default(), 1));
         let local = Arc::new(ReaderTracker::new(move || view.clone(), false));
         let query = ReaderQuery { behind: Some(1), ..ReaderQuery::default() };
