@@ -16,7 +16,8 @@ use super::alert::{
 use super::configuration::{DRAIN_NEXT_STEP, is_drain};
 use super::early_removals::Lateness;
 use super::failure_domains::FailureDomains;
-use super::scan::{HealthClock, ScannedApplication, ScannedInstance, has_failed_together};
+use super::scan::{ScannedApplication, ScannedInstance, has_failed_together};
+use crate::leases::timeline::HealthClock;
 
 /// An application is degraded when at least one in N instances is unhealthy.
 const DEGRADED_THRESHOLD_DIVISOR: usize = 5;

@@ -12,7 +12,8 @@ use rs_registry_core::registry::{
     AppName, DeltaEntry, HealthState, LeaseOwner, Registry, Status, Vacancy, replaceable_from_ms,
 };
 
-use super::scan::{HealthClock, ScannedInstance, late_after_ms};
+use super::scan::{ScannedInstance, late_after_ms};
+use crate::leases::timeline::HealthClock;
 
 /// How an instance would look if it were still listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

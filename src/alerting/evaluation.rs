@@ -20,9 +20,10 @@ use super::early_removals::{Lateness, RecentExpiries};
 use super::failure_domains::{FailureDomains, Preservation};
 use super::holds::HoldEstimator;
 use super::overview::{overview, row, with_history};
-use super::scan::{self, HealthClock, applications, history};
+use super::scan::{applications, history};
 use super::steady::{Digest, Selection, select};
-use super::{availability, configuration};
+use super::{availability, configuration, scan};
+use crate::leases::timeline::HealthClock;
 use crate::raft::NodeId;
 use crate::state_machine::DuplicateId;
 

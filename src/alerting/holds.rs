@@ -14,7 +14,8 @@ use rs_registry_core::registry::{
     SelfPreservationSettings, Status, TimedFault, Timestamp,
 };
 
-use super::scan::{HealthClock, ScannedInstance};
+use super::scan::ScannedInstance;
+use crate::leases::timeline::HealthClock;
 
 /// The time that the leader may take to remove an instance that nothing holds.
 const MAX_REMOVAL_LAG_MS: u64 = 2000;

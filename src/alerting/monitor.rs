@@ -21,10 +21,9 @@ use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot, quorum
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::quorum::QuorumObservation;
-use super::scan::HealthClock;
 use super::steady::DigestCache;
 use crate::diagnosis::readiness_blockers;
-use crate::leases::GapDetector;
+use crate::leases::timeline::{GapDetector, HealthClock};
 use crate::peers::Peers;
 use crate::propose::{Proposer, Submission};
 use crate::raft::{BlockerKind, Consensus, ReadinessBlocker, Role, StateComparison};

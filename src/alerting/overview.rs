@@ -7,7 +7,8 @@ use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::AppHistory;
 use rs_registry_core::view::View;
 
-use super::scan::{HealthClock, ScannedApplication};
+use super::scan::ScannedApplication;
+use crate::leases::timeline::HealthClock;
 
 /// Each zone is a dashboard column; more would be unreadable, and most registries have only a few.
 const MAX_ZONES: usize = 12;

@@ -210,7 +210,8 @@ mod tests {
     use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 
     use super::*;
-    use crate::alerting::scan::{HealthClock, scan};
+    use crate::alerting::scan::scan;
+    use crate::leases::timeline::HealthClock;
 
     #[test]
     fn single_edit_counts_as_misspelling() {

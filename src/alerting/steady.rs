@@ -20,7 +20,8 @@ use super::configuration::client_misconfigurations;
 use super::early_removals::EarlyRemovals;
 use super::overview;
 use super::reachability::is_local;
-use super::scan::{HealthClock, ScannedApplication, ScannedInstance, late_after_ms, scan_application};
+use super::scan::{ScannedApplication, ScannedInstance, late_after_ms, scan_application};
+use crate::leases::timeline::HealthClock;
 
 /// What an evaluation needs to know about a steady application.
 #[derive(Debug)]

@@ -12,7 +12,8 @@ use rs_registry_core::view::{AppView, View};
 
 use super::metadata_counts::count_metadata;
 use crate::alerting::reachability::{LookupNameCounter, is_local, warnings};
-use crate::alerting::scan::{HealthClock, ScannedApplication, ScannedInstance, scan, scan_application};
+use crate::alerting::scan::{ScannedApplication, ScannedInstance, scan, scan_application};
+use crate::leases::timeline::HealthClock;
 
 /// Response size limits: metadata can differ on every instance.
 const MAX_METADATA_KEYS: usize = 100;

@@ -12,9 +12,9 @@ use rs_registry_core::view::{AppView, View};
 
 use super::changes::{api_diff, api_gaps, author_and_reason, non_empty};
 use super::metadata_counts::count_metadata;
-use crate::alerting::scan::HealthClock;
 use crate::history::message::{Event, EventKind};
 use crate::history::{EventRange, HistoryReader};
+use crate::leases::timeline::HealthClock;
 
 /// Maximum number of recent events listed per instance.
 const MAX_EVENTS: usize = 16;

@@ -18,7 +18,8 @@ use rs_registry_core::view::{AppView, View};
 use self::natural::NaturalKey;
 use super::changes::author_and_reason;
 use crate::alerting::DigestCache;
-use crate::alerting::scan::{HealthClock, ScannedInstance};
+use crate::alerting::scan::ScannedInstance;
+use crate::leases::timeline::HealthClock;
 
 /// Maximum number of zones in a response. Most registries have only a few.
 const MAX_ZONES: usize = 100;

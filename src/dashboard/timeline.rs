@@ -10,9 +10,10 @@ use rs_registry_core::view::{AppView, View};
 
 use super::changes::{MAX_LIMIT, RowBuilder, api_gaps, parse_time};
 use super::instance_list::QueryError;
-use crate::alerting::scan::{HealthClock, ScannedInstance};
+use crate::alerting::scan::ScannedInstance;
 use crate::history::message::{Event, EventKind, Gap, InstanceCounts};
 use crate::history::{EventRange, HistoryReader, TimelineRole};
+use crate::leases::timeline::HealthClock;
 
 const BUCKETS: i64 = 180;
 const DEFAULT_PERIOD_MS: i64 = 3_600_000;

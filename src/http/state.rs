@@ -8,7 +8,6 @@ use rs_registry_core::registry::{InstanceKey, Registry};
 use tokio::sync::Semaphore;
 
 use crate::alerting::holds::HoldEstimator;
-use crate::alerting::scan::HealthClock;
 use crate::auth::audit::AuditLog;
 use crate::auth::{AuditedProposer, WriteAuthorizer};
 use crate::context::NodeContext;
@@ -22,6 +21,7 @@ use crate::http::unsent_pages::UnsentPages;
 use crate::http::watch::long_poll::LongPolls;
 use crate::http::watch::watchers::snapshot::WatchSnapshots;
 use crate::leases::probes::Prober;
+use crate::leases::timeline::HealthClock;
 use crate::serving::{ClientKind, Linearizer};
 use crate::xds::XdsService;
 

@@ -3,15 +3,14 @@
 //! The [`lessor`] tracks deadlines on the leader, and proposes `Expire`. `path_monitor` finds the faults that keep
 //! clients from renewing, for which the lessor holds their leases. [`probes`] find instances that are dead.
 
-mod gap;
 pub mod lessor;
 mod path_monitor;
 pub mod probes;
+pub mod timeline;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use gap::GapDetector;
 use lessor::Lessor;
 use path_monitor::PathMonitor;
 use probes::Prober;

@@ -12,7 +12,6 @@
 
 mod batch_queue;
 mod client_token;
-mod renewal_blocker;
 mod route;
 #[cfg(test)]
 mod tests;
@@ -25,7 +24,6 @@ pub use batch_queue::Batcher;
 pub(crate) use batch_queue::FLUSH_INTERVAL;
 use batch_queue::{BatchQueue, FlushSchedule};
 pub use client_token::ClientToken;
-pub use renewal_blocker::{RenewalBlocker, SLOW_WRITE_THRESHOLD};
 use route::BatchRouter;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{Command, RetryPolicy};
@@ -207,7 +205,7 @@ fn encode_all(commands: &[Command], author: &Author, path: ClientPath) -> Encode
 /// A handle for proposing commands. Clones share one queue.
 #[derive(Clone)]
 pub struct Proposer {
-    consensus: Consensus,
+    pub(crate) consensus: Consensus,
     queue: mpsc::Sender<Proposal>,
     timeouts: ProposalTimeouts,
     stalled_since: watch::Receiver<Option<Instant>>,
@@ -243,7 +241,7 @@ impl Proposer {
     }
 
     /// How long proposals have been pending on this node without any being committed.
-    fn stalled_for(&self) -> Duration {
+    pub(crate) fn stalled_for(&self) -> Duration {
         let batches = self.stalled_since.borrow().map_or(Duration::ZERO, |since| since.elapsed());
         // A batch that has timed out is no longer in flight, but its entry still blocks the log.
         batches.max(self.consensus.oldest_write_age())

@@ -22,9 +22,9 @@ use super::probes::Probes;
 use crate::alerting::DigestCache;
 use crate::alerting::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use crate::alerting::notifier::Notifier;
-use crate::alerting::scan::HealthClock;
 use crate::dashboard::{CurrentInstances, timeline};
 use crate::history::tests::{EPOCH_MS, TestNode};
+use crate::leases::timeline::HealthClock;
 
 /// An attempt of a crash loop raised the threshold of its own alert.
 const REGRESSION_SEEDS: [u64; 1] = [21313];

@@ -22,8 +22,8 @@ use rs_registry_testkit::arbitrary::{START_MS, key_of, plain_instance};
 use self::probes::Probes;
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
-use super::scan::HealthClock;
 use super::steady::DigestCache;
+use crate::leases::timeline::HealthClock;
 
 const MINUTE: i64 = 60;
 const HOUR: i64 = 3600;

@@ -4,9 +4,9 @@ use rs_registry_core::registry::{AppName, Status};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::alerting::scan::HealthClock;
 use crate::dashboard::{CurrentInstances, timeline};
 use crate::history::tests::{EPOCH_MS, TestNode, cancel, put_back, register, take_out};
+use crate::leases::timeline::HealthClock;
 
 /// Registers ten instances. Later, `oncall` takes three out of service, and one deregisters.
 fn node() -> TestNode {

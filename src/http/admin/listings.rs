@@ -17,7 +17,6 @@ use rs_registry_support::runtime::{blocking, millis};
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
-use crate::alerting::scan::HealthClock;
 use crate::dashboard::{InstanceQuery, application_detail, detail, list_instances, override_list};
 use crate::drain::DrainCallers;
 use crate::http::admin::alerts::{DEFAULT_LIMIT, with_monitor};
@@ -29,6 +28,7 @@ use crate::http::extract::{Path, Query};
 use crate::http::request::{self, QueryParameters};
 use crate::http::response::{HttpResponse, json as json_response, json_error};
 use crate::http::state::AppState;
+use crate::leases::timeline::HealthClock;
 use crate::raft::NodeId;
 use crate::readers::{ClusterReaders, Interest, ReaderInfo, ReaderQuery};
 

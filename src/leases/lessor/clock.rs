@@ -7,7 +7,7 @@ use rs_registry_core::registry::LeaseTime;
 use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
 
-use crate::propose::RenewalBlocker;
+use crate::leases::timeline::RenewalBlocker;
 
 /// Advances on each pulse by the elapsed time, capped at two pulse intervals. A process that was suspended or
 /// starved of CPU could not accept renewals either, so that time must not count against any lease.

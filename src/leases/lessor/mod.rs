@@ -39,7 +39,8 @@ pub use token_need::TokenNeed;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tracked_lease::LeaseDiscovery;
 
-use crate::propose::{FLUSH_INTERVAL, Proposer, RenewalBlocker, SLOW_WRITE_THRESHOLD, Submission};
+use crate::leases::timeline::{RenewalBlocker, SLOW_WRITE_THRESHOLD};
+use crate::propose::{FLUSH_INTERVAL, Proposer, Submission};
 use crate::state_machine::StateObserver;
 
 /// How often the lease clock advances. Pulses that a starved process misses are not counted.

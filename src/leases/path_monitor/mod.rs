@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use tracker::{Dependency, FaultTracker, Observation};
 
 use super::Leases;
-use crate::leases::GapDetector;
+use crate::leases::timeline::GapDetector;
 use crate::peers::PeerDescription;
 use crate::propose::Submission;
 use crate::raft::{NodeId, RaftStatus, Role};

@@ -40,7 +40,8 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::config::{CommaList, ProbeNetwork};
-use crate::propose::{Proposer, SLOW_WRITE_THRESHOLD};
+use crate::leases::timeline::SLOW_WRITE_THRESHOLD;
+use crate::propose::Proposer;
 use crate::raft::Consensus;
 use crate::state_machine::StateMachine;
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::Proposer;
+use crate::propose::Proposer;
 
 /// Above this write latency, renewals may time out at the client or on this node, so no lease may end.
 pub const SLOW_WRITE_THRESHOLD: Duration = Duration::from_millis(300);
