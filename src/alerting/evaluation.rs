@@ -8,8 +8,8 @@ use rs_registry_api::alerts::{self as api, AlertList, Headline, KeyedSilence};
 use rs_registry_api::applications::Overview;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, Acknowledgment, AlertRecord, AlertSilence, HealthState, InstanceKey, Notification,
-    OperatorOverride, PathFaultCause, Registry, Severity, redact_text,
+    APPLICATION_LABEL, Acknowledgment, AlertRecord, AlertSilence, AppName, HealthState, InstanceKey,
+    Notification, OperatorOverride, PathFaultCause, Registry, Severity, redact_text,
 };
 use rs_registry_core::view::{AppView, View};
 
@@ -23,6 +23,7 @@ use super::overview::{overview, row, with_history};
 use super::scan::{applications, history};
 use super::steady::{Digest, Selection, select};
 use super::{availability, configuration, scan};
+use crate::leases::FailureChanges;
 use crate::leases::timeline::HealthClock;
 use crate::raft::NodeId;
 use crate::state_machine::DuplicateId;
@@ -421,6 +422,24 @@ impl Evaluation {
             add(key, last);
         }
         series
+    }
+
+    pub(super) fn has_become_job(&self, app: &AppName) -> bool {
+        // The scan may be older than the history.
+        self.instances.new_jobs.contains(app.as_str())
+            && self.state.applications.get(app).is_some_and(|history| history.registered == 0)
+    }
+
+    pub(crate) fn failure_changes(&self) -> FailureChanges {
+        let mut changes = FailureChanges { now_ms: self.now_ms, ..FailureChanges::default() };
+        for (app, history) in self.state.applications.iter().filter(|(app, _)| !self.has_become_job(app)) {
+            match (history.is_failing, self.instances.failing.contains(app.as_str())) {
+                (false, true) => changes.failing.push(app.clone()),
+                (true, false) => changes.recovered.push(app.clone()),
+                _ => {}
+            }
+        }
+        changes
     }
 }
 

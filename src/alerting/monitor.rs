@@ -1,5 +1,5 @@
 //! Runs health evaluations on a live node and caches the instance scan. On the leader, also records alert
-//! transitions and cluster events.
+//! transitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rs_registry_api::cluster::NodeReport;
-use rs_registry_core::command::{ClusterEvent, Command};
+use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    AlertEvent, AlertTransition, CommandOutcome, ExpiryPolicy, HealthState, PathFaultCause, Registry,
+    AlertEvent, AlertTransition, CommandOutcome, HealthState, PathFaultCause, Registry,
 };
 use rs_registry_support::metrics::{Warning, WarningKind};
-use rs_registry_support::runtime::{WallClock, blocking, lock};
+use rs_registry_support::runtime::{lock, run_blocking};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
@@ -23,7 +23,7 @@ use super::notifier::Notifier;
 use super::quorum::QuorumObservation;
 use super::steady::DigestCache;
 use crate::diagnosis::readiness_blockers;
-use crate::leases::timeline::{GapDetector, HealthClock};
+use crate::leases::timeline::{HealthClock, RenewalTimeline};
 use crate::peers::Peers;
 use crate::propose::{Proposer, Submission};
 use crate::raft::{BlockerKind, Consensus, ReadinessBlocker, Role, StateComparison};
@@ -38,14 +38,6 @@ const MAX_AGE: Duration = Duration::from_secs(5);
 const SCAN_INTERVAL_MULTIPLIER: u32 = 100;
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_INTERVAL: Duration = Duration::from_secs(30);
-/// A node that was paused for longer than this cannot know whether the cluster kept its quorum.
-const MAX_PAUSE_MS: i64 = 3000;
-/// A longer stall of writes interrupts the period in which an instance must renew.
-const MAX_TOLERATED_STALL_MS: u64 = 3000;
-
-/// Bounds the size of a log entry.
-const MAX_MARKS_PER_ENTRY: usize = 200;
-
 struct CachedReport {
     report: Arc<InstanceReport>,
     started: Instant,
@@ -59,10 +51,7 @@ pub struct HealthMonitor {
     machine: StateMachine,
     peers: Arc<Peers>,
     comparison: watch::Receiver<StateComparison>,
-    wall_clock: WallClock,
-    proposer: Proposer,
-    /// The clock, and the term of the leader as of its last update.
-    lease_run: Mutex<(HealthClock, Option<u64>)>,
+    timeline: Arc<RenewalTimeline>,
     cluster_watch: Mutex<ClusterHealthTracker>,
     /// Locked during a scan, so that concurrent callers share one.
     cached: Mutex<Option<CachedReport>>,
@@ -77,45 +66,34 @@ impl HealthMonitor {
         machine: StateMachine,
         peers: Arc<Peers>,
         comparison: watch::Receiver<StateComparison>,
-        wall_clock: WallClock,
-        proposer: Proposer,
-        policy: ExpiryPolicy,
+        timeline: Arc<RenewalTimeline>,
+        http_addr: SocketAddr,
     ) -> Self {
-        let (cluster_watch, cached, digests) = Default::default();
         Self {
             consensus,
             machine,
             peers,
             comparison,
-            wall_clock,
-            proposer,
-            lease_run: Mutex::new((HealthClock::with_policy(policy), None)),
-            cluster_watch,
-            cached,
-            digests,
-            is_registry_local: false,
+            timeline,
+            cluster_watch: Mutex::default(),
+            cached: Mutex::default(),
+            digests: DigestCache::default(),
+            is_registry_local: http_addr.ip().is_loopback(),
         }
     }
 
-    pub(crate) fn with_http_addr(self, http_addr: SocketAddr) -> Self {
-        Self { is_registry_local: http_addr.ip().is_loopback(), ..self }
-    }
-
-    /// The current log time. Compute ages from this, because it can differ from the wall clock.
+    /// See [`RenewalTimeline::now_ms`].
     pub fn now_ms(&self) -> i64 {
-        self.machine.log_clock().estimate_ms(self.wall_clock.epoch_ms())
+        self.timeline.now_ms()
     }
 
     pub fn clock(&self) -> HealthClock {
-        let accepts_renewals =
-            self.proposer.renewal_blocker(Duration::from_millis(MAX_TOLERATED_STALL_MS)).is_none();
-        let leader_term = accepts_renewals.then(|| self.consensus.status().term);
-        let (clock, term) = &mut *lock(&self.lease_run);
-        let now_ms = self.now_ms();
-        let is_continuous =
-            std::mem::replace(term, leader_term) == leader_term && now_ms - clock.now_ms <= MAX_PAUSE_MS;
-        clock.advance(now_ms, accepts_renewals, is_continuous);
-        *clock
+        self.timeline.clock()
+    }
+
+    /// The nodes that have been unreachable for long enough to report.
+    pub(crate) fn unreachable_nodes(&self) -> BTreeSet<u64> {
+        lock(&self.cluster_watch).unreachable.clone()
     }
 
     /// Evaluates alerts, reusing a cached scan that may be up to one second stale. Blocking.
@@ -260,140 +238,37 @@ impl HealthMonitor {
         }
     }
 
-    /// Monitors the cluster. On the leader, also records alert transitions and expires timed overrides. Runs
-    /// until dropped.
-    pub async fn run(self: Arc<Self>) {
-        let proposer = &self.proposer;
-        let lead = || async {
-            tokio::join!(
-                self.notify(proposer),
-                self.expire_overrides(proposer),
-                self.record_cluster_events(proposer)
-            );
-        };
-        tokio::join!(self.watch(), self.record_quorum_losses(proposer), proposer.while_leading(lead));
-    }
-
-    /// Polls even when there are no requests, because durations must not have gaps.
-    async fn watch(self: &Arc<Self>) {
+    /// Observes the cluster even when there are no requests, because durations must not have gaps. Runs until dropped.
+    pub(crate) async fn watch(self: Arc<Self>) {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            self.clock();
             self.digests.prune();
             let monitor = self.clone();
-            // This fails only during shutdown.
-            drop(blocking(move || monitor.observe_cluster()).await);
+            run_blocking(move || monitor.observe_cluster()).await;
         }
     }
 
-    async fn notify(self: &Arc<Self>, proposer: &Proposer) {
+    /// Updates the alert records to match the evaluation. Runs on the leader until dropped.
+    pub(crate) async fn notify(self: &Arc<Self>, proposer: &Proposer) {
         let mut notifier = Notifier::default();
         loop {
             sleep(NOTIFY_INTERVAL).await;
             let monitor = self.clone();
-            let planned = blocking(move || {
+            let planned = run_blocking(move || {
                 let evaluation = monitor.evaluate_in_background();
-                (notifier.plan_histories(&evaluation), notifier.plan(&evaluation), notifier)
+                (Notifier::clear_new_jobs(&evaluation), notifier.plan(&evaluation), notifier)
             });
-            let (histories, updates);
-            (histories, updates, notifier) = planned.await.unwrap_or_default();
-            if !histories.is_empty() {
-                // A failure is retried in the next round.
-                drop(proposer.propose(Submission::Leader(&histories)).await);
-            }
+            let (cleared, updates);
+            (cleared, updates, notifier) = planned.await;
+            // A failure is retried in the next round.
+            drop(proposer.propose(Submission::Leader(&cleared)).await);
             for (key, update) in updates {
                 let command = Command::UpdateAlert { key: key.into(), update };
                 // On failure, or if the store is full, the remaining updates are retried in the next round.
                 let result = proposer.propose(Submission::Leader(&[command])).await;
                 if !result.is_ok_and(|batch| batch.outcomes == [CommandOutcome::Done]) {
-                    break;
-                }
-            }
-        }
-    }
-
-    /// Records in the log which instances are overdue, while this node is the leader. Holds depend on these marks.
-    /// Runs until dropped.
-    pub async fn run_overdue_marking(self: Arc<Self>) {
-        let mark = || async {
-            loop {
-                sleep(TICK).await;
-                self.mark_overdue(&self.proposer).await;
-            }
-        };
-        self.proposer.while_leading(mark).await;
-    }
-
-    async fn mark_overdue(&self, proposer: &Proposer) {
-        let clock = self.clock();
-        let view = self.machine.view();
-        let overdue = blocking(move || clock.newly_overdue(&view)).await.unwrap_or_default();
-        for leases in overdue.chunks(MAX_MARKS_PER_ENTRY) {
-            let command = Command::MarkOverdue { leases: leases.to_vec() };
-            if proposer.propose(Submission::Leader(&[command])).await.is_err() {
-                break;
-            }
-        }
-    }
-
-    /// If this node is the leader that ends a long period without one, writes that period to the log.
-    async fn record_quorum_losses(&self, proposer: &Proposer) {
-        let mut detector = GapDetector::default();
-        let mut unrecorded_ms = None;
-        // A new cluster has no earlier term from which to date a loss, so the first poll must see its first leader.
-        self.consensus.wait_until_caught_up().await;
-        let mut ticks = interval(TICK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            let status = self.consensus.status();
-            let ended_loss_ms =
-                detector.poll(&self.consensus, &status, self.machine.log_clock(), &self.wall_clock);
-            let Some(lost_ms) = unrecorded_ms.take().or(ended_loss_ms) else { continue };
-            if status.role != Role::Leader {
-                continue;
-            }
-            let command = Command::RecordClusterEvent { event: ClusterEvent::QuorumRestored { lost_ms } };
-            if proposer.propose(Submission::Leader(&[command])).await.is_err() {
-                unrecorded_ms = Some(lost_ms);
-            }
-        }
-    }
-
-    /// Writes this node's election to the log, and then each change in the reachability of the others.
-    async fn record_cluster_events(&self, proposer: &Proposer) {
-        let record = async |event| {
-            proposer.propose(Submission::Leader(&[Command::RecordClusterEvent { event }])).await.is_ok()
-        };
-        while !record(ClusterEvent::Elected { node_id: self.consensus.node_id() }).await {
-            sleep(TICK).await;
-        }
-        let mut recorded = BTreeSet::new();
-        loop {
-            sleep(TICK).await;
-            let (unreachable, members) =
-                (lock(&self.cluster_watch).unreachable.clone(), self.consensus.status().nodes);
-            // A removed node has not become reachable.
-            recorded.retain(|id| members.contains_key(id));
-            for node_id in &unreachable ^ &recorded {
-                let is_reachable = !unreachable.contains(&node_id);
-                if members.contains_key(&node_id)
-                    && record(ClusterEvent::Reachability { node_id, is_reachable }).await
-                {
-                    recorded = &recorded ^ &BTreeSet::from([node_id]);
-                }
-            }
-        }
-    }
-
-    async fn expire_overrides(&self, proposer: &Proposer) {
-        loop {
-            sleep(TICK).await;
-            let now_ms = self.now_ms();
-            for key in self.machine.with_registry(|registry| registry.expired_overrides(now_ms)) {
-                if proposer.propose(Submission::Leader(&[Command::ExpireOverride { key }])).await.is_err() {
                     break;
                 }
             }

@@ -6,7 +6,7 @@ use std::mem::{Discriminant, discriminant, take};
 
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, AlertRecord, AlertUpdate, AppHistory, AppName, Notification, Severity,
+    APPLICATION_LABEL, AlertRecord, AlertUpdate, AppHistory, Notification, Severity,
 };
 
 use super::alert::{Alert, AlertKind, Inhibition, scope};
@@ -35,8 +35,6 @@ pub(crate) struct Notifier {
     min_healthy: HashMap<String, usize>,
     /// The tally with the fewest failed instances since each wide alert stopped firing.
     best_tallies: HashMap<String, Tally>,
-    /// Since when each application has been failing without that being recorded.
-    failing_since_ms: HashMap<AppName, i64>,
     /// The recorded alerts, as this leader first saw their current notification.
     announcements: HashMap<String, Announcement>,
     /// When each alert ended or was downgraded, within [`FLAPPING_WINDOW_MS`].
@@ -52,32 +50,10 @@ struct Announcement {
 }
 
 impl Notifier {
-    /// Returns the commands that record which applications are failing, and clear those that have become jobs.
-    pub(crate) fn plan_histories(&mut self, evaluation: &Evaluation) -> Vec<Command> {
-        let previous = take(&mut self.failing_since_ms);
-        let mut commands = Vec::new();
-        for (app, history) in &evaluation.state.applications {
-            // The scan may be older than the history.
-            if history.registered == 0 && evaluation.instances.new_jobs.contains(app.as_str()) {
-                commands.push(Command::ClearApplication { app: app.clone() });
-                continue;
-            }
-            let is_failing = evaluation.instances.failing.contains(app.as_str());
-            if is_failing == history.is_failing {
-                continue;
-            }
-            if is_failing {
-                // Waiting for a heartbeat would prolong an interruption that is too brief to notify.
-                let since_ms = previous.get(app).copied().unwrap_or(evaluation.now_ms);
-                self.failing_since_ms.insert(app.clone(), since_ms);
-                if evaluation.now_ms - since_ms < CRITICAL_DELAY_MS {
-                    continue;
-                }
-            }
-            commands.push(Command::SetFailing { app: app.clone(), is_failing });
-        }
-        commands.truncate(MAX_UPDATES_PER_ROUND);
-        commands
+    /// Returns the commands that clear the applications that have become jobs.
+    pub(crate) fn clear_new_jobs(evaluation: &Evaluation) -> Vec<Command> {
+        let jobs = evaluation.state.applications.keys().filter(|app| evaluation.has_become_job(app));
+        jobs.take(MAX_UPDATES_PER_ROUND).map(|app| Command::ClearApplication { app: app.clone() }).collect()
     }
 
     /// Restarts the delay of a wide alert's ending while instances keep returning, because its record defers the

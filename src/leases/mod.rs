@@ -1,9 +1,11 @@
 //! Everything that decides when a lease expires.
 //!
-//! The [`lessor`] tracks deadlines on the leader, and proposes `Expire`. `path_monitor` finds the faults that keep
-//! clients from renewing, for which the lessor holds their leases. [`probes`] find instances that are dead.
+//! The [`lessor`] tracks deadlines on the leader, and proposes `Expire`. The other modules supply its evidence. The
+//! [`timeline`] knows when clients were able to renew. `path_monitor` finds the faults that keep some of them from it, and
+//! `marks` records which instances and applications are affected. [`probes`] find instances that are dead.
 
 pub mod lessor;
+mod marks;
 mod path_monitor;
 pub mod probes;
 pub mod timeline;
@@ -12,9 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lessor::Lessor;
+pub(crate) use marks::FailureChanges;
+#[cfg(test)]
+pub(crate) use marks::FailureMarker;
 use path_monitor::PathMonitor;
 use probes::Prober;
-use rs_registry_support::runtime::WallClock;
+use timeline::RenewalTimeline;
 
 use crate::auth::IssuerActivity;
 use crate::config::Config;
@@ -32,7 +37,7 @@ pub struct Leases {
     pub(crate) state_machine: StateMachine,
     pub(crate) proposer: Proposer,
     pub(crate) peers: Arc<Peers>,
-    pub(crate) wall_clock: WallClock,
+    pub(crate) timeline: Arc<RenewalTimeline>,
     pub(crate) issuers: Option<Arc<dyn IssuerActivity>>,
     pub(crate) lessor: Arc<Lessor>,
     /// `None` unless `probe_networks` is set.
@@ -53,7 +58,7 @@ impl Leases {
     /// Runs the lessor's clock and expires leases, for one term of leadership.
     pub(crate) async fn run_lessor(&self) {
         // The clock goes first, so that a scan at the same instant does not miss a pulse and expire leases a tick late.
-        tokio::join!(biased; lessor::run(&self.lessor, &self.proposer), self.expire_leases());
+        tokio::join!(biased; lessor::run(&self.lessor, &self.timeline), self.expire_leases());
     }
 
     async fn expire_leases(&self) {
@@ -72,7 +77,8 @@ impl Leases {
         lessor::expire(lessor, proposer, tick, take_over).await;
     }
 
-    pub(crate) async fn monitor_paths(&self) {
+    /// Records the timeline, and tracks path faults at each of its ticks.
+    pub(crate) async fn run_timeline(&self) {
         PathMonitor::new(self).run().await;
     }
 

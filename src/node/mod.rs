@@ -5,6 +5,7 @@
 //! on simulated disks, networks and clocks. `tasks` lists everything that it runs.
 
 mod bootstrap;
+mod cluster_events;
 mod data_dir;
 mod disk_recovery;
 mod dry_start;
@@ -13,6 +14,7 @@ mod format_upgrade;
 mod initial_import;
 mod initial_source;
 mod node_core;
+mod override_expiry;
 mod peer_connections;
 mod peer_tls_reload;
 mod preflight;

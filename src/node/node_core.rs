@@ -25,6 +25,7 @@ use crate::http::AppState;
 use crate::leases::Leases;
 use crate::leases::lessor::Lessor;
 use crate::leases::probes::{InstanceConnector, Prober};
+use crate::leases::timeline::RenewalTimeline;
 use crate::outgoing::Outgoing;
 use crate::peer_service;
 use crate::peers::{AddressBook, ClusterIdentity, PeerConnector, Peers};
@@ -122,6 +123,13 @@ impl NodeCore {
             timeouts,
         );
         let (comparer, comparison) = Comparer::new(consensus.clone(), peers.clone());
+        let timeline = Arc::new(RenewalTimeline::new(
+            consensus.clone(),
+            state_machine.clone(),
+            proposer.clone(),
+            wall_clock.clone(),
+            config.expiry_policy(),
+        ));
         let prober = (!config.probe_networks.is_empty()).then(|| {
             Prober::new(
                 config.probe_networks.clone(),
@@ -129,7 +137,7 @@ impl NodeCore {
                 consensus.clone(),
                 state_machine.clone(),
                 proposer.clone(),
-                wall_clock.clone(),
+                timeline.clone(),
             )
         });
         if let Some(prober) = &prober {
@@ -142,7 +150,7 @@ impl NodeCore {
             state_machine: state_machine.clone(),
             proposer: proposer.clone(),
             peers: peers.clone(),
-            wall_clock: wall_clock.clone(),
+            timeline: timeline.clone(),
             issuers,
             lessor,
             prober,
@@ -152,9 +160,8 @@ impl NodeCore {
             state_machine.clone(),
             peers.clone(),
             comparison.clone(),
-            wall_clock.clone(),
-            proposer.clone(),
-            config.expiry_policy(),
+            timeline,
+            config.http_addr,
         );
         let provisional = Arc::new(ProvisionalChanges::new(
             consensus.clone(),
@@ -165,7 +172,7 @@ impl NodeCore {
         let node = Arc::new(NodeContext {
             readers: Arc::new(reader_tracker(state_machine.clone(), provisional.clone(), has_run_before)),
             serving: Arc::new(ServingMonitor::from_consensus(consensus.clone(), peers.clone())),
-            health: Arc::new(health.with_http_addr(config.http_addr)),
+            health: Arc::new(health),
             quota: RegistryQuota::new(config.max_registry_bytes),
             metrics: state_machine.metrics().clone(),
             config,

@@ -7,8 +7,10 @@
 use std::sync::Arc;
 
 use super::bootstrap::bootstrap_or_join;
+use super::cluster_events::{record_leadership_events, record_quorum_losses};
 use super::format_upgrade::upgrade_format;
 use super::initial_import::InitialImporter;
+use super::override_expiry::expire_overrides;
 use super::quota_monitor::monitor_quota;
 use super::rejoin_check::warn_about_stale_lists;
 use super::shared_settings::SettingsExchange;
@@ -62,8 +64,9 @@ pub(super) fn start_tasks(tasks: &mut Supervisor, http: &Arc<AppState>, inputs: 
     // Leases.
     tasks.critical("role", async |node| node.leases.follow_role().await);
     tasks.critical_on_leader("lessor", async |node| node.leases.run_lessor().await);
-    tasks.critical("paths", async |node| node.leases.monitor_paths().await);
-    tasks.restartable("overdue", |node| node.health.clone().run_overdue_marking());
+    tasks.critical("timeline", async |node| node.leases.run_timeline().await);
+    tasks.restartable_on_leader("overdue", async |node| node.leases.mark_overdue().await);
+    tasks.restartable_on_leader("failing", mark_failing_applications);
     tasks.restartable("probes", async |node| node.leases.run_probes().await);
 
     // Clients.
@@ -74,7 +77,11 @@ pub(super) fn start_tasks(tasks: &mut Supervisor, http: &Arc<AppState>, inputs: 
     tasks.restartable_with("changes", http, |_, http| wake_subscribers(http));
 
     // Operators, webhooks and Eureka peers.
-    tasks.restartable("alerts", |node| node.health.clone().run());
+    tasks.restartable("health", |node| node.health.clone().watch());
+    tasks.restartable_on_leader("alerts", async |node| node.health.notify(&node.proposer).await);
+    tasks.restartable_on_leader("overrides", expire_overrides);
+    tasks.restartable_on_leader("cluster_events", record_leadership_events);
+    tasks.restartable("quorum_losses", record_quorum_losses);
     tasks.restartable_with("warnings", http, |_, http| publish_warnings(http));
     tasks.restartable_with("dashboard", http, |_, http| send_dashboard_events(http));
     tasks.restartable_on_leader("progress", record_delivery_progress);
@@ -90,6 +97,11 @@ async fn reconcile_peer_address(node: Arc<NodeContext>) {
     if node.config.has_peer_port() {
         node.consensus.reconcile_peer_address(&node.peers, node.config.peer_addr.as_str()).await;
     }
+}
+
+async fn mark_failing_applications(node: Arc<NodeContext>) {
+    let health = node.health.clone();
+    node.leases.mark_failing(move || health.evaluate_in_background().failure_changes()).await;
 }
 
 async fn deliver_changes(node: Arc<NodeContext>, sink: Arc<dyn ChangeSink>) {

@@ -76,7 +76,7 @@ impl Peers {
     ) -> Vec<Option<StorageFormat>> {
         let query = async |id| {
             self.poll(id).await;
-            Some(self.current_description(id)?.max_format)
+            self.read_current(id, |peer| peer.max_format)
         };
         join_all(ids.into_iter().map(query)).await
     }
@@ -111,9 +111,13 @@ impl Peers {
         self.links.records().get(&id)?.description.clone()
     }
 
-    /// `None` unless the peer responded to its latest poll.
-    pub(crate) fn current_description(&self, id: NodeId) -> Option<PeerDescription> {
-        self.links.records().get(&id)?.current_description().cloned()
+    /// Copies a value out of the peer's response to its latest poll. `None` if it did not respond.
+    pub(crate) fn read_current<T>(
+        &self,
+        id: NodeId,
+        select: impl FnOnce(&PeerDescription) -> T,
+    ) -> Option<T> {
+        self.links.records().get(&id)?.current_description().map(select)
     }
 
     /// The `max_registry_bytes` that each peer reported last, even if it is down now.

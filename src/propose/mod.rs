@@ -205,7 +205,7 @@ fn encode_all(commands: &[Command], author: &Author, path: ClientPath) -> Encode
 /// A handle for proposing commands. Clones share one queue.
 #[derive(Clone)]
 pub struct Proposer {
-    pub(crate) consensus: Consensus,
+    consensus: Consensus,
     queue: mpsc::Sender<Proposal>,
     timeouts: ProposalTimeouts,
     stalled_since: watch::Receiver<Option<Instant>>,

@@ -24,6 +24,7 @@ use crate::alerting::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use crate::alerting::notifier::Notifier;
 use crate::dashboard::{CurrentInstances, timeline};
 use crate::history::tests::{EPOCH_MS, TestNode};
+use crate::leases::FailureMarker;
 use crate::leases::timeline::HealthClock;
 
 /// An attempt of a crash loop raised the threshold of its own alert.
@@ -66,6 +67,7 @@ struct Leader {
     node: TestNode,
     clock: HealthClock,
     notifier: Notifier,
+    marker: FailureMarker,
     digests: DigestCache,
 }
 
@@ -88,7 +90,9 @@ impl Leader {
         let evaluation =
             Evaluation::new(Arc::new(report), Vec::new(), BTreeSet::new(), facts.health, clock.now_ms);
         if has_heartbeats {
-            self.node.apply(at_ms, "", self.notifier.plan_histories(&evaluation));
+            let commands =
+                [Notifier::clear_new_jobs(&evaluation), self.marker.plan(evaluation.failure_changes())];
+            self.node.apply(at_ms, "", commands.concat());
         }
         let mut messages = Vec::new();
         for (key, update) in self.notifier.plan(&evaluation) {
@@ -131,6 +135,7 @@ impl World {
             node,
             clock: HealthClock::new(0, None),
             notifier: Notifier::default(),
+            marker: FailureMarker::default(),
             digests: DigestCache::default(),
         };
         Self {
@@ -323,6 +328,7 @@ impl World {
                 self.log("all nodes restart".to_owned());
                 self.leader.clock = HealthClock::new(0, None);
                 self.leader.notifier = Notifier::default();
+                self.leader.marker = FailureMarker::default();
             }
         }
         self.wait(10);

@@ -23,6 +23,7 @@ use self::probes::Probes;
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::steady::DigestCache;
+use crate::leases::FailureMarker;
 use crate::leases::timeline::HealthClock;
 
 const MINUTE: i64 = 60;
@@ -31,6 +32,7 @@ const HOUR: i64 = 3600;
 struct World {
     registry: Registry,
     notifier: Notifier,
+    marker: FailureMarker,
     /// Instances that no longer send heartbeats.
     dead: BTreeSet<InstanceKey>,
     /// Whether self-preservation keeps their leases.
@@ -54,6 +56,7 @@ impl World {
         Self {
             registry,
             notifier,
+            marker: FailureMarker::default(),
             dead,
             holds_leases: false,
             probes: Probes::Off,
@@ -133,6 +136,7 @@ impl World {
     }
 
     fn change_leader(&mut self) {
+        self.marker = FailureMarker::default();
         (self.notifier, self.leader_since_ms) = (Notifier::default(), self.registry.now_ms());
         self.clock.advance(self.registry.now_ms(), self.has_quorum, false);
     }
@@ -188,7 +192,9 @@ impl World {
     }
 
     fn update_histories(&mut self, evaluation: &Evaluation) {
-        for command in self.notifier.plan_histories(evaluation) {
+        for command in
+            [Notifier::clear_new_jobs(evaluation), self.marker.plan(evaluation.failure_changes())].concat()
+        {
             command.apply(&mut self.registry, &mut Vec::new());
         }
     }

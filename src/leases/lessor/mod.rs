@@ -9,7 +9,7 @@
 //! the first expiry of an application that is cut off already finds it below the floor.
 //!
 //! The lessor measures in `LeaseTime`, which is monotonic and local to the leader. Everything else uses `LogTime`, so
-//! its deadlines are estimates. The two types do not convert. `Proposer::renewal_blocker` decides for both whether
+//! its deadlines are estimates. The two types do not convert. The `timeline` decides for both whether
 //! clients were able to renew; other time never counts against a lease.
 
 mod clock;
@@ -39,7 +39,7 @@ pub use token_need::TokenNeed;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tracked_lease::LeaseDiscovery;
 
-use crate::leases::timeline::{RenewalBlocker, SLOW_WRITE_THRESHOLD};
+use crate::leases::timeline::{RenewalBlocker, RenewalTimeline};
 use crate::propose::{FLUSH_INTERVAL, Proposer, Submission};
 use crate::state_machine::StateObserver;
 
@@ -309,11 +309,11 @@ impl LessorState {
 
 /// Advances the lease clock as long as renewals can be committed: this node can reach a quorum, and its writes
 /// complete promptly. Must run while this node is the leader; runs until dropped.
-pub async fn run(lessor: &Lessor, proposer: &Proposer) {
+pub async fn run(lessor: &Lessor, timeline: &RenewalTimeline) {
     let mut pulses = interval(PULSE_INTERVAL);
     loop {
         pulses.tick().await;
-        lessor.pulse(proposer.renewal_blocker(SLOW_WRITE_THRESHOLD));
+        lessor.pulse(timeline.blocker());
     }
 }
 

@@ -11,6 +11,7 @@ use rs_registry_testkit::search_size;
 
 use super::deadlines::ExpiredLease;
 use super::*;
+use crate::leases::timeline::SLOW_WRITE_THRESHOLD;
 
 /// Interval between checks. Each check is preceded by a clock pulse.
 const TICK_MS: u64 = 100;

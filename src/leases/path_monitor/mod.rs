@@ -22,14 +22,11 @@ use tokio::time::{Instant, sleep};
 use tracker::{Dependency, FaultTracker, Observation};
 
 use super::Leases;
-use crate::leases::timeline::GapDetector;
+use super::timeline::{Tick, TimelineRecorder};
 use crate::peers::PeerDescription;
 use crate::propose::Submission;
 use crate::raft::{NodeId, RaftStatus, Role};
 
-const TICK: Duration = Duration::from_millis(200);
-/// A longer time between ticks, in either clock, or a longer write is a stall, during which no path is known to work.
-const MAX_STALL: Duration = Duration::from_secs(1);
 /// The time that a leader needs to verify a path and replicate its fault, once it can observe that fault.
 const RECORDING_LAG: Duration = Duration::from_secs(1);
 const MIN_VERIFY_INTERVAL: Duration = Duration::from_millis(500);
@@ -58,32 +55,15 @@ impl<'l> PathMonitor<'l> {
         tokio::join!(self.track_faults(), self.leases.proposer.while_leading(lead));
     }
 
-    fn now_ms(&self) -> i64 {
-        self.leases.state_machine.log_clock().steady_estimate_ms(self.leases.wall_clock.epoch_ms())
-    }
-
     async fn track_faults(&self) {
-        let Leases { config, consensus, state_machine, proposer, peers, lessor, .. } = self.leases;
+        let Leases { config, consensus, state_machine, peers, lessor, .. } = self.leases;
         let mut tracker = FaultTracker::new(config.path_hold_limits());
         // The term in which this node leads, and since when it has sent heartbeats without a pause.
         let mut leadership: Option<(u64, Instant)> = None;
-        let mut gap_detector = GapDetector::default();
-        let mut last_tick = Instant::now();
-        let mut last_tick_ms = self.now_ms();
+        let mut timeline = TimelineRecorder::new(&self.leases.timeline);
         loop {
-            sleep(TICK).await;
-            let status = consensus.status();
-            let mut gap_since_ms =
-                gap_detector.poll(consensus, &status, state_machine.log_clock(), &self.leases.wall_clock);
-            // Log time jumps when a term begins after a restart, so it must be no older than those two.
-            let now = Instant::now();
-            let now_ms = self.now_ms();
-            let is_continuous =
-                now - last_tick < MAX_STALL && now_ms.abs_diff(last_tick_ms) < millis(MAX_STALL);
-            let accepts_renewals = proposer.renewal_blocker(MAX_STALL).is_none();
-            last_tick = now;
-            last_tick_ms = now_ms;
-
+            let Tick { status, at: now, now_ms, is_uninterrupted, ended_gap_start_ms: mut gap_since_ms } =
+                timeline.next_tick().await;
             let recorded = state_machine.with_registry(|registry| registry.path_faults().to_vec());
             // `recorded` includes the predecessor's last faults only if this leader had applied an entry of its own.
             let is_leader = status.role == Role::Leader && status.applied_term == status.term;
@@ -91,7 +71,7 @@ impl<'l> PathMonitor<'l> {
                 tracker.inherit(&recorded);
                 leadership = is_leader.then_some((status.term, now));
                 if is_leader {
-                    gap_since_ms = self.unrecorded_gap(&gap_detector, now_ms).or(gap_since_ms);
+                    gap_since_ms = self.unrecorded_gap(&timeline, now_ms).or(gap_since_ms);
                 }
             }
             if let Some((_, sending_since)) = &mut leadership
@@ -100,7 +80,7 @@ impl<'l> PathMonitor<'l> {
                 *sending_since = now;
             }
             let mut observations = self.observe_nodes(&status, leadership.map(|(_, since)| since));
-            if is_continuous && accepts_renewals {
+            if is_uninterrupted {
                 tracker.record_working(&observations, now_ms);
             }
             let issuers = self.publish_tokens();
@@ -132,8 +112,8 @@ impl<'l> PathMonitor<'l> {
 
     /// Such a gap counts only if it has outlasted a lease. A working leader does not leave the log idle for that long,
     /// and after a shorter gap, the restarted leases of a leader change outlast the clients' backoff.
-    fn unrecorded_gap(&self, detector: &GapDetector, now_ms: i64) -> Option<i64> {
-        let since_ms = detector.unrecorded_gap(self.leases.state_machine.log_clock(), now_ms)?;
+    fn unrecorded_gap(&self, timeline: &TimelineRecorder<'_>, now_ms: i64) -> Option<i64> {
+        let since_ms = timeline.unrecorded_gap_start_ms(now_ms)?;
         let has_outlasted_lease = self.leases.state_machine.with_registry(|registry| {
             let mut leases = registry.registrations().map(|(_, registration)| &registration.lease);
             leases.any(|lease| {
@@ -203,11 +183,11 @@ impl<'l> PathMonitor<'l> {
         let unresponsive_after = status.unresponsive_after(id);
         if age < unresponsive_after {
             // Such a node keeps each write waiting until it times out, so its clients hang as on a frozen one.
-            let description = self.leases.peers.current_description(id);
-            if description.as_ref().is_some_and(|peer| cannot_forward(peer, status)) {
+            let peers = &self.leases.peers;
+            if peers.read_current(id, |peer| cannot_forward(peer, status)) == Some(true) {
                 return Observation::Broken { cause: PathFaultCause::NodeUnreachable(id), age };
             }
-            if description.is_some_and(|peer| peer.sheds_renewals) {
+            if peers.read_current(id, |peer| peer.sheds_renewals) == Some(true) {
                 return overloaded;
             }
             return Observation::Working { age: age.max(lock(&self.polled_at).elapsed()) };

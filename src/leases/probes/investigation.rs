@@ -141,7 +141,7 @@ impl<'p> Investigation<'p> {
 
     fn candidates(&self, registry: &Registry) -> (Vec<Candidate>, usize) {
         let time = self.prober.time(registry);
-        let min_total = lock(&self.prober.clock).min_total(&self.app);
+        let min_total = lock(&self.prober.sizes).min_total(&self.app);
         let targets = lock(&self.prober.targets);
         let mut candidates = Vec::new();
         for (id, registration) in registry.instances_of(&self.app) {

@@ -12,17 +12,16 @@
 //! Other results reach `ExpiryPolicy::deadline` as a `PortStatus`. They are not replicated, so a follower's estimate
 //! can show a hold that they have overruled. `describe` and `get holds` therefore query the leader.
 
-mod clock;
 mod closed_connections;
 mod connector;
 mod investigation;
+mod sizes;
 mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use clock::{ProbeClock, ProbeTime};
 pub use closed_connections::ConnectionHeartbeats;
 use closed_connections::{ClosedConnections, LastRenewals};
 use connector::PacedConnector;
@@ -33,14 +32,15 @@ use investigation::{Investigation, Suspicion};
 use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_api::instances::ProbeDetail;
 use rs_registry_core::registry::{AppName, InstanceKey, ProbeResult, ProbeResults, Registry};
-use rs_registry_support::runtime::{WallClock, lock};
+use rs_registry_support::runtime::lock;
+use sizes::SizesBeforeJump;
 use targets::{Target, Targets};
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::config::{CommaList, ProbeNetwork};
-use crate::leases::timeline::SLOW_WRITE_THRESHOLD;
+use crate::leases::timeline::{LogReading, RenewalTimeline};
 use crate::propose::Proposer;
 use crate::raft::Consensus;
 use crate::state_machine::StateMachine;
@@ -62,14 +62,14 @@ pub struct Prober {
     consensus: Consensus,
     machine: StateMachine,
     proposer: Proposer,
-    wall_clock: WallClock,
+    timeline: Arc<RenewalTimeline>,
     baseline_connector: PacedConnector,
     suspicion_connector: PacedConnector,
     /// Limits the connections of all investigations.
     connections: Semaphore,
     /// Never lock the registry while holding this, or the locks below.
     targets: Arc<Mutex<Targets>>,
-    clock: Mutex<ProbeClock>,
+    sizes: Mutex<SizesBeforeJump>,
     closed_connections: Mutex<ClosedConnections>,
 }
 
@@ -80,7 +80,7 @@ impl Prober {
         consensus: Consensus,
         machine: StateMachine,
         proposer: Proposer,
-        wall_clock: WallClock,
+        timeline: Arc<RenewalTimeline>,
     ) -> Self {
         let metrics = machine.metrics();
         Self {
@@ -92,12 +92,12 @@ impl Prober {
             suspicion_connector: PacedConnector::new(connector, metrics.clone(), SUSPICION_PROBES_PER_SECOND),
             connections: Semaphore::new(SUSPICION_CONNECTIONS),
             targets: Arc::new(Mutex::new(Targets::new(networks))),
-            clock: Mutex::default(),
+            sizes: Mutex::default(),
             closed_connections: Mutex::default(),
             consensus,
             machine,
             proposer,
-            wall_clock,
+            timeline,
         }
     }
 
@@ -161,7 +161,7 @@ impl Prober {
     async fn maintain_baselines(&self) {
         loop {
             let next_scan = sleep(SCAN_INTERVAL);
-            // Followers read the clock too, to know of a jump when they become the leader.
+            // Followers observe the sizes too, to know those from before a jump when they become the leader.
             self.machine.with_registry(|registry| self.time(registry));
             if self.has_capacity().await {
                 self.refresh_targets().await;
@@ -265,7 +265,7 @@ impl Prober {
     /// Whether a missing heartbeat means anything: the lease clock is running, and this node has applied every
     /// renewal.
     fn can_judge(&self) -> bool {
-        self.proposer.renewal_blocker(SLOW_WRITE_THRESHOLD).is_none() && self.consensus.caught_up()
+        self.timeline.blocker().is_none() && self.consensus.caught_up()
     }
 
     /// Baselines can wait, so they come after renewals and after the work that an overloaded node has queued.
@@ -273,12 +273,13 @@ impl Prober {
         let yielded_at = Instant::now();
         yield_now().await;
         yielded_at.elapsed() <= MAX_SCHEDULING_DELAY
-            && self.proposer.renewal_blocker(SLOW_WRITE_THRESHOLD).is_none()
+            && self.timeline.blocker().is_none()
             && self.machine.metrics().overload.queued.get() == 0
     }
 
-    fn time(&self, registry: &Registry) -> ProbeTime {
-        let now_ms = self.machine.log_clock().estimate_ms(self.wall_clock.epoch_ms());
-        lock(&self.clock).advance(now_ms, registry.stored_health())
+    fn time(&self, registry: &Registry) -> LogReading {
+        let time = self.timeline.read_log_time();
+        lock(&self.sizes).observe(time, registry.stored_health());
+        time
     }
 }

@@ -16,7 +16,7 @@ use crate::state_machine::{LogClock, MIN_GAP_MS};
 const STABLE_LEADERSHIP: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
-pub struct GapDetector {
+pub(super) struct GapDetector {
     /// When this process last knew a leader.
     last_contact: Option<Instant>,
     /// Since when it has known one without interruption.
@@ -28,7 +28,7 @@ pub struct GapDetector {
 impl GapDetector {
     /// Call this at least every second. If this node leads and a gap has just ended, returns the log time at which the
     /// gap began.
-    pub fn poll(
+    pub(super) fn poll(
         &mut self,
         consensus: &Consensus,
         status: &RaftStatus,
@@ -59,7 +59,7 @@ impl GapDetector {
 
     /// Gives a new leader the start of a gap after which its predecessor failed too soon to record it, by ignoring that
     /// node's few entries and heartbeats. The result can also be this node's restart in an idle cluster.
-    pub fn unrecorded_gap(&self, log_clock: &LogClock, now_ms: i64) -> Option<i64> {
+    pub(super) fn unrecorded_gap(&self, log_clock: &LogClock, now_ms: i64) -> Option<i64> {
         let idle_ms = log_clock.gap_before_term_ms();
         let last_entry_ms = log_clock.previous_term_end_ms();
         let was_brief = last_entry_ms.abs_diff(idle_ms.end) < millis(STABLE_LEADERSHIP);

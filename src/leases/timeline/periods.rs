@@ -44,7 +44,7 @@ impl HealthClock {
         Self { now_ms, leases_restarted_ms, ..Self::with_policy(policy) }
     }
 
-    pub(crate) fn with_policy(policy: ExpiryPolicy) -> Self {
+    pub(super) fn with_policy(policy: ExpiryPolicy) -> Self {
         Self { policy, ..Self::default() }
     }
 
