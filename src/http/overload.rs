@@ -8,10 +8,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rs_registry_core::view::View;
-use rs_registry_support::metrics::{GaugeGuard, Metrics, RENEWALS_AT_RISK, WarningKind};
+use rs_registry_support::metrics::{Metrics, RENEWALS_AT_RISK, WarningKind};
 use rs_registry_support::runtime::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
+
+use crate::leases::NodeLoad;
 
 /// A response with up to this many instances is cheap, and is never shed.
 pub(crate) const MAX_CHEAP_INSTANCES: usize = 100;
@@ -29,6 +31,8 @@ const FETCHES_PER_HANDSHAKE: usize = 8;
 /// How long a node counts as overloaded after it has shed work. Must exceed the interval at which the leader polls
 /// its peers.
 const OVERLOAD_HOLD: Duration = Duration::from_secs(10);
+/// The subject of the warning about shed fetches.
+const FETCHES: &str = "fetches";
 const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Work that waits for a turn.
@@ -83,6 +87,7 @@ pub struct LoadShedder {
     shed_fetches: Episode,
     shed_renewals: Episode,
     is_electing: Box<dyn Fn() -> bool + Send + Sync>,
+    load: Arc<NodeLoad>,
     metrics: Arc<Metrics>,
 }
 
@@ -93,10 +98,10 @@ struct Queue {
     clock: Mutex<(Instant, Duration)>,
 }
 
-/// A period during which one kind of work is shed. It is published as a node warning.
+/// A period during which one kind of work is shed.
 struct Episode {
     subject: &'static str,
-    warning: &'static str,
+    publish: fn(&LoadShedder, bool),
     last_shed: Mutex<Option<Instant>>,
 }
 
@@ -106,9 +111,10 @@ impl LoadShedder {
     pub(crate) fn new(
         threads: usize,
         is_electing: impl Fn() -> bool + Send + Sync + 'static,
+        load: Arc<NodeLoad>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let episode = |subject, warning| Episode { subject, warning, last_shed: Mutex::default() };
+        let episode = |subject, publish| Episode { subject, publish, last_shed: Mutex::default() };
         Self {
             turns: Semaphore::new(threads),
             handshakes: Queue::new(threads),
@@ -116,11 +122,19 @@ impl LoadShedder {
             long_polls: Queue::new(threads * FETCHES_PER_HANDSHAKE),
             last_snapshot: Mutex::default(),
             congested_at: Mutex::default(),
-            shed_fetches: episode("fetches", "overloaded: rejecting large fetches with 503"),
-            shed_renewals: episode(RENEWALS_AT_RISK, "overloaded: rejecting new connections or renewals"),
+            shed_fetches: episode(FETCHES, Self::set_sheds_fetches),
+            shed_renewals: episode(RENEWALS_AT_RISK, |shedder, is_active| {
+                shedder.load.set_sheds_renewals(is_active)
+            }),
             is_electing: Box::new(is_electing),
+            load,
             metrics,
         }
+    }
+
+    fn set_sheds_fetches(&self, sheds_fetches: bool) {
+        let text = sheds_fetches.then(|| "overloaded: rejecting large fetches with 503".to_owned());
+        self.metrics.warnings.set(WarningKind::Overload, FETCHES, text);
     }
 
     /// Waits for a turn, or returns `None` if the work is shed. The caller must start the work without yielding,
@@ -134,14 +148,14 @@ impl LoadShedder {
             Work::Fetch => (&self.fetches, Some((MAX_FETCH_DELAY, &self.shed_fetches, &metrics.shed.fetch))),
             Work::LongPoll => (&self.long_polls, None),
         };
-        let _queued = GaugeGuard::new(&metrics.queued);
+        let _queued = self.load.enqueue();
         let (slot, delay) = queue.wait().await?;
         if work != Work::LongPoll && delay > CONGESTION_DELAY {
             *lock(&self.congested_at) = Some(Instant::now());
         }
         if let Some((_, episode, counter)) = shed.filter(|(max_delay, ..)| delay > *max_delay) {
             counter.inc();
-            episode.extend(&self.metrics);
+            episode.extend(self);
             return None;
         }
         let _turn = self.turns.acquire().await.ok()?;
@@ -159,20 +173,20 @@ impl LoadShedder {
     /// Records that a fetch was rejected for lack of memory.
     pub(crate) fn record_shed_fetch(&self) {
         self.metrics.overload.shed.fetch.inc();
-        self.shed_fetches.extend(&self.metrics);
+        self.shed_fetches.extend(self);
     }
 
     /// Records that a renewal was rejected for lack of capacity.
     pub(crate) fn record_shed_renewal(&self) {
         self.metrics.overload.shed.renewal.inc();
-        self.shed_renewals.extend(&self.metrics);
+        self.shed_renewals.extend(self);
     }
 
     /// Records that the kernel drops connection attempts. Their number is unknown, so this counts one.
     pub(crate) fn record_accept_overflow(&self) {
         *lock(&self.congested_at) = Some(Instant::now());
         self.metrics.overload.shed.handshake.inc();
-        self.shed_renewals.extend(&self.metrics);
+        self.shed_renewals.extend(self);
     }
 
     /// Returns a snapshot that includes log index `min_index`, and calls `load` only if the last one does not.
@@ -185,8 +199,8 @@ impl LoadShedder {
 
     /// Ends the episodes that are over, and releases the last snapshot. Must be called periodically.
     pub fn tick(&self) {
-        self.shed_fetches.end_if_over(&self.metrics);
-        self.shed_renewals.end_if_over(&self.metrics);
+        self.shed_fetches.end_if_over(self);
+        self.shed_renewals.end_if_over(self);
         lock(&self.last_snapshot).take();
     }
 }
@@ -212,18 +226,18 @@ impl Episode {
         lock(&self.last_shed).is_some()
     }
 
-    fn extend(&self, metrics: &Metrics) {
+    fn extend(&self, shedder: &LoadShedder) {
         let mut last_shed = lock(&self.last_shed);
         if last_shed.replace(Instant::now()).is_none() {
-            metrics.warnings.set(WarningKind::Overload, self.subject, Some(self.warning.to_owned()));
+            (self.publish)(shedder, true);
             tracing::warn!(affects = self.subject, "node is overloaded and sheds load; add CPU or nodes");
         }
     }
 
-    fn end_if_over(&self, metrics: &Metrics) {
+    fn end_if_over(&self, shedder: &LoadShedder) {
         let mut last_shed = lock(&self.last_shed);
         if last_shed.take_if(|at| at.elapsed() >= OVERLOAD_HOLD).is_some() {
-            metrics.warnings.set(WarningKind::Overload, self.subject, None);
+            (self.publish)(shedder, false);
             tracing::warn!(affects = self.subject, "node has stopped shedding load");
         }
     }
@@ -237,7 +251,12 @@ mod tests {
     use super::*;
 
     fn shedder() -> Arc<LoadShedder> {
-        Arc::new(LoadShedder::new(1, || false, Arc::default()))
+        Arc::new(shedder_with(|| false))
+    }
+
+    fn shedder_with(is_electing: impl Fn() -> bool + Send + Sync + 'static) -> LoadShedder {
+        let metrics: Arc<Metrics> = Arc::default();
+        LoadShedder::new(1, is_electing, Arc::new(NodeLoad::new(metrics.clone())), metrics)
     }
 
     fn warnings(shedder: &LoadShedder) -> Vec<String> {
@@ -261,6 +280,7 @@ mod tests {
         assert_eq!(admitted, [&[true; 11][..], &[false; 19]].concat());
         assert_eq!(shedder.metrics.overload.shed.handshake.get(), 19);
         assert_eq!(shedder.metrics.overload.queued.get(), 0);
+        assert!(!shedder.load.has_queued_work());
         assert_eq!(burst(&shedder, Work::Handshake, &[50]).await, [true]);
     }
 
@@ -278,12 +298,15 @@ mod tests {
         let shedder = shedder();
         burst(&shedder, Work::Fetch, &[50; 400]).await;
         assert_eq!(warnings(&shedder), ["fetches"]);
+        assert!(!shedder.load.sheds_renewals());
         advance(OVERLOAD_HOLD).await;
         burst(&shedder, Work::Handshake, &[50; 30]).await;
         shedder.tick();
         assert_eq!(warnings(&shedder), [RENEWALS_AT_RISK]);
+        assert!(shedder.load.sheds_renewals());
         advance(OVERLOAD_HOLD).await;
         shedder.tick();
+        assert!(!shedder.load.sheds_renewals());
         assert!(warnings(&shedder).is_empty());
     }
 
@@ -308,7 +331,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn election_suspends_turns_only_under_overload() {
         let start = Instant::now();
-        let shedder = LoadShedder::new(1, move || start.elapsed() < Duration::from_secs(1), Arc::default());
+        let shedder = shedder_with(move || start.elapsed() < Duration::from_secs(1));
         assert!(shedder.admit(Work::Fetch).await.is_some() && start.elapsed().is_zero());
         shedder.record_shed_renewal();
         assert!(shedder.admit(Work::Fetch).await.is_some() && start.elapsed() >= Duration::from_secs(1));

@@ -121,7 +121,12 @@ impl AppState {
             write_permissions: WriteAuthorizer::new(metrics.clone(), node.wall_clock.clone()),
             client_writes,
             audit,
-            load_shedder: LoadShedder::new(config.threads, is_electing, metrics.clone()),
+            load_shedder: LoadShedder::new(
+                config.threads,
+                is_electing,
+                node.leases.load.clone(),
+                metrics.clone(),
+            ),
             page_builds: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGE_BUILDS)),
             unsent_pages: Arc::new(UnsentPages::new(budget.responses)),
             misconfigurations: MisconfigurationLog::default(),

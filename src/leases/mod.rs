@@ -5,6 +5,7 @@
 //! `marks` records which instances and applications are affected. [`probes`] find instances that are dead.
 
 pub mod lessor;
+mod load;
 mod marks;
 mod path_monitor;
 pub mod probes;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lessor::Lessor;
+pub use load::NodeLoad;
 pub(crate) use marks::FailureChanges;
 #[cfg(test)]
 pub(crate) use marks::FailureMarker;
@@ -40,6 +42,7 @@ pub struct Leases {
     pub(crate) timeline: Arc<RenewalTimeline>,
     pub(crate) issuers: Option<Arc<dyn IssuerActivity>>,
     pub(crate) lessor: Arc<Lessor>,
+    pub load: Arc<NodeLoad>,
     /// `None` unless `probe_networks` is set.
     pub prober: Option<Prober>,
 }

@@ -23,6 +23,7 @@ use crate::config::Config;
 use crate::context::NodeContext;
 use crate::http::AppState;
 use crate::leases::Leases;
+use crate::leases::NodeLoad;
 use crate::leases::lessor::Lessor;
 use crate::leases::probes::{InstanceConnector, Prober};
 use crate::leases::timeline::RenewalTimeline;
@@ -130,6 +131,7 @@ impl NodeCore {
             wall_clock.clone(),
             config.expiry_policy(),
         ));
+        let load = Arc::new(NodeLoad::new(state_machine.metrics().clone()));
         let prober = (!config.probe_networks.is_empty()).then(|| {
             Prober::new(
                 config.probe_networks.clone(),
@@ -138,6 +140,7 @@ impl NodeCore {
                 state_machine.clone(),
                 proposer.clone(),
                 timeline.clone(),
+                load.clone(),
             )
         });
         if let Some(prober) = &prober {
@@ -153,6 +156,7 @@ impl NodeCore {
             timeline: timeline.clone(),
             issuers,
             lessor,
+            load,
             prober,
         };
         let health = HealthMonitor::new(

@@ -24,7 +24,6 @@ use rs_registry::raft::{Consensus, ConsensusError, RaftStatus, StateDeviation};
 use rs_registry::state_machine::StateMachine;
 use rs_registry::storage::{self, SnapshotDir, StateStore};
 use rs_registry_core::cluster::StorageFormatRange;
-use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
 use rs_registry_support::runtime::{WallClock, lock, millis};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -463,11 +462,9 @@ impl SimHost {
         }
     }
 
-    /// Publishes the warning of a node that sheds renewals.
     pub fn set_overloaded(&self, is_overloaded: bool) {
-        if let Some(machine) = self.machine() {
-            let warning = is_overloaded.then(|| "overloaded".to_owned());
-            machine.metrics().warnings.set(WarningKind::Overload, RENEWALS_AT_RISK, warning);
+        if let Some(process) = &self.process {
+            process.http_state.leases.load.set_sheds_renewals(is_overloaded);
         }
     }
 

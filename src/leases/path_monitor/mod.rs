@@ -15,7 +15,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{PathFault, PathFaultCause, Registry};
-use rs_registry_support::metrics::{RENEWALS_AT_RISK, WarningKind};
 use rs_registry_support::runtime::{lock, millis};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -172,8 +171,7 @@ impl<'l> PathMonitor<'l> {
         let overloaded =
             Observation::Broken { cause: PathFaultCause::NodeOverloaded(id), age: Duration::ZERO };
         if id == status.node_id {
-            let warnings = &self.leases.state_machine.metrics().warnings;
-            let is_overloaded = warnings.contains(WarningKind::Overload, RENEWALS_AT_RISK);
+            let is_overloaded = self.leases.load.sheds_renewals();
             return if is_overloaded { overloaded } else { Observation::Working { age: Duration::ZERO } };
         }
         // The clients of a node that refuses connections fail over immediately, so that counts as a response.

@@ -40,6 +40,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::config::{CommaList, ProbeNetwork};
+use crate::leases::NodeLoad;
 use crate::leases::timeline::{LogReading, RenewalTimeline};
 use crate::propose::Proposer;
 use crate::raft::Consensus;
@@ -63,6 +64,7 @@ pub struct Prober {
     machine: StateMachine,
     proposer: Proposer,
     timeline: Arc<RenewalTimeline>,
+    load: Arc<NodeLoad>,
     baseline_connector: PacedConnector,
     suspicion_connector: PacedConnector,
     /// Limits the connections of all investigations.
@@ -81,6 +83,7 @@ impl Prober {
         machine: StateMachine,
         proposer: Proposer,
         timeline: Arc<RenewalTimeline>,
+        load: Arc<NodeLoad>,
     ) -> Self {
         let metrics = machine.metrics();
         Self {
@@ -98,6 +101,7 @@ impl Prober {
             machine,
             proposer,
             timeline,
+            load,
         }
     }
 
@@ -274,7 +278,7 @@ impl Prober {
         yield_now().await;
         yielded_at.elapsed() <= MAX_SCHEDULING_DELAY
             && self.timeline.blocker().is_none()
-            && self.machine.metrics().overload.queued.get() == 0
+            && !self.load.has_queued_work()
     }
 
     fn time(&self, registry: &Registry) -> LogReading {
