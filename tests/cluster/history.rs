@@ -183,3 +183,44 @@ fn a_quorum_loss_is_recorded_and_a_reason_is_redacted() {
     followers.iter().for_each(|node| node.resume());
     until_changes(addr, "kind=quorum_restored", |list| list["gaps"][0]["cause"] == "no_quorum");
 }
+
+/// Whether each of the node's events reports it as reachable, oldest first.
+fn reachability(addr: SocketAddr, node_id: usize) -> Vec<bool> {
+    let list = changes(addr, "kind=node");
+    let events = list["changes"].as_array().unwrap().iter().rev();
+    events
+        .filter(|event| event["node_id"] == node_id)
+        .map(|event| event["answers"].as_bool().unwrap())
+        .collect()
+}
+
+#[test]
+fn a_new_leader_records_the_return_of_a_node_only_once_it_is_back() {
+    let mut cluster = Cluster::start(3);
+    let lost = cluster.follower();
+    let survivors = [(lost + 1) % 3, (lost + 2) % 3];
+    let addr = cluster.addrs()[survivors[0]];
+    let until_recorded = |expected: &[bool]| {
+        until("the history has the node's events", || {
+            let recorded = reachability(addr, lost + 1);
+            if recorded.ends_with(expected) { Ok(recorded) } else { Err(format!("{recorded:?}")) }
+        })
+    };
+    cluster.nodes[lost].kill();
+    let while_down = until_recorded(&[false]);
+
+    for is_back in [false, true] {
+        cluster.kill_together(&survivors);
+        if is_back {
+            cluster.nodes[lost].start();
+        }
+        survivors.iter().for_each(|index| cluster.nodes[*index].start());
+        cluster.nodes[survivors[0]].wait_ready();
+        if is_back {
+            until_recorded(&[false, true]);
+        } else {
+            std::thread::sleep(std::time::Duration::from_secs(5));
+            assert_eq!(reachability(addr, lost + 1), while_down);
+        }
+    }
+}
