@@ -107,26 +107,32 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
     );
     let mut status_reports = JoinSet::new();
     status_reports.spawn(systemd::report_status(consensus.clone()).boxed());
-    tokio::select! {
-        () = &mut stop => {}
+    let exit = tokio::select! {
+        () = &mut stop => NodeExit::Stop,
         // The state has diverged, so exit without transferring leadership or persisting it.
         divergence = node.core.divergence() => return Err(data_dir::quarantine(&config, divergence).await),
         () = disk_recovery::log_can_recover(&config, consensus.clone()) => {
             tracing::info!("disk space is available again; restarting");
-            return Ok(NodeExit::Restart);
+            NodeExit::Restart
         }
         () = disk_recovery::state_can_recover(&config, consensus.clone()) => {
             tracing::info!("the state can be written again; restarting");
             node.stop_serving(&config).await;
             // The new process would not know of a signal that arrived in the meantime.
-            let is_stopped = stop.now_or_never().is_some();
-            return Ok(if is_stopped { NodeExit::Stop } else { NodeExit::Restart });
+            if stop.now_or_never().is_some() {
+                return Ok(NodeExit::Stop);
+            }
+            NodeExit::Restart
         }
         // Do not persist the state: a panic may have left it partially updated, and the log has every change.
         error = node.fatal_error() => return Err(error),
+    };
+    status_reports.shutdown().await;
+    if exit == NodeExit::Restart {
+        systemd::notify_restarting().await;
+        return Ok(exit);
     }
     tracing::info!("stopping");
-    status_reports.shutdown().await;
     systemd::notify_stopping().await;
     node.stop(&config).await?;
     Ok(NodeExit::Stop)

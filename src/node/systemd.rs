@@ -13,6 +13,8 @@ use crate::raft::{Consensus, Role};
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between watchdog pings.
 const MIN_WATCHDOG_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a start may take, as `TimeoutStartSec` in the unit.
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long to wait for systemd to accept the shutdown notification.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -26,7 +28,12 @@ pub(crate) async fn report_status(consensus: Consensus) {
     let interval =
         watchdog.map_or(STATUS_INTERVAL, |limit| (limit / 2).clamp(MIN_WATCHDOG_INTERVAL, STATUS_INTERVAL));
     let mut reported = status_text(&consensus);
-    if let Err(error) = notify(format!("READY=1\nSTATUS={reported}")).await {
+    let mut ready = format!("READY=1\nSTATUS={reported}");
+    if let Some(limit) = watchdog {
+        // The previous process image may have extended it.
+        ready += &format!("\nWATCHDOG_USEC={}", limit.as_micros());
+    }
+    if let Err(error) = notify(ready).await {
         tracing::warn!(%error, "cannot write to NOTIFY_SOCKET: systemd will not see this node as ready");
         return;
     }
@@ -49,6 +56,16 @@ pub(crate) async fn notify_stopping() {
     if is_supervised() {
         // systemd waits for the process to exit even if this notification is lost.
         let _ = timeout(NOTIFY_TIMEOUT, notify("STOPPING=1\nSTATUS=stopping".to_owned())).await;
+    }
+}
+
+/// Call this before the node restarts itself under the same process ID. systemd sees no new start then, so its watchdog
+/// stays armed, and would limit the time for replaying the log.
+pub(crate) async fn notify_restarting() {
+    if let Some(limit) = sd_notify::watchdog_enabled() {
+        let state = format!("STATUS=restarting\nWATCHDOG_USEC={}", limit.max(START_TIMEOUT).as_micros());
+        // If this is lost, a slow start ends with a restart by systemd.
+        let _ = timeout(NOTIFY_TIMEOUT, notify(state)).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! With a full disk, a node logs only its own documented warnings and errors, and it recovers once there is space.
 
-use rs_registry_testkit::{Cluster, Document, until};
+use rs_registry_testkit::{Cluster, Document, NodeSpec, until};
 use serde_json::{Value, json};
 
 /// File size limit in KiB: twice the initial size of the log.
@@ -13,7 +13,12 @@ const BINARY_COPY: &str = "rs-registry";
 
 /// Starts a single node and fills its log. Returns the number of acknowledged registrations too.
 fn node_with_full_disk() -> (Cluster, usize) {
+    prepared_node_with_full_disk(|_| {})
+}
+
+fn prepared_node_with_full_disk(prepare: impl FnOnce(&mut NodeSpec)) -> (Cluster, usize) {
     let cluster = Cluster::start_prepared(1, |specs| {
+        prepare(&mut specs[0]);
         let copy = specs[0].data_dir.with_file_name(BINARY_COPY);
         // With SIGXFSZ ignored, a write past the limit fails as it would on a full disk.
         let script = format!(
@@ -56,6 +61,21 @@ fn single_node_recovers_after_its_binary_was_replaced() {
     std::fs::remove_file(&binary).unwrap();
     std::fs::write(&binary, "another version").unwrap();
     assert_recovers_with_space(cluster, acknowledged);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn watchdog_allows_for_a_start_only_during_the_restart() {
+    let mut notifications = None;
+    let (cluster, acknowledged) = prepared_node_with_full_disk(|spec| {
+        let systemd = crate::systemd::FakeSystemd::supervise(spec, std::time::Duration::from_secs(30));
+        notifications = Some(std::thread::spawn(move || {
+            systemd.wait_for("WATCHDOG_USEC=300000000");
+            systemd.wait_for("WATCHDOG_USEC=30000000");
+        }));
+    });
+    assert_recovers_with_space(cluster, acknowledged);
+    notifications.unwrap().join().unwrap();
 }
 
 #[cfg(target_os = "linux")]

@@ -3,15 +3,25 @@
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Document, retry_on_eintr};
+use rs_registry_testkit::{Cluster, Document, NodeSpec, retry_on_eintr};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct FakeSystemd(UnixDatagram);
+pub struct FakeSystemd(UnixDatagram);
 
 impl FakeSystemd {
+    /// Makes the node report to a new instance from its next start.
+    pub fn supervise(spec: &mut NodeSpec, watchdog: Duration) -> Self {
+        let path = spec.data_dir.with_file_name("notify");
+        let socket = UnixDatagram::bind(&path).expect("bind notify socket");
+        socket.set_read_timeout(Some(READ_TIMEOUT)).expect("set read timeout");
+        spec.environment.push(("NOTIFY_SOCKET".to_owned(), path.display().to_string()));
+        spec.environment.push(("WATCHDOG_USEC".to_owned(), watchdog.as_micros().to_string()));
+        Self(socket)
+    }
+
     /// Reads notifications until a line starts with `prefix`.
-    fn wait_for(&self, prefix: &str) {
+    pub fn wait_for(&self, prefix: &str) {
         let mut received = Vec::new();
         while !received.iter().any(|line: &String| line.starts_with(prefix)) {
             let mut message = [0; 1024];
@@ -26,15 +36,10 @@ impl FakeSystemd {
 #[cfg_attr(not(target_os = "linux"), ignore = "macOS drops notifications once a few are unread")]
 fn systemd_is_notified_of_readiness_status_watchdog_and_stop() {
     let mut cluster = Cluster::start(2);
-    let path = cluster.scratch("notify");
-    let systemd = FakeSystemd(UnixDatagram::bind(&path).expect("bind notify socket"));
-    systemd.0.set_read_timeout(Some(READ_TIMEOUT)).expect("set read timeout");
     for node in &mut cluster.nodes {
         node.kill();
     }
-    let systemd_env = [("NOTIFY_SOCKET", path.display().to_string()), ("WATCHDOG_USEC", "400000".to_owned())];
-    cluster.nodes[0].spec.environment =
-        systemd_env.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
+    let systemd = FakeSystemd::supervise(&mut cluster.nodes[0].spec, Duration::from_millis(400));
 
     // READY must not depend on a quorum, because systemd may wait for it before starting the next node.
     cluster.nodes[0].start();
