@@ -6,13 +6,13 @@
 //! - [`rs_registry_core::command`] has the commands that writes become.
 //! - [`raft`] replicates them with openraft, over a tonic transport.
 //! - [`state_machine`] applies them, and [`storage`] keeps a copy of the state in sled.
-//! - [`lessor`] runs on the leader, and proposes the expiry of leases that are due.
+//! - [`leases`] has the leader propose the expiry of leases that are due.
 //!
 //! # Write path
 //!
 //! A client sends a request to any node. [`http`] routes it, [`auth`] authenticates and authorizes it, and
-//! [`rs_registry_core::eureka`] parses the body into a [`rs_registry_core::command`], which [`raft::propose`] adds to a batch. The leader appends the
-//! batch to the [`raft`] log; a follower first forwards it to the leader's [`raft::peer_service`] service. Once a quorum
+//! [`rs_registry_core::eureka`] parses the body into a [`rs_registry_core::command`], which [`propose`] adds to a batch. The leader appends the
+//! batch to the [`raft`] log; a follower first forwards it to the leader's `peer_service`. Once a quorum
 //! has persisted the batch, each node's [`state_machine`] applies it to the [`rs_registry_core::registry`], and the outcome is
 //! returned to the client.
 //!

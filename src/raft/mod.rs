@@ -1,9 +1,9 @@
 //! The replicated log. This is the only module that uses openraft.
 //!
-//! `consensus` is the handle that the rest of the binary uses. Below it are the on-disk `log` and the peer
-//! `transport`; `incoming` handles the peers' RPCs. The other modules build on it: `peers` queries other
-//! nodes, `leadership`, `membership` and `admission` control which nodes lead and participate, `diagnosis`
-//! explains readiness blockers, and `recovery` handles backup, restore and state verification.
+//! `consensus` is the handle that the rest of the binary uses. Below it are the `types`, the on-disk `log`, the
+//! `state_machine` with its `snapshot`s, and the `transport`; `incoming` handles the peers' RPCs. The other modules build
+//! on it: `leadership`, `membership` and `admission` control which nodes lead and participate, and `recovery` handles
+//! backup, restore and state verification.
 
 mod admission;
 mod blockers;

@@ -1,12 +1,7 @@
-//! Peer connections and outgoing messages.
+//! openraft's network, over the connections of [`crate::peers`].
 //!
-//! `outgoing` implements openraft's network: appends, votes and snapshots. `append_stream` pipelines appends,
-//! dropping `superseded` ones. `forward_stream` carries batches to the leader. Both use a `connection`, whose
-//! host name the `resolver` resolves. `links` has the connections that stay open, and their round trips,
-//! from which `distance` derives longer timeouts.
-//!
-//! Transfers time out on lack of `progress`, not on total time, and `keep_alive` pings do not interrupt them.
-//! `retention` keeps the log that a slow follower still needs.
+//! `outgoing` sends appends, votes and snapshots. `append_stream` pipelines appends, dropping `superseded` ones.
+//! Transfers time out on lack of `progress`, not on total time. `retention` keeps the log that a slow follower still needs.
 
 mod append_stream;
 mod outgoing;
