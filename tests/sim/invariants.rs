@@ -21,6 +21,8 @@ const MAX_LATE_COMMIT_MS: u64 = 2500;
 /// Without faults, log time must advance by `MIN_LOG_TIME_ADVANCE_MS` in each such window. The margin covers
 /// slewing and an election.
 const LOG_TIME_WINDOW_MS: u64 = 5000;
+/// A node that lists only itself waits this long before its first bootstrap, as `docs/reference/bootstrap.md` states.
+const FIRST_BOOTSTRAP_WAIT_MS: u64 = 7000;
 const MIN_LOG_TIME_ADVANCE_MS: i64 = 2500;
 
 /// ID prefix of clients that renew throughout the run. All are registered by [`STEADY_REGISTERED_BY_MS`].
@@ -614,7 +616,9 @@ impl InvariantChecker {
             return;
         };
         let window = observations.log_time_window.filter(|(start_ms, _)| *start_ms >= fault_free_since_ms);
-        if window.is_some_and(|(start_ms, _)| now_ms < start_ms + LOG_TIME_WINDOW_MS) {
+        let awaits_bootstrap = window.is_some_and(|(_, before_ms)| before_ms == 0);
+        let length_ms = LOG_TIME_WINDOW_MS + if awaits_bootstrap { FIRST_BOOTSTRAP_WAIT_MS } else { 0 };
+        if window.is_some_and(|(start_ms, _)| now_ms < start_ms + length_ms) {
             return;
         }
         observations.log_time_window = Some((now_ms, log_ms));
