@@ -1,7 +1,7 @@
 //! Budgets for the allocations of the write path and of an idle cluster, summed over a leader and two followers.
 //!
 //! The simulation makes the batches, and so the counts, repeatable. They cover everything from routing a request to
-//! applying it, but neither the HTTP connection nor the work of other threads, such as the history's.
+//! applying it, and the node's periodic tasks, but neither the HTTP connection nor the work of other threads, such as the history's.
 //! Raise a budget only for a feature that is worth it.
 
 use std::sync::Arc;
@@ -95,8 +95,8 @@ fn writes_stay_within_their_allocation_budgets() {
 
     let mut exceeded = Vec::new();
     for (name, total, budget) in [
-        ("allocations per first registration", first.count_total, 101),
-        ("bytes per first registration", first.bytes_total, 32_200),
+        ("allocations per first registration", first.count_total, 122),
+        ("bytes per first registration", first.bytes_total, 33_600),
         ("allocations per repeated registration", repeated.count_total, 99),
         ("bytes per repeated registration", repeated.bytes_total, 30_700),
         ("allocations per renewal", renewal.count_total, 33),
@@ -116,12 +116,12 @@ fn writes_stay_within_their_allocation_budgets() {
     assert!(exceeded.is_empty(), "over budget: {exceeded:?}");
 }
 
-/// An idle cluster only exchanges Raft heartbeats and status polls. Any new periodic work shows here.
+/// An idle cluster only exchanges Raft heartbeats and status polls, and checks its own health. Any new periodic work shows here.
 #[test]
 #[cfg_attr(not(tokio_unstable), ignore = "deterministic only in the build of tests/sim/run.sh")]
 fn idle_cluster_stays_within_its_allocation_budget() {
     const IDLE_SECS: u64 = 20;
-    const BUDGET: u64 = 3_100;
+    const BUDGET: u64 = 5_900;
     let mut cluster = SimCluster::start();
     let idle = measure(|| (0..IDLE_SECS * 1000).for_each(|_| cluster.step()));
     let per_second = idle.count_total / IDLE_SECS;
