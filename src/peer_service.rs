@@ -22,8 +22,8 @@ use crate::context::NodeContext;
 use crate::peers::peer::forward_response::Result as ForwardResult;
 use crate::peers::peer::peer_server::{Peer, PeerServer};
 use crate::peers::{
-    CLUSTER_ID_HEADER, ClusterIdentity, ForwardedBatch, LateBatchDetector, LocalStatus, MAX_MESSAGE_BYTES,
-    RECIPIENT_HEADER, SENDER_HEADER, SenderIdentity, StreamClock, peer, peer_server_builder,
+    CLUSTER_ID_HEADER, ForwardedBatch, LateBatchDetector, LocalStatus, MAX_MESSAGE_BYTES, RECIPIENT_HEADER,
+    SENDER_HEADER, SenderIdentity, StreamClock, peer, peer_server_builder,
 };
 use crate::propose::{ProposeError, Proposer, Submission};
 use crate::raft::{IncomingError, MembershipChange, MeteredConnection, NodeId, ReceivedBytes};
@@ -41,7 +41,10 @@ pub(crate) async fn serve<C>(
 ) where
     C: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
 {
-    let recipient_check = RecipientCheck::new(node.consensus.identity().clone(), node.config.node_id);
+    let recipient_check = RecipientCheck {
+        node: node.clone(),
+        log_throttle: Arc::new(Mutex::new(DistinctLogThrottle::new(LOG_THROTTLE_INTERVAL))),
+    };
     let service = PeerServer::new(PeerService { node })
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -161,7 +164,7 @@ impl Peer for PeerService {
     ) -> RpcResult<Self::ForwardStreamStream> {
         let (proposer, formats) = (self.node.proposer.clone(), self.node.consensus.formats());
         let mut late_batches = LateBatchDetector::new(StreamClock::start());
-        let links = self.node.peers.links();
+        let links = self.node.peers.links.clone();
         let sender: Option<NodeId> =
             request.metadata().get(SENDER_HEADER).and_then(|id| id.to_str().ok()?.parse().ok());
         let responses = request.into_inner().map(move |request| {
@@ -301,32 +304,25 @@ const LOG_THROTTLE_INTERVAL: Duration = Duration::from_secs(60);
 /// for the intended recipient.
 #[derive(Clone)]
 struct RecipientCheck {
-    identity: ClusterIdentity,
-    node_id: NodeId,
+    node: Arc<NodeContext>,
     log_throttle: Arc<Mutex<DistinctLogThrottle>>,
 }
 
 impl RecipientCheck {
-    fn new(identity: ClusterIdentity, node_id: NodeId) -> Self {
-        Self {
-            identity,
-            node_id,
-            log_throttle: Arc::new(Mutex::new(DistinctLogThrottle::new(LOG_THROTTLE_INTERVAL))),
-        }
-    }
-
     /// The error names both this node and the intended recipient.
     fn check(&self, headers: &MetadataMap) -> Result<(), String> {
         let to = headers.get(RECIPIENT_HEADER).and_then(|to| to.to_str().ok()).unwrap_or("?");
-        let checked = self.identity.check(headers);
-        if to.parse() == Ok(self.node_id) && checked.is_ok() {
+        let identity = self.node.consensus.identity();
+        let node_id = self.node.config.node_id;
+        let checked = identity.check(headers);
+        if to.parse() == Ok(node_id) && checked.is_ok() {
             return Ok(());
         }
         let (this, other) = match checked {
-            Ok(_) => (self.identity.to_string(), self.identity.to_string()),
+            Ok(_) => (identity.to_string(), identity.to_string()),
             Err(clusters) => (clusters.this, clusters.other),
         };
-        Err(format!("this is node {} of cluster {this}, not node {to} of cluster {other}", self.node_id))
+        Err(format!("this is node {node_id} of cluster {this}, not node {to} of cluster {other}"))
     }
 
     fn log(&self, rejection: &str) {
@@ -345,7 +341,7 @@ impl Interceptor for RecipientCheck {
             Err(rejection) => {
                 self.log(&rejection);
                 let mut status = Status::failed_precondition(rejection);
-                status.metadata_mut().insert(RECIPIENT_HEADER, self.node_id.into());
+                status.metadata_mut().insert(RECIPIENT_HEADER, self.node.config.node_id.into());
                 Err(status)
             }
         }

@@ -81,10 +81,6 @@ impl AlertKind {
         self.properties().0
     }
 
-    pub fn is_cluster_alert(self) -> bool {
-        self.properties().1 == Category::Cluster
-    }
-
     pub(super) fn is_availability_alert(self) -> bool {
         self.properties().1 == Category::Availability
     }

@@ -2,7 +2,6 @@
 //! transitions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,9 +11,9 @@ use rs_registry_core::registry::{
     AlertEvent, AlertTransition, CommandOutcome, HealthState, PathFaultCause, Registry,
 };
 use rs_registry_support::metrics::{Warning, WarningKind};
-use rs_registry_support::runtime::{lock, run_blocking};
+use rs_registry_support::runtime::{self, lock, run_blocking};
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, sleep};
 
 use super::alert::Alert;
 use super::cluster::{ClusterHealthTracker, ClusterSnapshot, NodeSnapshot, quorum_lost};
@@ -23,7 +22,8 @@ use super::notifier::Notifier;
 use super::quorum::QuorumObservation;
 use super::steady::DigestCache;
 use crate::diagnosis::readiness_blockers;
-use crate::leases::timeline::{HealthClock, RenewalTimeline};
+use crate::leases::Leases;
+use crate::leases::timeline::RenewalTimeline;
 use crate::peers::Peers;
 use crate::propose::{Proposer, Submission};
 use crate::raft::{BlockerKind, Consensus, ReadinessBlocker, Role, StateComparison};
@@ -61,34 +61,23 @@ pub struct HealthMonitor {
 }
 
 impl HealthMonitor {
-    pub fn new(
-        consensus: Consensus,
-        machine: StateMachine,
-        peers: Arc<Peers>,
-        comparison: watch::Receiver<StateComparison>,
-        timeline: Arc<RenewalTimeline>,
-        http_addr: SocketAddr,
-    ) -> Self {
+    pub fn new(leases: &Leases, comparison: watch::Receiver<StateComparison>) -> Self {
         Self {
-            consensus,
-            machine,
-            peers,
+            consensus: leases.consensus.clone(),
+            machine: leases.state_machine.clone(),
+            peers: leases.peers.clone(),
+            timeline: leases.timeline.clone(),
             comparison,
-            timeline,
             cluster_watch: Mutex::default(),
             cached: Mutex::default(),
             digests: DigestCache::default(),
-            is_registry_local: http_addr.ip().is_loopback(),
+            is_registry_local: leases.config.http_addr.ip().is_loopback(),
         }
     }
 
     /// See [`RenewalTimeline::now_ms`].
     pub fn now_ms(&self) -> i64 {
         self.timeline.now_ms()
-    }
-
-    pub fn clock(&self) -> HealthClock {
-        self.timeline.clock()
     }
 
     /// The nodes that have been unreachable for long enough to report.
@@ -132,7 +121,7 @@ impl HealthMonitor {
 
     fn scan(&self) -> CachedReport {
         let started = Instant::now();
-        let clock = self.clock();
+        let clock = self.timeline.clock();
         // The view is published under the registry's lock, so both are from the same log entry.
         let (view, facts) = self.machine.with_registry(|registry| {
             (self.machine.view(), RegistryFacts::of(registry, clock, |cause| self.has_alert(cause)))
@@ -240,8 +229,7 @@ impl HealthMonitor {
 
     /// Observes the cluster even when there are no requests, because durations must not have gaps. Runs until dropped.
     pub(crate) async fn watch(self: Arc<Self>) {
-        let mut ticks = interval(TICK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = runtime::interval(TICK);
         loop {
             ticks.tick().await;
             self.digests.prune();

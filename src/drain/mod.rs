@@ -22,12 +22,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::auth::AuditedProposer;
 use crate::auth::audit::Requester;
-use crate::config::Config;
-use crate::peers::{CommittedBatch, Peers};
+use crate::context::NodeContext;
+use crate::peers::CommittedBatch;
 use crate::propose::{ProposeError, WriteMode};
-use crate::readers::{ReaderQuery, ReaderTracker};
-use crate::serving::ServingMonitor;
-use crate::state_machine::StateMachine;
+use crate::readers::ReaderQuery;
 
 /// Bounded because each drain repeatedly polls the other nodes.
 pub(crate) const MAX_CONCURRENT_DRAINS: usize = 500;
@@ -49,16 +47,16 @@ const FINISH_ATTEMPTS: usize = 3;
 
 /// The parts of a node that all drains share.
 pub(crate) struct DrainContext {
-    pub config: Arc<Config>,
-    pub writes: AuditedProposer,
-    pub state_machine: StateMachine,
-    pub peers: Arc<Peers>,
-    pub readers: Arc<ReaderTracker>,
-    pub serving: Arc<ServingMonitor>,
-    pub permits: Arc<Semaphore>,
+    node: Arc<NodeContext>,
+    writes: AuditedProposer,
+    permits: Arc<Semaphore>,
 }
 
 impl DrainContext {
+    pub(crate) fn new(node: Arc<NodeContext>, writes: AuditedProposer) -> Self {
+        Self { node, writes, permits: Arc::new(Semaphore::new(MAX_CONCURRENT_DRAINS)) }
+    }
+
     async fn commit(
         &self,
         requester: &Requester,
@@ -155,16 +153,17 @@ impl Drain {
         };
         drain.take_out_of_service().await?;
         // That write has just advanced the log time.
-        context.state_machine.with_registry(|registry| {
+        context.node.state_machine.with_registry(|registry| {
             drain.callers.record_faults(
                 registry.path_faults(),
-                context.config.node_id,
+                context.node.config.node_id,
                 registry.now_ms(),
                 Instant::now(),
             );
         });
-        drain.peer_wait = PeerWait::new(&context.config.eureka_peer, timeouts.peer_wait, timeouts.timeout)
-            .filter(|_| drain.has_replicated_instance());
+        drain.peer_wait =
+            PeerWait::new(&context.node.config.eureka_peer, timeouts.peer_wait, timeouts.timeout)
+                .filter(|_| drain.has_replicated_instance());
         Ok(drain)
     }
 
@@ -172,7 +171,7 @@ impl Drain {
     fn has_replicated_instance(&self) -> bool {
         self.keys.iter().any(|key| {
             let lane = |registry: &Registry| LaneApp::from_instance(&key.app, &registry.get(key)?.instance);
-            self.context.state_machine.with_registry(lane).is_none()
+            self.context.node.state_machine.with_registry(lane).is_none()
         })
     }
 
@@ -192,7 +191,7 @@ impl Drain {
         }
         self.keys = registered;
         // If the instances were already out of service, this log entry is a no-op for readers.
-        self.index = self.index.min(self.context.state_machine.view().index());
+        self.index = self.index.min(self.context.node.state_machine.view().index());
         Ok(())
     }
 
@@ -200,7 +199,8 @@ impl Drain {
     /// that override would be a no-op: Eureka would not get it, and the import would end it. Passing through `DOWN` in
     /// the same log entry makes it a new one, and unlike a removal never lists the instance as `UP`.
     fn replace_imported_override(&self, key: &InstanceKey) -> Option<Command> {
-        let existing = self.context.state_machine.with_registry(|registry| registry.get(key).cloned())?;
+        let existing =
+            self.context.node.state_machine.with_registry(|registry| registry.get(key).cloned())?;
         let may_be_stale = existing.lease.owner == LeaseOwner::Import
             && existing.overridden == Some(Status::OutOfService)
             && !existing.is_pinned();
@@ -261,7 +261,7 @@ impl Drain {
             drained: self.keys.clone(),
             ..ReaderQuery::default()
         };
-        let found = self.callers.query(&self.context.peers, &self.context.readers, query).await;
+        let found = self.callers.query(&self.context.node.peers, &self.context.node.readers, query).await;
         let now = Instant::now();
         let behind = self.callers.check(found, now);
         self.due = behind.due(now);
@@ -278,12 +278,12 @@ impl Drain {
     }
 
     fn interruption(&self) -> Option<DrainOutcome> {
-        if self.context.serving.is_stopping() {
+        if self.context.node.serving.is_stopping() {
             return Some(DrainOutcome::ShuttingDown);
         }
         let is_up = |key: &&InstanceKey| {
             let status = |registry: &Registry| registry.get(key).map(|found| found.status);
-            self.context.state_machine.with_registry(status) == Some(Status::Up)
+            self.context.node.state_machine.with_registry(status) == Some(Status::Up)
         };
         self.keys.iter().find(is_up).cloned().map(DrainOutcome::BackInService)
     }

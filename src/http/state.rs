@@ -11,7 +11,7 @@ use crate::alerting::holds::HoldEstimator;
 use crate::auth::audit::AuditLog;
 use crate::auth::{AuditedProposer, WriteAuthorizer};
 use crate::context::NodeContext;
-use crate::drain::{DrainContext, MAX_CONCURRENT_DRAINS};
+use crate::drain::DrainContext;
 use crate::http::admin::dashboard::DashboardFeed;
 use crate::http::eureka::rejection_log::MisconfigurationLog;
 use crate::http::eureka::reregistrations::ReregistrationTracker;
@@ -22,7 +22,7 @@ use crate::http::watch::long_poll::LongPolls;
 use crate::http::watch::watchers::snapshot::WatchSnapshots;
 use crate::leases::probes::Prober;
 use crate::leases::timeline::HealthClock;
-use crate::serving::{ClientKind, Linearizer};
+use crate::serving::ClientKind;
 use crate::xds::XdsService;
 
 /// A listing scans all instances and can occupy a CPU core for several hundred milliseconds.
@@ -39,7 +39,6 @@ pub struct AppState {
     pub node: Arc<NodeContext>,
     pub(super) client_writes: AuditedProposer,
     pub audit: AuditLog,
-    pub(super) linearizer: Linearizer,
     pub write_permissions: WriteAuthorizer,
     pub load_shedder: LoadShedder,
     pub(super) page_builds: Arc<Semaphore>,
@@ -82,8 +81,7 @@ impl Deref for AppState {
 
 impl AppState {
     pub fn new(node: Arc<NodeContext>) -> Self {
-        let NodeContext { config, consensus, state_machine, peers, readers, serving, metrics, .. } = &*node;
-        let read_timeout = Duration::from_millis(config.write_timeout_ms);
+        let NodeContext { config, consensus, state_machine, readers, serving, metrics, .. } = &*node;
         let budget = config.memory_budget();
         let audit = AuditLog::new(config.audit);
         let client_writes = AuditedProposer::new(node.proposer.clone(), audit);
@@ -97,15 +95,7 @@ impl AppState {
                 config.max_xds_streams,
                 budget.xds_cache,
             ),
-            drains: Arc::new(DrainContext {
-                config: config.clone(),
-                writes: client_writes.clone(),
-                state_machine: state_machine.clone(),
-                peers: peers.clone(),
-                readers: readers.clone(),
-                serving: serving.clone(),
-                permits: Arc::new(Semaphore::new(MAX_CONCURRENT_DRAINS)),
-            }),
+            drains: Arc::new(DrainContext::new(node.clone(), client_writes.clone())),
         };
         let operators = OperatorState {
             dashboard_feed: DashboardFeed::default(),
@@ -117,7 +107,6 @@ impl AppState {
         let voter = consensus.clone();
         let is_electing = move || !voter.knows_leader() && voter.last_contact() < MAX_ELECTION_DURATION;
         Self {
-            linearizer: Linearizer::new(consensus.clone(), peers.clone(), read_timeout),
             write_permissions: WriteAuthorizer::new(metrics.clone(), node.wall_clock.clone()),
             client_writes,
             audit,

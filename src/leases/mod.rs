@@ -84,11 +84,4 @@ impl Leases {
     pub(crate) async fn run_timeline(&self) {
         PathMonitor::new(self).run().await;
     }
-
-    /// Returns immediately if probes are off.
-    pub(crate) async fn run_probes(&self) {
-        if let Some(prober) = &self.prober {
-            prober.run().await;
-        }
-    }
 }

@@ -8,7 +8,7 @@
 //! The setting often outlives the migration, and then applies again after a loss of all disks. The import of a stale
 //! file therefore finishes without writing any instance.
 
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -21,9 +21,8 @@ use tokio::time::{Instant, sleep};
 
 use super::initial_source::{InitialSource, check_trial, used_directory};
 use crate::context::NodeContext;
-use crate::propose::{Proposer, Submission};
-use crate::raft::{Consensus, Leader};
-use crate::state_machine::StateMachine;
+use crate::propose::Submission;
+use crate::raft::Leader;
 
 /// Limits of one log entry, which must commit well within the write timeout.
 const MAX_BATCH_INSTANCES: usize = 500;
@@ -35,37 +34,25 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) struct InitialImporter {
     source: String,
-    max_registry_bytes: u64,
-    consensus: Consensus,
-    machine: StateMachine,
-    proposer: Proposer,
     checked: InitialSource,
-    data_dir: PathBuf,
+    node: Arc<NodeContext>,
 }
 
 impl InitialImporter {
     /// Returns `None` without the setting. Call before the node serves clients or peers.
-    pub(super) fn new(node: &NodeContext, checked: InitialSource) -> Option<Self> {
-        let NodeContext { config, consensus, state_machine: machine, proposer, .. } = node;
+    pub(super) fn new(node: &Arc<NodeContext>, checked: InitialSource) -> Option<Self> {
+        let NodeContext { config, state_machine: machine, .. } = &**node;
         let source = config.initial_registry.clone()?;
         if !config.joins_existing_cluster() {
             machine.import_gate().expect_import();
         }
         machine.import_gate().set_beginning(checked.follows_trial);
-        Some(Self {
-            source,
-            max_registry_bytes: config.max_registry_bytes,
-            consensus: consensus.clone(),
-            machine: machine.clone(),
-            proposer: proposer.clone(),
-            checked,
-            data_dir: config.data_dir.clone(),
-        })
+        Some(Self { source, checked, node: node.clone() })
     }
 
     /// Reads the source. Call before bootstrapping, so that a failure leaves no cluster behind.
     pub(super) async fn prepare(&mut self) -> anyhow::Result<()> {
-        let registry = self.checked.prepare(&self.source, self.max_registry_bytes).await?;
+        let registry = self.checked.prepare(&self.source, self.node.config.max_registry_bytes).await?;
         self.checked.loaded = Some(Ok(registry));
         Ok(())
     }
@@ -73,18 +60,20 @@ impl InitialImporter {
     /// Begins the import on a single node that has run before. Only its whole log shows that it is unused.
     async fn begin_after_trial(&mut self) -> anyhow::Result<()> {
         self.prepare().await?;
-        ensure!(self.consensus.status().nodes.len() == 1, used_directory(&self.data_dir));
+        ensure!(self.node.consensus.status().nodes.len() == 1, used_directory(&self.node.config.data_dir));
         self.wait_for_turn().await;
-        while self.machine.format() < StorageFormat::OLDEST_WRITTEN {
+        while self.node.state_machine.format() < StorageFormat::OLDEST_WRITTEN {
             sleep(POLL_INTERVAL).await;
         }
-        let members = self.consensus.status().nodes.len();
-        self.machine.with_registry(|registry| check_trial(registry, members, &self.data_dir))?;
-        if self.machine.with_registry(Registry::initial_import) != InitialImport::Pending {
+        let members = self.node.consensus.status().nodes.len();
+        self.node
+            .state_machine
+            .with_registry(|registry| check_trial(registry, members, &self.node.config.data_dir))?;
+        if self.node.state_machine.with_registry(Registry::initial_import) != InitialImport::Pending {
             self.commit(&[Command::AdvanceInitialImport { to: InitialImport::Pending }]).await;
         }
-        self.checked.remember(&self.data_dir)?;
-        self.machine.import_gate().set_beginning(false);
+        self.checked.remember(&self.node.config.data_dir)?;
+        self.node.state_machine.import_gate().set_beginning(false);
         Ok(())
     }
 
@@ -94,9 +83,9 @@ impl InitialImporter {
             self.begin_after_trial().await?;
         }
         let loaded = self.checked.loaded.take();
-        let gate = self.machine.import_gate();
+        let gate = self.node.state_machine.import_gate();
         gate.wait_until_decided().await;
-        if self.machine.with_registry(Registry::initial_import) == InitialImport::None {
+        if self.node.state_machine.with_registry(Registry::initial_import) == InitialImport::None {
             tracing::warn!("ignoring initial_registry; the cluster bootstrapped without it");
             return Ok(());
         }
@@ -119,7 +108,7 @@ impl InitialImporter {
             result = import => result?,
         }
         if was_pending && !is_stale {
-            let instances = self.machine.with_registry(Registry::instance_count);
+            let instances = self.node.state_machine.with_registry(Registry::instance_count);
             tracing::info!(instances, "initial registry imported");
         }
         Ok(())
@@ -137,8 +126,8 @@ impl InitialImporter {
     async fn wait_for_turn(&self) {
         let (mut count, mut changed_at) = (0, Instant::now());
         loop {
-            let current = self.machine.with_registry(Registry::instance_count);
-            let consensus = &self.consensus;
+            let current = self.node.state_machine.with_registry(Registry::instance_count);
+            let consensus = &self.node.consensus;
             if !consensus.knows_leader() || !consensus.caught_up() || consensus.is_lagging() {
                 changed_at = Instant::now();
             } else if consensus.leader() == Leader::ThisNode {
@@ -167,7 +156,7 @@ impl InitialImporter {
         while !remaining.is_empty() {
             let (batch, rest) = remaining.split_at(batch_len(remaining));
             remaining = rest;
-            let commands: Vec<Command> = self.machine.with_registry(|current| {
+            let commands: Vec<Command> = self.node.state_machine.with_registry(|current| {
                 let missing = batch.iter().filter(|(key, ..)| current.get(key).is_none()).cloned();
                 missing
                     .map(|(key, instance, last_dirty_ms)| Command::ImportInstance {
@@ -185,11 +174,15 @@ impl InitialImporter {
     fn report_skipped(&self, error: &StaleFileError) {
         tracing::warn!(%error, "skipping stale initial_registry");
         let text = format!("initial_registry was not imported: {error}");
-        self.machine.metrics().warnings.set(WarningKind::InitialRegistry, "initial_registry", Some(text));
+        self.node.state_machine.metrics().warnings.set(
+            WarningKind::InitialRegistry,
+            "initial_registry",
+            Some(text),
+        );
     }
 
     async fn commit(&self, commands: &[Command]) {
-        while let Err(error) = self.proposer.propose(Submission::InitialImport(commands)).await {
+        while let Err(error) = self.node.proposer.propose(Submission::InitialImport(commands)).await {
             tracing::debug!(%error, commands = commands.len(), "initial registry write failed; will retry");
             sleep(RETRY_DELAY).await;
         }

@@ -201,7 +201,7 @@ impl Node {
         }
         start_host_tasks(&mut core.tasks, reloaders, has_address_changes);
         if let Some(sockets) = dns {
-            core.tasks.restartable_with("dns", &Arc::new(sockets), serve_dns);
+            core.tasks.restartable("dns", supervisor::with(Arc::new(sockets), serve_dns));
             tracing::info!(addr = ?config.dns_addr, domain = %config.dns_domain, "DNS server started");
         }
 

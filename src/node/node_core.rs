@@ -16,21 +16,20 @@ use super::initial_import::InitialImporter;
 use super::initial_source::InitialSource;
 use super::shared_settings::SettingsExchange;
 use super::supervisor::{Supervisor, restart_needed};
-use super::tasks::{TaskInputs, start_tasks};
+use super::tasks::start_tasks;
 use crate::alerting::HealthMonitor;
 use crate::auth::{Accounts, IssuerActivity};
 use crate::config::Config;
 use crate::context::NodeContext;
 use crate::http::AppState;
-use crate::leases::Leases;
-use crate::leases::NodeLoad;
 use crate::leases::lessor::Lessor;
 use crate::leases::probes::{InstanceConnector, Prober};
 use crate::leases::timeline::RenewalTimeline;
+use crate::leases::{Leases, NodeLoad};
 use crate::outgoing::Outgoing;
 use crate::peer_service;
 use crate::peers::{AddressBook, ClusterIdentity, PeerConnector, Peers};
-use crate::propose::{ProposalTimeouts, Proposer};
+use crate::propose::Proposer;
 use crate::provisional::ProvisionalChanges;
 use crate::quota::RegistryQuota;
 use crate::raft::{
@@ -68,30 +67,13 @@ impl NodeCore {
         config: &Config,
         dependencies: NodeDependencies<L>,
     ) -> Result<Self, ConsensusError> {
-        let NodeDependencies {
-            mut log,
-            state_machine,
-            lessor,
-            issuers,
-            accounts,
-            outgoing,
-            connector,
-            addresses,
-            instance_connector,
-            wall_clock,
-            initial_source,
-        } = dependencies;
+        let NodeDependencies { mut log, state_machine, lessor, connector, addresses, wall_clock, .. } =
+            dependencies;
         state_machine.set_memory_budget(config.memory_budget());
-        let other_members = config.known_members().filter(|(id, _)| **id != config.node_id);
-        let other_members = other_members.map(|(id, addr)| (*id, addr.to_string()));
         let identity = ClusterIdentity::new(&config.cluster_name, &state_machine);
-        let peers = Arc::new(Peers::new(
-            identity.clone(),
-            config.node_id,
-            config.peer_addr.as_str(),
-            connector.clone(),
-        ));
-        peers.set(other_members);
+        let peers = Arc::new(Peers::new(identity, config.node_id, config.peer_addr.as_str(), connector));
+        let other_members = config.known_members().filter(|(id, _)| **id != config.node_id);
+        peers.set(other_members.map(|(id, addr)| (*id, addr.to_string())));
         // The clients of a replaced Eureka server have cached the registry, like those of an earlier process.
         let has_run_before =
             log.last_index() > 0 || state_machine.last_applied() > 0 || config.initial_registry.is_some();
@@ -99,84 +81,38 @@ impl NodeCore {
         restore(&mut log, &state_machine, &peers).await?;
         let last_entry_ms = last_entry_ms(&mut log, &state_machine).await?;
         lessor.set_startup_log_time(last_entry_ms);
-        let consensus = Consensus::start(
-            config,
-            identity,
-            log,
-            state_machine.clone(),
-            connector,
-            addresses,
-            peers.links(),
-        )
-        .await?;
+        let consensus = Consensus::start(config, log, state_machine.clone(), &peers, addresses).await?;
         consensus.close_admission(required_log).await;
         // Before any task starts, because the configuration may list other peers than the membership.
         consensus.update_peers(&peers);
-        let timeouts = ProposalTimeouts {
-            write: Duration::from_millis(config.write_timeout_ms),
-            replication: Duration::from_millis(config.replication_timeout_ms),
-        };
-        let (proposer, batcher) = Proposer::new(
-            consensus.clone(),
-            state_machine.clone(),
-            peers.clone(),
-            wall_clock.clone(),
-            timeouts,
-        );
+        let (proposer, batcher) = Proposer::new(config, consensus.clone(), peers.clone(), wall_clock.clone());
         let (comparer, comparison) = Comparer::new(consensus.clone(), peers.clone());
-        let timeline = Arc::new(RenewalTimeline::new(
-            consensus.clone(),
-            state_machine.clone(),
-            proposer.clone(),
-            wall_clock.clone(),
-            config.expiry_policy(),
-        ));
-        let load = Arc::new(NodeLoad::new(state_machine.metrics().clone()));
-        let prober = (!config.probe_networks.is_empty()).then(|| {
-            Prober::new(
-                config.probe_networks.clone(),
-                instance_connector,
-                consensus.clone(),
-                state_machine.clone(),
-                proposer.clone(),
-                timeline.clone(),
-                load.clone(),
-            )
-        });
-        if let Some(prober) = &prober {
-            lessor.set_probe_results(prober.results());
-        }
+        let policy = config.expiry_policy();
+        let timeline = RenewalTimeline::new(consensus.clone(), proposer.clone(), wall_clock.clone(), policy);
         let config = Arc::new(config.clone());
-        let leases = Leases {
+        let mut leases = Leases {
             config: config.clone(),
             consensus: consensus.clone(),
             state_machine: state_machine.clone(),
             proposer: proposer.clone(),
             peers: peers.clone(),
-            timeline: timeline.clone(),
-            issuers,
+            timeline: Arc::new(timeline),
+            load: Arc::new(NodeLoad::new(state_machine.metrics().clone())),
+            issuers: dependencies.issuers,
             lessor,
-            load,
-            prober,
+            prober: None,
         };
-        let health = HealthMonitor::new(
-            consensus.clone(),
-            state_machine.clone(),
-            peers.clone(),
-            comparison.clone(),
-            timeline,
-            config.http_addr,
-        );
-        let provisional = Arc::new(ProvisionalChanges::new(
-            consensus.clone(),
-            peers.clone(),
-            state_machine.clone(),
-            config.memory_budget().provisional_changes,
-        ));
+        if !config.probe_networks.is_empty() {
+            let prober = Prober::new(&leases, dependencies.instance_connector);
+            leases.lessor.set_probe_results(prober.results());
+            leases.prober = Some(prober);
+        }
+        let max_bytes = config.memory_budget().provisional_changes;
+        let provisional = Arc::new(ProvisionalChanges::new(consensus.clone(), peers.clone(), max_bytes));
         let node = Arc::new(NodeContext {
             readers: Arc::new(reader_tracker(state_machine.clone(), provisional.clone(), has_run_before)),
             serving: Arc::new(ServingMonitor::from_consensus(consensus.clone(), peers.clone())),
-            health: Arc::new(health),
+            health: Arc::new(HealthMonitor::new(&leases, comparison.clone())),
             quota: RegistryQuota::new(config.max_registry_bytes),
             metrics: state_machine.metrics().clone(),
             config,
@@ -187,14 +123,14 @@ impl NodeCore {
             leases,
             comparison,
             provisional,
-            outgoing,
+            outgoing: dependencies.outgoing,
             wall_clock,
         });
         let http = Arc::new(AppState::new(node.clone()));
-        let importer = InitialImporter::new(&node, initial_source);
-        let settings = SettingsExchange::new(node.clone(), accounts);
+        let importer = InitialImporter::new(&node, dependencies.initial_source);
+        let settings = SettingsExchange::new(node.clone(), dependencies.accounts);
         let mut tasks = Supervisor::new(node);
-        start_tasks(&mut tasks, &http, TaskInputs { batcher, comparer, importer, settings });
+        start_tasks(&mut tasks, &http, batcher, comparer, importer, settings);
         Ok(Self { http, tasks })
     }
 

@@ -20,6 +20,11 @@ use crate::context::NodeContext;
 /// Delay before restarting a task, so that one that always panics does not spin a CPU.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
+type FallibleTask = BoxFuture<'static, anyhow::Result<()>>;
+
+pub(super) trait Task: Future<Output = ()> + Send + 'static {}
+impl<F: Future<Output = ()> + Send + 'static> Task for F {}
+
 /// Any task may return, which is not a failure. Dropping the supervisor aborts all of them.
 pub(super) struct Supervisor {
     node: Arc<NodeContext>,
@@ -39,38 +44,32 @@ impl Supervisor {
         }
     }
 
-    pub(super) fn critical<F>(&mut self, name: &'static str, start: impl FnOnce(Arc<NodeContext>) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        self.fallible(name, |node| start(node).map(Ok));
-    }
-
-    pub(super) fn critical_on_leader<F>(
+    pub(super) fn critical<F: Task>(
         &mut self,
         name: &'static str,
-        start: impl Fn(Arc<NodeContext>) -> F + Send + Sync + 'static,
-    ) where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        self.critical(name, |node| while_leading(node, Arc::new(start)));
+        start: impl FnOnce(Arc<NodeContext>) -> F,
+    ) {
+        self.fallible(name, |node| start(node).map(Ok).boxed());
     }
 
     /// Starts a critical task whose error also ends the process.
-    pub(super) fn fallible<F>(&mut self, name: &'static str, start: impl FnOnce(Arc<NodeContext>) -> F)
-    where
-        F: Future<Output = anyhow::Result<()>> + Send + 'static,
-    {
-        self.spawn(name, start(self.node.clone()).boxed());
+    pub(super) fn fallible(
+        &mut self,
+        name: &'static str,
+        start: impl FnOnce(Arc<NodeContext>) -> FallibleTask,
+    ) {
+        let task = AssertUnwindSafe(start(self.node.clone())).catch_unwind();
+        let panicked = move |panic: Box<dyn Any + Send>| {
+            Err(restart_needed(&format!("a critical task panicked: {name}: {}", panic_message(&*panic))))
+        };
+        self.tasks.spawn(task.map(move |result| result.unwrap_or_else(panicked)).boxed());
     }
 
-    pub(super) fn restartable<F>(
+    pub(super) fn restartable<F: Task>(
         &mut self,
         name: &'static str,
         start: impl Fn(Arc<NodeContext>) -> F + Send + Sync + 'static,
-    ) where
-        F: Future<Output = ()> + Send + 'static,
-    {
+    ) {
         let node = self.node.clone();
         let panics = node.metrics.component_panics(name);
         let start = move || start(node.clone());
@@ -83,39 +82,6 @@ impl Supervisor {
                 tracing::error!(part = name, reason, "background task panicked; restarting");
                 sleep(RESTART_DELAY).await;
             }
-        });
-    }
-
-    /// Passes a clone of `input` to each run of the task.
-    pub(super) fn restartable_with<T, F>(
-        &mut self,
-        name: &'static str,
-        input: &T,
-        start: fn(Arc<NodeContext>, T) -> F,
-    ) where
-        T: Clone + Send + Sync + 'static,
-        F: Future<Output = ()> + Send + 'static,
-    {
-        let input = input.clone();
-        self.restartable(name, move |node| start(node, input.clone()));
-    }
-
-    pub(super) fn restartable_on_leader<F>(
-        &mut self,
-        name: &'static str,
-        start: impl Fn(Arc<NodeContext>) -> F + Send + Sync + 'static,
-    ) where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        let start = Arc::new(start);
-        self.restartable(name, move |node| while_leading(node, start.clone()));
-    }
-
-    fn spawn(&mut self, name: &'static str, task: BoxFuture<'static, anyhow::Result<()>>) {
-        self.tasks.spawn(async move {
-            AssertUnwindSafe(task).catch_unwind().await.unwrap_or_else(|panic| {
-                Err(restart_needed(&format!("a critical task panicked: {name}: {}", panic_message(&*panic))))
-            })
         });
     }
 
@@ -134,22 +100,30 @@ impl Supervisor {
     }
 }
 
-async fn while_leading<F: Future<Output = ()>>(
-    node: Arc<NodeContext>,
-    start: Arc<impl Fn(Arc<NodeContext>) -> F>,
-) {
-    node.proposer.while_leading(|| start(node.clone())).await;
+/// Runs a task whenever this node leads.
+pub(super) fn on_leader<F: Task>(
+    start: impl Fn(Arc<NodeContext>) -> F + Clone + Send + Sync + 'static,
+) -> impl Fn(Arc<NodeContext>) -> BoxFuture<'static, ()> {
+    move |node| {
+        let start = start.clone();
+        async move { node.proposer.while_leading(|| start(node.clone())).await }.boxed()
+    }
+}
+
+/// Passes a clone of `input` to each run of a task.
+pub(super) fn with<T: Clone, F>(
+    input: T,
+    start: fn(Arc<NodeContext>, T) -> F,
+) -> impl Fn(Arc<NodeContext>) -> F + Clone {
+    move |node| start(node, input.clone())
 }
 
 /// Wraps a task so that it panics when `panics` changes.
 #[cfg(test)]
-fn with_injected_panic<P>(
-    start: impl Fn() -> P,
+fn with_injected_panic<F: Task>(
+    start: impl Fn() -> F,
     panics: watch::Sender<()>,
-) -> impl Fn() -> BoxFuture<'static, ()>
-where
-    P: Future<Output = ()> + Send + 'static,
-{
+) -> impl Fn() -> BoxFuture<'static, ()> {
     move || {
         let (task, mut panics) = (start(), panics.subscribe());
         Box::pin(async move {
@@ -282,7 +256,10 @@ mod tests {
                 |node| node.core.tasks.critical("test", async |_| panic!("no {}", "space")),
                 "panicked: test: no space",
             ),
-            (|node| node.core.tasks.fallible("test", async |_| Err(anyhow!("cannot join"))), "cannot join"),
+            (
+                |node| node.core.tasks.fallible("test", |_| async { Err(anyhow!("cannot join")) }.boxed()),
+                "cannot join",
+            ),
         ];
         for (inject, reason) in faults {
             let dir = tempfile::tempdir().unwrap();

@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+
 use super::bootstrap::bootstrap_or_join;
 use super::cluster_events::{record_leadership_events, record_quorum_losses};
 use super::format_upgrade::upgrade_format;
@@ -15,7 +17,7 @@ use super::quota_monitor::monitor_quota;
 use super::rejoin_check::warn_about_stale_lists;
 use super::shared_settings::SettingsExchange;
 use super::state_flush::flush_state;
-use super::supervisor::Supervisor;
+use super::supervisor::{Supervisor, on_leader, with};
 use crate::context::NodeContext;
 use crate::diagnosis::{check_forwarding, log_readiness_blockers};
 use crate::http::{AppState, publish_warnings, send_dashboard_events, wake_subscribers};
@@ -25,17 +27,14 @@ use crate::propose::Batcher;
 use crate::raft::{Comparer, sync_peers_with_membership, warn_about_two_voters};
 use crate::readers::publish_max_poll_interval;
 
-/// The values that only one task uses.
-pub(super) struct TaskInputs {
-    pub batcher: Batcher,
-    pub comparer: Comparer,
-    pub importer: Option<InitialImporter>,
-    pub settings: SettingsExchange,
-}
-
-pub(super) fn start_tasks(tasks: &mut Supervisor, http: &Arc<AppState>, inputs: TaskInputs) {
-    let TaskInputs { batcher, comparer, importer, settings } = inputs;
-
+pub(super) fn start_tasks(
+    tasks: &mut Supervisor,
+    http: &Arc<AppState>,
+    batcher: Batcher,
+    comparer: Comparer,
+    importer: Option<InitialImporter>,
+    settings: SettingsExchange,
+) {
     // The log and the state.
     tasks.critical("batcher", |_| batcher.run());
     tasks.critical("compaction", |node| node.consensus.compaction(&node.config).run());
@@ -48,7 +47,7 @@ pub(super) fn start_tasks(tasks: &mut Supervisor, http: &Arc<AppState>, inputs: 
     tasks.critical("early_campaign", async |node| node.consensus.campaign_early(&node.config).await);
     tasks.critical("dead_leader", async |node| node.consensus.replace_dead_leader(&node.peers).await);
     tasks.critical("withdrawal", async |node| node.consensus.withdraw_on_failure().await);
-    tasks.fallible("join", |node| bootstrap_or_join(node, importer));
+    tasks.fallible("join", |node| bootstrap_or_join(node, importer).boxed());
     tasks.critical("membership", async |node| node.consensus.run_membership_changes().await);
     tasks.critical("two_voters", |node| warn_about_two_voters(node.consensus.clone()));
     tasks.critical("member_lists", warn_about_stale_lists);
@@ -63,39 +62,45 @@ pub(super) fn start_tasks(tasks: &mut Supervisor, http: &Arc<AppState>, inputs: 
 
     // Leases.
     tasks.critical("role", async |node| node.leases.follow_role().await);
-    tasks.critical_on_leader("lessor", async |node| node.leases.run_lessor().await);
+    tasks.critical("lessor", on_leader(async |node| node.leases.run_lessor().await));
     tasks.critical("timeline", async |node| node.leases.run_timeline().await);
-    tasks.restartable_on_leader("overdue", async |node| node.leases.mark_overdue().await);
-    tasks.restartable_on_leader("failing", mark_failing_applications);
-    tasks.restartable("probes", async |node| node.leases.run_probes().await);
+    tasks.restartable("overdue", on_leader(async |node| node.leases.mark_overdue().await));
+    tasks.restartable("failing", on_leader(mark_failing_applications));
+    tasks.restartable("probes", run_probes);
 
     // Clients.
     tasks.critical("provisional", async |node| node.provisional.run(&node.config).await);
     tasks.restartable("standing", async |node| node.serving.run().await);
     tasks.restartable("readers", async |node| publish_max_poll_interval(&node.readers, &node.peers).await);
     tasks.restartable("quota", monitor_quota);
-    tasks.restartable_with("changes", http, |_, http| wake_subscribers(http));
+    tasks.restartable("changes", with(http.clone(), |_, http| wake_subscribers(http)));
 
     // Operators, webhooks and Eureka peers.
     tasks.restartable("health", |node| node.health.clone().watch());
-    tasks.restartable_on_leader("alerts", async |node| node.health.notify(&node.proposer).await);
-    tasks.restartable_on_leader("overrides", expire_overrides);
-    tasks.restartable_on_leader("cluster_events", record_leadership_events);
+    tasks.restartable("alerts", on_leader(async |node| node.health.notify(&node.proposer).await));
+    tasks.restartable("overrides", on_leader(expire_overrides));
+    tasks.restartable("cluster_events", on_leader(record_leadership_events));
     tasks.restartable("quorum_losses", record_quorum_losses);
-    tasks.restartable_with("warnings", http, |_, http| publish_warnings(http));
-    tasks.restartable_with("dashboard", http, |_, http| send_dashboard_events(http));
-    tasks.restartable_on_leader("progress", record_delivery_progress);
+    tasks.restartable("warnings", with(http.clone(), |_, http| publish_warnings(http)));
+    tasks.restartable("dashboard", with(http.clone(), |_, http| send_dashboard_events(http)));
+    tasks.restartable("progress", on_leader(record_delivery_progress));
     for sink in http.outgoing.sinks() {
-        tasks.restartable_on_leader(sink.kind(), move |node| deliver_changes(node, sink.clone()));
+        tasks.restartable(sink.kind(), on_leader(with(sink, deliver_changes)));
     }
     for webhook in http.outgoing.webhooks.iter() {
-        tasks.restartable_with(webhook.kind(), webhook, announce_quorum_losses);
+        tasks.restartable(webhook.kind(), with(webhook.clone(), announce_quorum_losses));
     }
 }
 
 async fn reconcile_peer_address(node: Arc<NodeContext>) {
     if node.config.has_peer_port() {
         node.consensus.reconcile_peer_address(&node.peers, node.config.peer_addr.as_str()).await;
+    }
+}
+
+async fn run_probes(node: Arc<NodeContext>) {
+    if let Some(prober) = &node.leases.prober {
+        prober.run().await;
     }
 }
 

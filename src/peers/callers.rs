@@ -78,10 +78,8 @@ impl Peers {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-    use crate::peers::{ClusterIdentity, Resolver, TcpConnector};
+    use crate::peers::ClusterIdentity;
 
     fn call(peers: &Peers, node_id: NodeId, run: u64) {
         peers.record_caller(&DescribeRequest { node_id, run, peer_addr: format!("h{run}:1") });
@@ -89,8 +87,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn detects_duplicate_id_when_previous_process_calls_again() {
-        let peers =
-            Peers::new(ClusterIdentity::named("test"), 1, "", Arc::new(TcpConnector(Resolver::system())));
+        let peers = Peers::for_test(ClusterIdentity::named("test"));
         peers.set([(2, "node2.test:1".to_owned())]);
         for run in [10, 11, 11] {
             call(&peers, 2, run);

@@ -63,13 +63,13 @@ pub mod peer {
 }
 
 pub struct Peers {
-    identity: ClusterIdentity,
-    connector: Arc<dyn PeerConnector>,
+    pub(crate) identity: ClusterIdentity,
+    pub(crate) connector: Arc<dyn PeerConnector>,
     /// Identifies this process in its requests.
     local_node: DescribeRequest,
     local_status: Mutex<LocalStatus>,
     /// Holds the records.
-    links: PeerLinks,
+    pub(crate) links: PeerLinks,
     rounds: watch::Sender<()>,
     /// When a peer was last unreachable or not ready. Before this process started, any may have been.
     peer_fault_at: Mutex<Instant>,
@@ -80,6 +80,11 @@ pub struct Peers {
 }
 
 impl Peers {
+    #[cfg(test)]
+    pub(crate) fn for_test(identity: ClusterIdentity) -> Self {
+        Self::new(identity, 1, "", Arc::new(TcpConnector(Resolver::system())))
+    }
+
     /// Starts without peers. `node_id` and `peer_addr` are this node's own.
     pub fn new(
         identity: ClusterIdentity,
@@ -142,10 +147,6 @@ impl Peers {
         &self.local_node.peer_addr
     }
 
-    pub fn links(&self) -> PeerLinks {
-        self.links.clone()
-    }
-
     pub fn ids(&self) -> Vec<NodeId> {
         self.links.ids()
     }
@@ -173,12 +174,10 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::peers::{Resolver, TcpConnector};
 
     #[test]
     fn discovery_keeps_a_member_that_is_added_concurrently() {
-        let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
-        let peers = Peers::new(ClusterIdentity::named("test"), 1, "", connector);
+        let peers = Peers::for_test(ClusterIdentity::named("test"));
         let address = |id: NodeId| (id, format!("node{id}.test:1"));
         std::thread::scope(|scope| {
             let membership = scope.spawn(|| {

@@ -29,12 +29,13 @@ use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::{Command, RetryPolicy};
 use rs_registry_core::encoding::EncodedCommands;
 use rs_registry_core::registry::{Author, ClientPath, CommandOutcome, InstanceKey, Origin};
-use rs_registry_support::metrics::{FailedProposals, GaugeGuard, Metrics};
+use rs_registry_support::metrics::{FailedProposals, GaugeGuard};
 use rs_registry_support::runtime::WallClock;
 use rs_registry_support::trace::TraceContext;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use crate::config::Config;
 use crate::peers::{CommittedBatch, ForwardedBatch, Peers};
 use crate::raft::Consensus;
 use crate::state_machine::StateMachine;
@@ -186,14 +187,6 @@ impl Proposal {
     }
 }
 
-/// How long callers wait for a proposal to complete.
-#[derive(Debug, Clone, Copy)]
-pub struct ProposalTimeouts {
-    pub write: Duration,
-    /// Timeout for commands replicated from a Eureka server.
-    pub replication: Duration,
-}
-
 fn encode_all(commands: &[Command], author: &Author, path: ClientPath) -> EncodedCommands {
     let mut encoded = EncodedCommands::default();
     for command in commands {
@@ -205,39 +198,33 @@ fn encode_all(commands: &[Command], author: &Author, path: ClientPath) -> Encode
 /// A handle for proposing commands. Clones share one queue.
 #[derive(Clone)]
 pub struct Proposer {
-    consensus: Consensus,
     queue: mpsc::Sender<Proposal>,
-    timeouts: ProposalTimeouts,
+    write_timeout: Duration,
+    /// For commands that a Eureka server replicates.
+    replication_timeout: Duration,
+    consensus: Consensus,
     stalled_since: watch::Receiver<Option<Instant>>,
     machine: StateMachine,
-    /// The cluster's current storage format.
-    format: watch::Receiver<StorageFormat>,
-    metrics: Arc<Metrics>,
 }
 
 impl Proposer {
     /// Creates a proposer and its batcher, which the caller must run.
     pub fn new(
+        config: &Config,
         consensus: Consensus,
-        machine: StateMachine,
         peers: Arc<Peers>,
         wall_clock: WallClock,
-        timeouts: ProposalTimeouts,
     ) -> (Self, Batcher) {
         let (queue, proposals) = mpsc::channel(QUEUE_CAPACITY);
-        let metrics = machine.metrics().clone();
-        let format = machine.watch_format();
-        let flush_schedule = FlushSchedule::new(wall_clock.clone(), timeouts.write);
-        let route = BatchRouter {
-            consensus: consensus.clone(),
-            machine: machine.clone(),
-            peers,
-            wall_clock,
-            queue: queue.downgrade(),
-        };
-        let (stalled_since, stalled_rx) = watch::channel(None);
-        let batcher = Batcher { queue: BatchQueue::new(proposals), flush_schedule, route, stalled_since };
-        (Self { consensus, queue, timeouts, stalled_since: stalled_rx, machine, format, metrics }, batcher)
+        let machine = consensus.machine().clone();
+        let write_timeout = Duration::from_millis(config.write_timeout_ms);
+        let replication_timeout = Duration::from_millis(config.replication_timeout_ms);
+        let flush_schedule = FlushSchedule::new(wall_clock.clone(), write_timeout);
+        let route = BatchRouter { consensus: consensus.clone(), peers, wall_clock, queue: queue.downgrade() };
+        let (stalled_tx, stalled_since) = watch::channel(None);
+        let batcher =
+            Batcher { queue: BatchQueue::new(proposals), flush_schedule, route, stalled_since: stalled_tx };
+        (Self { queue, write_timeout, replication_timeout, consensus, stalled_since, machine }, batcher)
     }
 
     /// How long proposals have been pending on this node without any being committed.
@@ -300,8 +287,10 @@ impl Proposer {
                 ProposalRequest { deferrable, span, ..request }
             }
         };
-        let _pending = GaugeGuard::new(&self.metrics.proposals.pending);
-        self.enqueue_and_wait(request).await.inspect_err(|error| error.count(&self.metrics.proposals.failed))
+        let _pending = GaugeGuard::new(&self.machine.metrics().proposals.pending);
+        self.enqueue_and_wait(request)
+            .await
+            .inspect_err(|error| error.count(&self.machine.metrics().proposals.failed))
     }
 
     fn own_request(&self, commands: &[Command], author: &Author, source: ProposalSource) -> ProposalRequest {
@@ -340,24 +329,24 @@ impl Proposer {
             source,
             client: client.clone(),
             deferrable: false,
-            span: self.metrics.traces.current(),
+            span: self.machine.metrics().traces.current(),
         }
     }
 
     async fn wait_for_format(&self, required: StorageFormat) {
         // Cannot fail: the state machine owns the sender.
-        drop(self.format.clone().wait_for(|format| *format >= required).await);
+        drop(self.machine.watch_format().wait_for(|format| *format >= required).await);
     }
 
     async fn enqueue_and_wait(&self, request: ProposalRequest) -> ProposeResult {
         let (reply, result) = oneshot::channel();
         let timeout = match request.source {
-            ProposalSource::EurekaServer => self.timeouts.replication,
-            _ => self.timeouts.write,
+            ProposalSource::EurekaServer => self.replication_timeout,
+            _ => self.write_timeout,
         };
         let deadline = Instant::now() + timeout;
         if let Some(required) = request.commands.required_format()
-            && *self.format.borrow() < required
+            && self.machine.format() < required
         {
             let raised = Box::pin(tokio::time::timeout_at(deadline, self.wait_for_format(required)));
             raised.await.map_err(|_| ProposeError::for_missing_format(required))?;

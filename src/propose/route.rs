@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{Proposal, ProposeError};
 use crate::peers::{CommittedBatch, ForwardError, ForwardedBatch, Peers};
 use crate::raft::{Consensus, Leader, WriteError};
-use crate::state_machine::{LogPosition, StateMachine};
+use crate::state_machine::LogPosition;
 
 /// Maximum in-flight batches on the leader. More would only shrink each batch without lowering its cost.
 const MAX_IN_FLIGHT_LOCAL: usize = 1;
@@ -32,7 +32,6 @@ static CLOCK_BEHIND_LOG: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_IN
 /// Submits batches to the log, directly or through the leader.
 pub(crate) struct BatchRouter {
     pub consensus: Consensus,
-    pub machine: StateMachine,
     pub peers: Arc<Peers>,
     pub wall_clock: WallClock,
     /// Weak, because the batcher runs until the queue closes.
@@ -139,7 +138,7 @@ impl BatchRouter {
         let abandoned: Vec<Proposal> = batch.extract_if(.., |proposal| proposal.is_abandoned()).collect();
         let writes = abandoned.iter().filter(|proposal| !proposal.request.may_be_written).count();
         if writes > 0 {
-            self.machine.metrics().proposals.failed.client_gone.inc_by(writes as u64);
+            self.consensus.machine().metrics().proposals.failed.client_gone.inc_by(writes as u64);
             if let Some(suppressed) = lock(&DROPPED_WRITES_LOG).try_acquire() {
                 tracing::info!(writes, suppressed, "dropped writes from disconnected clients");
             }
@@ -149,7 +148,7 @@ impl BatchRouter {
 
     /// Starts a child span of the first traced proposal, with links to the others.
     fn span(&self, leader: Leader, batch: &[Proposal]) -> Option<Span> {
-        let traces = &self.machine.metrics().traces;
+        let traces = &self.consensus.machine().metrics().traces;
         if !traces.is_enabled() {
             return None;
         }
@@ -182,7 +181,7 @@ impl BatchRouter {
         let outcome = match leader {
             Leader::ThisNode => self.write(joined, deadline, span).await,
             Leader::Other(node) => {
-                let format = self.machine.format();
+                let format = self.consensus.machine().format();
                 let deferrable = batch.iter().all(|proposal| proposal.request.deferrable);
                 let forwarded = ForwardedBatch { commands: joined, format, deferrable, span };
                 self.forward(node, forwarded, checked_at, deadline).await
@@ -191,7 +190,7 @@ impl BatchRouter {
         };
         // A batch that was not written is attempted again, and would be counted each time.
         if !matches!(outcome, AttemptOutcome::NotWritten) {
-            self.machine.metrics().proposals.batch_commands.observe_size(commands.into());
+            self.consensus.machine().metrics().proposals.batch_commands.observe_size(commands.into());
         }
         outcome
     }
@@ -202,9 +201,9 @@ impl BatchRouter {
         deadline: Instant,
         span: Option<TraceContext>,
     ) -> AttemptOutcome {
-        let proposals = &self.machine.metrics().proposals;
+        let proposals = &self.consensus.machine().metrics().proposals;
         let started_at = Instant::now();
-        let format = self.machine.format();
+        let format = self.consensus.machine().format();
         let batch = commands.into_batch(self.stamp(), format).with_span(span);
         let write = self.consensus.write(batch);
         match tokio::time::timeout_at(deadline, write).await {
@@ -222,7 +221,7 @@ impl BatchRouter {
 
     /// The timestamp for the next batch, in epoch milliseconds.
     fn stamp(&self) -> i64 {
-        let log_clock = self.machine.log_clock();
+        let log_clock = self.consensus.machine().log_clock();
         let wall_ms = self.wall_clock.epoch_ms();
         inject!(FreezesLogTime => return wall_ms);
         if let Some(ahead_ms) = log_clock.ahead_of_ms(wall_ms)
@@ -242,7 +241,7 @@ impl BatchRouter {
     ) -> AttemptOutcome {
         let started_at = Instant::now();
         let timeout = deadline.saturating_duration_since(started_at);
-        let proposals = &self.machine.metrics().proposals;
+        let proposals = &self.consensus.machine().metrics().proposals;
         let forward = self.peers.forward(leader, forwarded, checked_at, timeout);
         let response = tokio::select! {
             biased;

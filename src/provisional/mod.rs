@@ -72,7 +72,8 @@ pub struct ProvisionalChanges {
 }
 
 impl ProvisionalChanges {
-    pub fn new(consensus: Consensus, peers: Arc<Peers>, machine: StateMachine, max_bytes: usize) -> Self {
+    pub fn new(consensus: Consensus, peers: Arc<Peers>, max_bytes: usize) -> Self {
+        let machine = consensus.machine().clone();
         let map = ProvisionalMap::new(rand::random_range(FIRST_VERSIONS), max_bytes);
         Self {
             consensus,

@@ -7,7 +7,8 @@ use openraft::raft::TransferLeaderRequest;
 use openraft::rt::AsyncRuntime;
 use openraft::{Instant as _, ServerState};
 use rand::RngExt;
-use tokio::time::{Instant, MissedTickBehavior};
+use rs_registry_support::runtime;
+use tokio::time::Instant;
 
 use crate::config::Config;
 use crate::peers::{PeerConnection, Peers};
@@ -112,8 +113,7 @@ impl Consensus {
     }
 
     async fn send_heartbeats(&self, interval: Duration) {
-        let mut ticks = tokio::time::interval(interval);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = runtime::interval(interval);
         let mut last_beat = None;
         loop {
             let now = tokio::select! {

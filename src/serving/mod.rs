@@ -2,7 +2,7 @@
 
 mod linearize;
 
-pub(crate) use linearize::{Linearizer, NoQuorum};
+pub(crate) use linearize::{NoQuorum, linearize};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -21,6 +21,7 @@ use crate::http::extract::Query;
 use crate::http::response::{HttpResponse, streaming};
 use crate::http::state::AppState;
 use crate::raft::CapturedState;
+use crate::serving::linearize;
 use crate::storage::low_priority;
 
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -45,7 +46,7 @@ pub(crate) async fn backup(
     };
     match query.parameters().first("consistency").as_deref() {
         None | Some("linearizable") => {
-            if state.linearizer.wait().await.is_err() {
+            if linearize(&state.consensus, &state.peers).await.is_err() {
                 return Err(ApiError::Unavailable(
                     "no leader with a quorum, or this node is lagging; use --consistency local to back up \
                      its local state",

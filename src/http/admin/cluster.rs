@@ -149,7 +149,7 @@ const MAX_LISTED_INSTANCES: usize = 100;
 /// For `/api/cluster`.
 pub(crate) fn preservation_status(state: &AppState) -> PreservationStatus {
     let settings = &state.config.self_preservation_settings();
-    let clock = state.health.clock();
+    let clock = state.leases.timeline.clock();
     let active = state.state_machine.with_registry(|registry| {
         let holds = HoldEstimator::new(registry, clock);
         let active = registry.self_preservation();

@@ -24,10 +24,10 @@ use rs_registry_api::dashboard::{DashboardLink, Hello, NodeState, Permissions, R
 use rs_registry_core::eureka::accepts_gzip;
 use rs_registry_core::registry::{AppName, Registry, Status};
 use rs_registry_core::view::{AppView, View};
-use rs_registry_support::runtime::{blocking, lock};
+use rs_registry_support::runtime::{self, blocking, lock};
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::auth::audit::Requester;
 use crate::auth::{AuthVersion, IdentitySource, Principal, Role};
@@ -123,8 +123,7 @@ const MAX_STREAM_DURATION: Duration = Duration::from_secs(300);
 
 /// Sends an event each second while there are viewers.
 pub async fn send_dashboard_events(state: Arc<AppState>) {
-    let mut ticks = interval(TICK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = runtime::interval(TICK_INTERVAL);
     let metrics = state.metrics.clone();
     let start = ticks.tick().await;
     let mut window = RateWindow::default();
@@ -282,7 +281,7 @@ fn node_state(state: &AppState) -> NodeState {
         state.consensus.knows_leader(),
     );
     let view = state.state_machine.view();
-    let clock = state.health.clock();
+    let clock = state.leases.timeline.clock();
     let statuses = Status::ALL.map(|status| (status.as_str().to_owned(), view.statuses().count(status)));
     NodeState {
         now_ms: clock.now_ms,

@@ -62,7 +62,7 @@ pub(crate) async fn timeline(
     let period =
         timeline_period(query.parameters().pairs(), state.health.now_ms()).map_err(ApiError::invalid)?;
     let response = read(&state, QUERY_TIMEOUT, move |state, history, now_ms| {
-        let current = CurrentInstances::new(&app, &state.state_machine.view(), state.health.clock());
+        let current = CurrentInstances::new(&app, &state.state_machine.view(), state.leases.timeline.clock());
         as_json(&dashboard::timeline(&app, period, &current, history, now_ms))
     });
     response.await

@@ -62,7 +62,7 @@ pub(crate) async fn instances(
     let query = InstanceQuery::parse(query.parameters().pairs()).map_err(ApiError::invalid)?;
     listing(&state, move |state| {
         let view = state.state_machine.view();
-        let clock = state.health.clock();
+        let clock = state.leases.timeline.clock();
         let mut list = list_instances(&view, &query, &state.health.digests, clock);
         state.state_machine.with_registry(|registry| {
             let mut holds = state.hold_estimator(registry, clock);
@@ -82,7 +82,7 @@ pub(crate) async fn holds(
     const MAX_LISTED_HOLDS: usize = 1000;
     let app = query.parameters().first("app").map(|app| AppName::parse(&app)).transpose()?;
     let response = listing(&state, move |state| {
-        let clock = state.health.clock();
+        let clock = state.leases.timeline.clock();
         let list = state.state_machine.with_registry(|registry| {
             let mut held = state
                 .hold_estimator(registry, clock)
@@ -121,7 +121,7 @@ pub(crate) async fn instance(
         machine.with_registry(|registry| registry.get(&key).map(|registration| registration.lease.owner));
     let history = history::of_instance(&state, key.clone()).await;
     let response = listing(&state, move |state| {
-        let clock = state.health.clock();
+        let clock = state.leases.timeline.clock();
         match detail(&view, &key, owner, clock, history.clone()) {
             Some(mut detail) => {
                 state
@@ -189,7 +189,7 @@ pub(crate) async fn application(
     let app = AppName::parse(&app)?;
     let response = listing(&state, move |state| {
         let view = state.state_machine.view();
-        let clock = state.health.clock();
+        let clock = state.leases.timeline.clock();
         let health = state.state_machine.with_registry(Registry::health);
         match application_detail(&app, &health, &view, clock, state.health.is_registry_local) {
             Some(mut application) => {

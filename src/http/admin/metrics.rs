@@ -125,7 +125,7 @@ struct ActiveScope {
 }
 
 fn active_scopes(state: &AppState) -> Vec<ActiveScope> {
-    let clock = state.health.clock();
+    let clock = state.leases.timeline.clock();
     state.state_machine.with_registry(|registry| {
         let holds = HoldEstimator::new(registry, clock);
         let scopes = registry.self_preservation().map(|(scope, active)| {
@@ -148,7 +148,7 @@ fn config_drift(to: &mut Scrape, state: &AppState) {
 }
 
 fn held_leases(to: &mut Scrape, state: &AppState) {
-    let clock = state.health.clock();
+    let clock = state.leases.timeline.clock();
     let causes: Vec<HoldCause> = state.state_machine.with_registry(|registry| {
         state.hold_estimator(registry, clock).all(registry).map(|(_, hold)| hold.cause).collect()
     });

@@ -22,7 +22,7 @@ use crate::http::response::{
     not_modified, page, text,
 };
 use crate::http::state::AppState;
-use crate::serving::ClientKind;
+use crate::serving::{ClientKind, linearize};
 
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-registry-known-leader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-registry-last-contact");
@@ -70,7 +70,7 @@ pub(crate) async fn ensure_consistency(
             None => Ok(()),
         },
         Some("linearizable") => {
-            Box::pin(state.linearizer.wait()).await?;
+            Box::pin(linearize(&state.consensus, &state.peers)).await?;
             if state.state_machine.import_gate().is_open() { Ok(()) } else { Err(HttpError::NoData) }
         }
         Some(_) => Err(HttpError::BadParameter(CONSISTENCY)),

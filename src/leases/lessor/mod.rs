@@ -33,10 +33,10 @@ use rs_registry_core::registry::{
     OverdueStats, PathFault, PreservationScope, ProbeResults, Registration, Registry,
     SelfPreservationSettings, Timestamp,
 };
-use rs_registry_support::runtime::lock;
+use rs_registry_support::runtime::{self, lock};
 use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
 pub use token_need::TokenNeed;
-use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tokio::time::Instant;
 use tracked_lease::LeaseDiscovery;
 
 use crate::leases::timeline::{RenewalBlocker, RenewalTimeline};
@@ -310,7 +310,7 @@ impl LessorState {
 /// Advances the lease clock as long as renewals can be committed: this node can reach a quorum, and its writes
 /// complete promptly. Must run while this node is the leader; runs until dropped.
 pub async fn run(lessor: &Lessor, timeline: &RenewalTimeline) {
-    let mut pulses = interval(PULSE_INTERVAL);
+    let mut pulses = runtime::interval(PULSE_INTERVAL);
     loop {
         pulses.tick().await;
         lessor.pulse(timeline.blocker());
@@ -320,7 +320,7 @@ pub async fn run(lessor: &Lessor, timeline: &RenewalTimeline) {
 /// On every `tick`, completes any pending takeover ([`Lessor::take_over`]) and then proposes the lessor's
 /// decisions batch by batch. Must run while this node is the leader; runs until dropped.
 pub async fn expire(lessor: &Lessor, proposer: &Proposer, tick: Duration, take_over: impl Fn() -> bool) {
-    let mut ticks = interval(tick);
+    let mut ticks = runtime::interval(tick);
     loop {
         ticks.tick().await;
         while take_over() {
@@ -371,12 +371,6 @@ async fn expire_due_leases(proposer: &Proposer, decisions: LessorDecisions) -> b
         committed &= set_self_preservation(proposer, scope, None).await;
     }
     committed & expire_batch(proposer, expired).await
-}
-
-fn interval(period: Duration) -> Interval {
-    let mut interval = tokio::time::interval(period);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    interval
 }
 
 async fn expire_batch(proposer: &Proposer, leases: Vec<(InstanceKey, u64)>) -> bool {

@@ -32,16 +32,15 @@ use investigation::{Investigation, Suspicion};
 use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_api::instances::ProbeDetail;
 use rs_registry_core::registry::{AppName, InstanceKey, ProbeResult, ProbeResults, Registry};
-use rs_registry_support::runtime::lock;
+use rs_registry_support::runtime::{self, lock};
 use sizes::SizesBeforeJump;
 use targets::{Target, Targets};
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, sleep};
 
-use crate::config::{CommaList, ProbeNetwork};
-use crate::leases::NodeLoad;
 use crate::leases::timeline::{LogReading, RenewalTimeline};
+use crate::leases::{Leases, NodeLoad};
 use crate::propose::Proposer;
 use crate::raft::Consensus;
 use crate::state_machine::StateMachine;
@@ -76,32 +75,22 @@ pub struct Prober {
 }
 
 impl Prober {
-    pub(crate) fn new(
-        networks: CommaList<ProbeNetwork>,
-        connector: Arc<dyn InstanceConnector>,
-        consensus: Consensus,
-        machine: StateMachine,
-        proposer: Proposer,
-        timeline: Arc<RenewalTimeline>,
-        load: Arc<NodeLoad>,
-    ) -> Self {
-        let metrics = machine.metrics();
+    /// Uses the handles of `leases`.
+    pub(crate) fn new(leases: &Leases, connector: Arc<dyn InstanceConnector>) -> Self {
+        let paced =
+            |rate| PacedConnector::new(connector.clone(), leases.state_machine.metrics().clone(), rate);
         Self {
-            baseline_connector: PacedConnector::new(
-                connector.clone(),
-                metrics.clone(),
-                BASELINE_PROBES_PER_SECOND,
-            ),
-            suspicion_connector: PacedConnector::new(connector, metrics.clone(), SUSPICION_PROBES_PER_SECOND),
+            baseline_connector: paced(BASELINE_PROBES_PER_SECOND),
+            suspicion_connector: paced(SUSPICION_PROBES_PER_SECOND),
             connections: Semaphore::new(SUSPICION_CONNECTIONS),
-            targets: Arc::new(Mutex::new(Targets::new(networks))),
+            targets: Arc::new(Mutex::new(Targets::new(leases.config.probe_networks.clone()))),
             sizes: Mutex::default(),
             closed_connections: Mutex::default(),
-            consensus,
-            machine,
-            proposer,
-            timeline,
-            load,
+            consensus: leases.consensus.clone(),
+            machine: leases.state_machine.clone(),
+            proposer: leases.proposer.clone(),
+            timeline: leases.timeline.clone(),
+            load: leases.load.clone(),
         }
     }
 
@@ -224,8 +213,7 @@ impl Prober {
     ) {
         let mut investigations = FuturesUnordered::new();
         let mut under_investigation = BTreeSet::new();
-        let mut scans = interval(scan_interval);
-        scans.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut scans = runtime::interval(scan_interval);
         loop {
             tokio::select! {
                 biased;

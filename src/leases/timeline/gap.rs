@@ -32,13 +32,13 @@ impl GapDetector {
         &mut self,
         consensus: &Consensus,
         status: &RaftStatus,
-        log_clock: &LogClock,
         wall_clock: &WallClock,
     ) -> Option<i64> {
         if !consensus.knows_leader() || !consensus.caught_up() || status.applied_term != status.term {
             self.contact_since = None;
             return None;
         }
+        let log_clock = consensus.machine().log_clock();
         // An earlier reading could be that of a replayed entry from before the gap.
         let now_ms = log_clock.steady_estimate_ms(wall_clock.epoch_ms());
         let since_ms = gap_start_ms(log_clock.previous_term_end_ms(), self.last_contact, now_ms);

@@ -30,7 +30,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::propose::Proposer;
 use crate::raft::{Consensus, RaftStatus};
-use crate::state_machine::StateMachine;
 
 const TICK: Duration = Duration::from_millis(200);
 /// Above this write latency, renewals may time out at the client or on this node, so no lease may end.
@@ -42,7 +41,6 @@ const MAX_PERIOD_STALL: Duration = Duration::from_secs(3);
 
 pub struct RenewalTimeline {
     consensus: Consensus,
-    machine: StateMachine,
     proposer: Proposer,
     wall_clock: WallClock,
     /// The periods, and the term of the leader as of their last update.
@@ -55,14 +53,12 @@ pub struct RenewalTimeline {
 impl RenewalTimeline {
     pub(crate) fn new(
         consensus: Consensus,
-        machine: StateMachine,
         proposer: Proposer,
         wall_clock: WallClock,
         policy: ExpiryPolicy,
     ) -> Self {
         Self {
             consensus,
-            machine,
             proposer,
             wall_clock,
             periods: Mutex::new((HealthClock::with_policy(policy), None)),
@@ -73,11 +69,11 @@ impl RenewalTimeline {
 
     /// The current log time. Compute ages from this, because it can differ from the wall clock.
     pub fn now_ms(&self) -> i64 {
-        self.machine.log_clock().estimate_ms(self.wall_clock.epoch_ms())
+        self.consensus.machine().log_clock().estimate_ms(self.wall_clock.epoch_ms())
     }
 
     fn steady_now_ms(&self) -> i64 {
-        self.machine.log_clock().steady_estimate_ms(self.wall_clock.epoch_ms())
+        self.consensus.machine().log_clock().steady_estimate_ms(self.wall_clock.epoch_ms())
     }
 
     /// `None` if renewals are possible now.
@@ -145,11 +141,11 @@ impl<'t> TimelineRecorder<'t> {
     }
 
     pub(super) async fn next_tick(&mut self) -> Tick {
-        let RenewalTimeline { consensus, machine, wall_clock, .. } = self.timeline;
+        let RenewalTimeline { consensus, wall_clock, .. } = self.timeline;
         // A new cluster has no earlier term from which to date a gap, so its first leader must be seen promptly.
         sleep(if consensus.was_caught_up() { TICK } else { TICK / 2 }).await;
         let status = consensus.status();
-        let ended_gap_start_ms = self.gaps.poll(consensus, &status, machine.log_clock(), wall_clock);
+        let ended_gap_start_ms = self.gaps.poll(consensus, &status, wall_clock);
         if let Some(start_ms) = ended_gap_start_ms {
             self.timeline.last_gap_start_ms.send_replace(start_ms);
         }
@@ -169,6 +165,6 @@ impl<'t> TimelineRecorder<'t> {
 
     /// See [`GapDetector::unrecorded_gap`].
     pub(super) fn unrecorded_gap_start_ms(&self, now_ms: i64) -> Option<i64> {
-        self.gaps.unrecorded_gap(self.timeline.machine.log_clock(), now_ms)
+        self.gaps.unrecorded_gap(self.timeline.consensus.machine().log_clock(), now_ms)
     }
 }

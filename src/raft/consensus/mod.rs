@@ -50,7 +50,7 @@ use super::runtime::PanicMonitor;
 use super::transport::{LogRetention, NetworkFactory};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
 use crate::config::Config;
-use crate::peers::{AddressBook, ClusterIdentity, CommittedBatch, PeerConnector, PeerLinks};
+use crate::peers::{AddressBook, ClusterIdentity, CommittedBatch, PeerLinks, Peers};
 use crate::raft::types::{batches, position};
 use crate::state_machine::{LogPosition, StateMachine};
 use crate::storage::{DiskFailures, DiskPart, RequiredLogError, fix_hint};
@@ -99,13 +99,12 @@ impl Consensus {
     /// Returns [`ConsensusError`] if the configuration is inconsistent or the log does not match the state.
     pub async fn start(
         config: &Config,
-        identity: ClusterIdentity,
         log: impl NodeLog,
         machine: StateMachine,
-        connector: Arc<dyn PeerConnector>,
+        peers: &Peers,
         addresses: AddressBook,
-        links: PeerLinks,
     ) -> Result<Self, ConsensusError> {
+        let Peers { identity, connector, links, .. } = peers;
         let settings =
             openraft_config(config).map_err(|error| ConsensusError::InvalidConfig(error.to_string()))?;
         if machine.last_applied() > log.last_index() {
@@ -131,7 +130,7 @@ impl Consensus {
             node_id: config.node_id,
             addresses: addresses.clone(),
             links: links.clone(),
-            connector,
+            connector: connector.clone(),
             metrics,
             retention: log_retention.clone(),
             election_timing: election_timing.clone(),
@@ -156,7 +155,7 @@ impl Consensus {
             write_timeout: Duration::from_millis(config.write_timeout_ms),
             change_queue: Arc::default(),
             addresses,
-            links,
+            links: links.clone(),
             machine,
             log_retention,
             log_failures: log.failures(),
@@ -169,7 +168,7 @@ impl Consensus {
             founders: Arc::new(FounderLists::new(config)),
             had_state,
             was_caught_up: Arc::default(),
-            identity,
+            identity: identity.clone(),
             log_segments: Arc::new(log),
             node_id: config.node_id,
             leader_lease: Duration::from_millis(config.election_timeout_max_ms),

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::*;
 use crate::config::Config;
-use crate::peers::{ClusterIdentity, PeerConnector, Peers, Resolver, TcpConnector};
+use crate::peers::{ClusterIdentity, Peers};
 use crate::raft::consensus::{Consensus, Leader};
 use crate::raft::rpc::append_to_message;
 use crate::raft::types::{Node, RaftMembership};
@@ -26,13 +26,11 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Starts a single-node cluster and waits until the node is leader.
 pub(super) async fn leader(dir: &Path) -> Consensus {
     let config = Config::single_node(dir);
-    let connector = Arc::new(TcpConnector(Resolver::system()));
     let (machine, log) = (machine(dir), log(dir));
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
-    let consensus =
-        Consensus::start(&config, identity, log, machine, connector, Default::default(), Default::default())
-            .await
-            .unwrap();
+    let consensus = Consensus::start(&config, log, machine, &Peers::for_test(identity), Default::default())
+        .await
+        .unwrap();
     consensus.initialize(&config).await.unwrap();
     let elected = consensus.wait_until_leader(|leader| leader == Leader::ThisNode);
     timeout(TEST_TIMEOUT, elected).await.expect("node should become leader");
@@ -99,10 +97,7 @@ async fn last_index_after_start(applied: LogPosition) -> u64 {
     log.save_committed(Some(log_id(1, 3))).await.unwrap();
     log.purge(log_id(1, 2)).await.unwrap();
     machine.apply_entry(applied, EntryContent::Blank).unwrap();
-    let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
-    restore(&mut log, &machine, &Peers::new(ClusterIdentity::named("test"), 1, "", connector.clone()))
-        .await
-        .unwrap();
+    restore(&mut log, &machine, &Peers::for_test(ClusterIdentity::named("test"))).await.unwrap();
     log.last_index()
 }
 
@@ -130,19 +125,12 @@ async fn entry_is_applied_once_leader_reports_commit() {
     let members = RaftMembership::new(vec![voters.clone()], nodes.collect::<BTreeMap<_, _>>()).unwrap();
     let mut log = log(dir.path());
     append(&mut log, &[RaftEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(members) }]).await;
-    let (machine, connector) = (machine(dir.path()), Arc::new(TcpConnector(Resolver::system())));
+    let machine = machine(dir.path());
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
-    let consensus = Consensus::start(
-        &config,
-        identity,
-        log,
-        machine.clone(),
-        connector,
-        Default::default(),
-        Default::default(),
-    )
-    .await
-    .unwrap();
+    let consensus =
+        Consensus::start(&config, log, machine.clone(), &Peers::for_test(identity), Default::default())
+            .await
+            .unwrap();
     let request = AppendEntriesRequest {
         vote: Vote::new_committed(1, 2),
         prev_log_id: Some(log_id(0, 0)),

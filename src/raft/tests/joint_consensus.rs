@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::config::{Config, ConfigFlags};
-use crate::peers::{ClusterIdentity, PeerConnector, Peers, Resolver, TcpConnector};
+use crate::peers::{ClusterIdentity, Peers};
 use crate::raft::types::{Node, RaftMembership};
 use crate::raft::{Consensus, Leader, MembershipChange, MembershipError, VoterChange};
 
@@ -41,14 +41,12 @@ async fn next_leader_completes_joint_change() {
     append(&mut log, &[RaftEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(joint_config) }])
         .await;
 
-    let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
     let machine = machine(dir.path());
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
-    let peers = Arc::new(Peers::new(identity.clone(), 1, "", connector.clone()));
-    let consensus =
-        Consensus::start(&config, identity, log, machine, connector, Default::default(), Default::default())
-            .await
-            .unwrap();
+    let peers = Arc::new(Peers::for_test(identity.clone()));
+    let consensus = Consensus::start(&config, log, machine, &Peers::for_test(identity), Default::default())
+        .await
+        .unwrap();
     consensus.raft.runtime_config().elect(true);
     wait_for_voter_change(&consensus, |change| {
         change == Some(VoterChange { from: voters.clone(), to: voters.clone() })

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::config::Config;
-use crate::peers::{ClusterIdentity, PeerConnector, Peers, Resolver, TcpConnector, peer};
+use crate::peers::{ClusterIdentity, Peers, peer};
 use crate::raft::snapshot::SnapshotData;
 use crate::raft::transport::snapshot_chunks;
 use crate::raft::types::{
@@ -103,15 +103,13 @@ async fn skipped_snapshot_is_acknowledged_only_after_its_entries_are_synced() {
     let chunks = snapshot_chunks(head, &file).await.unwrap().map(Ok::<_, Infallible>).boxed();
 
     let (config, machine) = (Config::single_node(dir.path()), machine(dir.path()));
-    let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
-    let peers = Peers::new(identity.clone(), 1, "", connector.clone());
+    let peers = Peers::for_test(identity.clone());
     let (unsynced, mut callbacks) = mpsc::unbounded_channel();
     let log = SlowDiskLog { log: log(dir.path()), unsynced };
-    let follower =
-        Consensus::start(&config, identity, log, machine, connector, Default::default(), Default::default())
-            .await
-            .unwrap();
+    let follower = Consensus::start(&config, log, machine, &Peers::for_test(identity), Default::default())
+        .await
+        .unwrap();
 
     // The other nodes have committed the entries, so the follower applies them before its own sync.
     let request = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: Some(last) };

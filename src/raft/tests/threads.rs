@@ -12,7 +12,7 @@ use super::failures::leader;
 use super::*;
 use crate::config::Config;
 use crate::history::tests::{TestNode, register};
-use crate::peers::{ClusterIdentity, Resolver, TcpConnector};
+use crate::peers::{ClusterIdentity, Peers};
 use crate::raft::Consensus;
 use crate::raft::types::{Node, RaftMembership};
 
@@ -81,11 +81,9 @@ async fn node_does_not_campaign_before_its_admission() {
         .await;
     let machine = machine(dir.path());
     let identity = ClusterIdentity::new(&config.cluster_name, &machine);
-    let connector = Arc::new(TcpConnector(Resolver::system()));
-    let consensus =
-        Consensus::start(&config, identity, log, machine, connector, Default::default(), Default::default())
-            .await
-            .unwrap();
+    let consensus = Consensus::start(&config, log, machine, &Peers::for_test(identity), Default::default())
+        .await
+        .unwrap();
 
     tokio::time::sleep(Duration::from_millis(config.election_timeout_max_ms)).await;
     assert_eq!(consensus.status().term, 0);

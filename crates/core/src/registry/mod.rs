@@ -73,9 +73,7 @@ pub use mutation::{Change, ChangeCause};
 pub use name::{AppName, InstanceId, InstanceKey, MAX_NAME_BYTES, NameError, check_name};
 pub use old_formats::churn::{InstanceChurn, LostInstance};
 use old_formats::format_6::LegacyAlerts;
-pub use old_formats::format_6::{
-    LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES,
-};
+pub use old_formats::format_6::{LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails};
 pub use old_formats::outage::ClusterOutage;
 use overrides::OperatorOverrides;
 pub use overrides::{

@@ -8,9 +8,10 @@ use futures_util::future::join_all;
 use hyper::Method;
 use rs_registry_api::cluster::ClusterStatus;
 use rs_registry_support::http_client::{ClientRequest, HttpClient, HttpClientError, ServerUrl};
+use rs_registry_support::runtime;
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
 use super::NodePlan;
 use super::child::Console;
@@ -51,8 +52,7 @@ impl ClusterMonitor {
 
     /// Runs until the task is aborted.
     pub(crate) async fn run(mut self) {
-        let mut ticker = interval(POLL_INTERVAL);
-        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = runtime::interval(POLL_INTERVAL);
         loop {
             ticker.tick().await;
             let pids: Vec<Option<u32>> = self.pids.iter().map(|pid| *pid.borrow()).collect();

@@ -89,9 +89,6 @@ impl Registry {
 
 /// New alerts are dropped at this limit.
 pub(crate) const MAX_LEGACY_ALERTS: usize = 200;
-/// Maximum length of an alert key, summary or user name.
-pub const MAX_LEGACY_ALERT_FIELD_BYTES: usize = 600;
-
 pub(in crate::registry) type LegacyAlerts = BTreeMap<Box<str>, LegacyAlert>;
 
 /// An active format 6 alert.
