@@ -80,6 +80,7 @@ impl RegistryChecker {
         self.recorder.record_read();
         match response.status {
             304 => return None,
+            503 if self.recorder.stale_node.get() == Some(&self.addr) => return None,
             200 => *etag = response.header("etag").map(str::to_owned),
             status => self.report_violation(&format!("GET {path} returned {status}")),
         }

@@ -127,7 +127,7 @@ fn only_a_caller_that_missed_a_replacement_makes_a_full_fetch() {
     cut_off.hashcode("apps");
     new.register().expect_eventually(addr, 204);
     old.cancel().expect_eventually(addr, 200);
-    polling.hashcode("apps/delta");
+    polling.hashcode("apps");
     filtered.hashcode("apps");
     clocks.set(0, 1);
     new.renew().expect_eventually(addr, 200);

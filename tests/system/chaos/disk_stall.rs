@@ -26,7 +26,11 @@ fn leader_disk_stalls() {
 fn follower_disk_stalls() {
     stall(
         "stalled disk of a follower",
-        |trial| vec![trial.cluster.follower()],
+        |trial| {
+            let follower = trial.cluster.follower();
+            trial.expect_stale_node(follower);
+            vec![follower]
+        },
         |trial| trial.wait_for_renewals(),
     );
 }

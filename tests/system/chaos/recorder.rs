@@ -1,8 +1,9 @@
 //! Collects the violations and statistics reported by the load and the readers.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
@@ -14,6 +15,8 @@ const POST_FAILURE_DELAY: Duration = Duration::from_secs(2);
 pub struct TrialRecorder {
     start: Instant,
     violations: Mutex<BTreeMap<ViolationKind, Vec<String>>>,
+    /// The only node that may reject reads, because its fault keeps it behind the others.
+    pub stale_node: OnceLock<SocketAddr>,
     renewals: AtomicU64,
     reads: AtomicU64,
     max_renewal_latency: MaxDuration,
@@ -52,6 +55,7 @@ impl TrialRecorder {
         Self {
             start: Instant::now(),
             violations: Mutex::default(),
+            stale_node: OnceLock::new(),
             renewals: AtomicU64::new(0),
             reads: AtomicU64::new(0),
             max_renewal_latency: MaxDuration::default(),

@@ -80,6 +80,11 @@ impl Trial {
         injected
     }
 
+    /// Lets one node reject reads. By docs/reference/semantics.md, "a node that knows of newer data elsewhere" does.
+    pub fn expect_stale_node(&self, index: usize) {
+        self.recorder.stale_node.set(self.cluster.addrs()[index]).expect("only one stale node");
+    }
+
     /// Holds the current fault for `duration` while the load continues.
     pub fn hold(&self, duration: Duration) {
         thread::sleep(duration);
