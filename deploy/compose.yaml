@@ -8,8 +8,6 @@ x-settings: &settings
   RS_REGISTRY_PEER_LISTEN_ADDR: 0.0.0.0:9761
   RS_REGISTRY_INITIAL_CLUSTER: 1=node1:9761,2=node2:9761,3=node3:9761
   RS_REGISTRY_INSECURE: "true"
-  # Remove a crashed instance in seconds, instead of when its lease expires. See docs/operate/probes.md.
-  RS_REGISTRY_PROBE_NETWORKS: private
 
 x-node: &node
   image: rs-registry

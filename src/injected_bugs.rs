@@ -10,7 +10,7 @@ use rs_registry_core::command::Command;
 use rs_registry_core::encoding::message::StateHeader;
 use rs_registry_core::registry::{
     ApplicationHealth, InstanceKey, IssuerId, LeaseFacts, PathFaultCause, PortStatus, Registry,
-    RegistryLoadError, RegistrySnapshot, TimedFault, WitnessCount,
+    RegistryLoadError, RegistrySnapshot, Silence, TimedFault, WitnessCount,
 };
 
 use crate::state_machine::StateMachine;
@@ -70,20 +70,24 @@ pub enum InjectedBug {
     IgnoresFloor,
     /// Replaced instances count as unhealthy ones of their application.
     CountsReplacedInstances,
-    /// Failed probes end a lease although the application's other instances fail them too.
+    /// Failed probes mark an instance although the application's other instances fail them too.
     ProbesWithoutWitnesses,
     /// Fewer than half of an application's instances are no witnesses, even of a refusal.
     IgnoresFewWitnesses,
-    /// One witness is enough for a timeout to end a lease early.
+    /// One witness is enough where half of the application must accept.
     OverratesOneWitness,
-    /// Evidence overrules no hold.
+    /// Timeouts need half of the application although the lease has expired.
     HoldsFailedPorts,
     /// An accepting port holds no lease.
     IgnoresAcceptingPorts,
-    /// Timeouts overrule holds although no instance of the application accepts.
+    /// Timeouts mark an expired instance although no instance of the application accepts.
     OverrulesWithoutWitness,
     /// The leader probes no silent instance.
     IgnoresSuspects,
+    /// A refusal counts only if heartbeats are missing too.
+    IgnoresClosedPorts,
+    /// No probe clears a mark.
+    KeepsMarks,
     /// A client that has missed deltas is not made to fetch the full registry.
     IgnoresDeltaGaps,
     /// Provisional changes have no limit after the quorum returns.
@@ -191,10 +195,17 @@ pub fn mutate_witnesses(count: WitnessCount) -> WitnessCount {
     }
 }
 
+pub fn mutate_silence(silence: Silence) -> Silence {
+    if silence == Silence::Expired && is_injected(InjectedBug::HoldsFailedPorts) {
+        Silence::Late
+    } else {
+        silence
+    }
+}
+
 pub fn mutate_port(port: PortStatus) -> PortStatus {
     match (ACTIVE_BUG.get(), port) {
-        (Some(InjectedBug::HoldsFailedPorts), PortStatus::Failed(_))
-        | (Some(InjectedBug::IgnoresAcceptingPorts), PortStatus::Accepting) => PortStatus::Unresponsive,
+        (Some(InjectedBug::IgnoresAcceptingPorts), PortStatus::Accepting) => PortStatus::Unresponsive,
         _ => port,
     }
 }

@@ -8,6 +8,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::encoding::{EncodedCommands, encode_outcome};
+use rs_registry_core::registry::{AppName, InstanceId, InstanceKey};
 use rs_registry_support::logging::DistinctLogThrottle;
 use rs_registry_support::runtime::{blocking, lock, millis};
 use rs_registry_support::trace::TraceParent;
@@ -198,6 +199,21 @@ impl Peer for PeerService {
     async fn read_index(&self, _: Request<peer::ReadIndexRequest>) -> RpcResult<peer::ReadIndexResponse> {
         let log_index = self.node.consensus.read_index().await;
         Ok(Response::new(peer::ReadIndexResponse { log_index }))
+    }
+
+    async fn report_closed(
+        &self,
+        request: Request<peer::ReportClosedRequest>,
+    ) -> RpcResult<peer::ReportClosedResponse> {
+        self.check_cluster(&request)?;
+        if let Some(prober) = &self.node.leases.prober {
+            for closed in request.into_inner().connections {
+                if let (Ok(app), Ok(id)) = (AppName::parse(&closed.app), InstanceId::parse(&closed.id)) {
+                    prober.record_reported_close(InstanceKey::new(app, id), closed.renew_seq);
+                }
+            }
+        }
+        Ok(Response::new(peer::ReportClosedResponse {}))
     }
 
     async fn join(&self, request: Request<peer::JoinRequest>) -> RpcResult<peer::JoinResponse> {

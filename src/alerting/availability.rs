@@ -14,17 +14,14 @@ use super::alert::{
     Alert, AlertKind, Inhibition, abbreviated_list, argument, describe_hosts, instance_arguments, key, plural,
 };
 use super::configuration::{DRAIN_NEXT_STEP, is_drain};
-use super::early_removals::Lateness;
 use super::failure_domains::FailureDomains;
-use super::scan::{ScannedApplication, ScannedInstance, has_failed_together};
+use super::scan::{SHUTDOWN_GRACE_MS, ScannedApplication, ScannedInstance, has_failed_together};
 use crate::leases::timeline::HealthClock;
 
 /// An application is degraded when at least one in N instances is unhealthy.
 const DEGRADED_THRESHOLD_DIVISOR: usize = 5;
 /// The time that the leader may take to remove an instance whose lease has expired.
 const EXPIRY_TOLERANCE_MS: u64 = 2000;
-/// How long an instance that shuts down gracefully may report DOWN before it deregisters.
-const SHUTDOWN_GRACE_MS: i64 = 45_000;
 
 /// All availability alerts of an application share one key, so that a warning escalates instead of resolving.
 pub(crate) fn availability_key(app: &str) -> String {
@@ -71,7 +68,7 @@ pub(crate) fn alerts(
 pub(super) fn is_failing(app: &ScannedApplication<'_>, alerts: &[Alert], clock: HealthClock) -> bool {
     let was_failing = app.history.is_some_and(|history| history.is_failing);
     let has_lost_instances =
-        !app.lost.is_empty() || app.in_service.iter().any(|scanned| is_past_expiry(scanned, clock));
+        !app.missing.is_empty() || app.in_service.iter().any(|scanned| is_past_expiry(scanned, clock));
     let is_failure = |alert: &Alert| match alert.kind {
         // A loss that looks like scaling in may be the start of a crash loop.
         AlertKind::Degraded | AlertKind::BelowMinimum => {
@@ -88,7 +85,7 @@ fn has_failed_instances(app: &ScannedApplication<'_>) -> bool {
 }
 
 fn is_past_expiry(scanned: &ScannedInstance<'_>, clock: HealthClock) -> bool {
-    if scanned.health != InstanceHealth::Overdue {
+    if !scanned.is_silent() {
         return false;
     }
     let lease_ms = clock.lifetime_ms(scanned.instance);
@@ -198,8 +195,7 @@ fn no_healthy_instances(
         };
     }
     if !was_critical && (app.pending() > 0 || is_shutting_down(app, since_ms.unwrap_or(now_ms), now_ms)) {
-        let next_step =
-            "Wait. Instances are starting or shutting down; this becomes critical if they stay unhealthy.";
+        let next_step = "Wait. Instances are starting, restarting or shutting down; this becomes critical if they stay unhealthy.";
         return alert(
             AlertKind::Degraded,
             recorded.unwrap_or(Severity::Info),
@@ -281,14 +277,15 @@ impl<'s> Failures<'s> {
             unhealthy: Vec::new(),
             since_ms: app.missing.iter().map(|vacancy| vacancy.expired_ms).collect(),
             inhibitions: app.missing.iter().map(|vacancy| domains.explains_vacancy(vacancy)).collect(),
-            lasting: app.lost.len(),
+            lasting: app.missing.len(),
             reported: 0,
         };
         for scanned in &app.in_service {
             let age_ms = clock.now_ms.saturating_sub(scanned.changed_ms());
             // A deployment either kills an instance, which is then overdue until it expires, or lets it report DOWN.
             let is_lasting = match scanned.health {
-                InstanceHealth::Overdue => is_past_expiry(scanned, clock),
+                InstanceHealth::Overdue | InstanceHealth::Crashed => is_past_expiry(scanned, clock),
+                InstanceHealth::NotServing => !scanned.is_recently_marked,
                 InstanceHealth::Down => age_ms >= SHUTDOWN_GRACE_MS,
                 InstanceHealth::Starting if age_ms > STARTUP_GRACE_MS => true,
                 _ => continue,
@@ -297,7 +294,7 @@ impl<'s> Failures<'s> {
             failures.since_ms.push(scanned.changed_ms());
             failures.inhibitions.push(domains.explains(scanned));
             failures.lasting += usize::from(is_lasting);
-            failures.reported += usize::from(is_lasting && scanned.health != InstanceHealth::Overdue);
+            failures.reported += usize::from(is_lasting && !scanned.is_silent());
         }
         failures.unhealthy.sort_by_key(|scanned| scanned.changed_ms());
         failures.since_ms.sort_unstable();
@@ -325,13 +322,10 @@ fn below_minimum(
     let departures = app.history.map(|history| history.departures).filter(|(_, at_ms)| is_recent(*at_ms));
     let deregistered = departures.map_or(0, |(count, _)| count as usize);
     let planned = app.counts.out_of_service + app.counts.down + app.counts.starting.max(deregistered);
-    let overdue_removals =
-        app.early_removals.iter().filter(|removal| removal.lateness == Lateness::Overdue).count();
     let has_failure = failures.lasting > 0
-        || overdue_removals > 0
         || app.is_crash_looping
         || failures.unhealthy.iter().any(|scanned| scanned.has_stopped_renewing());
-    let pending = app.pending() + app.early_removals.len() - overdue_removals;
+    let pending = app.pending();
     let shortfall = minimum.saturating_sub(serving + pending);
     let is_unplanned = shortfall > if has_failure { 0 } else { planned };
     let is_continued = pending > 0 && recorded > Some(Severity::Info);

@@ -1,16 +1,20 @@
 //! Alerts about instance configuration: overrides, duplicates and misconfigured clients.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
+use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
     APPLICATION_LABEL, InstanceId, InstanceKey, Misconfiguration, OperatorOverride, OverrideLifetime,
     OverrideOrigin, RECENT_WINDOW_MS, Registration, Severity, Status, duplicate_addresses,
 };
+use rs_registry_core::view::View;
 
 use super::alert::{Alert, AlertKind, abbreviated_list, instance_arguments, key, plural};
 use super::failure_domains::FailureDomains;
 use super::reachability::{is_local, warnings};
 use super::scan::{ScannedApplication, ScannedInstance};
+use crate::leases::timeline::HealthClock;
 use crate::state_machine::DuplicateId;
 
 struct Override<'s> {
@@ -153,7 +157,7 @@ fn undiscoverable(app: &ScannedApplication<'_>, is_distributed: bool) -> Option<
 
 fn misconfigured(app: &ScannedApplication<'_>) -> Option<Alert> {
     let problem = |it: &ScannedInstance<'_>| {
-        Misconfiguration::from_instance_summary(&it.summary, it.registration().lease_terms()).next()
+        Misconfiguration::from_instance_summary(&it.summary, it.registration().declared_terms()).next()
     };
     let mut found = app.instances.iter().filter_map(|it| Some((it, problem(it)?)));
     let (first, problem) = found.next()?;
@@ -164,6 +168,44 @@ fn misconfigured(app: &ScannedApplication<'_>) -> Option<Alert> {
             .explain(format!("{}: {problem}.", first.id), problem.advice())
             .since(Some(first.registration().lease.registered_ms)),
     )
+}
+
+/// One alert per application. `unreached` is ordered by application. An instance that is missing heartbeats may have
+/// died before its first probe.
+pub(crate) fn unreached_ports(
+    view: &View,
+    unreached: &[(InstanceKey, SocketAddr)],
+    clock: HealthClock,
+) -> Vec<Alert> {
+    let mut alerts = Vec::new();
+    for siblings in unreached.chunk_by(|(one, _), (other, _)| one.app == other.app) {
+        let Some(app) = view.application(&siblings[0].0.app) else { continue };
+        let mut renewing = Vec::new();
+        let mut since_ms = None;
+        for (InstanceKey { id, .. }, address) in siblings {
+            let Some(instance) = app.instance(id.as_str()) else { continue };
+            let scanned = ScannedInstance::new((app.name(), id, instance), clock);
+            if scanned.health == InstanceHealth::Up && instance.has_renewed() && !scanned.is_late {
+                renewing.push(format!("{id} at {address}"));
+                since_ms = since_ms.max(Some(instance.registration().lease.registered_ms));
+            }
+        }
+        if renewing.is_empty() {
+            continue;
+        }
+        let predicate = format!("has {} that never accepted a probe", plural(renewing.len(), "instance"));
+        let alert = Alert::for_application(
+            AlertKind::Undiscoverable,
+            Severity::Warning,
+            app.name().as_str(),
+            predicate,
+        );
+        let description =
+            format!("Its other instances accept probes, but not {}.", abbreviated_list(renewing.iter()));
+        let next_step = "Check that the registered port is the one that it listens on, and that no firewall blocks the registry.";
+        alerts.push(alert.keyed("unreached_port").explain(description, next_step).since(since_ms));
+    }
+    alerts
 }
 
 pub(crate) fn duplicates(instances: &[ScannedInstance<'_>], duplicate_ids: &[DuplicateId]) -> Vec<Alert> {

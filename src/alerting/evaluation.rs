@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use rs_registry_api::alerts::{self as api, AlertList, Headline, KeyedSilence};
@@ -16,7 +17,6 @@ use rs_registry_core::view::{AppView, View};
 use super::alert::{
     ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, application_silence_key, plural, scope,
 };
-use super::early_removals::{Lateness, RecentExpiries};
 use super::failure_domains::{FailureDomains, Preservation};
 use super::holds::HoldEstimator;
 use super::overview::{overview, row, with_history};
@@ -38,7 +38,8 @@ pub(super) struct RegistryFacts {
     pub health: HealthState,
     pub unregistered_overrides: Vec<(InstanceKey, OperatorOverride)>,
     pub preservation: Preservation,
-    pub expiries: RecentExpiries,
+    /// The instances that have never accepted a probe of this node, unlike their siblings.
+    pub unreached: Vec<(InstanceKey, SocketAddr)>,
     pub duplicate_ids: Vec<DuplicateId>,
     /// The event history is complete from this time on.
     pub events_since_ms: i64,
@@ -63,7 +64,7 @@ impl RegistryFacts {
                 trapped: holds.trapped(registry),
                 holds,
             },
-            expiries: RecentExpiries::of(registry),
+            unreached: Vec::new(),
             duplicate_ids: Vec::new(),
             events_since_ms: 0,
             is_registry_local: false,
@@ -90,10 +91,10 @@ pub struct InstanceReport {
 pub(super) struct Tally {
     pub registered: usize,
     pub healthy: usize,
-    /// The instances of an application that would still be healthy if probes had not removed them.
-    pub removed_early: usize,
+    /// The instances that would still be healthy if probes had not marked them.
+    pub recently_marked: usize,
     pub overdue: usize,
-    /// The instances that are overdue, `DOWN`, or expired and not replaced.
+    /// The instances that are overdue, `DOWN`, marked, or expired and not replaced.
     pub failed: usize,
     /// Whether an instance counts as healthy only because the cluster could not accept its renewal. An alert does not
     /// end on that basis.
@@ -108,9 +109,8 @@ impl InstanceReport {
         clock: HealthClock,
         digest: impl Fn(&Arc<AppView>) -> Option<Arc<Digest>>,
     ) -> Self {
-        let early_removals = facts.expiries.early_removals(&facts.health, clock);
-        let Selection { instances, steady } = select(view, &early_removals, &facts.health, clock, digest);
-        let applications = applications(view, &instances, &early_removals, &facts.health, clock);
+        let Selection { instances, steady } = select(view, &facts.health, clock, digest);
+        let applications = applications(view, &instances, &facts.health, clock.now_ms);
         let domains =
             FailureDomains::find(&applications, &steady, &facts.preservation, &facts.health, clock.now_ms);
         let mut alerts = Vec::new();
@@ -131,6 +131,7 @@ impl InstanceReport {
             facts.is_registry_local,
         ));
         alerts.extend(configuration::duplicates(&instances, &facts.duplicate_ids));
+        alerts.extend(configuration::unreached_ports(view, &facts.unreached, clock));
         alerts.extend(domains.alerts);
 
         let firing: Vec<_> =
@@ -149,17 +150,14 @@ impl InstanceReport {
             let is_healthy = instance.health == InstanceHealth::Up;
             tally.registered += 1;
             tally.healthy += usize::from(is_healthy);
-            tally.overdue += usize::from(instance.health == InstanceHealth::Overdue);
+            tally.recently_marked += usize::from(instance.is_recently_marked);
+            tally.overdue += usize::from(instance.is_silent());
             tally.failed += usize::from(instance.health.is_failed());
             tally.is_unconfirmed |= is_healthy
                 && instance.due_ms() < clock.now_ms
                 && !clock.has_missed_heartbeats(instance.instance);
         }
         for app in &applications {
-            if let Some(tally) = tallies.get_mut(&(APPLICATION_LABEL, app.name)) {
-                tally.removed_early =
-                    app.early_removals.iter().filter(|removal| removal.lateness != Lateness::Overdue).count();
-            }
             for vacancy in &app.missing {
                 for scope in scan::scopes(app.name, vacancy.zone.as_deref(), &vacancy.ip_addr) {
                     tallies.entry(scope).and_modify(|tally| tally.failed += 1);

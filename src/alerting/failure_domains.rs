@@ -21,14 +21,13 @@ use super::alert::{
     ALL_INSTANCES, Alert, AlertKind, Inhibition, Scope, argument, describe_hosts, instance_arguments, key,
     list_up_to, plural, scope,
 };
-use super::early_removals::{EarlyRemoval, Lateness};
 use super::holds::{HoldEstimator, TrappedClient};
 use super::scan::{MAX_FAILURE_SPREAD_MS, ScannedApplication, ScannedInstance, has_failed_together};
 use super::steady::Digest;
 
 /// Minimum number of failed instances for a correlated failure. Fewer could be a coincidence.
 const MIN_FAILED_INSTANCES: usize = 3;
-/// For this long, a lost instance can start the outage of a zone that still has others. It outlasts any early removal.
+/// For this long, a lost instance can start the outage of a zone that still has others.
 const OUTAGE_ONSET_MS: i64 = DELTA_RETENTION_MS + MAX_FAILURE_SPREAD_MS;
 const MAX_LISTED_APPLICATIONS: usize = 20;
 const HOST_KEY_PREFIX: &str = "host_lost";
@@ -59,8 +58,7 @@ pub(crate) struct FailureDomains<'s> {
 struct Domain<'s> {
     /// Excludes those of steady applications, which are only counted.
     instances: Vec<&'s ScannedInstance<'s>>,
-    early_removals: Vec<&'s EarlyRemoval>,
-    /// Includes the early removals, as if they were listed.
+    /// Counts marked instances as they would be without probes, or as `DOWN` if they are not serving.
     counts: Counts,
     /// The expired instances that predate [`OUTAGE_ONSET_MS`], unless an outage has been announced.
     old_losses: usize,
@@ -75,39 +73,22 @@ impl<'s> Domain<'s> {
     fn add(&mut self, instance: &'s ScannedInstance<'s>, is_lost: bool) {
         self.instances.push(instance);
         match instance.health {
-            InstanceHealth::Up | InstanceHealth::Overdue if instance.is_late => {
+            InstanceHealth::Up | InstanceHealth::Overdue | InstanceHealth::Crashed if instance.is_late => {
                 self.counts.overdue += 1;
                 self.is_confirmed |= is_lost;
                 self.add_failure(instance.app.as_str(), instance.instance.heartbeat_ms());
             }
             // It has just registered, so it reaches the cluster.
             InstanceHealth::Overdue => self.counts.starting += 1,
-            InstanceHealth::Down => {
+            InstanceHealth::Crashed => self.counts.up += 1,
+            InstanceHealth::NotServing if instance.is_recently_marked => self.counts.up += 1,
+            InstanceHealth::Down | InstanceHealth::NotServing => {
                 self.counts.down += 1;
                 self.is_confirmed = true;
                 self.add_failure(instance.app.as_str(), instance.changed_ms());
             }
             _ => instance.add_to(&mut self.counts),
         }
-    }
-
-    fn add_early_removal(&mut self, app: &'s str, removal: &'s EarlyRemoval) {
-        self.early_removals.push(removal);
-        if removal.lateness == Lateness::OnTime {
-            self.counts.up += 1;
-            return;
-        }
-        self.counts.overdue += 1;
-        self.is_confirmed |= removal.lateness == Lateness::Overdue;
-        self.add_failure(app, removal.heartbeat_ms);
-    }
-
-    fn late_removals(&self) -> impl Iterator<Item = &'s EarlyRemoval> {
-        self.early_removals.iter().copied().filter(|removal| removal.lateness != Lateness::OnTime)
-    }
-
-    fn listed(&self) -> usize {
-        self.counts.registered() - self.early_removals.len()
     }
 
     fn add_expired(&mut self, app: &'s str, at_ms: i64) {
@@ -190,13 +171,7 @@ impl<'s> FailureDomains<'s> {
                     zones.entry(zone).or_default().add(instance, is_lost);
                 }
             }
-            for removal in app.early_removals {
-                all.add_early_removal(app.name, removal);
-                if let Some(zone) = &removal.zone {
-                    zones.entry(zone).or_default().add_early_removal(app.name, removal);
-                }
-            }
-            for vacancy in &app.lost {
+            for vacancy in &app.missing {
                 let Some(zone) = vacancy.zone.as_deref() else { continue };
                 let is_announced = found.inhibition(("zone", zone)) == Inhibition::Deferred;
                 let is_old = now_ms.saturating_sub(vacancy.expired_ms) > OUTAGE_ONSET_MS;
@@ -324,16 +299,15 @@ impl<'s> FailureDomains<'s> {
 
     /// Whether the instance may be alive, but cut off from the cluster.
     pub(super) fn explains_silence(&self, instance: &ScannedInstance<'_>) -> Inhibition {
-        match instance.health {
-            InstanceHealth::Overdue if self.has_broken_path(instance) => Inhibition::Inhibited,
-            InstanceHealth::Overdue
-                if self.is_lost_with_node(instance)
-                    && self.is_zone_down(instance.summary.zone.as_deref()) =>
-            {
-                Inhibition::Inhibited
-            }
-            InstanceHealth::Overdue => self.inhibition(ALL_INSTANCES),
-            _ => Inhibition::None,
+        if !instance.is_silent() {
+            return Inhibition::None;
+        }
+        let is_lost_with_zone =
+            self.is_lost_with_node(instance) && self.is_zone_down(instance.summary.zone.as_deref());
+        if self.has_broken_path(instance) || is_lost_with_zone {
+            Inhibition::Inhibited
+        } else {
+            self.inhibition(ALL_INSTANCES)
         }
     }
 
@@ -382,8 +356,8 @@ impl<'s> FailureDomains<'s> {
         let description = format!("{}{node}{details}{held}", domain.describe());
         Alert {
             until_ms,
-            expired: domain.counts.expired + domain.early_removals.len(),
-            affected: domain.listed() - domain.counts.out_of_service,
+            expired: domain.counts.expired,
+            affected: domain.counts.registered() - domain.counts.out_of_service,
             ..alert.explain(description, next_step).since(domain.last_failure_ms)
         }
     }
@@ -408,7 +382,7 @@ impl<'s> FailureDomains<'s> {
         let alert = |kind, severity, predicate| {
             Alert::new(kind, severity, format!("Zone {zone}"), predicate).label("zone", zone)
         };
-        let size = domain.listed();
+        let size = domain.counts.registered();
         if size >= MIN_FAILED_INSTANCES
             && all.counts.up > 0
             && domain.counts.up == 0
@@ -434,7 +408,9 @@ impl<'s> FailureDomains<'s> {
             let next_step = if domain.counts.down > domain.counts.overdue {
                 "Check the dependencies that the zone's instances share: they reach the registry, but report DOWN.".to_owned()
             } else {
-                zone_next_step(zone, domain.counts.overdue - domain.late_removals().count())
+                let called =
+                    domain.instances.iter().filter(|scanned| scanned.is_late && scanned.health.is_called());
+                zone_next_step(zone, called.count())
             };
             let hosts = describe_hosts(&self.failed_hosts(zone, domain));
             let inhibition = self.inhibition(ALL_INSTANCES);
@@ -446,13 +422,13 @@ impl<'s> FailureDomains<'s> {
     fn failed_hosts(&self, zone: &str, domain: &Domain<'s>) -> BTreeSet<&'s str> {
         let mut hosts = BTreeSet::new();
         for scanned in &domain.instances {
-            if scanned.is_late || scanned.health == InstanceHealth::Down {
+            if scanned.is_late || matches!(scanned.health, InstanceHealth::Down | InstanceHealth::NotServing)
+            {
                 hosts.insert(scanned.summary.host_name.as_str());
             }
         }
-        hosts.extend(domain.late_removals().map(|removal| removal.host_name.as_str()));
         // Only the address of an expired instance is known.
-        for vacancy in self.applications.iter().flat_map(|app| &app.lost) {
+        for vacancy in self.applications.iter().flat_map(|app| &app.missing) {
             if vacancy.zone.as_deref() == Some(zone)
                 && has_failed_together(vacancy.expired_ms, domain.last_failure_ms)
             {
@@ -469,14 +445,8 @@ impl<'s> FailureDomains<'s> {
             hosts.entry(&failed.summary.ip_addr).or_default();
             zones.insert(failed.summary.ip_addr.as_str(), failed.summary.zone.as_deref());
         }
-        for app in applications.iter().filter(|app| !app.is_lane) {
-            for removal in app.early_removals {
-                hosts.entry(&removal.ip_addr).or_default().add_early_removal(app.name, removal);
-                zones.insert(&removal.ip_addr, removal.zone.as_deref());
-            }
-        }
         for app in applications {
-            for vacancy in &app.lost {
+            for vacancy in &app.missing {
                 hosts.entry(&vacancy.ip_addr).or_default().add_expired(app.name, vacancy.expired_ms);
                 zones.insert(&vacancy.ip_addr, vacancy.zone.as_deref());
             }
@@ -486,17 +456,13 @@ impl<'s> FailureDomains<'s> {
         for renewing in applications.iter().flat_map(|app| app.instances).filter(|scanned| !scanned.is_late) {
             hosts.remove(renewing.summary.ip_addr.as_str());
         }
-        for removal in all.early_removals.iter().filter(|removal| removal.lateness == Lateness::OnTime) {
-            hosts.remove(removal.ip_addr.as_str());
-        }
         for instance in all.instances.iter().filter(|scanned| !self.has_broken_path(scanned)) {
             if let Some(domain) = hosts.get_mut(instance.summary.ip_addr.as_str()) {
                 domain.add(instance, self.is_lost(instance));
             }
         }
         for (address, domain) in hosts.iter().filter(|(_, domain)| domain.is_down(all)) {
-            let removed_name = domain.early_removals.first().map_or(*address, |removal| &removal.host_name);
-            let name = domain.instances.first().map_or(removed_name, |scanned| &scanned.summary.host_name);
+            let name = domain.instances.first().map_or(*address, |scanned| &scanned.summary.host_name);
             let subject = format!("Host {name}");
             let by_zone = zones[address].map_or(Inhibition::None, |zone| self.inhibition(("zone", zone)));
             let alert = Alert {
@@ -526,7 +492,7 @@ impl<'s> FailureDomains<'s> {
             let overdue = in_scope
                 .clone()
                 .flat_map(|app| app.instances)
-                .filter(|scanned| scanned.has_stopped_renewing());
+                .filter(|scanned| scanned.has_stopped_renewing() && scanned.health.is_called());
             let held: Vec<_> = overdue.filter(|it| scope.contains(it.app, it.registration())).collect();
             let alert = |subject: String| {
                 Alert::new(AlertKind::SelfPreservation, Severity::Warning, subject, "is in self-preservation")
@@ -558,7 +524,7 @@ impl<'s> FailureDomains<'s> {
 /// `listed` is the number of failed instances that callers still get.
 fn zone_next_step(zone: &str, listed: usize) -> String {
     if listed == 0 {
-        return "Check the zone. Its failed instances have already been removed.".to_owned();
+        return "Check the zone. Callers no longer get its failed instances.".to_owned();
     }
     format!(
         "Check the zone, and take it out of service until it recovers: `rs-registry drain --match zone={}`.",
@@ -567,8 +533,8 @@ fn zone_next_step(zone: &str, listed: usize) -> String {
 }
 
 fn host_next_step(host: &Domain<'_>) -> String {
-    let Some(listed) = host.instances.first() else {
-        return "Check the host. Its instances have already been removed.".to_owned();
+    let Some(listed) = host.instances.iter().find(|scanned| scanned.health.is_called()) else {
+        return "Check the host. Callers no longer get its instances.".to_owned();
     };
     let instance = instance_arguments(listed.app.as_str(), listed.id.as_str());
     format!(

@@ -15,6 +15,7 @@ use rs_registry_core::registry::{
 };
 
 use super::scan::ScannedInstance;
+use crate::leases::probes::SharedTargets;
 use crate::leases::timeline::HealthClock;
 
 /// The time that the leader may take to remove an instance that nothing holds.
@@ -35,7 +36,7 @@ pub(crate) struct HoldEstimator {
     clock: HealthClock,
     faults: Vec<TimedFault<LogTime>>,
     scopes: BTreeMap<PreservationScope, PreservationState<LogTime>>,
-    probes: Option<Arc<dyn ProbeResults>>,
+    probes: Option<Arc<SharedTargets>>,
     /// Filled on demand.
     applications: BTreeMap<AppName, ApplicationSize>,
 }
@@ -66,7 +67,7 @@ impl HoldEstimator {
     }
 
     /// Adds this node's probe results, which stand in for the leader's.
-    pub(crate) fn with_probes(self, probes: Option<Arc<dyn ProbeResults>>) -> Self {
+    pub(crate) fn with_probes(self, probes: Option<Arc<SharedTargets>>) -> Self {
         Self { probes, ..self }
     }
 
@@ -160,7 +161,7 @@ impl HoldEstimator {
                 continue;
             }
             let mut expiring: u32 = 0;
-            for registration in instances.filter(|registration| registration.status == Status::Up) {
+            for registration in instances.filter(|registration| registration.served_status() == Status::Up) {
                 counts.leases += u32::from(registration.lease.has_renewed());
                 if self.is_late(registration) {
                     let lease = self.facts(app, registration);
@@ -237,7 +238,7 @@ impl HoldEstimator {
         }
         for (app, instances) in registry.applications() {
             for (id, registration) in instances.filter(|(_, registration)| registration.lease.is_overdue()) {
-                if self.may_be_blocked(self.facts(app, registration), &faults) {
+                if self.may_be_blocked(self.unmarked_facts(app, registration), &faults) {
                     keys.insert(InstanceKey::new(app.clone(), id.clone()));
                 }
             }
@@ -263,7 +264,7 @@ impl HoldEstimator {
 
     fn trapped_client(&self, app: &AppName, registration: &Registration) -> Option<TrappedClient> {
         let policy = self.clock.policy;
-        let lease = self.facts(app, registration);
+        let lease = self.unmarked_facts(app, registration);
         let conditions = HoldConditions {
             faults: &self.faults,
             application: Some(ApplicationHealth::DOWN),
@@ -423,6 +424,11 @@ impl HoldEstimator {
         let mut facts = LeaseFacts::new(lease, profile, self.clock.restarted(lease.renewed_ms));
         facts.record_gaps(&self.faults);
         facts
+    }
+
+    /// Probes must not change who is paged, so a node's fault explains a marked instance's silence like any other.
+    fn unmarked_facts(&self, app: &AppName, registration: &Registration) -> LeaseFacts<LogTime> {
+        LeaseFacts { is_up: registration.status == Status::Up, ..self.facts(app, registration) }
     }
 
     fn now(&self) -> LogTime {

@@ -2,8 +2,7 @@
 //! evaluation.
 //!
 //! Everything except [`HealthMonitor`] is a pure function of typed input. `steady` selects the instances to
-//! decode; `scan` classifies them, and `early_removals` those that probes removed;
-//! `availability`, `failure_domains`, `configuration` and `cluster` turn conditions into
+//! decode; `scan` classifies them; `availability`, `failure_domains`, `configuration` and `cluster` turn conditions into
 //! alerts; `evaluation` joins those with the replicated acknowledgments and silences; and `notifier` reconciles the records
 //! with the result. `quorum` decides on the one alert that cannot be recorded.
 //!
@@ -13,7 +12,6 @@ mod alert;
 mod availability;
 mod cluster;
 mod configuration;
-mod early_removals;
 mod evaluation;
 mod failure_domains;
 pub(crate) mod holds;

@@ -23,6 +23,7 @@ use super::quorum::QuorumObservation;
 use super::steady::DigestCache;
 use crate::diagnosis::readiness_blockers;
 use crate::leases::Leases;
+use crate::leases::probes::{Prober, SharedTargets};
 use crate::leases::timeline::RenewalTimeline;
 use crate::peers::Peers;
 use crate::propose::{Proposer, Submission};
@@ -52,6 +53,7 @@ pub struct HealthMonitor {
     peers: Arc<Peers>,
     comparison: watch::Receiver<StateComparison>,
     timeline: Arc<RenewalTimeline>,
+    probes: Option<Arc<SharedTargets>>,
     cluster_watch: Mutex<ClusterHealthTracker>,
     /// Locked during a scan, so that concurrent callers share one.
     cached: Mutex<Option<CachedReport>>,
@@ -67,6 +69,7 @@ impl HealthMonitor {
             machine: leases.state_machine.clone(),
             peers: leases.peers.clone(),
             timeline: leases.timeline.clone(),
+            probes: leases.prober.as_ref().map(Prober::targets),
             comparison,
             cluster_watch: Mutex::default(),
             cached: Mutex::default(),
@@ -132,6 +135,7 @@ impl HealthMonitor {
         );
         let facts = RegistryFacts {
             duplicate_ids,
+            unreached: self.probes.as_ref().map(|probes| probes.unreached()).unwrap_or_default(),
             events_since_ms,
             is_registry_local: self.is_registry_local,
             ..facts

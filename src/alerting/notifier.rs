@@ -94,7 +94,7 @@ impl Notifier {
             let announcement = unchanged.unwrap_or_else(|| Announcement {
                 notified_ms: record.notified_ms,
                 severity: last.severity,
-                healthy: tally.healthy + tally.removed_early,
+                healthy: tally.healthy + tally.recently_marked,
                 is_flapping: has_recurred && !record.is_downgraded && !must_end_promptly,
             });
             self.announcements.insert(key.to_owned(), announcement);

@@ -1,4 +1,7 @@
 //! Classifies instances and groups them by application.
+//!
+//! Probes must change what callers get, but not when someone is paged. A crashed instance is therefore pending until its
+//! heartbeats are overdue, and one that is not serving until it has outlasted a graceful shutdown.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +14,13 @@ use rs_registry_core::registry::{
 use rs_registry_core::view::{AppView, InstanceView, NamedInstance, View};
 
 use super::alert::{ALL_INSTANCES, Scope};
-use super::early_removals::{EarlyRemoval, EarlyRemovals, Lateness, past_expiry};
 use crate::leases::timeline::HealthClock;
 
 /// A heartbeat is late once its interval has been exceeded by this fraction.
 const JITTER_DIVISOR: u64 = 20;
+
+/// How long an instance that shuts down gracefully may report DOWN, or have a closed port, before it deregisters.
+pub(super) const SHUTDOWN_GRACE_MS: i64 = 45_000;
 
 /// Leases that stop together expire within a renewal interval of each other. This allows for two default intervals.
 pub(super) const MAX_FAILURE_SPREAD_MS: i64 = 60_000;
@@ -43,6 +48,8 @@ pub(crate) struct ScannedInstance<'v> {
     pub health: InstanceHealth,
     /// See [`late_after_ms`]. Independent of the status, and false while a new instance awaits its first heartbeat.
     pub(super) is_late: bool,
+    /// A probe has marked it, but too recently for an alert.
+    pub(super) is_recently_marked: bool,
 }
 
 impl<'v> ScannedInstance<'v> {
@@ -60,7 +67,18 @@ impl<'v> ScannedInstance<'v> {
         summary.metadata.shrink_to_fit();
         let late_ms = late_after_ms(instance.registration().lease_terms());
         let is_late = instance.has_timed_out() || clock.has_not_renewed_for(instance, late_ms);
-        Self { app, id, instance, summary: summary.redacted(), health: clock.health(instance), is_late }
+        let health = clock.health(instance);
+        let marked_ms = instance.registration().last_updated_ms;
+        let is_recently_marked = match health {
+            InstanceHealth::Crashed => !instance.has_timed_out(),
+            // Without a later heartbeat, it may have crashed.
+            InstanceHealth::NotServing => {
+                instance.heartbeat_ms() <= marked_ms
+                    || clock.now_ms.saturating_sub(marked_ms) < SHUTDOWN_GRACE_MS
+            }
+            _ => false,
+        };
+        Self { app, id, instance, summary: summary.redacted(), health, is_late, is_recently_marked }
     }
 
     pub(super) fn scopes(&self) -> impl Iterator<Item = Scope<'_>> {
@@ -83,6 +101,8 @@ impl<'v> ScannedInstance<'v> {
             InstanceHealth::Up => &mut counts.up,
             InstanceHealth::Overdue => &mut counts.overdue,
             InstanceHealth::Down => &mut counts.down,
+            InstanceHealth::Crashed => &mut counts.crashed,
+            InstanceHealth::NotServing => &mut counts.not_serving,
             InstanceHealth::OutOfService => &mut counts.out_of_service,
             InstanceHealth::Starting => &mut counts.starting,
             InstanceHealth::Unknown | InstanceHealth::Unrecognized => &mut counts.unknown,
@@ -105,8 +125,13 @@ impl<'v> ScannedInstance<'v> {
         registration.status != Status::Up && registration.overridden == Some(registration.status)
     }
 
+    /// Whether it would be `UP` if its heartbeats arrived.
+    pub(super) fn is_silent(&self) -> bool {
+        matches!(self.health, InstanceHealth::Overdue | InstanceHealth::Crashed)
+    }
+
     pub(super) fn has_stopped_renewing(&self) -> bool {
-        self.health == InstanceHealth::Overdue && self.is_late
+        self.is_silent() && self.is_late && !self.is_recently_marked
     }
 
     /// Whether it is overdue only because it started during a failure. Its first heartbeat is not due yet.
@@ -176,9 +201,6 @@ pub(crate) struct ScannedApplication<'s> {
     pub(super) in_service: Vec<&'s ScannedInstance<'s>>,
     /// The expired instances that nothing has replaced.
     pub(super) missing: Vec<&'s Vacancy>,
-    /// The missing instances that count as failed, because they would have expired without probes too.
-    pub(super) lost: Vec<&'s Vacancy>,
-    pub(super) early_removals: &'s [EarlyRemoval],
     /// The healthy instances of a failing application that have yet to send a heartbeat. They replace nothing.
     pub(super) unproven: usize,
     /// Whether an instance has recently died before its first heartbeat, and no later one has sent any.
@@ -196,17 +218,6 @@ impl<'s> ScannedApplication<'s> {
         state: &'s HealthState,
         now_ms: i64,
     ) -> Option<Self> {
-        Self::with_early_removals(app, instances, &[], state, HealthClock::at(now_ms))
-    }
-
-    fn with_early_removals(
-        app: &'s AppName,
-        instances: &'s [ScannedInstance<'s>],
-        early_removals: &'s [EarlyRemoval],
-        state: &'s HealthState,
-        clock: HealthClock,
-    ) -> Option<Self> {
-        let now_ms = clock.now_ms;
         let history = history(app, state, now_ms);
         if instances.is_empty() && history.is_none() {
             return None;
@@ -246,9 +257,7 @@ impl<'s> ScannedApplication<'s> {
         let min_instances = min_instances.map(|minimum| minimum as usize);
         Some(Self {
             name: app.as_str(),
-            is_crash_looping: !is_lane && is_crash_looping(&in_service, early_removals, history, clock),
-            lost: past_expiry(missing.clone(), early_removals, instances, clock),
-            early_removals,
+            is_crash_looping: !is_lane && is_crash_looping(&in_service, history, now_ms),
             instances,
             history,
             expired,
@@ -272,30 +281,21 @@ impl<'s> ScannedApplication<'s> {
         self.in_service.iter().filter(|scanned| scanned.health == InstanceHealth::Up).count()
     }
 
-    /// The instances whose first heartbeat is not due yet, which neither start, escalate nor resolve an alert. The
-    /// attempts of a crash loop do not count, because there may always be one.
+    /// The instances that were marked recently, or whose first heartbeat is not due yet. They neither start, escalate nor
+    /// resolve an alert. The attempts of a crash loop do not count, because there may always be one.
     pub(super) fn pending(&self) -> usize {
-        if self.is_crash_looping {
-            return 0;
-        }
-        self.in_service.iter().filter(|scanned| scanned.awaits_first_heartbeat()).count()
+        let is_pending = |scanned: &ScannedInstance<'_>| {
+            let is_attempt = self.is_crash_looping && scanned.instance.is_overdue() == Some(true);
+            !is_attempt && (scanned.is_recently_marked || scanned.awaits_first_heartbeat())
+        };
+        self.in_service.iter().filter(|scanned| is_pending(scanned)).count()
     }
 }
 
-fn is_crash_looping(
-    in_service: &[&ScannedInstance<'_>],
-    early_removals: &[EarlyRemoval],
-    history: Option<&AppHistory>,
-    clock: HealthClock,
-) -> bool {
-    let now_ms = clock.now_ms;
+fn is_crash_looping(in_service: &[&ScannedInstance<'_>], history: Option<&AppHistory>, now_ms: i64) -> bool {
     let vacancies = history.iter().flat_map(|history| history.vacancies.recent(now_ms));
-    let failed_starts = vacancies.filter(|vacancy| vacancy.is_failed_start).collect();
-    let expired = past_expiry(failed_starts, early_removals, &[], clock);
-    let overdue = early_removals.iter().filter(|removal| removal.lateness == Lateness::Overdue);
-    let removed_starts_ms = overdue.filter_map(|removal| removal.failed_start_ms);
-    let mut failed_start_ms =
-        expired.iter().map(|vacancy| vacancy.fillable_from_ms).chain(removed_starts_ms).max();
+    let failed_starts = vacancies.filter(|vacancy| vacancy.is_failed_start);
+    let mut failed_start_ms = failed_starts.map(|vacancy| vacancy.fillable_from_ms).max();
     let mut successful_start_ms = None;
     for scanned in in_service {
         let lease = &scanned.registration().lease;
@@ -314,9 +314,8 @@ fn is_crash_looping(
 pub(super) fn applications<'s>(
     view: &View,
     instances: &'s [ScannedInstance<'s>],
-    early_removals: &'s EarlyRemovals,
     state: &'s HealthState,
-    clock: HealthClock,
+    now_ms: i64,
 ) -> Vec<ScannedApplication<'s>> {
     let mut by_name: BTreeMap<&AppName, &[ScannedInstance<'_>]> = state
         .applications
@@ -327,9 +326,6 @@ pub(super) fn applications<'s>(
     by_name.extend(instances.chunk_by(|one, other| one.app == other.app).map(|group| (group[0].app, group)));
     by_name
         .into_iter()
-        .filter_map(|(app, instances)| {
-            let removals = early_removals.get(app).map(Vec::as_slice).unwrap_or_default();
-            ScannedApplication::with_early_removals(app, instances, removals, state, clock)
-        })
+        .filter_map(|(app, instances)| ScannedApplication::new(app, instances, state, now_ms))
         .collect()
 }

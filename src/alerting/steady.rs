@@ -17,7 +17,6 @@ use rs_registry_support::runtime::lock;
 
 use super::alert::scope;
 use super::configuration::client_misconfigurations;
-use super::early_removals::EarlyRemovals;
 use super::overview;
 use super::reachability::is_local;
 use super::scan::{ScannedApplication, ScannedInstance, late_after_ms, scan_application};
@@ -56,7 +55,7 @@ pub(super) struct Selection<'v> {
 
 impl Digest {
     fn of(app: &AppView) -> Option<Self> {
-        let is_up = |it: &Registration| it.status == Status::Up && it.overridden.is_none();
+        let is_up = |it: &Registration| it.served_status() == Status::Up && it.overridden.is_none();
         if !app.instances().all(|(_, instance)| is_up(instance.registration())) {
             return None;
         }
@@ -109,7 +108,6 @@ impl DigestCache {
 /// Decodes the applications that are not steady, and those that an alert about a host or an address may involve.
 pub(super) fn select<'v>(
     view: &'v View,
-    early_removals: &EarlyRemovals,
     state: &HealthState,
     clock: HealthClock,
     digest: impl Fn(&Arc<AppView>) -> Option<Arc<Digest>>,
@@ -117,8 +115,7 @@ pub(super) fn select<'v>(
     let decode = |app: &'v AppView| scan_application(app, clock);
     let has_expired_instances = |app: &AppView| {
         let past = ScannedApplication::new(app.name(), &[], state, clock.now_ms);
-        early_removals.contains_key(app.name())
-            || past.is_some_and(|past| past.counts.expired > 0 || !past.missing.is_empty())
+        past.is_some_and(|past| past.counts.expired > 0 || !past.missing.is_empty())
     };
     let (mut instances, mut candidates) = (Vec::new(), Vec::new());
     for app in view.shared_applications() {
@@ -134,9 +131,8 @@ pub(super) fn select<'v>(
         instances.iter().filter(|scanned| scanned.is_late).map(|scanned| scanned.summary.ip_addr.as_str());
     let vacancies = state.applications.values().flat_map(|history| history.vacancies.recent(clock.now_ms));
     let vacated_hosts = vacancies.map(|vacancy| &*vacancy.ip_addr);
-    let probed_hosts = early_removals.values().flatten().map(|removal| removal.ip_addr.as_str());
     let suspect_hosts: HashSet<u64> =
-        recorded_hosts.chain(late_hosts).chain(vacated_hosts).chain(probed_hosts).map(hash).collect();
+        recorded_hosts.chain(late_hosts).chain(vacated_hosts).map(hash).collect();
     let mut addresses: Vec<u64> = instances.iter().filter_map(address).collect();
     addresses.extend(candidates.iter().flat_map(|(_, digest)| digest.addresses.iter()));
     addresses.sort_unstable();

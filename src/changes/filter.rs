@@ -91,7 +91,7 @@ impl InstanceFilter {
     fn matches_except_zone(&self, app: &AppName, registration: &Registration) -> bool {
         (self.apps.is_empty() || self.apps.contains(app))
             && (self.selects_by_name() || LaneApp::from_instance(app, &registration.instance).is_none())
-            && (self.statuses.is_empty() || self.statuses.contains(&registration.status))
+            && (self.statuses.is_empty() || self.statuses.contains(&registration.served_status()))
             && (self.vips.is_empty() || self.has_vip(registration))
     }
 

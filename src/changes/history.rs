@@ -54,8 +54,6 @@ pub enum ChangeKind {
         /// `None` if the instance was removed.
         after: Option<Arc<Registration>>,
         cause: ChangeCause,
-        /// See [`Change::Removed`].
-        evidence: Option<Box<str>>,
         /// If this change left the application without an `UP` instance, the number of instances that remain.
         outage: Option<usize>,
     },
@@ -187,15 +185,13 @@ impl ChangeHistory {
                     before: previous.clone(),
                     after: Some(registration.clone()),
                     cause: *cause,
-                    evidence: None,
                 },
-                Change::Removed { key, previous, cause, evidence } => ChangeKind::Instance {
+                Change::Removed { key, previous, cause } => ChangeKind::Instance {
                     outage: outages.remove(&change_index),
                     key: key.clone(),
                     before: Some(previous.clone()),
                     after: None,
                     cause: *cause,
-                    evidence: evidence.clone(),
                 },
                 // Record only activation and deactivation, not statistics updates.
                 Change::SelfPreservation { scope, active }

@@ -98,5 +98,5 @@ impl OutageDetector {
 }
 
 fn is_up(registration: Option<&Registration>) -> bool {
-    registration.is_some_and(|registration| registration.status == Status::Up)
+    registration.is_some_and(|registration| registration.served_status() == Status::Up)
 }

@@ -202,7 +202,7 @@ async fn only_subscribers_of_the_application_or_vip_are_woken() {
     let key = key_of("ORDERS", "i");
     let instance = Instance { vip_address: Some("x, shop".into()), ..plain_instance(&key) };
     let previous = Arc::new(Registration { instance: instance.into(), ..plain_registration(&key) });
-    let removed = Change::Removed { key, previous, cause: ChangeCause::Expired, evidence: None };
+    let removed = Change::Removed { key, previous, cause: ChangeCause::Expired };
     changes.record(1, &[removed], &Registry::default());
     assert!(
         timeout(Duration::from_secs(60), all.changed()).await.is_err(),

@@ -46,7 +46,7 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "NAME")]
     cluster_name: Option<String>,
 
-    /// Probe instances in these networks, such as private,100.64.0.0/10, or none [default for a new cluster: private]
+    /// Also probe instances in these networks, such as private,100.64.0.0/10; none turns probes off [default for a new cluster: private]
     #[arg(long, value_name = "NETWORKS")]
     probe_networks: Option<String>,
 
@@ -164,11 +164,15 @@ impl InitArgs {
 /// Validates the networks, and keeps their spelling for the configuration files.
 fn parse_probe_networks(list: &str) -> anyhow::Result<Vec<String>> {
     if list.trim().eq_ignore_ascii_case("none") {
-        return Ok(Vec::new());
+        return Ok(vec!["none".to_owned()]);
     }
     let mut networks = Vec::new();
     for network in list.split(',').map(str::trim) {
-        network.parse::<ProbeNetwork>().context("--probe-networks takes either networks or \"none\"")?;
+        let parsed = network.parse::<ProbeNetwork>().context("invalid --probe-networks")?;
+        anyhow::ensure!(
+            parsed != ProbeNetwork::None,
+            "invalid network \"none\" in a list: use it alone to turn probes off"
+        );
         networks.push(network.to_owned());
     }
     Ok(networks)

@@ -123,7 +123,7 @@ impl Config {
             double_leases: self.double_leases,
             self_preservation_limit_ms: self.self_preservation_longest_hold_ms,
             floor_limit_ms: if self.lease_holds { self.floor_max_hold_ms } else { 0 },
-            keeps_last_instance: self.lease_holds && !self.probe_networks.is_empty(),
+            keeps_last_instance: self.lease_holds && self.probe_networks.enables_probes(),
         }
     }
 

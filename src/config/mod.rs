@@ -29,7 +29,7 @@ pub use dns::{DnsDomain, IpNetwork, ZoneNetwork};
 pub use eureka_peers::{EurekaPeer, EurekaPeers};
 pub use http::{BasePath, CorsOrigin, LinkTemplate};
 pub use ignored_client::IgnoredClient;
-pub use probes::ProbeNetwork;
+pub use probes::{ProbeNetwork, is_probeable};
 pub use rs_registry_support::input::{AddressError, HostPort, InitialCluster};
 pub use security::{AuditLevel, UnprotectedListener};
 pub use server_list::CommaList;

@@ -1,4 +1,4 @@
-//! The networks in which a node may probe instances.
+//! The networks in which a node may probe instances whose heartbeats come from another address.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -9,6 +9,7 @@ use thiserror::Error;
 use super::{CommaList, IpNetwork};
 
 const PRIVATE: &str = "private";
+const NONE: &str = "none";
 
 /// The clouds' metadata services that are not link-local.
 const METADATA_ADDRESSES: [IpAddr; 10] = [
@@ -36,10 +37,14 @@ pub enum ProbeNetwork {
     /// The ranges of RFC 1918 and RFC 4193.
     Private,
     Range(IpNetwork),
+    /// Turns probes off, whatever else is listed.
+    None,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("invalid network {0:?}: use CIDR notation (10.0.0.0/8, fd00::/8), a single address, or \"private\"")]
+#[error(
+    "invalid network {0:?}: use CIDR notation (10.0.0.0/8, fd00::/8), a single address, \"private\" or \"none\""
+)]
 pub struct ProbeNetworkError(String);
 
 impl ProbeNetwork {
@@ -48,27 +53,33 @@ impl ProbeNetwork {
             (Self::Private, IpAddr::V4(address)) => address.is_private(),
             (Self::Private, IpAddr::V6(address)) => address.is_unique_local(),
             (Self::Range(network), _) => network.contains(address),
+            (Self::None, _) => false,
         }
     }
 }
 
 impl CommaList<ProbeNetwork> {
-    /// The only check of whether an address may be probed. Some addresses never may, whatever the list says: they
-    /// reach a cloud's metadata service, many hosts, or this one.
+    pub fn enables_probes(&self) -> bool {
+        !self.contains(&ProbeNetwork::None)
+    }
+
     pub fn permits(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
-        if METADATA_ADDRESSES.contains(&address) {
-            return false;
-        }
-        let is_unicast = match address {
-            // Linux treats all of 0.0.0.0/8 as "this network".
-            IpAddr::V4(address) => {
-                !address.is_link_local() && !address.is_broadcast() && address.octets()[0] != 0
-            }
-            IpAddr::V6(address) => !address.is_unicast_link_local() && !address.is_unspecified(),
-        };
-        is_unicast && !address.is_multicast() && self.iter().any(|network| network.contains(address))
+        self.iter().any(|network| network.contains(address)) && is_probeable(address)
     }
+}
+
+/// False for the addresses that are never probed: they reach a cloud's metadata service, many hosts, or this one.
+pub fn is_probeable(address: IpAddr) -> bool {
+    let address = address.to_canonical();
+    let is_unicast = match address {
+        // Linux treats all of 0.0.0.0/8 as "this network".
+        IpAddr::V4(address) => {
+            !address.is_link_local() && !address.is_broadcast() && address.octets()[0] != 0
+        }
+        IpAddr::V6(address) => !address.is_unicast_link_local() && !address.is_unspecified(),
+    };
+    is_unicast && !address.is_multicast() && !METADATA_ADDRESSES.contains(&address)
 }
 
 impl FromStr for ProbeNetwork {
@@ -77,6 +88,9 @@ impl FromStr for ProbeNetwork {
     fn from_str(text: &str) -> Result<Self, ProbeNetworkError> {
         if text.eq_ignore_ascii_case(PRIVATE) {
             return Ok(Self::Private);
+        }
+        if text.eq_ignore_ascii_case(NONE) {
+            return Ok(Self::None);
         }
         text.parse().map(Self::Range).map_err(|_| ProbeNetworkError(text.to_owned()))
     }
@@ -87,6 +101,7 @@ impl fmt::Display for ProbeNetwork {
         match self {
             Self::Private => f.write_str(PRIVATE),
             Self::Range(network) => network.fmt(f),
+            Self::None => f.write_str(NONE),
         }
     }
 }
@@ -126,6 +141,13 @@ mod tests {
         }
         let neighbors = "fd00:ec3::254 fd00:42::43 100.100.100.201";
         assert_eq!(permitted("private,100.64.0.0/10", neighbors).join(" "), neighbors);
+    }
+
+    #[test]
+    fn only_none_turns_probes_off() {
+        for (list, expected) in [("", true), ("private", true), ("None", false), ("private,none", false)] {
+            assert_eq!(list.parse::<CommaList<ProbeNetwork>>().unwrap().enables_probes(), expected, "{list}");
+        }
     }
 
     #[test]

@@ -290,10 +290,10 @@ pub struct Config {
     #[arg(long, help_heading = LEASES, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = false)]
     pub double_leases: bool,
 
-    /// Probe silent instances in these networks, and remove those that are dead: private,100.64.0.0/10 [default: none]
+    /// Also probe instances in these networks, such as private,100.64.0.0/10; none turns probes off
     ///
-    /// A probe is a TCP connection that sends nothing. private stands for 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 and
-    /// fc00::/7.
+    /// By default, an instance is probed only at the address that its heartbeats come from. private stands for
+    /// 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 and fc00::/7.
     #[arg(long, help_heading = LEASES, value_name = "NETWORK,...")]
     #[serde(default)]
     pub probe_networks: CommaList<ProbeNetwork>,

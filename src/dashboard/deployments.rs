@@ -199,7 +199,7 @@ impl<'t> Replay<'t> {
             }
             let summary = registration.instance.summary().redacted();
             let version = truncate(summary.version().unwrap_or_default());
-            if let Some(state) = InstanceState::new(&version, registration.status.as_str()) {
+            if let Some(state) = InstanceState::new(&version, registration.served_status().as_str()) {
                 replay.add(&state);
             }
         }

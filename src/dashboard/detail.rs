@@ -67,8 +67,9 @@ fn base_detail(
         app: key.app.to_string(),
         id: key.id.to_string(),
         now_ms: None,
-        status: registration.status.as_str().into(),
+        status: registration.served_status().as_str().into(),
         health: None,
+        mark: registration.effective_mark().map(|mark| mark.to_string()),
         overridden: registration.overridden.map(|status| status.as_str().into()),
         overridden_since_ms: origin.map(|origin| origin.since_ms),
         overridden_by,
@@ -116,7 +117,7 @@ fn lease(registration: &Registration, owner: Option<LeaseOwner>, lifetime_ms: u6
     });
     LeaseDetail {
         owner: owner.map(Cow::Borrowed),
-        duration_ms: lease.duration_ms,
+        duration_ms: registration.declared_terms().duration_ms,
         effective_duration_ms: lifetime_ms,
         overdue_after_ms: terms.overdue_after_ms(),
         renewal_interval_ms: terms.interval_ms,

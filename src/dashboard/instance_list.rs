@@ -186,7 +186,7 @@ fn count_zone(zones: &mut BTreeMap<String, usize>, zone: &str, instances: usize)
 }
 
 fn application_counts(app: &AppView) -> ApplicationCounts {
-    let up = app.instances().filter(|(_, instance)| instance.registration().status == Status::Up);
+    let up = app.instances().filter(|(_, instance)| instance.registration().served_status() == Status::Up);
     ApplicationCounts { instances: app.instance_count(), up: up.count() }
 }
 
@@ -208,7 +208,7 @@ fn row(scanned: ScannedInstance<'_>, label: String, clock: HealthClock) -> Insta
         vip: scanned.summary.vip_address,
         zone: scanned.summary.zone,
         version,
-        status: registration.status.as_str().into(),
+        status: registration.served_status().as_str().into(),
         health: scanned.health,
         overridden: registration.overridden.map(|status| status.as_str().into()),
         overridden_since_ms: origin.map(|origin| origin.since_ms),
@@ -216,7 +216,7 @@ fn row(scanned: ScannedInstance<'_>, label: String, clock: HealthClock) -> Insta
         override_reason,
         override_expires_ms: origin.and_then(|origin| origin.expires_ms),
         drained: scanned.instance.is_drained(),
-        duration_ms: terms.duration_ms,
+        duration_ms: registration.declared_terms().duration_ms,
         effective_duration_ms: clock.lifetime_ms(scanned.instance),
         overdue_after_ms: terms.overdue_after_ms(),
         renewed_ms: scanned.instance.renewed_ms(),

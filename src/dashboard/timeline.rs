@@ -124,7 +124,7 @@ struct CountChange {
     at_ms: i64,
     before: InstanceCounts,
     after: InstanceCounts,
-    /// If a healthy instance became overdue or expired, its last heartbeat.
+    /// If a healthy instance became overdue, crashed or expired, its last heartbeat.
     failed_ms: Option<i64>,
     /// The start of collapsed repeats, and the fewest and most instances that were `UP`.
     repeats: Option<(i64, u32, u32)>,

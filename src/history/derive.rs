@@ -3,6 +3,7 @@
 
 use rs_registry_api::readers::{DRAIN_INTERRUPTED_REASON, DRAIN_TIMED_OUT_REASON};
 use rs_registry_core::command::ClusterEvent;
+use rs_registry_core::registry::ProbeMark;
 use rs_registry_core::registry::{
     AlertUpdate, Change, ChangeCause, EncodedInstance, InstanceKey, Notification, Registration, Status,
     redact_text,
@@ -120,6 +121,12 @@ fn change_event(change: &Change, at_ms: i64) -> Option<Event> {
         }
         Change::Removed { key, previous, cause: ChangeCause::Expired, .. } => Event {
             last_heartbeat_ms: Some(previous.lease.heartbeat_ms()),
+            reason: previous
+                .lease
+                .mark
+                .filter(|mark| mark.is_crash())
+                .map(ProbeMark::probe_result)
+                .unwrap_or_default(),
             ..instance_event(EventKind::Expired, key, Some(previous))
         },
         Change::Removed { key, previous, .. } => instance_event(EventKind::Cancelled, key, Some(previous)),
@@ -179,7 +186,7 @@ fn instance_event(kind: EventKind, key: &InstanceKey, registration: Option<&Regi
     if kind == EventKind::Registered
         && let Some(registration) = registration
     {
-        event.status = name(registration.status);
+        event.status = name(registration.served_status());
         let (ip_addr, port) = registration.instance.ip_addr_and_port();
         let host = text(Some(&ip_addr));
         event.address = match port {
@@ -202,9 +209,11 @@ fn update_event(
     let is_replaced =
         matches!(cause, ChangeCause::StatusSet(_)) && old.override_origin != new.override_origin;
     let is_override = old.overridden != new.overridden || is_replaced;
+    let new_mark = new.effective_mark().filter(|mark| old.effective_mark() != Some(*mark));
+    let is_newly_marked = new_mark.is_some();
     let kind = match &fields[..] {
         _ if is_override => override_kind(new.overridden),
-        _ if old.status != new.status => EventKind::Status,
+        _ if old.served_status() != new.served_status() || is_newly_marked => EventKind::Status,
         [] if old.lease.is_overdue() && !new.lease.is_overdue() => EventKind::HeartbeatsResumed,
         [] if is_reregistration => EventKind::RegisteredAgain,
         [] => return None,
@@ -212,8 +221,8 @@ fn update_event(
         _ => EventKind::Document,
     };
     let diff = InstanceDiff {
-        old_status: name(old.status),
-        new_status: name(new.status),
+        old_status: name(old.served_status()),
+        new_status: name(new.served_status()),
         old_override: old.overridden.map(name),
         new_override: new.overridden.map(name),
         is_reregistration,
@@ -221,7 +230,16 @@ fn update_event(
         fields,
     };
     let until_ms = new.override_origin.as_ref().and_then(|it| it.expires_ms).filter(|_| is_override);
-    Some(Event { diff: Some(diff), until_ms, ..instance_event(kind, key, Some(new)) })
+    let reason = new_mark.map(|mark| mark.to_string()).unwrap_or_default();
+    let has_crashed = new_mark.is_some_and(ProbeMark::is_crash);
+    let last_heartbeat_ms = has_crashed.then(|| new.lease.heartbeat_ms().max(new.lease.service_up_ms));
+    Some(Event {
+        diff: Some(diff),
+        until_ms,
+        reason,
+        last_heartbeat_ms,
+        ..instance_event(kind, key, Some(new))
+    })
 }
 
 fn alert_event(kind: EventKind, key: &str, notification: Option<&Notification>) -> Event {

@@ -1,7 +1,7 @@
 //! Parses path names, query parameters and headers.
 
 use std::borrow::Cow;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName, header};
@@ -15,6 +15,12 @@ use crate::propose::ClientConnection;
 
 const REPLICATION: HeaderName = HeaderName::from_static("x-netflix-discovery-replication");
 const EUREKA_ACCEPT: HeaderName = HeaderName::from_static("x-eureka-accept");
+static PROXY_HEADERS: [HeaderName; 4] = [
+    header::VIA,
+    header::FORWARDED,
+    HeaderName::from_static("x-forwarded-for"),
+    HeaderName::from_static("x-real-ip"),
+];
 
 /// A client's address and connection.
 #[derive(Debug, Clone)]
@@ -24,6 +30,17 @@ pub struct ConnectedClient {
     pub certificate: Option<Arc<ClientCertificate>>,
     /// `None` without probes.
     pub heartbeats: Option<Arc<ConnectionHeartbeats>>,
+}
+
+impl ConnectedClient {
+    /// The address that a request comes from, unless a proxy has forwarded it.
+    pub(crate) fn direct_source(&self, headers: &HeaderMap) -> Option<IpAddr> {
+        (!is_proxied(headers)).then(|| self.from.ip())
+    }
+}
+
+pub(crate) fn is_proxied(headers: &HeaderMap) -> bool {
+    PROXY_HEADERS.iter().any(|name| headers.contains_key(name))
 }
 
 /// Marks a request that follows an idle period on its connection. The first request is never marked, because

@@ -135,7 +135,7 @@ impl AppState {
     }
 
     pub(crate) fn hold_estimator(&self, registry: &Registry, clock: HealthClock) -> HoldEstimator {
-        HoldEstimator::new(registry, clock).with_probes(self.leases.prober.as_ref().map(Prober::results))
+        HoldEstimator::new(registry, clock).with_probes(self.leases.prober.as_ref().map(Prober::targets))
     }
 
     /// Whether the instance is in this node's committed view, which may be stale.

@@ -1,15 +1,17 @@
 //! Records in the log which instances are overdue and which applications are failing. Holds depend on both, and every
 //! node must know them. Only the leader writes these marks.
 
+use std::future::pending;
 use std::time::Duration;
 
 use foldhash::HashMap;
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::AppName;
+use rs_registry_core::registry::{AppName, MarkUpdate};
 use rs_registry_support::runtime::run_blocking;
 use tokio::time::sleep;
 
 use super::Leases;
+use super::probes::MAX_MARKS_PER_ENTRY;
 use crate::propose::Submission;
 
 const OVERDUE_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,6 +68,30 @@ impl Leases {
                 }
             }
         }
+    }
+
+    /// A leader without probes clears the marks that it has inherited, because no probe would.
+    pub(crate) async fn clear_probe_marks(&self) {
+        while !self.consensus.caught_up() || !self.clear_next_probe_marks().await {
+            sleep(OVERDUE_INTERVAL).await;
+        }
+        pending().await
+    }
+
+    /// Returns whether none remain.
+    async fn clear_next_probe_marks(&self) -> bool {
+        let updates: Vec<_> = self.state_machine.with_registry(|registry| {
+            let marked =
+                registry.registrations().filter(|(_, registration)| registration.lease.mark.is_some());
+            marked.map(|(key, _)| MarkUpdate { key, renew_seq: 0, mark: None }).collect()
+        });
+        for updates in updates.chunks(MAX_MARKS_PER_ENTRY) {
+            let command = Command::SetMarks { updates: updates.to_vec() };
+            if self.proposer.propose(Submission::Leader(&[command])).await.is_err() {
+                return false;
+            }
+        }
+        true
     }
 
     /// `evaluate` may block.

@@ -2,7 +2,7 @@
 //!
 //! The [`lessor`] tracks deadlines on the leader, and proposes `Expire`. The other modules supply its evidence. The
 //! [`timeline`] knows when clients were able to renew. `path_monitor` finds the faults that keep some of them from it, and
-//! `marks` records which instances and applications are affected. [`probes`] find instances that are dead.
+//! `marks` records which instances and applications are affected. [`probes`] hide instances that are dead.
 
 pub mod lessor;
 mod load;
@@ -43,7 +43,7 @@ pub struct Leases {
     pub(crate) issuers: Option<Arc<dyn IssuerActivity>>,
     pub(crate) lessor: Arc<Lessor>,
     pub load: Arc<NodeLoad>,
-    /// `None` unless `probe_networks` is set.
+    /// `None` if `probe_networks` is `none`.
     pub prober: Option<Prober>,
 }
 

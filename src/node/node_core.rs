@@ -102,9 +102,9 @@ impl NodeCore {
             lessor,
             prober: None,
         };
-        if !config.probe_networks.is_empty() {
+        if config.probe_networks.enables_probes() {
             let prober = Prober::new(&leases, dependencies.instance_connector);
-            leases.lessor.set_probe_results(prober.results());
+            leases.lessor.set_probe_results(prober.targets());
             leases.prober = Some(prober);
         }
         let max_bytes = config.memory_budget().provisional_changes;

@@ -101,6 +101,8 @@ async fn reconcile_peer_address(node: Arc<NodeContext>) {
 async fn run_probes(node: Arc<NodeContext>) {
     if let Some(prober) = &node.leases.prober {
         prober.run().await;
+    } else {
+        node.proposer.while_leading(|| node.leases.clear_probe_marks()).await;
     }
 }
 

@@ -11,6 +11,7 @@ use tonic::{Code, Request, Status};
 
 use super::{NodeId, PeerConnection, RECIPIENT_HEADER, peer};
 use crate::state_machine::{Checkpoint, STATE_HASH_VERSION, StateHashes};
+use crate::storage::DiskPart;
 
 pub(crate) const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(1000);
 
@@ -35,6 +36,8 @@ pub struct PeerDescription {
     pub unreachable_leader: Option<NodeId>,
     /// Whether the peer is so overloaded that it may keep clients from renewing.
     pub sheds_renewals: bool,
+    /// Whether the peer cannot write its log, and therefore rejects writes immediately.
+    pub has_failed_log: bool,
     /// The webhooks that the peer has notified of a lost quorum, and not yet of its return.
     pub quorum_alerts: Vec<String>,
     /// `None` only from an unsupported version, which must not lower the quota to zero.
@@ -78,13 +81,10 @@ pub(crate) async fn describe(
         .into_iter()
         .filter_map(|(issuer, age_ms)| Some((issuer, sent_at.checked_sub(Duration::from_millis(age_ms))?)));
     let report = NodeReport::from(response.report.unwrap_or_default());
-    // The message has no field for this.
-    let sheds_renewals = report
-        .warning_sources
-        .iter()
-        .any(|(kind, subject)| kind == WarningKind::Overload.as_str() && subject == RENEWALS_AT_RISK);
     Ok(PeerDescription {
-        sheds_renewals,
+        // The message has no fields for these two.
+        sheds_renewals: has_warning(&report, WarningKind::Overload, RENEWALS_AT_RISK),
+        has_failed_log: has_warning(&report, WarningKind::Disk, DiskPart::Log.as_str()),
         newest_tokens: newest_tokens.collect(),
         unreachable_leader: response.unreachable_leader,
         quorum_alerts: response.quorum_alerts,
@@ -169,6 +169,10 @@ impl From<peer::NodeReport> for NodeReport {
             warning_sources: message.warning_sources.into_iter().map(|it| (it.kind, it.subject)).collect(),
         }
     }
+}
+
+fn has_warning(report: &NodeReport, kind: WarningKind, subject: &str) -> bool {
+    report.warning_sources.iter().any(|source| source.0 == kind.as_str() && source.1 == subject)
 }
 
 #[cfg(test)]

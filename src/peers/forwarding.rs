@@ -1,10 +1,11 @@
-//! The requests that a follower sends to its leader on behalf of clients: writes, and the index of a linearizable read.
+//! The requests that a follower sends to its leader on behalf of clients: writes, the index of a linearizable read,
+//! and closed connections.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rs_registry_core::encoding::decode_outcome;
-use rs_registry_core::registry::CommandOutcome;
+use rs_registry_core::registry::{CommandOutcome, InstanceKey};
 use tokio::time::Instant;
 use tonic::Request;
 
@@ -114,6 +115,21 @@ impl Peers {
         if let Some(connection) = self.connection(leader) {
             connection.reset();
         }
+    }
+
+    /// Passes on closed heartbeat connections, with their last renewals. Returns whether the leader received them.
+    pub(crate) async fn report_closed(&self, leader: NodeId, closed: &[(InstanceKey, u64)]) -> bool {
+        const TIMEOUT: Duration = Duration::from_secs(1);
+        let Some(connection) = self.connection(leader) else { return false };
+        let Ok(mut client) = connection.client().await else { return false };
+        let connections =
+            closed.iter().map(|(key, renew_seq)| peer::report_closed_request::ClosedConnection {
+                app: key.app.to_string(),
+                id: key.id.to_string(),
+                renew_seq: *renew_seq,
+            });
+        let request = peer::ReportClosedRequest { connections: connections.collect() };
+        matches!(tokio::time::timeout(TIMEOUT, client.report_closed(request)).await, Ok(Ok(_)))
     }
 
     /// Requests a read index from the leader. `None` if it is unreachable or cannot confirm its leadership.

@@ -76,9 +76,8 @@ pub enum Submission<'a> {
     },
     /// Commands from a leader-only task. They fail if this node is no longer the leader.
     Leader(&'a [Command]),
-    /// Conditional commands that follow from this node's probes, with the reason that the history shows. Forwarded to
-    /// the leader.
-    Evidence(&'a [Command], &'a Author),
+    /// Commands that record what this node has observed of its clients. Forwarded to the leader.
+    Observation(&'a [Command]),
     /// Commands that import the initial registry. Forwarded to the leader, and never retried.
     InitialImport(&'a [Command]),
     /// From a follower. They fail if this node is not the leader.
@@ -260,7 +259,7 @@ impl Proposer {
         let request = match submission {
             Submission::Client { commands: [], .. }
             | Submission::Leader([])
-            | Submission::Evidence([], _)
+            | Submission::Observation([])
             | Submission::InitialImport([]) => {
                 return Ok(CommittedBatch { log_index: 0, term: 0, outcomes: Vec::new() });
             }
@@ -272,12 +271,8 @@ impl Proposer {
                 let request = self.request(commands, ProposalSource::of(first), connection);
                 ProposalRequest { retry, deferrable: mode == WriteMode::Deferrable, ..request }
             }
-            Submission::Leader(commands) => {
-                self.own_request(commands, &Author::default(), ProposalSource::Leader)
-            }
-            Submission::Evidence(commands, author) => {
-                self.own_request(commands, author, ProposalSource::Prober)
-            }
+            Submission::Leader(commands) => self.own_request(commands, ProposalSource::Leader),
+            Submission::Observation(commands) => self.own_request(commands, ProposalSource::Prober),
             Submission::InitialImport(commands) => {
                 let commands = encode_all(commands, &Author::default(), ClientPath::default());
                 self.request(commands, ProposalSource::Importer, &ClientConnection::default())
@@ -293,8 +288,9 @@ impl Proposer {
             .inspect_err(|error| error.count(&self.machine.metrics().proposals.failed))
     }
 
-    fn own_request(&self, commands: &[Command], author: &Author, source: ProposalSource) -> ProposalRequest {
-        let (commands, retry) = self.encode(commands, author, ClientPath::default(), WriteMode::Immediate);
+    fn own_request(&self, commands: &[Command], source: ProposalSource) -> ProposalRequest {
+        let (commands, retry) =
+            self.encode(commands, &Author::default(), ClientPath::default(), WriteMode::Immediate);
         let request = self.request(commands, source, &ClientConnection::default());
         ProposalRequest { retry, ..request }
     }

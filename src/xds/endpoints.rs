@@ -136,7 +136,7 @@ fn eligible_instances<'r>(
 ) -> (BTreeMap<SocketAddr, EligibleInstance<'r>>, SkippedInstances) {
     let (mut eligible_instances, mut skipped) = (BTreeMap::new(), SkippedInstances::default());
     for registration in registrations {
-        let is_up = match registration.status {
+        let is_up = match registration.served_status() {
             Status::Up => true,
             Status::OutOfService => false,
             Status::Down | Status::Starting | Status::Unknown => continue,

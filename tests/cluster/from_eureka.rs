@@ -645,10 +645,9 @@ fn unrelated_keys_are_summarized_in_one_line() {
 }
 
 #[test]
-fn probes_are_enabled_only_with_authentication() {
+fn private_networks_are_probed_only_with_authentication() {
     let open = Translation::of_yaml("server.port: 8761");
     open.assert_lacks("probe_networks");
-    open.assert_reports("to remove it in seconds, enable the next line");
     let secured = Translation::of_yaml(&format!("server.port: 8761\n{USER}"));
     secured.assert_has("probe_networks = ['private']");
 }

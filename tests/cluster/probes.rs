@@ -1,13 +1,11 @@
-//! Probes remove a silent instance whose port is closed, and no other. `describe` explains either case.
+//! Probes hide an instance whose port is closed, and no other. `describe` explains either case.
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
 use rs_registry_testkit::webhook::WebhookReceiver;
-use rs_registry_testkit::{
-    Cluster, Connection, Document, MetricSamples, TestDir, applications, run_err, run_ok, until,
-};
+use rs_registry_testkit::{Cluster, Connection, Document, MetricSamples, TestDir, run_err, run_ok, until};
 use serde_json::{Value, json};
 
 /// No other test listens here, so a port that is closed stays closed.
@@ -17,19 +15,19 @@ const OTHER_ADDRESS: &str = "127.78.0.1";
 /// An instance that is late after 4 s, and whose lease outlasts the test.
 struct Service {
     document: Document,
+    address: SocketAddr,
     listener: Option<TcpListener>,
 }
 
 impl Service {
     fn listen(app: &str, id: &str, address: &str) -> Self {
         let listener = TcpListener::bind((address, 0)).expect("bind");
-        listener.set_nonblocking(true).expect("set the mode");
-        let port = listener.local_addr().expect("local address").port();
+        let address = listener.local_addr().expect("local address");
         let document = Document::new(app, id)
-            .set("ipAddr", json!(address))
-            .set("port", json!({"$": port, "@enabled": "true"}))
+            .set("ipAddr", json!(address.ip()))
+            .set("port", json!({"$": address.port(), "@enabled": "true"}))
             .lease_secs(3600);
-        Self { document, listener: Some(listener) }
+        Self { document, address, listener: Some(listener) }
     }
 
     fn start(app: &str, id: &str, addr: SocketAddr) -> Self {
@@ -52,8 +50,20 @@ impl Service {
         self.listener = None;
     }
 
-    fn was_probed(&self) -> bool {
-        self.listener.as_ref().expect("an open port").accept().is_ok()
+    fn reopen_port(&mut self) {
+        self.listener = Some(TcpListener::bind(self.address).expect("bind"));
+    }
+
+    /// The status that Eureka's clients get.
+    fn status(&self, addr: SocketAddr) -> String {
+        self.document.read().expect(addr).value()["instance"]["status"].as_str().unwrap_or("none").to_owned()
+    }
+
+    fn wait_for_status(&self, addr: SocketAddr, expected: &str) {
+        until(expected, || {
+            let status = self.status(addr);
+            if status == expected { Ok(()) } else { Err(status) }
+        });
     }
 }
 
@@ -73,12 +83,11 @@ fn describe(app: &str, id: &str, addr: SocketAddr) -> String {
 }
 
 #[test]
-fn next_leader_removes_an_instance_that_died_with_the_old_one_and_says_why() {
+fn next_leader_hides_an_instance_that_died_with_the_old_one_and_says_why() {
     let receiver = WebhookReceiver::start(0);
     let dir = TestDir::temporary();
     let config = dir.path().join("node.toml");
-    let settings =
-        format!("probe_networks = ['{PROBED_ADDRESS}']\n[[webhook]]\nurl = 'http://{}/'\n", receiver.addr);
+    let settings = format!("[[webhook]]\nurl = 'http://{}/'\n", receiver.addr);
     fs::write(&config, settings).expect("write config");
     let mut cluster = Cluster::start_with(3, &["--config", &config.display().to_string()]);
     let old_leader = cluster.leader();
@@ -89,30 +98,59 @@ fn next_leader_removes_an_instance_that_died_with_the_old_one_and_says_why() {
 
     cluster.nodes[old_leader].kill();
     dead.close_port();
-    dead.document.read().expect_eventually(addr, 404);
+    until("the crash is explained", || {
+        let text = describe("orders", "dead", addr);
+        if text.contains("Status: UNKNOWN: crashed; probe: connection refused") { Ok(()) } else { Err(text) }
+    });
 
     let leader = cluster.leader();
-    cluster.nodes[leader].wait_for_log("probe ended a lease");
+    cluster.nodes[leader].wait_for_log("probe marked an instance");
     let leader_addr = cluster.addrs()[leader];
-    assert_eq!(MetricSamples::scrape(leader_addr).value("rs_registry_probe_expirations_total"), 1.0);
-    let removed = describe("orders", "dead", addr);
-    assert!(removed.contains("Status: not registered"), "{removed}");
-    assert!(removed.contains(": crashed (probe: connection refused)"), "{removed}");
+    assert!(MetricSamples::scrape(leader_addr).value("rs_registry_probe_marks_total") >= 1.0);
+    assert_eq!(dead.status(addr), "UNKNOWN");
     let listed = describe("ORDERS", "alive", leader_addr);
     assert!(listed.contains("Last probe: accepted, "), "{listed}");
-    let error = rs_registry_testkit::run_err(&["get", "ORDERS", "dead", &format!("--urls=http://{addr}")]);
-    assert!(error.contains("run `rs-registry describe ORDERS dead`"), "{error}");
-    assert!(listed.contains("; sooner if it fails probes"), "{listed}");
     until("the webhook names the evidence", || {
         let texts = receiver.texts();
-        let expected = "ORDERS/dead has left (probe: connection refused)";
-        if texts.iter().any(|text| text == expected) { Ok(()) } else { Err(texts.join("\n")) }
+        let is_expected = |text: &String| {
+            text.starts_with("ORDERS/dead is UNKNOWN (was UP): ") && text.ends_with("refused")
+        };
+        if texts.iter().any(is_expected) { Ok(()) } else { Err(texts.join("\n")) }
     });
+
+    // It has sent nothing since its registration.
+    dead.reopen_port();
+    dead.wait_for_status(addr, "UP");
 }
 
 #[test]
-fn closed_heartbeat_connection_removes_only_an_instance_that_refuses() {
-    let mut cluster = Cluster::start_with(3, &["--probe-networks", PROBED_ADDRESS]);
+fn instance_whose_port_is_closed_keeps_its_lease_but_is_not_served() {
+    let mut cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let [_witness, mut closed] = ["a", "b"].map(|id| Service::start("ORDERS", id, addr));
+    wait_for_baselines(&cluster, 2);
+    closed.close_port();
+    until("it is not serving", || {
+        assert_eq!(closed.document.renew().expect(addr).status, 200);
+        let text = describe("ORDERS", "b", addr);
+        if text.contains("Status: UNKNOWN: not serving; probe: connection refused") {
+            Ok(())
+        } else {
+            Err(text)
+        }
+    });
+    assert_eq!(closed.document.renew().expect(addr).status, 200);
+    assert_eq!(closed.status(addr), "UNKNOWN");
+
+    cluster.nodes[0].spec.extra_flags.push("--probe-networks=none".to_owned());
+    cluster.nodes[0].restart();
+    closed.document.renew().expect_eventually(addr, 200);
+    closed.wait_for_status(addr, "UP");
+}
+
+#[test]
+fn closed_heartbeat_connection_hides_only_an_instance_that_refuses() {
+    let mut cluster = Cluster::start(3);
     let addr = cluster.addrs()[cluster.follower()];
     // No heartbeat is late during the test.
     let start = |id: &str| {
@@ -139,10 +177,10 @@ fn closed_heartbeat_connection_removes_only_an_instance_that_refuses() {
     killed.close_port();
     drop(connection);
 
-    killed.document.read().expect_eventually(addr, 404);
-    assert_eq!(applications(addr)["ORDERS"].len(), 5);
-    let removed = describe("ORDERS", "killed", addr);
-    assert!(removed.contains(": crashed (probe: connection refused)"), "{removed}");
+    killed.wait_for_status(addr, "UNKNOWN");
+    assert_eq!([&single_use, &reconnected, &behind_proxy].map(|service| service.status(addr)), ["UP"; 3]);
+    let text = describe("ORDERS", "killed", addr);
+    assert!(text.contains("Status: UNKNOWN: crashed; probe: connection refused"), "{text}");
 }
 
 /// Counts the node's client connections whose keepalive timer is running.
@@ -163,12 +201,17 @@ fn tcp_keepalive_needs_a_reused_connection_of_a_probed_instance_that_tolerates_a
     let service = Service::start("ORDERS", "a", addr);
     let outside = Service::listen("ORDERS", "outside", OTHER_ADDRESS);
     outside.document.register().expect_eventually(addr, 204);
-    let _unprobed = outside.renew_on_connection(addr, 2);
-    let mut go_connection = service.renew_on_connection(addr, 1);
-    go_connection
-        .send(&service.document.renew().header("user-agent", "Go-http-client/1.1").bytes(addr))
-        .expect("send");
-    assert_eq!(go_connection.receive("PUT").expect("a response").status, 200);
+    let exempt = [
+        (&outside, "via", "1.1 proxy"),
+        (&service, "user-agent", "Go-http-client/1.1"),
+        (&service, "user-agent", "go-eureka-client"),
+    ];
+    let _exempt = exempt.map(|(service, name, value)| {
+        let mut connection = service.renew_on_connection(addr, 1);
+        connection.send(&service.document.renew().header(name, value).bytes(addr)).expect("send");
+        assert_eq!(connection.receive("PUT").expect("a response").status, 200);
+        connection
+    });
     let _connections = [0, 1, 2].map(|heartbeats| service.renew_on_connection(addr, heartbeats));
     until("one connection has keepalive", || match keepalive_connections(addr) {
         1 => Ok(()),
@@ -183,7 +226,7 @@ fn baseline_comes_from_whichever_enabled_port_accepts() {
     let _witness = Service::start("ORDERS", "witness", addr);
     let services = [("port", "securePort"), ("securePort", "port")].map(|(used, unused)| {
         let mut service = Service::listen("ORDERS", used, PROBED_ADDRESS);
-        let port = service.listener.as_ref().unwrap().local_addr().unwrap().port();
+        let port = service.address.port();
         service.document = service
             .document
             .set(used, json!({"$": port, "@enabled": "true"}))
@@ -195,7 +238,7 @@ fn baseline_comes_from_whichever_enabled_port_accepts() {
 
     for mut service in services {
         service.close_port();
-        service.document.read().expect_eventually(addr, 404);
+        service.wait_for_status(addr, "UNKNOWN");
     }
 }
 
@@ -227,7 +270,7 @@ fn instances_stay_without_full_evidence() {
     wrong_port.close_port();
     let outside = Service::listen("ORDERS", "outside", OTHER_ADDRESS);
     for service in [&wrong_port, &outside] {
-        service.document.register().expect_eventually(addr, 204);
+        service.document.register().header("x-forwarded-for", OTHER_ADDRESS).expect_eventually(addr, 204);
     }
     let replicated = Service::listen("MAIL", "replicated", PROBED_ADDRESS);
     replicated
@@ -235,62 +278,63 @@ fn instances_stay_without_full_evidence() {
         .register()
         .header("x-netflix-discovery-replication", "true")
         .expect_eventually(addr, 204);
-    let paused = ["a", "b", "c"].map(|id| Service::start("ORDERS", id, addr));
+    let paused = ["a", "b"].map(|id| Service::start("ORDERS", id, addr));
     let mut firewalled = Service::start("ORDERS", "firewalled", addr);
     let mut cut_off = ["a", "b", "c"].map(|id| Service::start("STOCK", id, addr));
     let [_witness, mut control] = ["a", "b"].map(|id| Service::start("CONTROL", id, addr));
-    wait_for_baselines(&cluster, 9);
+    wait_for_baselines(&cluster, 8);
 
     firewalled.document.renew().expect_eventually(addr, 200);
     firewalled.close_port();
     cut_off.iter_mut().for_each(Service::close_port);
-    // The others have been judged more than once by the time that this one dies and is removed.
+    // The others have been judged more than once by the time that this one dies and is marked.
     let crash_at = Instant::now() + Duration::from_secs(4);
-    until("the control instance is removed", || {
+    until("the control instance is marked", || {
         assert_eq!(firewalled.document.renew().expect(addr).status, 200);
         if Instant::now() < crash_at {
             control.document.renew().expect(addr);
         } else {
             control.close_port();
         }
-        let status = control.document.read().expect(addr).status;
-        if status == 404 { Ok(()) } else { Err(status.to_string()) }
+        let status = control.status(addr);
+        if status == "UNKNOWN" { Ok(()) } else { Err(status) }
     });
 
-    let listed = applications(addr);
-    assert_eq!(["ORDERS", "STOCK", "MAIL"].map(|app| listed[app].len()), [6, 3, 1], "{listed:?}");
-    assert_eq!([&paused[0], &outside, &replicated].map(Service::was_probed), [true, false, false]);
+    for service in paused.iter().chain(&cut_off).chain([&wrong_port, &outside, &replicated, &firewalled]) {
+        assert_eq!(service.status(addr), "UP", "{}", service.address);
+    }
+    assert!(describe("ORDERS", "outside", addr).contains("Last probe: none; "));
+    assert!(describe("MAIL", "replicated", addr).contains("Last probe: none from node 1"));
     let metrics = MetricSamples::scrape(addr);
     assert_eq!(metrics.value("rs_registry_probe_instances_without_baseline"), 2.0);
     assert_eq!(metrics.value("rs_registry_probe_instances_excluded"), 1.0);
     until("the status shows the coverage", || {
         let status = run_ok(&["cluster", "status", "--urls", &format!("http://{addr}")]);
         let expected =
-            ["probes: 8 of 11 UP instances covered", "  1 unreachable", "  1 new, or", "  1 outside"];
+            ["probes: 8 of 11 UP instances covered", "  1 unreachable", "  1 new, or", "  1 behind a proxy"];
         if expected.iter().all(|line| status.contains(line)) { Ok(()) } else { Err(status) }
     });
     until("the refused probe is explained", || {
         let text = describe("STOCK", "a", addr);
-        let expected = ["sooner if its failed probe is confirmed", "; unconfirmed: "];
-        if expected.iter().all(|part| text.contains(part)) { Ok(()) } else { Err(text) }
+        if text.contains("; unconfirmed: ") { Ok(()) } else { Err(text) }
     });
     let text = describe("ORDERS", "wrong-port", addr);
-    assert!(text.contains("Last probe: refused, ") && text.contains("probes cannot remove it"), "{text}");
+    assert!(text.contains("Last probe: refused, ") && text.contains("probes cannot hide it"), "{text}");
 }
 
 #[test]
-fn describe_explains_an_instance_and_nothing_is_probed_by_default() {
-    let cluster = Cluster::start(1);
+fn describe_explains_an_instance_that_is_not_probed() {
+    let cluster = Cluster::start_with(1, &["--probe-networks", "none"]);
     let addr = cluster.addrs()[0];
     let urls = format!("--urls=http://{addr}");
-    let service = Service::start("ORDERS", "a", addr);
+    let _service = Service::start("ORDERS", "a", addr);
     let text = describe("ORDERS", "a", addr);
     for expected in [
         "Instance: ORDERS/a\n",
         "Status: UP, reported by its client",
         " ago, at node 1; one is due every 1 s\n",
         " min: its lease expires unless it is renewed",
-        "Last probe: none; only UP instances in probe_networks are probed",
+        "Last probe: none; only UP instances are probed",
     ] {
         assert!(text.contains(expected), "{expected:?} in:\n{text}");
     }
@@ -315,5 +359,5 @@ fn describe_explains_an_instance_and_nothing_is_probed_by_default() {
         text.contains("Status: not registered\nRemoved: ") && text.contains(": deregistered (retired)"),
         "{text}"
     );
-    assert!(!service.was_probed());
+    assert_eq!(MetricSamples::scrape(addr).value("rs_registry_probe_instances_with_baseline"), 0.0);
 }

@@ -199,6 +199,8 @@ fn client_write(command: &Command) -> Option<(&InstanceKey, ClientWrite)> {
         | Command::SetPathFaults { .. }
         | Command::MarkOverdue { .. }
         | Command::SetFailing { .. }
+        | Command::SetMarks { .. }
+        | Command::SetDirect { .. }
         | Command::StartDrain { .. }
         | Command::RecordClusterEvent { .. }
         | Command::AdvanceInitialImport { .. }

@@ -50,6 +50,16 @@ mod node_faults {
     }
 
     #[test]
+    fn follower_that_cannot_write_its_log_holds_nothing() {
+        let mut cluster = ScriptedCluster::start(3, &[]);
+        cluster.deploy("ORDERS", 1, 2);
+        cluster.node(3).fail_log_writes();
+        cluster.run_secs(6 * INTERVAL_SECS);
+        cluster.silence("ORDERS", 0..1, Accepting);
+        assert_shrinks_after(&mut cluster, LEASE_SECS, "ORDERS", 1, 0);
+    }
+
+    #[test]
     fn floor_holds_the_last_instance_on_any_node_until_it_is_replaced() {
         let mut cluster = ScriptedCluster::start(3, &[]);
         cluster.freeze(3);
@@ -129,6 +139,18 @@ mod gaps {
             assert_eq!(preserved_scopes(&mut cluster), json!([]), "{stopped:?}");
             assert_shrinks_after(&mut cluster, GAP_SECS - 1, "ORDERS", 6, 0);
         }
+    }
+
+    #[test]
+    fn power_loss_that_sets_the_clocks_back_is_a_gap() {
+        let mut cluster = ScriptedCluster::start(3, &[]);
+        cluster.deploy("ORDERS", 1, 1);
+        cluster.silence("ORDERS", 0..1, Accepting);
+        (1..=3).for_each(|id| cluster.node(id).kill());
+        (1..=3).for_each(|id| cluster.node(id).shift_wall_clock(-3_600_000));
+        cluster.stop_for(&[1, 2, 3], GAP_SECS);
+        cluster.leader();
+        assert_shrinks_after(&mut cluster, LEASE_SECS + 10 * INTERVAL_SECS, "ORDERS", 1, 0);
     }
 
     #[test]
@@ -228,7 +250,7 @@ mod probes {
     }
 
     #[test]
-    fn one_witness_overrules_the_holds_of_instances_that_died_with_a_node() {
+    fn one_witness_marks_the_expired_instances_that_died_with_a_node() {
         for frozen in [1, 3] {
             let mut cluster = ScriptedCluster::start(3, &[PROBES]);
             cluster.deploy("ORDERS", 1, frozen);
@@ -274,10 +296,10 @@ mod probes {
         assert_eq!(cluster.listed("ORDERS"), 2);
     }
 
-    /// The restart loses the baselines, so the dead instances stay for one lease.
+    /// The baselines survive the restart, so a refusal counts immediately. A timeout needs the lease to expire.
     #[test]
     fn after_a_gap_ports_decide_instead_of_the_floor() {
-        for port in [Refusing, Dropping] {
+        for (port, marked_secs) in [(Refusing, SLACK_SECS), (Dropping, LEASE_SECS + SLACK_SECS)] {
             let mut cluster = ScriptedCluster::start(3, &[PROBES]);
             cluster.deploy("ORDERS", 3, 2);
             cluster.deploy("STOCK", 3, 2);
@@ -285,9 +307,57 @@ mod probes {
             cluster.silence("STOCK", 0..1, Accepting);
             cluster.stop_for(&[1, 2, 3], GAP_SECS);
             cluster.leader();
-            assert_shrinks_after(&mut cluster, LEASE_SECS, "ORDERS", 3, 1);
-            assert_shrinks_after(&mut cluster, GAP_SECS - SLACK_SECS, "STOCK", 3, 2);
+            cluster.run_secs(marked_secs);
+            assert_eq!(cluster.listed("ORDERS"), 1, "{port:?}");
+            assert_shrinks_after(&mut cluster, LEASE_SECS + GAP_SECS - marked_secs, "STOCK", 3, 2);
         }
+    }
+
+    #[test]
+    fn closed_port_is_hidden_only_while_half_accept() {
+        let mut cluster = ScriptedCluster::start(3, &[PROBES]);
+        cluster.deploy("ORDERS", 6, 2);
+        for (ids, port, expected) in [
+            (0..3, Refusing, 3),
+            (3..4, Refusing, 6),
+            (2..4, Accepting, 4),
+            (0..2, Dropping, 6),
+            (0..2, Refusing, 4),
+            (0..2, Accepting, 6),
+        ] {
+            cluster.set_ports("ORDERS", ids.clone(), port);
+            cluster.run_secs(2 * INTERVAL_SECS + SLACK_SECS);
+            assert_eq!(cluster.listed("ORDERS"), expected, "{ids:?} are {port:?}");
+        }
+    }
+
+    #[test]
+    fn instance_without_a_baseline_keeps_its_hold() {
+        let mut cluster = ScriptedCluster::start(3, &[PROBES]);
+        cluster.deploy("ORDERS", 1, 3);
+        cluster.deploy_unreachable("ORDERS", 3);
+        cluster.deploy("ORDERS", 3, 2);
+        cluster.silence("ORDERS", 0..2, Refusing);
+        cluster.freeze(3);
+        cluster.run_secs(2 * LEASE_SECS);
+        assert_eq!(cluster.listed("ORDERS"), 4);
+    }
+
+    #[test]
+    fn instance_that_never_accepts_is_named_in_a_warning() {
+        let mut cluster = ScriptedCluster::start(1, &[PROBES]);
+        cluster.deploy("ORDERS", 2, 1);
+        cluster.deploy_unreachable("ORDERS", 1);
+        cluster.deploy_unreachable("STOCK", 1);
+        cluster.run_secs(30);
+        assert_eq!(cluster.get("/api/health")["alerts"], json!([]));
+        cluster.run_secs(45);
+        let alerts = cluster.get("/api/health")["alerts"].take();
+        assert_eq!(alerts.as_array().map(Vec::len), Some(1), "{alerts}");
+        assert_eq!(
+            alerts[0]["description"],
+            "Its other instances accept probes, but not 2 at 127.2.0.102:8080."
+        );
     }
 
     #[test]

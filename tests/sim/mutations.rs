@@ -283,25 +283,41 @@ fn probe_model_detects_bugs_in_both_directions() {
         run_ms: 240_000,
         ..Scenario::scripted(Features { probes: true, ..MINIMAL }, [])
     };
-    assert_detects(InjectedBug::ProbesWithoutWitnesses, &scenario, "removed without evidence");
-    assert_detects(InjectedBug::IgnoresSuspects, &scenario, "but is listed");
+    assert_detects(InjectedBug::ProbesWithoutWitnesses, &scenario, "marked without evidence");
+    assert_detects(InjectedBug::IgnoresSuspects, &scenario, "but is UP");
+    assert_detects(InjectedBug::KeepsMarks, &scenario, "still marked");
 }
 
 #[test]
 fn probe_model_detects_a_bug_in_each_rule_for_a_port_and_its_witnesses() {
     for (victims, port, bug, expected) in [
-        (5, PortState::Refusing, InjectedBug::IgnoresFewWitnesses, "but is listed"),
-        (3, PortState::Dropping, InjectedBug::IgnoresSuspects, "but is listed"),
-        (5, PortState::Dropping, InjectedBug::OverratesOneWitness, "removed without evidence"),
+        (5, PortState::Refusing, InjectedBug::IgnoresFewWitnesses, "but is UP"),
+        (3, PortState::Dropping, InjectedBug::IgnoresSuspects, "but is UP"),
+        (5, PortState::Dropping, InjectedBug::OverratesOneWitness, "marked without evidence"),
         (4, PortState::Dropping, InjectedBug::HoldsFailedPorts, "but is held"),
         (3, PortState::Accepting, InjectedBug::IgnoresAcceptingPorts, "must hold it"),
-        (6, PortState::Dropping, InjectedBug::OverrulesWithoutWitness, "must hold it"),
+        (6, PortState::Dropping, InjectedBug::OverrulesWithoutWitness, "marked without evidence"),
     ] {
         let script = [(FaultKind::Pause(Follower), 9000..42_000)];
         let scenario = Scenario {
-            probe_incident: Some(ScriptedIncident { victims, port }),
+            probe_incident: Some(ScriptedIncident { victims, port, is_silent: true }),
             run_ms: 50_000,
             ..Scenario::scripted(Features { probes: true, ..LEASE_HOLDS }, script)
+        };
+        assert_detects(bug, &scenario, expected);
+    }
+}
+
+#[test]
+fn probe_model_detects_bugs_in_both_directions_for_a_closed_port_with_heartbeats() {
+    for (victims, bug, expected) in [
+        (3, InjectedBug::IgnoresClosedPorts, "but is UP"),
+        (4, InjectedBug::OverratesOneWitness, "marked without evidence"),
+    ] {
+        let scenario = Scenario {
+            probe_incident: Some(ScriptedIncident { victims, port: PortState::Refusing, is_silent: false }),
+            run_ms: 40_000,
+            ..Scenario::scripted(Features { probes: true, ..MINIMAL }, [])
         };
         assert_detects(bug, &scenario, expected);
     }

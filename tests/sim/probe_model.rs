@@ -1,14 +1,16 @@
 //! An application whose instances crash, pause, or are cut off or firewalled, and a model of what probes may and must
 //! do about that. The model knows the state of every port, and checks both directions:
 //!
-//! - An instance leaves before its lease expires only if it was silent, and its port refused while another accepted, or
-//!   dropped connections while half accepted. It need not be silent yet if it closed its connection.
-//! - Such an instance does leave within seconds, if the lease clock runs and the leader has the baselines.
-//! - While another port accepts, only self-preservation keeps an expired instance whose port drops connections.
+//! - No instance leaves before its lease expires.
+//! - An instance is marked only by a row of the table in `docs/reference/semantics.md`.
+//! - Such an instance is marked within seconds, if the lease clock runs and the leader has the baselines.
+//! - While another port accepts, only self-preservation keeps an expired instance `UP` whose port drops connections.
+//! - The mark of an instance whose port accepts is cleared within seconds.
 //! - A fault of the registry holds an instance whose port accepts. A frozen node holds all of them if none accepts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -21,7 +23,7 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rs_registry::leases::probes::{ConnectionHeartbeats, InstanceConnector};
 use rs_registry::raft::Role;
-use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, ProbeResult};
+use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, ProbeMark, ProbeResult};
 use rs_registry_support::runtime::lock;
 use serde_json::json;
 use tokio::runtime::Runtime;
@@ -41,7 +43,7 @@ pub const APP: &str = "PROBED";
 pub const NETWORK: &str = "127.2.0.0/24";
 const INSTANCES: usize = 6;
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Outlasts an incident, so that only probes remove these instances.
+/// Outlasts an incident, so that only probes hide these instances.
 const LONG_LEASE_MS: u64 = 45_000;
 /// Expires during an incident, unless it is held.
 const SHORT_LEASE_MS: u64 = 15_000;
@@ -61,6 +63,10 @@ const MIN_DROPPING_MS: u64 = 2500;
 const MAX_DETECTION_MS: u64 = 2000 + 20_000;
 /// The documented bound for a killed process.
 const MAX_KILL_DETECTION_MS: u64 = 3000;
+/// Two probes of a marked instance, and one that times out.
+const MAX_RECOVERY_MS: u64 = 8000;
+/// A proposal can be committed this long after its probes, as when its leader is elected again.
+const MAX_COMMIT_DELAY_MS: u64 = 20_000;
 /// How long the cluster counts a removed instance.
 const REMOVAL_RETENTION_MS: i64 = 600_000;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -73,11 +79,12 @@ pub enum PortState {
     Dropping,
 }
 
-/// Replaces the random incidents: at [`SCRIPTED_INCIDENT_MS`], the last `victims` instances stop renewing permanently.
+/// Replaces the random incidents: at [`SCRIPTED_INCIDENT_MS`], the ports of the last `victims` instances fail permanently.
 #[derive(Debug, Clone, Copy)]
 pub struct ScriptedIncident {
     pub victims: usize,
     pub port: PortState,
+    pub is_silent: bool,
 }
 
 #[derive(Default)]
@@ -87,6 +94,9 @@ struct ProbedInstance {
     /// When its last acknowledged heartbeat was sent.
     heartbeat_ms: u64,
     is_listed: bool,
+    mark: Option<ProbeMark>,
+    /// When its port last refused while half accepted.
+    refused_alone_ms: Option<u64>,
     /// The nodes whose current process it has accepted since it was last registered.
     baselines: BTreeSet<NodeId>,
     /// The nodes whose current process had a baseline when it was last removed.
@@ -96,21 +106,27 @@ struct ProbedInstance {
     /// It was absent across a clock jump, so the cluster may take it for another instance's replacement.
     looks_new: bool,
     connection: Option<Connection>,
-    /// The node whose connection it closed after its last heartbeat, having reused it, and when.
-    closed_connection: Option<(NodeId, u64)>,
-    /// That node has had enough witnesses ever since.
+    /// When it closed its connection after its last heartbeat, having reused it.
+    closed_ms: Option<u64>,
+    /// The leader has had enough witnesses ever since.
     is_close_witnessed: bool,
-    /// Since when its port has failed with enough witnesses for an early removal.
+    /// Since when its port has failed with enough witnesses for a late heartbeat.
     failing_alone_ms: Option<u64>,
-    may_be_removed: bool,
-    /// Since when the leader has had all that it needs to remove it.
-    removable_ms: Option<u64>,
-    /// Since when the leader has had all that it needs to overrule its holds.
+    may_be_marked: bool,
+    /// Since when the leader has had all that it needs to mark it.
+    markable_ms: Option<u64>,
+    /// Since when the leader has had all that it needs to mark it once its lease expires.
     witnessed_ms: Option<u64>,
     /// When its port last failed, and when it last accepted.
     failed_ms: u64,
     accepted_ms: u64,
     must_be_held_until_ms: u64,
+}
+
+impl ProbedInstance {
+    fn is_up(&self) -> bool {
+        self.is_listed && self.mark.is_none()
+    }
 }
 
 /// The connection that carried an instance's last heartbeat.
@@ -179,7 +195,7 @@ impl ProbeModel {
     async fn run_scripted_incident(self, incident: ScriptedIncident) {
         sleep(Duration::from_millis(SCRIPTED_INCIDENT_MS)).await;
         for index in INSTANCES - incident.victims..INSTANCES {
-            self.set_state(index, incident.port, true);
+            self.set_state(index, incident.port, incident.is_silent);
         }
     }
 
@@ -265,10 +281,10 @@ impl ProbeModel {
         if let Some(connection) = &mut instance.connection {
             connection.heartbeats += 1;
         }
-        instance.closed_connection = None;
+        instance.closed_ms = None;
         instance.heartbeat_ms = sent_ms;
-        instance.may_be_removed = false;
-        instance.removable_ms = None;
+        instance.may_be_marked = false;
+        instance.markable_ms = None;
         instance.witnessed_ms = None;
         instance.must_be_held_until_ms = 0;
     }
@@ -291,14 +307,14 @@ impl ProbeModel {
         state.report_connections(now_ms, hosts);
         let size = state.known_size(hosts);
         state.track_permission(now_ms, size);
-        state.track_holds(now_ms, faults, checker, limits.path_ms);
+        state.track_holds(now_ms, hosts, faults, checker, limits.path_ms);
         state.observe_removals(now_ms, hosts, checker);
 
         let leader = hosts.iter().find(is_leader).map(|host| host.id);
         let stable_since_ms = faults.fault_free_since_ms().zip(checker.elected_ms());
         let stable_since_ms = stable_since_ms.map(|(healed_ms, elected_ms)| healed_ms.max(elected_ms));
         state.check_detection(now_ms, leader.zip(stable_since_ms.or(disturbed_ms)), limits, checker);
-        state.check_kill_detection(now_ms, stable_since_ms, checker);
+        state.check_kill_detection(now_ms, leader.zip(stable_since_ms), checker);
     }
 }
 
@@ -310,12 +326,12 @@ impl ModelState {
             for _ in std::mem::replace(&mut connection.reported, connection.heartbeats)..connection.heartbeats
             {
                 host.with_prober(|prober| {
-                    prober.record_heartbeat(&connection.at_node, &key(index));
+                    prober.record_heartbeat(&connection.at_node, &key(index), None);
                 });
             }
             if connection.is_closed {
                 host.with_prober(|prober| prober.record_close(&connection.at_node));
-                instance.closed_connection = (connection.heartbeats > 1).then_some((host.id, now_ms));
+                instance.closed_ms = (connection.heartbeats > 1).then_some(now_ms);
                 instance.is_close_witnessed = true;
                 instance.connection = None;
             }
@@ -340,13 +356,18 @@ impl ModelState {
     fn track_permission(&mut self, now_ms: u64, size: usize) {
         let accepting =
             self.instances.iter().filter(|instance| instance.port == PortState::Accepting).count();
-        for instance in &mut self.instances {
-            let is_failing_alone = permits_early_removal(instance.port, accepting, size);
+        for (index, instance) in self.instances.iter_mut().enumerate() {
+            if instance.port == PortState::Refusing && accepting * 2 >= size {
+                instance.refused_alone_ms = Some(now_ms);
+            }
+            let is_failing_alone = permits_mark(instance.port, accepting, size);
             instance.failing_alone_ms = is_failing_alone.then(|| instance.failing_alone_ms.unwrap_or(now_ms));
             let min_failing_ms = if instance.port == PortState::Dropping { MIN_DROPPING_MS } else { 0 };
-            let is_suspect =
-                now_ms > instance.heartbeat_ms + MIN_SILENCE_MS || instance.closed_connection.is_some();
-            instance.may_be_removed |= is_suspect
+            let is_suspect = now_ms > instance.heartbeat_ms + MIN_SILENCE_MS
+                || (instance.closed_ms.is_some() && accepting * 2 >= size);
+            let has_expired = now_ms >= instance.heartbeat_ms + lease_ms(index);
+            instance.may_be_marked |= has_expired && instance.port == PortState::Dropping && accepting > 0;
+            instance.may_be_marked |= is_suspect
                 && instance.failing_alone_ms.is_some_and(|since_ms| now_ms >= since_ms + min_failing_ms);
         }
     }
@@ -355,6 +376,7 @@ impl ModelState {
     fn track_holds(
         &mut self,
         now_ms: u64,
+        hosts: &[SimHost],
         faults: &FaultInjector,
         checker: &InvariantChecker,
         max_hold_ms: u64,
@@ -398,6 +420,9 @@ impl ModelState {
             let is_cut_off = is_below_floor && last_sign_ms <= Some(instance.heartbeat_ms + MIN_SILENCE_MS);
             let held_until_ms = if instance.failed_ms >= instance.heartbeat_ms {
                 if is_cut_off && frozen_ms.is_some_and(is_noticed) { now_ms + 1 } else { 0 }
+            } else if !hosts.iter().all(|host| host.is_retired() || instance.baselines.contains(&host.id)) {
+                // semantics.md: "Without a baseline, a probe changes nothing, not even a hold."
+                0
             } else if fault_ms.is_some_and(is_noticed) || is_noticed(self.committed_ms) {
                 // One more lease, and the backoff.
                 now_ms + lease_ms(index) + MIN_BACKOFF_MS
@@ -414,14 +439,30 @@ impl ModelState {
         self.index = newest.last_applied();
         self.committed_ms = now_ms;
         for (index, instance) in self.instances.iter_mut().enumerate() {
-            let is_listed = newest.with_registry(|registry| registry.get(&key(index)).is_some());
+            let lease = newest.with_registry(|registry| Some(registry.get(&key(index))?.lease));
+            let is_listed = lease.is_some();
+            let mark = lease.and_then(|lease| lease.mark);
+            if mark != instance.mark {
+                checker.trace(format!("probed-{index} has the mark {mark:?}"));
+                let is_justified = match mark {
+                    Some(ProbeMark::NotServing) => {
+                        instance.refused_alone_ms.is_some_and(|at_ms| now_ms < at_ms + MAX_COMMIT_DELAY_MS)
+                    }
+                    Some(ProbeMark::Refused | ProbeMark::TimedOut) => instance.may_be_marked,
+                    None => true,
+                };
+                if !is_justified {
+                    checker.record_violation(format!("probed-{index} was marked without evidence"));
+                }
+            }
+            let was_marked = std::mem::replace(&mut instance.mark, mark).is_some();
             if instance.is_listed && !is_listed {
                 checker.trace(format!("probed-{index} is removed"));
                 instance.remembered_by = std::mem::take(&mut instance.baselines);
-                if !instance.may_be_removed && now_ms < instance.heartbeat_ms + lease_ms(index) {
-                    checker.record_violation(format!("probed-{index} was removed without evidence"));
+                if now_ms < instance.heartbeat_ms + lease_ms(index) {
+                    checker.record_violation(format!("probed-{index} was removed before its lease expired"));
                 }
-                if !instance.may_be_removed && now_ms < instance.must_be_held_until_ms {
+                if !was_marked && now_ms < instance.must_be_held_until_ms {
                     checker.record_violation(format!("probed-{index} expired, but a fault must hold it"));
                 }
             }
@@ -434,24 +475,27 @@ impl ModelState {
         }
     }
 
-    /// A killed instance leaves sooner than a late heartbeat could explain, if its node has all the baselines.
+    /// A killed instance is marked sooner than a late heartbeat could explain, if the leader has the baselines.
     fn check_kill_detection(
         &mut self,
         now_ms: u64,
-        stable_since_ms: Option<u64>,
+        leadership: Option<(NodeId, u64)>,
         checker: &InvariantChecker,
     ) {
         for index in 0..INSTANCES {
             let instance = &self.instances[index];
-            let Some((node, closed_ms)) = instance.closed_connection else { continue };
-            let is_stable = stable_since_ms.is_some_and(|since_ms| since_ms + MAX_DETECTION_MS < closed_ms);
+            let Some((closed_ms, (node, stable_since_ms))) = instance.closed_ms.zip(leadership) else {
+                continue;
+            };
+            let is_stable = stable_since_ms + MAX_DETECTION_MS < closed_ms;
             let is_killed = instance.port == PortState::Refusing
                 && instance.failing_alone_ms.is_some_and(|since_ms| since_ms <= closed_ms);
             let is_witness = |other: &ProbedInstance| {
-                other.baselines.contains(&node) && other.port == PortState::Accepting
+                other.is_up() && other.baselines.contains(&node) && other.port == PortState::Accepting
             };
-            let has_witnesses = self.instances.iter().any(is_witness);
-            let is_known = instance.is_listed && instance.baselines.contains(&node);
+            let has_witnesses =
+                self.instances.iter().filter(|other| is_witness(other)).count() * 2 >= INSTANCES;
+            let is_known = instance.is_up() && instance.baselines.contains(&node);
             self.instances[index].is_close_witnessed &= has_witnesses;
             if is_stable
                 && is_killed
@@ -459,7 +503,7 @@ impl ModelState {
                 && self.instances[index].is_close_witnessed
                 && now_ms > closed_ms + MAX_KILL_DETECTION_MS
             {
-                checker.record_violation(format!("probed-{index} was killed at {closed_ms}, but is listed"));
+                checker.record_violation(format!("probed-{index} was killed at {closed_ms}, but is UP"));
             }
         }
     }
@@ -473,25 +517,32 @@ impl ModelState {
         checker: &InvariantChecker,
     ) {
         let is_known = |instance: &ProbedInstance| {
-            instance.is_listed && leadership.is_some_and(|(leader, _)| instance.baselines.contains(&leader))
+            instance.is_up() && leadership.is_some_and(|(leader, _)| instance.baselines.contains(&leader))
         };
         let is_witness =
             |instance: &&ProbedInstance| is_known(instance) && instance.port == PortState::Accepting;
         let witnesses = self.instances.iter().filter(is_witness).count();
         for (index, instance) in self.instances.iter_mut().enumerate() {
             let is_dead = instance.is_silent && instance.port != PortState::Accepting;
-            let is_removable =
-                is_dead && permits_early_removal(instance.port, witnesses, INSTANCES) && is_known(instance);
-            instance.removable_ms = is_removable.then(|| instance.removable_ms.unwrap_or(now_ms));
-            if let Some((since_ms, (_, stable_since_ms))) = instance.removable_ms.zip(leadership)
+            let is_closed = instance.port == PortState::Refusing && witnesses * 2 >= INSTANCES;
+            let has_evidence = is_closed || (is_dead && permits_mark(instance.port, witnesses, INSTANCES));
+            let is_markable = has_evidence && is_known(instance);
+            instance.markable_ms = is_markable.then(|| instance.markable_ms.unwrap_or(now_ms));
+            if let Some((since_ms, (_, stable_since_ms))) = instance.markable_ms.zip(leadership)
                 && now_ms > since_ms.max(stable_since_ms) + MAX_DETECTION_MS
             {
-                checker.record_violation(format!(
-                    "probed-{index} has been dead since {since_ms}, but is listed"
-                ));
+                checker.record_violation(format!("probed-{index} has been dead since {since_ms}, but is UP"));
             }
 
-            let is_witnessed = is_dead && instance.is_listed && witnesses > 0;
+            if let Some((_, stable_since_ms)) = leadership
+                && instance.mark.is_some()
+                && now_ms > instance.failed_ms.max(stable_since_ms) + MAX_RECOVERY_MS
+            {
+                checker.record_violation(format!("probed-{index} accepts probes, but is still marked"));
+            }
+
+            // semantics.md: "Without a baseline, a probe changes nothing, not even a hold."
+            let is_witnessed = is_dead && is_known(instance) && witnesses > 0;
             instance.witnessed_ms = is_witnessed.then(|| instance.witnessed_ms.unwrap_or(now_ms));
             let max_hold_ms =
                 if instance.port == PortState::Dropping { limits.self_preservation_ms } else { 0 };
@@ -526,6 +577,14 @@ impl InstanceConnector for SimInstanceConnector {
         instance.baselines.extend((instance.port == PortState::Accepting).then_some(self.node));
         instance.port.connect()
     }
+
+    fn max_connections(&self) -> u32 {
+        4096
+    }
+
+    fn local_addresses(&self) -> io::Result<Vec<IpAddr>> {
+        Ok(Vec::new())
+    }
 }
 
 impl PortState {
@@ -542,7 +601,7 @@ impl PortState {
     }
 }
 
-fn permits_early_removal(port: PortState, witnesses: usize, size: usize) -> bool {
+fn permits_mark(port: PortState, witnesses: usize, size: usize) -> bool {
     match port {
         PortState::Accepting => false,
         PortState::Refusing => witnesses > 0,

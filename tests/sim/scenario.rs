@@ -132,9 +132,8 @@ impl Features {
             ("snapshot_entries", entries.to_string()),
             ("snapshot_keep_entries", retained_entries.to_string()),
         ];
-        if self.probes {
-            settings.push(("probe_networks", probe_model::NETWORK.to_owned()));
-        }
+        let networks = if self.probes { probe_model::NETWORK } else { "none" };
+        settings.push(("probe_networks", networks.to_owned()));
         settings
     }
 }

@@ -77,22 +77,30 @@ impl ScriptedCluster {
     /// Adds instances to an application, and returns just after a heartbeat of every service.
     pub fn deploy(&mut self, app: &'static str, count: usize, node: NodeId) {
         for _ in 0..count {
-            let address = (Ipv4Addr::new(127, 2, 0, 100 + self.services.len() as u8), 8080).into();
-            self.register(app, address, node);
+            self.register(app, self.next_address(), node, PortState::Accepting);
         }
         self.run_secs(2);
         self.run_until("a heartbeat", |cluster| cluster.now_ms % (INTERVAL_SECS * 1000) == 300);
     }
 
+    /// Adds an instance whose port refuses from the start.
+    pub fn deploy_unreachable(&mut self, app: &'static str, node: NodeId) {
+        self.register(app, self.next_address(), node, PortState::Refusing);
+    }
+
+    fn next_address(&self) -> SocketAddr {
+        (Ipv4Addr::new(127, 2, 0, 100 + self.services.len() as u8), 8080).into()
+    }
+
     /// Adds an instance at the address of another application's first.
     pub fn deploy_at_address_of(&mut self, app: &'static str, other_app: &str) {
         let other = self.services.iter().find(|service| service.app == other_app).expect("a service");
-        self.register(app, other.address, other.node);
+        self.register(app, other.address, other.node, PortState::Accepting);
     }
 
-    fn register(&mut self, app: &'static str, address: SocketAddr, node: NodeId) {
+    fn register(&mut self, app: &'static str, address: SocketAddr, node: NodeId, port: PortState) {
         let id = self.services.iter().filter(|service| service.app == app).count();
-        self.network.probes().set_scripted_port(address, PortState::Accepting);
+        self.network.probes().set_scripted_port(address, port);
         let document = json!({"instance": {
             "instanceId": id.to_string(), "app": app, "hostName": "host", "ipAddr": address.ip(), "status": "UP",
             "port": {"$": address.port(), "@enabled": "true"}, "dataCenterInfo": {"name": "MyOwn"},
@@ -106,6 +114,11 @@ impl ScriptedCluster {
     /// Stops the heartbeats of these instances, and sets their ports.
     pub fn silence(&mut self, app: &str, ids: Range<usize>, port: PortState) {
         self.set_state(app, ids, port, true);
+    }
+
+    /// Sets the ports of instances that keep renewing.
+    pub fn set_ports(&mut self, app: &str, ids: Range<usize>, port: PortState) {
+        self.set_state(app, ids, port, false);
     }
 
     pub fn resume(&mut self, app: &str, ids: Range<usize>) {
@@ -153,10 +166,11 @@ impl ScriptedCluster {
         self.node(leader).machine().expect("a running leader").with_registry(read)
     }
 
-    /// The number of listed instances.
+    /// The number of listed instances that no probe has marked.
     pub fn listed(&mut self, app: &str) -> usize {
         self.with_registry(|registry| {
-            registry.registrations().filter(|(key, _)| key.app.as_str() == app).count()
+            let unmarked = registry.registrations().filter(|(_, listed)| listed.lease.mark.is_none());
+            unmarked.filter(|(key, _)| key.app.as_str() == app).count()
         })
     }
 

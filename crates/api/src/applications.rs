@@ -17,6 +17,10 @@ pub struct Counts {
     #[serde(rename = "silent")]
     pub overdue: usize,
     pub down: usize,
+    /// Marked by probes after their heartbeats stopped.
+    pub crashed: usize,
+    /// Marked by probes although they send heartbeats.
+    pub not_serving: usize,
     pub out_of_service: usize,
     pub starting: usize,
     pub unknown: usize,
@@ -33,6 +37,8 @@ impl std::iter::Sum for Counts {
             up: sum.up + it.up,
             overdue: sum.overdue + it.overdue,
             down: sum.down + it.down,
+            crashed: sum.crashed + it.crashed,
+            not_serving: sum.not_serving + it.not_serving,
             out_of_service: sum.out_of_service + it.out_of_service,
             starting: sum.starting + it.starting,
             unknown: sum.unknown + it.unknown,
@@ -44,13 +50,16 @@ impl std::iter::Sum for Counts {
 
 impl Counts {
     pub fn registered(&self) -> usize {
-        self.up + self.overdue + self.down + self.out_of_service + self.starting + self.unknown
+        let failed = self.overdue + self.down + self.crashed + self.not_serving;
+        self.up + failed + self.out_of_service + self.starting + self.unknown
     }
 
     /// The states other than UP, such as "2 DOWN, 1 missing heartbeats".
     pub fn describe(&self) -> String {
         let states = [
             (self.down, "DOWN"),
+            (self.crashed, "crashed"),
+            (self.not_serving, "not serving"),
             (self.overdue, "missing heartbeats"),
             (self.starting, "STARTING"),
             (self.out_of_service, "OUT_OF_SERVICE"),

@@ -68,7 +68,7 @@ pub struct ClusterStatus {
     #[serde(rename = "obstacles")]
     pub blockers: Vec<Blocker>,
     pub self_preservation: PreservationStatus,
-    /// Omitted unless this node has `probe_networks`.
+    /// Omitted if this node has probes off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub probes: Option<ProbeCoverage>,
     /// The Eureka servers that the cluster replicates to. Only the leader has the details.
@@ -89,6 +89,7 @@ pub struct ProbeCoverage {
     pub unreachable: usize,
     /// They are new, or a Eureka peer or an import renews them.
     pub not_attempted: usize,
+    /// Their heartbeats come from another address than the registered one, which is not in `probe_networks`.
     pub outside_networks: usize,
     /// They have registered no IP address, or no enabled port.
     pub without_address: usize,

@@ -8,12 +8,17 @@ use serde_json::value::RawValue;
 
 use super::changes::InstanceHistory;
 
-/// The Eureka status, or `SILENT` for an instance that is `UP` but missing heartbeats. Ordered worst first.
+/// The Eureka status, `SILENT` for an instance that is `UP` but missing heartbeats, or the mark of a probe. Ordered worst
+/// first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum InstanceHealth {
     Down,
+    /// Its heartbeats have stopped, and it fails probes.
+    Crashed,
+    /// Its port refuses connections although it sends heartbeats.
+    NotServing,
     #[serde(rename = "SILENT")]
     Overdue,
     OutOfService,
@@ -27,8 +32,16 @@ pub enum InstanceHealth {
 }
 
 impl InstanceHealth {
-    pub const ALL: [Self; 6] =
-        [Self::Down, Self::Overdue, Self::OutOfService, Self::Starting, Self::Unknown, Self::Up];
+    pub const ALL: [Self; 8] = [
+        Self::Down,
+        Self::Crashed,
+        Self::NotServing,
+        Self::Overdue,
+        Self::OutOfService,
+        Self::Starting,
+        Self::Unknown,
+        Self::Up,
+    ];
 
     /// Whether clients send it traffic.
     pub fn is_called(self) -> bool {
@@ -36,7 +49,7 @@ impl InstanceHealth {
     }
 
     pub fn is_failed(self) -> bool {
-        matches!(self, Self::Down | Self::Overdue)
+        matches!(self, Self::Down | Self::Crashed | Self::NotServing | Self::Overdue)
     }
 }
 
@@ -125,6 +138,10 @@ pub struct InstanceDetail {
     /// Omitted in watches and webhooks.
     #[serde(rename = "standing", skip_serializing_if = "Option::is_none")]
     pub health: Option<InstanceHealth>,
+    /// Why callers see an `UP` instance as `UNKNOWN`, such as `crashed; probe: connection refused`. Omitted unless a probe
+    /// has marked it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mark: Option<String>,
     /// The status of the override, if there is one.
     pub overridden: Option<Cow<'static, str>>,
     pub overridden_since_ms: Option<i64>,

@@ -153,6 +153,10 @@ impl StorageFormat {
     pub const CLUSTER_EVENTS: Self = Self(8);
     /// Leases record their last heartbeat and its path, path faults are replicated, and operators do not renew leases.
     pub const HEARTBEATS: Self = Self(9);
+    /// Probes mark instances, and a lease records whether its heartbeats come from the registered address.
+    pub const PROBE_MARKS: Self = Self(10);
+    /// A lease covers the renewal interval of a client that keeps returning after its expiry.
+    pub const STRETCHED_LEASES: Self = Self(10);
 
     /// Older formats are only replayed. A leader raises them to this one before it commits any other command.
     pub const OLDEST_WRITTEN: Self = Self::HEARTBEATS;
@@ -213,7 +217,7 @@ impl Default for StorageFormatRange {
 
 impl StorageFormatRange {
     /// The formats that this binary supports.
-    pub const SUPPORTED: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat(9) };
+    pub const SUPPORTED: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat(10) };
 
     /// Extends the range by one format to simulate a future version in upgrade tests.
     #[must_use]

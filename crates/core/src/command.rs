@@ -3,11 +3,13 @@
 //! To add a command, add its variant, its arms in [`Command::properties`] and [`Command::apply`], and its
 //! encoding in `encoding/command.rs`. The matches are exhaustive, so the compiler flags any that you miss.
 
+use std::net::IpAddr;
+
 use crate::cluster::{ClusterId, StorageFormat};
 use crate::registry::{
     AlertUpdate, AppName, Change, ClusterOutage, CommandOutcome, EncodedInstance, InitialImport, InstanceKey,
-    LegacyAlertDetails, Metadata, Origin, OverdueStats, PathFault, PeerProgress, PreservationScope, Registry,
-    Status,
+    LegacyAlertDetails, MarkUpdate, Metadata, Origin, OverdueStats, PathFault, PeerProgress,
+    PreservationScope, Registry, Status,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,6 +112,14 @@ pub enum Command {
     /// Marks each instance as overdue, unless it has sent a heartbeat after the given one.
     MarkOverdue {
         leases: Vec<(InstanceKey, i64)>,
+    },
+    /// Sets or clears the marks of probes.
+    SetMarks {
+        updates: Vec<MarkUpdate>,
+    },
+    /// Records whether each instance's heartbeats come from its registered address. Any node may propose this.
+    SetDirect {
+        leases: Vec<(InstanceKey, Option<IpAddr>)>,
     },
     /// Sets whether an application's new instances need a heartbeat to count as healthy.
     SetFailing {
@@ -404,6 +414,13 @@ impl Command {
                     counter: None,
                 }
             }
+            Command::SetMarks { .. } | Command::SetDirect { .. } => CommandProperties {
+                origin: None,
+                audit: None,
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::PROBE_MARKS),
+                counter: None,
+            },
             Command::RecordOutage { .. } => CommandProperties {
                 origin: None,
                 audit: None,
@@ -496,6 +513,8 @@ impl Command {
                 registry.set_self_preservation(scope, stats, changes)
             }
             Command::MarkOverdue { leases } => registry.mark_overdue(&leases, changes),
+            Command::SetMarks { updates } => registry.set_marks(&updates, changes),
+            Command::SetDirect { leases } => registry.set_direct(&leases, changes),
             Command::SetFailing { app, is_failing } => registry.set_failing(&app, is_failing, changes),
             Command::SetPathFaults { faults } => registry.set_path_faults(faults),
             Command::RecordOutage { outage } => registry.record_outage(outage),

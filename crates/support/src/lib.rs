@@ -4,6 +4,7 @@
 //! - [`tls`] loads certificates and keys.
 //! - [`stream`] intercepts operations on a connection.
 //! - [`http_client`] sends requests to other servers.
+//! - [`port_check`] checks whether a port accepts connections.
 //! - [`runtime`] runs blocking work and provides the wall clock; simulations replace both.
 //! - [`ownership`] explains how to give this process a file that it may not use.
 //! - [`dir_lock`] locks a directory for exclusive use by one process.
@@ -21,6 +22,7 @@ pub mod input;
 pub mod logging;
 pub mod metrics;
 pub mod ownership;
+pub mod port_check;
 pub mod runtime;
 pub mod stream;
 pub mod tls;

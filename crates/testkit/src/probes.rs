@@ -26,7 +26,10 @@ pub fn unconfined_probe_networks(command: &Command) -> Vec<String> {
         lists.extend(configured_list(&dir.join(file)));
     }
     let networks = lists.iter().flat_map(|list| list.split([',', ' ', '\n', '=', '[', '"', '\'']));
-    networks.filter(|network| !network.is_empty() && !is_loopback(network)).map(str::to_owned).collect()
+    networks
+        .filter(|network| !matches!(*network, "" | "none") && !is_loopback(network))
+        .map(str::to_owned)
+        .collect()
 }
 
 fn option_values(command: &Command, flag: &str, variable: &str) -> Vec<String> {

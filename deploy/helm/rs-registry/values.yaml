@@ -28,7 +28,7 @@ clusterDomain: cluster.local
 listenHost: 0.0.0.0
 # Additional configuration file settings, such as {max_connections: 20000}. See docs/reference/configuration.md.
 settings: {}
-# Probe silent instances in these networks, and remove those that are dead; [] for none. See docs/operate/probes.md.
+# Probe instances in these networks even if they renew through a proxy; [none] turns probes off. See docs/operate/probes.md.
 # The default is [private] with authentication, and [] without.
 probeNetworks: null
 # Eureka servers to replicate to, such as {url: "https://user@eureka-1.internal:8761/eureka/"}, or {urls: [...]} for

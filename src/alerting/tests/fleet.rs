@@ -224,8 +224,10 @@ impl Fleet {
 
     fn expire_leases(&mut self) {
         let World { registry, clock, leader_since_ms, probes, .. } = &mut self.world;
+        let marks = probes.marks(registry, |key| !self.clients.contains_key(key));
+        registry.set_marks(&marks, &mut Vec::new());
         let mut holds = HoldEstimator::new(registry, *clock);
-        let mut due = probes.removals(registry, |key| !self.clients.contains_key(key));
+        let mut due = Vec::new();
         for (key, registration) in registry.registrations() {
             let age_ms = clock.now_ms - registration.lease.renewed_ms.max(*leader_since_ms);
             if age_ms > LEASE_MS

@@ -234,9 +234,9 @@ impl World {
         }
         self.truth.insert(self.now_s, up);
         self.leader.node.machine.with_registry(|registry| {
-            let leases = self.probes.removals(registry, |key| !self.alive.contains_key(key));
-            if !leases.is_empty() {
-                commands.push(Command::Expire { leases });
+            let updates = self.probes.marks(registry, |key| !self.alive.contains_key(key));
+            if !updates.is_empty() {
+                commands.push(Command::SetMarks { updates });
             }
             for (key, dead) in registry.registrations().filter(|(key, _)| !self.alive.contains_key(key)) {
                 if self.has_script && self.now_s % 40 == 0 {
@@ -494,7 +494,7 @@ fn notifications_and_timeline_match_the_truth() {
     let seeds = first..first + env_value("ALERT_SEEDS").unwrap_or(search_size(6, 40));
     let violations: Vec<String> = seeds
         .chain(REGRESSION_SEEDS)
-        .flat_map(|seed| Probes::ALL.map(|probes| violation(seed, StorageFormat::HEARTBEATS, probes)))
+        .flat_map(|seed| Probes::ALL.map(|probes| violation(seed, StorageFormat::PROBE_MARKS, probes)))
         .flatten()
         .collect();
     assert!(violations.is_empty(), "{}", violations.join("\n\n"));

@@ -48,8 +48,8 @@ fn zone_outage_leaves_out_earlier_losses_and_recovers_by_name() {
     fleet.wait(2 * MINUTE);
     assert_eq!(
         text(&fleet.world, "zone_outage"),
-        "3 expired in the last hour. Hosts: 10.0.0.102, 10.0.0.99. Check the zone. Its failed instances have \
-         already been removed."
+        "3 expired in the last hour. Hosts: 10.0.0.102, 10.0.0.99. Check the zone. Callers no longer get its \
+         failed instances."
     );
     for (app, id) in [("A", "c"), ("B", "c"), ("C", "f")] {
         fleet.start(app, id);

@@ -50,7 +50,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let mut registry = Registry::default();
-        registry.raise_format(StorageFormat::HEARTBEATS);
+        registry.raise_format(StorageFormat::PROBE_MARKS);
         registry.advance_time(START_MS, &mut Vec::new());
         let (notifier, dead, addresses, notifications) = Default::default();
         Self {
@@ -181,8 +181,8 @@ impl World {
                 self.registry.expire(&[(key, lease.renew_seq)], &mut changes);
             }
         }
-        let removals = self.probes.removals(&self.registry, |key| self.dead.contains(key));
-        self.registry.expire(&removals, &mut changes);
+        let marks = self.probes.marks(&self.registry, |key| self.dead.contains(key));
+        self.registry.set_marks(&marks, &mut changes);
         self.mark_overdue();
     }
 

@@ -1,6 +1,8 @@
-//! What probes do to the leases of dead instances, with default timers.
+//! What probes do to dead instances, with default timers.
 
-use rs_registry_core::registry::{HeartbeatKind, InstanceKey, Registry, Status, WitnessCount};
+use rs_registry_core::registry::{
+    HeartbeatKind, InstanceKey, MarkUpdate, ProbeMark, Registry, Status, WitnessCount,
+};
 
 const REFUSED_AFTER_MS: i64 = 35_000;
 const TIMED_OUT_AFTER_MS: i64 = 45_000;
@@ -18,14 +20,14 @@ pub(super) enum Probes {
 impl Probes {
     pub(super) const ALL: [Self; 3] = [Self::Off, Self::Refused, Self::TimedOut];
 
-    /// The leases that probes end now, whether or not they are held.
-    pub(super) fn removals(
+    /// The marks that probes set now.
+    pub(super) fn marks(
         self,
         registry: &Registry,
         is_dead: impl Fn(&InstanceKey) -> bool,
-    ) -> Vec<(InstanceKey, u64)> {
+    ) -> Vec<MarkUpdate> {
         let now_ms = registry.now_ms();
-        let mut removals = Vec::new();
+        let mut marks = Vec::new();
         for (key, dead) in registry.registrations().filter(|(key, _)| is_dead(key)) {
             let silence_ms = now_ms - dead.lease.heartbeat_ms();
             let had_connection = dead.lease.heartbeat.is_some_and(|last| last.kind == HeartbeatKind::Renewal);
@@ -34,7 +36,8 @@ impl Probes {
                 Self::Refused => had_connection || silence_ms >= REFUSED_AFTER_MS,
                 Self::TimedOut => silence_ms >= TIMED_OUT_AFTER_MS,
             };
-            if !has_failed || dead.status != Status::Up || !dead.is_monitored(&key.app) {
+            if !has_failed || !dead.is_markable() || dead.lease.mark.is_some() || !dead.is_monitored(&key.app)
+            {
                 continue;
             }
             let accepted = up_instances(registry, &key)
@@ -42,11 +45,14 @@ impl Probes {
                 .filter(|other| !is_dead(other) && registry.get(other).unwrap().is_monitored(&key.app))
                 .count();
             let witnesses = WitnessCount { accepted, total: registry.expected_instances(&key.app, now_ms) };
-            if witnesses.is_half() || (self == Self::Refused && accepted > 0) {
-                removals.push((key, dead.lease.renew_seq));
+            if witnesses.is_half()
+                || (self == Self::Refused && accepted > 0 && silence_ms >= REFUSED_AFTER_MS)
+            {
+                let mark = if self == Self::Refused { ProbeMark::Refused } else { ProbeMark::TimedOut };
+                marks.push(MarkUpdate { key, renew_seq: dead.lease.renew_seq, mark: Some(mark) });
             }
         }
-        removals
+        marks
     }
 
     /// Whether an instance stays past its expiry because it is its application's last.
@@ -61,7 +67,8 @@ impl Probes {
 }
 
 fn up_instances(registry: &Registry, member: &InstanceKey) -> Vec<InstanceKey> {
-    let up =
-        registry.registrations().filter(|(key, listed)| key.app == member.app && listed.status == Status::Up);
+    let up = registry
+        .registrations()
+        .filter(|(key, listed)| key.app == member.app && listed.served_status() == Status::Up);
     up.map(|(key, _)| key).collect()
 }

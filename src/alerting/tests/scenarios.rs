@@ -649,7 +649,7 @@ fn run(scenarios: &[Scenario]) {
                 world.wait(*seconds);
                 let mut alerts = world.alerts();
                 let mut expected = expected.to_vec();
-                // Alerts that are only listed show a removal as soon as it happens.
+                // Alerts that are only listed show a mark as soon as it happens.
                 if probes != Probes::Off {
                     alerts.retain(|alert| !alert.starts_with("info"));
                     expected.retain(|alert| !alert.starts_with("info"));

@@ -200,7 +200,7 @@ fn probes(request: &InitRequest, outcome: &InitOutcome) -> String {
     let networks = match (&outcome.deployment, request.probe_networks.as_deref()) {
         // These two do not read the generated configurations.
         (Deployment::Compose, _) => {
-            return "RS_REGISTRY_PROBE_NETWORKS in compose.yaml configures probes (docs/operate/probes.md)."
+            return "The nodes probe instances, and hide those that have crashed (docs/operate/probes.md)."
                 .to_owned();
         }
         (Deployment::Kubernetes { .. }, _) => {
@@ -210,11 +210,11 @@ fn probes(request: &InitRequest, outcome: &InitOutcome) -> String {
         (_, Some(networks)) => networks.join(", "),
         (_, None) => "private".to_owned(),
     };
-    let state = if networks.is_empty() {
+    let state = if networks == "none" {
         "Probes are off, so a crashed instance stays listed until its lease expires.".to_owned()
     } else {
         format!(
-            "The nodes probe instances in these networks, and remove those that have crashed: {networks}."
+            "The nodes probe instances, and hide those that have crashed. Behind a proxy, that covers these networks: {networks}."
         )
     };
     let advice = match outcome.operation {

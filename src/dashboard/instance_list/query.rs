@@ -165,11 +165,13 @@ impl InstanceQuery {
     }
 }
 
-/// Values of the `status` parameter: the Eureka statuses plus `SILENT`.
-const HEALTH_NAMES: [(&str, InstanceHealth); 6] = [
+/// Values of the `status` parameter: the Eureka statuses, `SILENT`, and the marks of probes.
+const HEALTH_NAMES: [(&str, InstanceHealth); 8] = [
     ("UP", InstanceHealth::Up),
     ("SILENT", InstanceHealth::Overdue),
     ("DOWN", InstanceHealth::Down),
+    ("CRASHED", InstanceHealth::Crashed),
+    ("NOT_SERVING", InstanceHealth::NotServing),
     ("OUT_OF_SERVICE", InstanceHealth::OutOfService),
     ("STARTING", InstanceHealth::Starting),
     ("UNKNOWN", InstanceHealth::Unknown),

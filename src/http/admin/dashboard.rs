@@ -305,7 +305,7 @@ fn awaiting_heartbeat(overview: &Overview, view: &View) -> BTreeMap<String, usiz
         let instances = view.application(app.name.as_str()).into_iter().flat_map(AppView::named_instances);
         let awaiting = instances
             .filter(|(_, _, instance)| instance.is_overdue() == Some(true) && !instance.has_timed_out())
-            .filter(|(_, _, instance)| instance.registration().status == Status::Up)
+            .filter(|(_, _, instance)| instance.registration().served_status() == Status::Up)
             .count();
         if awaiting > 0 {
             counts.insert(app.name.clone(), awaiting);

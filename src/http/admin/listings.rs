@@ -129,16 +129,6 @@ pub(crate) async fn instance(
                     .with_registry(|registry| explain_lease(&mut detail.lease, registry, &key, clock, state));
                 detail.probe =
                     state.leases.prober.as_ref().and_then(|prober| prober.detail(&key, clock.now_ms));
-                let condition = if detail.is_failing_probes() {
-                    "; sooner if its failed probe is confirmed"
-                } else {
-                    "; sooner if it fails probes"
-                };
-                if let Some(removal) = detail.lease.removal.as_mut().filter(|removal| removal.at_ms.is_some())
-                    && detail.probe.as_ref().is_some_and(|probe| probe.has_baseline)
-                {
-                    removal.reason += condition;
-                }
                 as_json(&detail)
             }
             None => json_response(
@@ -236,7 +226,7 @@ fn lane_summaries(view: &View) -> Vec<LaneSummary> {
             name: lane_app.app.to_string(),
             registered_as: app.name().to_string(),
             instances: app.instance_count(),
-            up: registrations().filter(|it| it.status == Status::Up).count(),
+            up: registrations().filter(|it| it.served_status() == Status::Up).count(),
         });
     }
     lanes.into_values().collect()

@@ -139,7 +139,7 @@ fn add_fields(
         ("ip_addr", instance.ip_addr.to_string()),
         ("vip_address", text(&instance.vip_address)),
         ("secure_vip_address", text(&instance.secure_vip_address)),
-        ("status", registration.status.to_string()),
+        ("status", registration.served_status().to_string()),
         ("country_id", instance.country_id.to_string()),
         ("id", id.to_string()),
         ("port", instance.port.number.to_string()),

@@ -83,7 +83,7 @@ fn renewal(key: InstanceKey, origin: Origin, parameters: &QueryParameters<'_>) -
 fn watch_connection(state: &AppState, client: &ConnectedClient, key: &InstanceKey, request: &Request) {
     let Some(prober) = &state.leases.prober else { return };
     let Some(heartbeats) = &client.heartbeats else { return };
-    let is_newly_watched = prober.record_heartbeat(heartbeats, key);
+    let is_newly_watched = prober.record_heartbeat(heartbeats, key, client.direct_source(request.headers()));
     if is_newly_watched && resends_after_reset(request) {
         client.connection.enable_keepalive();
     }
@@ -92,7 +92,10 @@ fn watch_connection(state: &AppState, client: &ConnectedClient, key: &InstanceKe
 /// A keepalive timeout during a brief network fault resets the client's next request. Go's `net/http` does not resend a
 /// PUT, so it would lose that heartbeat.
 fn resends_after_reset(request: &Request) -> bool {
-    !request.headers().get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Go-http-client/"))
+    // Kratos sends the second.
+    const GO_AGENTS: [&[u8]; 2] = [b"Go-http-client/", b"go-eureka-client"];
+    let agent = request.headers().get(USER_AGENT).map(|agent| agent.as_bytes()).unwrap_or_default();
+    !GO_AGENTS.iter().any(|prefix| agent.starts_with(prefix))
 }
 
 /// `DELETE apps/{app}/{id}`: deregisters an instance.

@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use rs_registry_core::command::Command;
 use rs_registry_core::eureka::{ValidatedInstance, WireFormat, charset, decode_document_with_charset};
-use rs_registry_core::registry::{LaneName, MAX_INSTANCE_BYTES, Origin, parse_address};
+use rs_registry_core::registry::{EncodedInstance, LaneName, MAX_INSTANCE_BYTES, Origin, parse_address};
 
 use crate::auth::audit::Requester;
 use crate::config::IpNetwork;
@@ -40,9 +40,13 @@ pub(crate) async fn register(
     let is_start = origin == Origin::Client && is_first_request && !state.is_listed(&registration.key);
     let start = if is_start { Some(state.start_bursts.record_start()) } else { None };
     let mode = start.as_ref().map_or(WriteMode::Immediate, |start| start.mode);
+    let instance = EncodedInstance::from(registration.instance);
+    let client = &arrival.connection.client;
+    let is_probed = origin == Origin::Client && lane.is_none() && client.heartbeats.is_some();
+    let probed = is_probed.then(|| (registration.key.clone(), instance.probe_ip()));
     let command = Command::Register {
         key: registration.key,
-        instance: registration.instance.into(),
+        instance,
         last_dirty_ms: registration.last_dirty_ms.or_else(|| default_last_dirty_ms(&state, origin)),
         origin,
     };
@@ -51,6 +55,9 @@ pub(crate) async fn register(
         rejection_log::log(&requester, app, "", error);
     }
     result?;
+    if let (Some(prober), Some((key, registered))) = (&state.leases.prober, probed) {
+        prober.record_registration(&key, registered, client.direct_source(headers));
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -95,6 +95,12 @@ fn set_keepalive(stream: &TcpStream) -> rustix::io::Result<()> {
     sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepcnt(stream, KEEPALIVE_ATTEMPTS)?;
+    // Keepalive is suspended while data is unacknowledged, as after the response to a long poll on this connection.
+    #[cfg(target_os = "linux")]
+    sockopt::set_tcp_user_timeout(
+        stream,
+        (KEEPALIVE_IDLE + KEEPALIVE_INTERVAL * KEEPALIVE_ATTEMPTS).as_millis() as u32,
+    )?;
     sockopt::set_socket_keepalive(stream, true)
 }
 

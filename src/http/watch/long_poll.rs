@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderName, header};
+use axum::http::{HeaderMap, header};
 use prometheus_client::metrics::gauge::Gauge;
 use rs_registry_core::eureka::{WireFormat, accepts_gzip};
 use rs_registry_core::registry::AppName;
@@ -179,10 +179,6 @@ async fn encode_awaited_delta(state: Arc<AppState>) {
     }
 }
 
-/// Headers that indicate a proxy, which may share one connection among several clients.
-const PROXY_HEADERS: [HeaderName; 3] =
-    [header::VIA, header::FORWARDED, HeaderName::from_static("x-forwarded-for")];
-
 /// The log index of the last response on a connection, or 0 if there was none.
 #[derive(Debug, Default)]
 pub(crate) struct LastSentIndex(AtomicU64);
@@ -223,7 +219,8 @@ impl ClientPosition {
             let can_hold = is_recent_reader && version.may_belong_to(cluster);
             return if can_hold { Self::At(version.index) } else { Self::Unknown };
         }
-        let is_proxied = PROXY_HEADERS.iter().any(|name| headers.contains_key(name));
+        // A proxy may share one connection among several clients.
+        let is_proxied = request::is_proxied(headers);
         match connection.index() {
             Some(index) if !is_proxied => Self::At(index),
             Some(_) => Self::Returning,
@@ -297,7 +294,7 @@ mod tests;
 
 #[cfg(test)]
 mod client_tests {
-    use axum::http::HeaderValue;
+    use axum::http::{HeaderName, HeaderValue};
 
     use super::*;
 

@@ -236,12 +236,6 @@ impl Deadlines {
     /// Returns a batch of the leases that have expired by `now`, in bucket order. Use
     /// [`Deadlines::has_backlog`] to find out whether more remain.
     pub(crate) fn take_expired(&mut self, now: LeaseTime) -> Vec<ExpiredLease> {
-        let newly_failed = self.probes.as_ref().map(|probes| probes.take_newly_failed());
-        for key in newly_failed.unwrap_or_default() {
-            if let Some(lease) = self.leases.get(&key) {
-                self.reschedule(&key, now, lease.state);
-            }
-        }
         let mut expired = Vec::new();
         let mut checks = 0;
         while expired.len() < MAX_EXPIRED_PER_BATCH
@@ -258,6 +252,25 @@ impl Deadlines {
             expired.extend(key.and_then(|key| self.check(key, bucket, now)));
         }
         expired
+    }
+
+    /// Whether the lease has been checked since its expiry, and self-preservation has no claim to it. A lease on a
+    /// broken path is not counted, but an active scope protects it too.
+    pub(crate) fn is_expired_and_unpreserved(
+        &self,
+        key: &InstanceKey,
+        is_active: impl Fn(&PreservationScope) -> bool,
+        now: LeaseTime,
+    ) -> bool {
+        let Some(lease) = self.leases.get(key) else { return false };
+        let expiry_bucket = self.bucket(self.deadline(lease, HoldConditions::default()));
+        let has_been_checked = expiry_bucket <= now.0 / self.bucket_ms
+            && self.buckets.first_key_value().is_none_or(|(next, _)| *next > expiry_bucket);
+        let active = HoldConditions { preservation: PreservationState::Active, ..HoldConditions::default() };
+        let is_preserved = (lease.state == LeaseState::Held
+            || self.counts.scopes_of(&key.app).iter().any(is_active))
+            && self.deadline(lease, active) > now;
+        has_been_checked && !is_preserved
     }
 
     /// Whether any leases are still due for a check.
@@ -384,12 +397,8 @@ impl Deadlines {
             self.has_newly_overdue = true;
             lease.state = LeaseState::Expiring;
         }
-        let probed = HoldConditions { port: self.port(&key, &lease), ..HoldConditions::default() };
-        // A probe can only shorten this wait: `try_hold` applies the hold of an accepting port.
-        let deadline =
-            path_deadline.min(self.deadline(&lease, HoldConditions { faults: &self.faults, ..probed }));
-        if now < deadline {
-            self.reschedule(&key, deadline.min(latest_check), lease.state);
+        if now < path_deadline {
+            self.reschedule(&key, path_deadline.min(latest_check), lease.state);
             return None;
         }
 
@@ -398,8 +407,10 @@ impl Deadlines {
             key,
             renew_seq: lease.renew_seq,
             expiry,
-            preserved_until: self
-                .deadline(&lease, HoldConditions { preservation: PreservationState::Active, ..probed }),
+            preserved_until: self.deadline(
+                &lease,
+                HoldConditions { preservation: PreservationState::Active, ..HoldConditions::default() },
+            ),
             exemption: lease.exemption(),
         })
     }

@@ -50,8 +50,9 @@ const PULSE_INTERVAL: Duration = Duration::from_millis(50);
 const RENEWAL_MARGIN_MS: u64 = FLUSH_INTERVAL.as_millis() as u64 * 3 / 2;
 /// Leases taken over per batch. Log entries cannot be applied while a batch runs.
 const TAKEOVER_BATCH_SIZE: usize = 2000;
-/// Minimum interval between entries that only advance log time.
+/// The range of the interval between entries that only advance log time.
 const MIN_IDLE_MS: u64 = 1000;
+const MAX_IDLE_MS: u64 = 30_000;
 /// Maximum leases listed in one log line. Thousands can expire together.
 const MAX_LOGGED_LEASES: usize = 10;
 
@@ -153,6 +154,14 @@ impl Lessor {
         self.state().deadlines.take_token_needs()
     }
 
+    /// Whether only a fault or a port holds the lease. One witness then suffices to mark its instance.
+    pub fn is_expired_and_unpreserved(&self, key: &InstanceKey) -> bool {
+        let LessorState { clock, deadlines, self_preservation, take_over, .. } = &*self.state();
+        let is_active = |scope: &PreservationScope| self_preservation.is_active(scope);
+        matches!(take_over, TakeoverProgress::Done)
+            && deadlines.is_expired_and_unpreserved(key, is_active, clock.at_last_pulse())
+    }
+
     /// Advances the lease clock, or pauses it if `reason` may be keeping clients from renewing.
     fn pulse(&self, reason: Option<RenewalBlocker>) {
         let mut state = self.state();
@@ -176,9 +185,8 @@ impl Lessor {
     fn should_advance_log_time(&self) -> bool {
         let mut state = self.state();
         let now = state.clock.at_last_pulse();
-        let max_idle_ms = state.deadlines.shortest_ms().map(|ms| (ms / 3).max(MIN_IDLE_MS));
+        let max_idle_ms = state.deadlines.shortest_ms().map(|ms| (ms / 3).clamp(MIN_IDLE_MS, MAX_IDLE_MS));
         let is_due = state.is_leader
-            && state.self_preservation.is_enabled()
             && max_idle_ms.is_some_and(|max_ms| state.last_write.is_none_or(|at| now > at.plus_ms(max_ms)));
         if is_due {
             state.last_write = Some(now);

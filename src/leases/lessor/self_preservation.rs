@@ -142,7 +142,7 @@ impl SelfPreservation {
             Some(Exemption::PredatesGap) => return Err("not renewed since an outage of the cluster"),
             Some(Exemption::NotServing) => return Err("it is not UP, or has never renewed"),
             None if lease.preserved_until <= now => {
-                return Err("the maximum hold time has passed, or its port refuses");
+                return Err("the maximum hold time has passed");
             }
             None => {}
         }
@@ -185,11 +185,7 @@ impl SelfPreservation {
         }
     }
 
-    pub(crate) fn is_enabled(&self) -> bool {
-        self.settings.enabled
-    }
-
-    fn is_active(&self, scope: &PreservationScope) -> bool {
+    pub(crate) fn is_active(&self, scope: &PreservationScope) -> bool {
         self.active.contains_key(scope) && !self.deactivating.contains(scope)
     }
 

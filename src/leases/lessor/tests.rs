@@ -254,7 +254,6 @@ async fn mass_expiration_is_batched() {
                     key: key.clone(),
                     previous: Arc::new(plain_registration(&key)),
                     cause: ChangeCause::Cancelled(Origin::Client),
-                    evidence: None,
                 }]);
                 assert!(expired.insert(key), "lease expired twice");
             }

@@ -17,7 +17,7 @@ use rs_registry_core::command::Command;
 use rs_registry_core::registry::{PathFault, PathFaultCause, Registry};
 use rs_registry_support::runtime::{lock, millis};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracker::{Dependency, FaultTracker, Observation};
 
 use super::Leases;
@@ -29,10 +29,12 @@ use crate::raft::{NodeId, RaftStatus, Role};
 /// The time that a leader needs to verify a path and replicate its fault, once it can observe that fault.
 const RECORDING_LAG: Duration = Duration::from_secs(1);
 const MIN_VERIFY_INTERVAL: Duration = Duration::from_millis(500);
+/// Stands in for a gap of unknown length. A default client backs off for at most this long.
+const ASSUMED_GAP_MS: i64 = 300_000;
 
 pub(super) struct PathMonitor<'l> {
     leases: &'l Leases,
-    /// When each node last refused a connection.
+    /// When each node last refused a connection, or showed that it rejects writes.
     refused_at: Mutex<BTreeMap<NodeId, Instant>>,
     /// When the last completed poll of the peers began.
     polled_at: Mutex<Instant>,
@@ -61,8 +63,14 @@ impl<'l> PathMonitor<'l> {
         let mut leadership: Option<(u64, Instant)> = None;
         let mut timeline = TimelineRecorder::new(&self.leases.timeline);
         loop {
-            let Tick { status, at: now, now_ms, is_uninterrupted, ended_gap_start_ms: mut gap_since_ms } =
-                timeline.next_tick().await;
+            let Tick {
+                status,
+                at: now,
+                now_ms,
+                is_uninterrupted,
+                ended_gap_start_ms: mut gap_since_ms,
+                stall_start_ms,
+            } = timeline.next_tick().await;
             let recorded = state_machine.with_registry(|registry| registry.path_faults().to_vec());
             // `recorded` includes the predecessor's last faults only if this leader had applied an entry of its own.
             let is_leader = status.role == Role::Leader && status.applied_term == status.term;
@@ -71,6 +79,9 @@ impl<'l> PathMonitor<'l> {
                 leadership = is_leader.then_some((status.term, now));
                 if is_leader {
                     gap_since_ms = self.unrecorded_gap(&timeline, now_ms).or(gap_since_ms);
+                    if timeline.has_unknown_downtime() {
+                        gap_since_ms = gap_since_ms.or(Some(now_ms - ASSUMED_GAP_MS));
+                    }
                 }
             }
             if let Some((_, sending_since)) = &mut leadership
@@ -92,6 +103,9 @@ impl<'l> PathMonitor<'l> {
                         duration_ms = now_ms - since_ms,
                         "quorum restored; holding leases while clients back off"
                     );
+                    tracker.record_gap(since_ms, now_ms);
+                }
+                if let Some(since_ms) = stall_start_ms {
                     tracker.record_gap(since_ms, now_ms);
                 }
                 let needs = lessor.take_token_needs();
@@ -211,9 +225,20 @@ impl<'l> PathMonitor<'l> {
     async fn probe_if_late(&self, id: NodeId, status: &RaftStatus, interval: Duration) {
         let max_age = interval + status.distance_to(id).ack_allowance();
         let is_late = status.last_ack.get(&id).copied().flatten().is_none_or(|age| age > max_age);
-        if is_late && self.leases.peers.refuses_connections(id, max_age).await {
+        if is_late && self.turns_clients_away(id, max_age).await {
             lock(&self.refused_at).insert(id, Instant::now());
         }
+    }
+
+    /// Whether the node refuses connections, or rejects writes immediately because it cannot write its log.
+    async fn turns_clients_away(&self, id: NodeId, limit: Duration) -> bool {
+        let peers = &self.leases.peers;
+        let has_failed_log = || peers.read_current(id, |peer| peer.has_failed_log) == Some(true);
+        // It may have frozen since its last poll.
+        if has_failed_log() && timeout(limit, peers.poll(id)).await.is_ok() && has_failed_log() {
+            return true;
+        }
+        peers.refuses_connections(id, limit).await
     }
 
     /// Checks the paths of overdue leases before they expire, including those that this leader has inherited. The

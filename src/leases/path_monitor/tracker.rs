@@ -82,8 +82,12 @@ impl FaultTracker {
     }
 
     /// A gap has no cutoff: a lease that had lapsed before it was held for another reason, which the gap can end.
+    /// It replaces a gap with the same start.
     pub(super) fn record_gap(&mut self, since_ms: i64, now_ms: i64) {
         inject!(IgnoresGaps => return);
+        self.faults.retain(|tracked| {
+            tracked.fault.cause != PathFaultCause::Gap || tracked.fault.since_ms != since_ms
+        });
         let fault = PathFault {
             cause: PathFaultCause::Gap,
             worked_ms: 0..0,
@@ -190,8 +194,13 @@ impl FaultTracker {
         if let Some(open) =
             self.faults.iter_mut().find(|tracked| is_open_fault_of(&tracked.fault, dependency))
         {
-            open.fault.cause = cause.clone();
-            return;
+            // The clients that hung on the node are still backing off, so its outage must stay on record.
+            let has_resumed = open.fault.cause.traps_clients() && !cause.traps_clients();
+            if !has_resumed {
+                open.fault.cause = cause.clone();
+                return;
+            }
+            open.fault.ended_ms = Some(now_ms);
         }
         tracing::info!(%cause, "renewal path is broken");
         let since_ms = now_ms.saturating_sub_unsigned(millis(age));
@@ -258,6 +267,23 @@ mod tests {
         let expected =
             PathFault { cause, worked_ms: 0..2, since_ms: 4, ended_ms: Some(7), max_hold_ms: 600_000 };
         assert_eq!(tracker.faults(), [expected]);
+    }
+
+    #[test]
+    fn overload_follows_an_outage_instead_of_replacing_it() {
+        let overloaded =
+            Observation::Broken { cause: PathFaultCause::NodeOverloaded(2), age: Duration::ZERO };
+        let mut tracker = tracker();
+        for (now_ms, observation) in (1..).zip([WORKING, FROZEN, overloaded.clone(), overloaded, WORKING]) {
+            observe(&mut tracker, observation, now_ms);
+        }
+        let faults: Vec<_> =
+            tracker.faults().into_iter().map(|fault| (fault.cause, fault.since_ms, fault.ended_ms)).collect();
+        let expected = [
+            (PathFaultCause::NodeUnreachable(2), 2, Some(3)),
+            (PathFaultCause::NodeOverloaded(2), 3, Some(5)),
+        ];
+        assert_eq!(faults, expected);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,20 +1,29 @@
 //! Notices when a client closes the connection that it had kept open for its heartbeats. A killed process does that
 //! long before its next heartbeat is due. So does a restarted proxy, so this is only a reason to probe. A dead host
 //! closes nothing, so these connections use TCP keepalive, whose timeout closes them.
+//!
+//! A follower passes them on to the leader. The leader probes each instance once, the newest first, so that a crash does
+//! not wait behind the connections of a large outage, and refers those that fail to an investigation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::from_fn;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use rs_registry_core::registry::{AppName, InstanceId, InstanceKey};
-use rs_registry_support::runtime::lock;
-use tokio::time::Instant;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use rs_registry_core::registry::{InstanceKey, ProbeResult};
+use rs_registry_support::runtime::{self, lock};
+use tokio::time::{Instant, sleep};
+
+use super::Prober;
+use super::investigation::Suspect;
 
 /// The time for a client to renew or deregister on another connection.
 const RECONNECT_GRACE: Duration = Duration::from_secs(1);
-
-/// The sequence number of each instance's last renewal on the connection that closed.
-pub(super) type LastRenewals = BTreeMap<InstanceId, u64>;
+const SCAN_INTERVAL: Duration = Duration::from_millis(250);
+/// Bounds the size of a request to the leader.
+const MAX_PER_REPORT: usize = 1000;
 
 /// The successful heartbeats of one client connection.
 #[derive(Debug, Default)]
@@ -50,7 +59,7 @@ impl ConnectionHeartbeats {
     }
 
     /// The last renewal, if one instance kept this connection open from one heartbeat to the next.
-    pub(super) fn repeated_renewal(&self) -> Option<(InstanceKey, u64)> {
+    fn repeated_renewal(&self) -> Option<(InstanceKey, u64)> {
         match &*lock(&self.0) {
             Heartbeats::Repeated { key, renew_seq } => Some((key.clone(), *renew_seq)),
             _ => None,
@@ -58,27 +67,119 @@ impl ConnectionHeartbeats {
     }
 }
 
-/// The closed connections that await an investigation: at most one per instance.
+/// The closed connections that await a probe, with the last renewal on each: at most one per instance.
 #[derive(Debug, Default)]
-pub(super) struct ClosedConnections(BTreeMap<InstanceKey, (u64, Instant)>);
+pub(super) struct ClosedConnections {
+    by_instance: BTreeMap<InstanceKey, (u64, Instant)>,
+    by_due_time: BTreeSet<(Instant, InstanceKey)>,
+}
 
 impl ClosedConnections {
-    pub(super) fn insert(&mut self, key: InstanceKey, renew_seq: u64) {
-        self.0.insert(key, (renew_seq, Instant::now() + RECONNECT_GRACE));
+    fn insert(&mut self, key: InstanceKey, renew_seq: u64, delay: Duration) {
+        if let Some((known_seq, due_at)) = self.by_instance.get(&key) {
+            if *known_seq >= renew_seq {
+                return;
+            }
+            self.by_due_time.remove(&(*due_at, key.clone()));
+        }
+        let due_at = Instant::now() + delay;
+        self.by_due_time.insert((due_at, key.clone()));
+        self.by_instance.insert(key, (renew_seq, due_at));
     }
 
-    /// Removes those that are due, except in applications that must wait.
-    pub(super) fn take_due(&mut self, must_wait: impl Fn(&AppName) -> bool) -> Vec<(InstanceKey, u64)> {
+    fn pop_newest_due(&mut self) -> Option<(InstanceKey, u64)> {
         let now = Instant::now();
-        let mut due = Vec::new();
-        self.0.retain(|key, (renew_seq, due_at)| {
-            let is_due = *due_at <= now && !must_wait(&key.app);
-            if is_due {
-                due.push((key.clone(), *renew_seq));
+        let newest = self.by_due_time.iter().rfind(|(due_at, _)| *due_at <= now)?.clone();
+        self.by_due_time.remove(&newest);
+        let (key, (renew_seq, _)) = self.by_instance.remove_entry(&newest.1)?;
+        Some((key, renew_seq))
+    }
+}
+
+impl Prober {
+    /// Call this when a connection has ended, unless this node closed it in order to stop.
+    pub fn record_close(&self, connection: &ConnectionHeartbeats) {
+        if let Some((key, renew_seq)) = connection.repeated_renewal() {
+            self.queue_closed_connection(key, renew_seq, RECONNECT_GRACE);
+        }
+    }
+
+    /// A follower's report. Its client has had the time to reconnect.
+    pub(crate) fn record_reported_close(&self, key: InstanceKey, renew_seq: u64) {
+        self.queue_closed_connection(key, renew_seq, Duration::ZERO);
+    }
+
+    fn queue_closed_connection(&self, key: InstanceKey, renew_seq: u64, delay: Duration) {
+        if self.has_marks() && self.is_last_renewal(&key, renew_seq) {
+            lock(&self.closed_connections).insert(key, renew_seq, delay);
+        }
+    }
+
+    fn next_closed_connection(&self) -> Option<(InstanceKey, u64)> {
+        loop {
+            let (key, renew_seq) = lock(&self.closed_connections).pop_newest_due()?;
+            if self.is_last_renewal(&key, renew_seq) {
+                return Some((key, renew_seq));
             }
-            !is_due
-        });
-        due
+        }
+    }
+
+    fn is_last_renewal(&self, key: &InstanceKey, renew_seq: u64) -> bool {
+        let view = self.machine.view();
+        let instance = view.application(&key.app).and_then(|app| app.instance(key.id.as_str()));
+        instance.is_some_and(|instance| instance.renew_seq() == renew_seq)
+    }
+
+    /// Runs until dropped.
+    pub(super) async fn report_closed_connections(&self) {
+        loop {
+            sleep(SCAN_INTERVAL).await;
+            if lock(&self.closed_connections).by_instance.is_empty() {
+                continue;
+            }
+            let status = self.consensus.status();
+            let Some(leader) = status.leader_id.filter(|leader| *leader != status.node_id) else { continue };
+            let closed: Vec<_> = from_fn(|| self.next_closed_connection()).take(MAX_PER_REPORT).collect();
+            if !closed.is_empty() && !self.peers.report_closed(leader, &closed).await {
+                for (key, renew_seq) in closed {
+                    self.queue_closed_connection(key, renew_seq, Duration::ZERO);
+                }
+            }
+        }
+    }
+
+    /// Must run while this node is the leader; runs until dropped.
+    pub(super) async fn probe_closed_connections(&self) {
+        let mut probes = FuturesUnordered::new();
+        let mut scans = runtime::interval(SCAN_INTERVAL);
+        loop {
+            tokio::select! {
+                biased;
+                Some(()) = probes.next() => {}
+                _ = scans.tick() => {}
+            }
+            while probes.len() < self.closed_connector.connections
+                && self.can_judge()
+                && let Some((key, renew_seq)) = self.next_closed_connection()
+            {
+                probes.push(self.probe_disconnected(key, renew_seq));
+            }
+        }
+    }
+
+    async fn probe_disconnected(&self, key: InstanceKey, renew_seq: u64) {
+        let target = lock(&self.targets).get(&key.app, &key.id);
+        let Some(target) = target.filter(|target| target.has_baseline) else { return };
+        let started_at = Instant::now();
+        let Some((result, _)) = self.probe_if_permitted(&self.closed_connector, &key, target).await else {
+            return;
+        };
+        let queue = match result {
+            ProbeResult::Refused => &self.refusals,
+            ProbeResult::TimedOut => &self.silences,
+            ProbeResult::Accepted | ProbeResult::LocalError => return,
+        };
+        queue.refer(key, Suspect::after_failure(renew_seq, result, started_at).disconnected());
     }
 }
 
@@ -102,13 +203,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn client_gets_time_to_reconnect() {
+    async fn newest_connection_goes_first_once_its_client_has_had_time_to_reconnect() {
         let mut closed = ClosedConnections::default();
-        closed.insert(key_of("ORDERS", "a"), 7);
-        assert_eq!(closed.take_due(|_| false), []);
+        closed.insert(key_of("ORDERS", "b"), 7, RECONNECT_GRACE);
+        assert_eq!(closed.pop_newest_due(), None);
+        tokio::time::advance(RECONNECT_GRACE / 2).await;
+        for renew_seq in [8, 9, 3] {
+            closed.insert(key_of("ORDERS", "a"), renew_seq, RECONNECT_GRACE);
+        }
         tokio::time::advance(RECONNECT_GRACE).await;
-        assert_eq!(closed.take_due(|_| true), []);
-        assert_eq!(closed.take_due(|_| false), [(key_of("ORDERS", "a"), 7)]);
-        assert_eq!(closed.take_due(|_| false), []);
+        let due: Vec<_> = from_fn(|| closed.pop_newest_due()).collect();
+        assert_eq!(due, [(key_of("ORDERS", "a"), 9), (key_of("ORDERS", "b"), 7)]);
     }
 }

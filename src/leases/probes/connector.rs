@@ -1,24 +1,35 @@
 //! Opens the connections of probes, at a bounded rate. This is the only code that connects to an instance.
 
-use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use rs_registry_core::registry::ProbeResult;
 use rs_registry_support::metrics::Metrics;
+use rs_registry_support::port_check::check_port;
 use rs_registry_support::runtime::lock;
-use tokio::net::TcpStream;
+use rustix::process::{Resource, getrlimit};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// Allows for one retransmission of the SYN, which follows after 1 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The sockets that probes may have open together, under this limit of open files.
+pub(crate) fn max_connections(file_limit: u64) -> u32 {
+    (file_limit / 16).clamp(256, 4096) as u32
+}
+
 /// The simulation substitutes its own.
 pub trait InstanceConnector: Send + Sync {
-    /// Connects, and closes the connection without sending anything. The caller sets the timeout.
+    /// Checks whether the port accepts a connection. The caller sets the timeout.
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, ProbeResult>;
+
+    fn max_connections(&self) -> u32;
+
+    /// The addresses of this machine.
+    fn local_addresses(&self) -> io::Result<Vec<IpAddr>>;
 }
 
 pub struct TcpInstanceConnector;
@@ -26,11 +37,19 @@ pub struct TcpInstanceConnector;
 impl InstanceConnector for TcpInstanceConnector {
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, ProbeResult> {
         Box::pin(async move {
-            match TcpStream::connect(address).await {
-                Ok(_) => ProbeResult::Accepted,
+            match check_port(address).await {
+                Ok(()) => ProbeResult::Accepted,
                 Err(error) => classify(error.kind()),
             }
         })
+    }
+
+    fn max_connections(&self) -> u32 {
+        max_connections(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
+    }
+
+    fn local_addresses(&self) -> io::Result<Vec<IpAddr>> {
+        Ok(if_addrs::get_if_addrs()?.iter().map(if_addrs::Interface::ip).collect())
     }
 }
 
@@ -41,6 +60,8 @@ fn classify(error: ErrorKind) -> ProbeResult {
         ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::TimedOut => {
             ProbeResult::TimedOut
         }
+        // A blackhole route, as Calico leaves for the address of a deleted pod.
+        ErrorKind::InvalidInput => ProbeResult::TimedOut,
         // The handshake had succeeded.
         ErrorKind::ConnectionReset => ProbeResult::Accepted,
         _ => ProbeResult::LocalError,
@@ -52,13 +73,20 @@ pub(super) struct PacedConnector {
     connector: Arc<dyn InstanceConnector>,
     metrics: Arc<Metrics>,
     spacing: Duration,
+    /// How many probes its user may have in flight.
+    pub connections: usize,
     next_start: Mutex<Instant>,
 }
 
 impl PacedConnector {
-    pub(super) fn new(connector: Arc<dyn InstanceConnector>, metrics: Arc<Metrics>, per_second: u32) -> Self {
+    pub(super) fn new(
+        connector: Arc<dyn InstanceConnector>,
+        metrics: Arc<Metrics>,
+        per_second: u32,
+        connections: usize,
+    ) -> Self {
         let spacing = Duration::from_secs(1) / per_second;
-        Self { connector, metrics, spacing, next_start: Mutex::new(Instant::now()) }
+        Self { connector, metrics, spacing, connections, next_start: Mutex::new(Instant::now()) }
     }
 
     pub(super) async fn probe(&self, address: SocketAddr) -> ProbeResult {
@@ -92,7 +120,6 @@ impl PacedConnector {
 #[cfg(test)]
 mod tests {
     use futures_util::future::{join_all, pending};
-    use tokio::io::AsyncReadExt;
     use tokio::net::TcpListener;
 
     use super::*;
@@ -103,15 +130,21 @@ mod tests {
         fn connect(&self, _: SocketAddr) -> BoxFuture<'static, ProbeResult> {
             Box::pin(pending())
         }
+
+        fn max_connections(&self) -> u32 {
+            0
+        }
+
+        fn local_addresses(&self) -> io::Result<Vec<IpAddr>> {
+            Ok(Vec::new())
+        }
     }
 
     #[tokio::test]
-    async fn probe_sends_nothing_and_tells_an_open_port_from_a_closed_one() {
+    async fn probe_tells_an_open_port_from_a_closed_one() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         assert_eq!(TcpInstanceConnector.connect(address).await, ProbeResult::Accepted);
-        let (mut connection, _) = listener.accept().await.unwrap();
-        assert_eq!(connection.read_to_end(&mut Vec::new()).await.unwrap(), 0);
 
         // A bound socket that does not listen keeps other tests from taking the port.
         let closed = tokio::net::TcpSocket::new_v4().unwrap();
@@ -121,7 +154,7 @@ mod tests {
 
     #[test]
     fn missing_route_counts_like_a_timeout() {
-        for error in [ErrorKind::HostUnreachable, ErrorKind::NetworkUnreachable] {
+        for error in [ErrorKind::HostUnreachable, ErrorKind::NetworkUnreachable, ErrorKind::InvalidInput] {
             assert_eq!(classify(error), ProbeResult::TimedOut);
         }
     }
@@ -135,7 +168,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn probes_are_spaced_out() {
-        let connector = PacedConnector::new(Arc::new(Blackhole), Arc::default(), 10);
+        let connector = PacedConnector::new(Arc::new(Blackhole), Arc::default(), 10, 11);
         let started_at = Instant::now();
         let results = join_all((0..11).map(|_| connector.probe("127.0.0.1:1".parse().unwrap()))).await;
         assert_eq!(results, [ProbeResult::TimedOut; 11]);
@@ -144,7 +177,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn pause_of_this_process_is_no_timeout() {
-        let connector = PacedConnector::new(Arc::new(Blackhole), Arc::default(), 10);
+        let connector = PacedConnector::new(Arc::new(Blackhole), Arc::default(), 10, 11);
         let pause = async {
             tokio::time::sleep(Duration::from_millis(10)).await;
             tokio::time::advance(Duration::from_secs(10)).await;

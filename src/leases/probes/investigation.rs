@@ -1,46 +1,61 @@
-//! Probes the suspects of one application. It ends the leases for which it finds conclusive evidence, and the leader
-//! passes other evidence to its lessor.
+//! Probes the suspects of one application, and marks those against which it finds evidence. Only the leader does this.
 //!
 //! It works in rounds. Once a suspect has failed, each round first probes the application's other instances, the
 //! **witnesses**, and only then the suspects. If no witness accepts, the failures so far are discarded, so that
-//! a partition that heals host by host removes nothing.
+//! a partition that heals host by host marks nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
-use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    AppName, Author, CommandOutcome, InstanceId, InstanceKey, LogTime, ProbeEvidence, ProbeResult,
-    ProbeStreak, Registry, Status, WitnessCount,
+    AppName, InstanceId, InstanceKey, MarkUpdate, ProbeMark, ProbeResult, ProbeStreak, Registry, Silence,
+    Status, WitnessCount,
 };
-use rs_registry_support::runtime::lock;
+use rs_registry_support::runtime::{self, lock};
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::Prober;
-use super::closed_connections::LastRenewals;
-use super::targets::{ApplicationEvidence, Target};
-use crate::propose::Submission;
+use super::connector::PacedConnector;
+use super::targets::Target;
+use super::{Prober, SCAN_INTERVAL};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
-/// A paused process accepts connections only until its backlog is full, which is 100 in Tomcat. After this many, it is
-/// therefore probed less often.
+/// An instance that accepts this many probes without sending a heartbeat is probed less often.
 const MAX_FREQUENT_ACCEPTS: u32 = 20;
 const SLOW_PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// The concurrent connections of one round.
-const MIN_ROUND_CONNECTIONS: usize = 2;
-const MAX_ROUND_CONNECTIONS: usize = 64;
+/// The witnesses of a larger application are a sample.
+const MAX_WITNESSES: usize = 32;
 /// Witnesses that accepted longer ago than this say nothing about the network now.
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(10);
-/// How soon a new suspect is noticed while the others are waiting.
-const MAX_IDLE: Duration = Duration::from_secs(1);
 
-/// What makes an instance a suspect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Suspicion {
-    LateHeartbeat,
-    /// These instances are not late yet, so the suspicion lasts only while probes can end their leases.
-    ClosedConnection(LastRenewals),
+    /// A heartbeat is late, or a probe has timed out after a closed connection. This lasts until the next heartbeat.
+    Silence,
+    /// A port has refused a probe. One round decides, and it must not wait for the timeouts of a large outage.
+    Refusal,
+}
+
+/// The connections and the waiting suspects of one kind of investigation.
+pub(super) struct InvestigationQueue {
+    suspicion: Suspicion,
+    connector: PacedConnector,
+    permits: Semaphore,
+    referred: Mutex<BTreeMap<AppName, BTreeMap<InstanceId, Suspect>>>,
+    has_referrals: Notify,
+}
+
+pub(super) struct Suspect {
+    renew_seq: u64,
+    /// The connection of that renewal has closed.
+    is_disconnected: bool,
+    streak: ProbeStreak,
+    accepts: u32,
+    next_probe: Instant,
 }
 
 /// A suspect or a possible witness, as of the start of a round.
@@ -48,93 +63,147 @@ struct Candidate {
     key: InstanceKey,
     target: Target,
     renew_seq: u64,
-    renewed: LogTime,
     silent_ms: u64,
-    is_suspect: bool,
+    mark: Option<ProbeMark>,
+    /// False if an operator has set its status.
+    is_markable: bool,
 }
 
-struct Suspect {
-    /// Any renewal ends the suspicion.
-    renew_seq: u64,
-    renewed: LogTime,
-    streak: ProbeStreak,
-    accepts: u32,
-    next_probe: Instant,
-}
-
-pub(super) struct Investigation<'p> {
+struct Investigation<'p> {
     prober: &'p Prober,
+    queue: &'p InvestigationQueue,
     app: AppName,
-    suspicion: Suspicion,
     suspects: BTreeMap<InstanceId, Suspect>,
     /// Whether no witness accepted when they were last probed.
     is_cut_off: bool,
 }
 
-impl<'p> Investigation<'p> {
-    pub(super) fn new(prober: &'p Prober, app: AppName, suspicion: Suspicion) -> Self {
-        Self { prober, app, suspicion, suspects: BTreeMap::new(), is_cut_off: false }
+impl InvestigationQueue {
+    pub(super) fn new(suspicion: Suspicion, connector: PacedConnector) -> Self {
+        let permits = Semaphore::new(connector.connections);
+        Self { suspicion, connector, permits, referred: Mutex::default(), has_referrals: Notify::new() }
     }
 
+    pub(super) fn refer(&self, key: InstanceKey, suspect: Suspect) {
+        let mut referred = lock(&self.referred);
+        let suspects = referred.entry(key.app).or_default();
+        if suspect.is_disconnected || !suspects.contains_key(&key.id) {
+            suspects.insert(key.id, suspect);
+        }
+        if self.suspicion == Suspicion::Refusal {
+            self.has_referrals.notify_one();
+        }
+    }
+
+    /// Investigates each application that has suspects. Must run while this node is the leader; runs until dropped.
+    pub(super) async fn run(&self, prober: &Prober) {
+        let mut investigations = FuturesUnordered::new();
+        let mut under_investigation = BTreeSet::new();
+        let mut scans = runtime::interval(SCAN_INTERVAL);
+        loop {
+            tokio::select! {
+                biased;
+                Some(app) = investigations.next() => {
+                    under_investigation.remove(&app);
+                    continue;
+                }
+                () = self.has_referrals.notified() => {}
+                _ = scans.tick() => {}
+            }
+            if !prober.can_judge() {
+                // The failures would be stale by the time that their witnesses are probed.
+                lock(&self.referred).clear();
+                continue;
+            }
+            for app in self.applications_with_suspects(prober, &under_investigation) {
+                under_investigation.insert(app.clone());
+                let suspects = BTreeMap::new();
+                investigations
+                    .push(Investigation { prober, queue: self, app, suspects, is_cut_off: false }.run());
+            }
+        }
+    }
+
+    fn applications_with_suspects(&self, prober: &Prober, except: &BTreeSet<AppName>) -> BTreeSet<AppName> {
+        inject!(IgnoresSuspects if self.suspicion == Suspicion::Silence => return BTreeSet::new());
+        let mut applications: BTreeSet<_> =
+            lock(&self.referred).keys().filter(|app| !except.contains(*app)).cloned().collect();
+        if self.suspicion == Suspicion::Silence {
+            let view = prober.machine.view();
+            let time = prober.machine.with_registry(|registry| prober.time(registry));
+            let targets = lock(&prober.targets);
+            for app in view.applications().filter(|app| !except.contains(app.name())) {
+                if targets.has_late_heartbeats(app, |renewed_ms| time.silent_ms(renewed_ms)) {
+                    applications.insert(app.name().clone());
+                }
+            }
+        }
+        applications
+    }
+
+    /// The concurrent connections of one round.
+    fn round_connections(&self, suspects: usize) -> usize {
+        // Witnesses that time out must not delay the mark of a crash.
+        let min = match self.suspicion {
+            Suspicion::Silence => MAX_WITNESSES / 8,
+            Suspicion::Refusal => MAX_WITNESSES / 2,
+        };
+        suspects.min(self.connector.connections / 4).max(min)
+    }
+}
+
+impl Investigation<'_> {
     /// Returns the application once it has no suspect, or clients may be unable to renew.
-    pub(super) async fn run(mut self) -> AppName {
+    async fn run(mut self) -> AppName {
         while self.prober.can_judge() {
             self.update_suspects();
             let Some(next_probe) = self.suspects.values().map(|suspect| suspect.next_probe).min() else {
                 break;
             };
             if next_probe > Instant::now() {
-                sleep_until(next_probe.min(Instant::now() + MAX_IDLE)).await;
+                sleep_until(next_probe.min(Instant::now() + SCAN_INTERVAL)).await;
                 continue;
             }
-            let connections = self.suspects.len().clamp(MIN_ROUND_CONNECTIONS, MAX_ROUND_CONNECTIONS);
-            let permits = self.prober.connections.acquire_many(connections as u32).await;
-            self.run_round(connections).await;
+            let connections = self.queue.round_connections(self.suspects.len());
+            let permits = self.queue.permits.acquire_many(connections as u32).await;
+            let updates = self.run_round(connections).await;
             drop(permits);
-            self.publish_evidence();
-            match self.suspicion {
-                Suspicion::ClosedConnection(_) if self.is_cut_off => break,
-                Suspicion::LateHeartbeat if self.is_cut_off => sleep(PROBE_INTERVAL).await,
-                _ => {}
+            self.prober.set_marks(updates).await;
+            if self.queue.suspicion == Suspicion::Silence && self.is_cut_off {
+                sleep(PROBE_INTERVAL).await;
             }
         }
-        self.app.clone()
-    }
-
-    fn publish_evidence(&self) {
-        if matches!(self.suspicion, Suspicion::ClosedConnection(_)) {
-            return;
-        }
-        let mut evidence = ApplicationEvidence::new();
-        for (id, suspect) in &self.suspects {
-            evidence
-                .extend(suspect.streak.evidence().map(|evidence| (id.clone(), (evidence, suspect.renewed))));
-        }
-        lock(&self.prober.targets).set_evidence(&self.app, evidence);
+        self.app
     }
 
     /// Returns the instances that may be probed, the most recently renewed first, and [`WitnessCount::total`].
     fn update_suspects(&mut self) -> (Vec<Candidate>, usize) {
-        // Timeouts take several rounds, which the next crash must not wait for.
-        if let Suspicion::ClosedConnection(renewals) = &mut self.suspicion {
-            let due = lock(&self.prober.closed_connections).take_due(|app| *app != self.app);
-            renewals.extend(due.into_iter().map(|(key, renew_seq)| (key.id, renew_seq)));
+        let mut previous = std::mem::take(&mut self.suspects);
+        let referred = lock(&self.queue.referred).remove(&self.app);
+        for (id, suspect) in referred.unwrap_or_default() {
+            if previous
+                .get(&id)
+                .is_none_or(|known| known.renew_seq < suspect.renew_seq || !known.is_disconnected)
+            {
+                previous.insert(id, suspect);
+            }
         }
         let (mut candidates, total) = self.prober.machine.with_registry(|registry| self.candidates(registry));
         candidates.sort_by_key(|candidate| candidate.silent_ms);
-        let mut previous = std::mem::take(&mut self.suspects);
-        for Candidate { key, renew_seq, renewed, .. } in
-            candidates.iter().filter(|candidate| candidate.is_suspect)
-        {
-            let known = previous.remove(&key.id).filter(|known| known.renew_seq == *renew_seq);
-            let suspect = known.unwrap_or_else(|| Suspect {
-                renew_seq: *renew_seq,
-                renewed: *renewed,
-                streak: ProbeStreak::default(),
-                accepts: 0,
-                next_probe: Instant::now(),
-            });
-            self.suspects.insert(key.id.clone(), suspect);
+        for candidate in candidates.iter().filter(|candidate| candidate.is_markable) {
+            let known = previous.remove(&candidate.key.id);
+            let suspect = match self.queue.suspicion {
+                Suspicion::Refusal => known,
+                Suspicion::Silence => {
+                    let known = known.filter(|known| known.renew_seq == candidate.renew_seq);
+                    let is_late = candidate.target.is_late(candidate.silent_ms);
+                    match known {
+                        Some(known) if is_late || known.is_disconnected => Some(known),
+                        _ => is_late.then(|| Suspect::new(candidate.renew_seq)),
+                    }
+                }
+            };
+            self.suspects.extend(suspect.map(|suspect| (candidate.key.id.clone(), suspect)));
         }
         (candidates, total)
     }
@@ -142,39 +211,31 @@ impl<'p> Investigation<'p> {
     fn candidates(&self, registry: &Registry) -> (Vec<Candidate>, usize) {
         let time = self.prober.time(registry);
         let min_total = lock(&self.prober.sizes).min_total(&self.app);
+        let total = registry.expected_instances(&self.app, time.now_ms).max(min_total);
         let targets = lock(&self.prober.targets);
         let mut candidates = Vec::new();
         for (id, registration) in registry.instances_of(&self.app) {
-            if registration.status != Status::Up {
+            let lease = &registration.lease;
+            let has_crashed = lease.mark.is_some_and(ProbeMark::is_crash);
+            if registration.status != Status::Up || has_crashed || !lease.owner.is_client() {
                 continue;
             }
-            let lease = &registration.lease;
             let Some(target) = targets.get(&self.app, id) else { continue };
-            let silent_ms = time.silent_ms(lease.renewed_ms);
-            let is_suspect = match &self.suspicion {
-                Suspicion::LateHeartbeat => target.is_late(silent_ms),
-                Suspicion::ClosedConnection(renewals) => {
-                    target.has_baseline && renewals.get(id) == Some(&lease.renew_seq)
-                }
-            };
-            // The targets follow the registry with a delay.
-            let has_moved = is_suspect && targets.address_of(&self.app, registration) != Ok(target.declared);
-            if (target.has_baseline || is_suspect) && lease.owner.is_client() && !has_moved {
-                let key = InstanceKey::new(self.app.clone(), id.clone());
+            if target.has_baseline && targets.is_current(&target, &self.app, registration) {
                 candidates.push(Candidate {
-                    key,
+                    key: InstanceKey::new(self.app.clone(), id.clone()),
                     target,
                     renew_seq: lease.renew_seq,
-                    renewed: LogTime(lease.renewed_ms),
-                    silent_ms,
-                    is_suspect,
+                    silent_ms: time.silent_ms(lease.renewed_ms),
+                    mark: lease.mark,
+                    is_markable: registration.is_markable(),
                 });
             }
         }
-        (candidates, registry.expected_instances(&self.app, time.now_ms).max(min_total))
+        (candidates, total)
     }
 
-    async fn run_round(&mut self, connections: usize) {
+    async fn run_round(&mut self, connections: usize) -> Vec<MarkUpdate> {
         // The wait for the connections may have been long.
         let (candidates, total) = self.update_suspects();
         let now = Instant::now();
@@ -187,7 +248,8 @@ impl<'p> Investigation<'p> {
             {
                 due.push((candidate, suspect.next_probe));
                 needs_witnesses |= suspect.streak.failures() > 0;
-                needs_half |= candidate.target.has_baseline && !suspect.streak.is_refusing();
+                needs_half |=
+                    !(suspect.streak.is_refusing() && candidate.target.is_late(candidate.silent_ms));
             }
         }
         due.sort_by_key(|(_, next_probe)| *next_probe);
@@ -199,40 +261,39 @@ impl<'p> Investigation<'p> {
             let count = self.count_witnesses(&candidates, total, needs_half, connections).await;
             let count = injected!(mutate_witnesses(count));
             self.is_cut_off = count.accepted == 0;
-            if self.is_cut_off {
-                tracing::debug!(app = %self.app, accepted = count.accepted, total, "too few instances accept probes");
-                self.suspects.values_mut().for_each(|suspect| suspect.streak = ProbeStreak::default());
-                return;
+            if self.is_cut_off && self.queue.suspicion == Suspicion::Silence {
+                tracing::debug!(app = %self.app, total, "no instance accepts probes");
+                self.suspects.values_mut().for_each(|suspect| *suspect = Suspect::new(suspect.renew_seq));
+                return Vec::new();
             }
             witnesses = Some(count);
         }
 
         let started_at = Instant::now();
         let results = join_all(due.iter().map(|candidate| self.probe(candidate))).await;
-        let mut dead: BTreeMap<ProbeEvidence, Vec<&Candidate>> = BTreeMap::new();
+        let mut updates = Vec::new();
         for (candidate, result) in due.into_iter().zip(results) {
-            let may_be_conclusive = match result {
-                ProbeResult::Refused => true,
-                ProbeResult::TimedOut => !needs_half || witnesses.is_none_or(WitnessCount::is_half),
-                ProbeResult::Accepted | ProbeResult::LocalError => false,
-            };
-            if let Suspicion::ClosedConnection(renewals) = &mut self.suspicion
-                && !may_be_conclusive
-            {
-                renewals.remove(&candidate.key.id);
-                continue;
-            }
-            let Some(suspect) = self.suspects.get_mut(&candidate.key.id) else { continue };
+            let Some(mut suspect) = self.suspects.remove(&candidate.key.id) else { continue };
             suspect.record(result, started_at, witnesses);
-            if candidate.target.has_baseline
-                && let Some(evidence) = suspect.streak.conclusive_evidence()
-            {
-                dead.entry(evidence).or_default().push(candidate);
+            let mark = suspect.streak.mark(injected!(mutate_silence(self.silence(candidate, &suspect))));
+            let is_final = self.queue.suspicion == Suspicion::Refusal;
+            if mark != candidate.mark && (mark.is_some() || is_final) {
+                updates.push(MarkUpdate { key: candidate.key.clone(), renew_seq: candidate.renew_seq, mark });
+            }
+            if !is_final {
+                self.suspects.insert(candidate.key.id.clone(), suspect);
             }
         }
-        for (evidence, candidates) in dead {
-            self.end_leases(evidence, &candidates).await;
+        updates
+    }
+
+    fn silence(&self, candidate: &Candidate, suspect: &Suspect) -> Silence {
+        if candidate.target.is_late(candidate.silent_ms) {
+            let has_expired = self.prober.lessor.is_expired_and_unpreserved(&candidate.key);
+            return if has_expired { Silence::Expired } else { Silence::Late };
         }
+        let is_disconnected = suspect.is_disconnected && suspect.renew_seq == candidate.renew_seq;
+        if is_disconnected { Silence::Disconnected } else { Silence::OnTime }
     }
 
     /// Stops at the first witness, or with `needs_half`, once it is also certain whether half accept.
@@ -243,22 +304,26 @@ impl<'p> Investigation<'p> {
         needs_half: bool,
         connections: usize,
     ) -> WitnessCount {
-        let has_failed = |candidate: &Candidate| {
-            self.suspects.get(&candidate.key.id).is_some_and(|suspect| suspect.streak.failures() > 0)
+        let may_accept = |candidate: &&Candidate| {
+            let suspect = self.suspects.get(&candidate.key.id);
+            candidate.mark.is_none() && suspect.is_none_or(|suspect| suspect.streak.failures() == 0)
         };
+        let witnesses: Vec<&Candidate> = candidates.iter().filter(may_accept).collect();
+        // Each probe stands for a stratum of instances that were renewed at about the same time.
+        let stratum_size = witnesses.len().div_ceil(MAX_WITNESSES).max(1);
         let mut probes = Vec::new();
-        for candidate in
-            candidates.iter().filter(|candidate| candidate.target.has_baseline && !has_failed(candidate))
-        {
-            probes.push(self.probe(candidate));
+        for stratum in witnesses.chunks(stratum_size) {
+            probes.push(async move { (self.probe(stratum[0]).await, stratum.len()) });
         }
-        let mut remaining = probes.len();
+        let mut remaining = witnesses.len();
         let mut results = stream::iter(probes).buffer_unordered(connections);
         let mut count = WitnessCount { accepted: 0, total };
         let counting = async {
-            while let Some(result) = results.next().await {
-                remaining -= 1;
-                count.accepted += usize::from(result == ProbeResult::Accepted);
+            while let Some((result, instances)) = results.next().await {
+                remaining -= instances;
+                if result == ProbeResult::Accepted {
+                    count.accepted += instances;
+                }
                 let best_case = WitnessCount { accepted: count.accepted + remaining, total };
                 let is_undecided = needs_half && !count.is_half() && best_case.is_half();
                 if count.accepted > 0 && !is_undecided {
@@ -272,48 +337,36 @@ impl<'p> Investigation<'p> {
     }
 
     async fn probe(&self, candidate: &Candidate) -> ProbeResult {
-        self.prober.probe(&self.prober.suspicion_connector, &candidate.key, candidate.target).await
-    }
-
-    /// The expiry is conditional, so a renewal or registration since the start of the round wins.
-    async fn end_leases(&self, evidence: ProbeEvidence, candidates: &[&Candidate]) {
-        if !self.prober.can_judge() {
-            return;
-        }
-        let leases =
-            candidates.iter().map(|candidate| (candidate.key.clone(), candidate.renew_seq)).collect();
-        let author = Author { reason: evidence.to_string().into(), ..Author::default() };
-        let submission = Submission::Evidence(&[Command::Expire { leases }], &author);
-        let outcomes = match self.prober.proposer.propose(submission).await {
-            Ok(batch) => batch.outcomes,
-            Err(error) => {
-                tracing::warn!(%error, app = %self.app, "failed to end leases after probes; will retry");
-                return;
-            }
-        };
-        // The leader and the node of the heartbeat connection can both find the same dead instance.
-        let [CommandOutcome::Expired(ended @ 1..)] = outcomes[..] else { return };
-        self.prober.machine.metrics().probes.expirations.inc_by(ended.into());
-        for Candidate { key, target, silent_ms, .. } in candidates {
-            if self.prober.machine.with_registry(|registry| registry.get(key).is_none()) {
-                tracing::info!(instance = %key, address = %target.address(), reason = %evidence, silent_ms, "probe ended a lease");
-            }
-        }
-    }
-}
-
-/// Evidence that is no longer checked must not overrule a hold.
-impl Drop for Investigation<'_> {
-    fn drop(&mut self) {
-        self.suspects.clear();
-        self.publish_evidence();
+        self.prober.probe(&self.queue.connector, &candidate.key, candidate.target).await
     }
 }
 
 impl Suspect {
+    fn new(renew_seq: u64) -> Self {
+        Self {
+            renew_seq,
+            is_disconnected: false,
+            streak: ProbeStreak::default(),
+            accepts: 0,
+            next_probe: Instant::now(),
+        }
+    }
+
+    pub(super) fn after_failure(renew_seq: u64, result: ProbeResult, started_at: Instant) -> Self {
+        let mut suspect = Self::new(renew_seq);
+        suspect.record(result, started_at, None);
+        suspect
+    }
+
+    pub(super) fn disconnected(self) -> Self {
+        Self { is_disconnected: true, ..self }
+    }
+
     fn record(&mut self, result: ProbeResult, started_at: Instant, witnesses: Option<WitnessCount>) {
         self.streak.record(result, witnesses);
         self.accepts += u32::from(result == ProbeResult::Accepted);
+        // Otherwise, only a late heartbeat is a reason to continue.
+        self.is_disconnected &= result != ProbeResult::Accepted;
         let delay = match result {
             // Only the witnesses are missing.
             ProbeResult::Refused if witnesses.is_none() => Duration::ZERO,

@@ -1,140 +1,180 @@
-//! Checks whether a silent instance is dead, by opening a TCP connection to it. Nothing here runs unless
-//! `probe_networks` is set.
+//! Checks whether an instance accepts TCP connections, and marks it in the log if it does not. A mark hides the instance
+//! from callers until a probe or a heartbeat clears it. Only its lease removes an instance.
 //!
-//! Every node gets a baseline for its `targets`, so that a new leader can judge an instance that died with the old
-//! one. The leader starts an `investigation` of an application once a heartbeat is late, and any node does for its own
-//! `closed_connections`.
-//! [`rs_registry_core::registry::ProbeStreak`] judges the results, and `connector` has the sockets.
+//! Every node records the `sources` of heartbeats, which decide what may be probed, and collects `baselines` for its
+//! `targets`, so that a new leader can judge an instance that died with the old one. Only the leader marks. It starts an
+//! `investigation` of an application when a heartbeat is late, when one of the `regular` probes is refused, or when a
+//! probe fails after one of the `closed_connections`. [`rs_registry_core::registry::ProbeStreak`] judges the results.
 //!
-//! An application's other instances are probed between two failures of a suspect, so a fault of this node's own network
-//! cannot look like evidence. The evidence travels as the reason of an `Expire`, which needs no new storage format.
+//! Each purpose has its own rate and sockets in `connector`, so that a large outage delays no other mark.
 //!
-//! Other results reach `ExpiryPolicy::deadline` as a `PortStatus`. They are not replicated, so a follower's estimate
-//! can show a hold that they have overruled. `describe` and `get holds` therefore query the leader.
+//! An accepting port can also hold a lease, as a `PortStatus`. That is not replicated, so `describe` and `get holds`
+//! query the leader.
 
+mod baseline_file;
+mod baselines;
 mod closed_connections;
 mod connector;
 mod investigation;
+mod regular;
 mod sizes;
+mod sources;
 mod targets;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use closed_connections::ClosedConnections;
 pub use closed_connections::ConnectionHeartbeats;
-use closed_connections::{ClosedConnections, LastRenewals};
 use connector::PacedConnector;
+pub(crate) use connector::max_connections;
 pub use connector::{InstanceConnector, TcpInstanceConnector};
-use futures_util::stream::FuturesUnordered;
-use futures_util::{StreamExt, stream};
-use investigation::{Investigation, Suspicion};
+use investigation::{InvestigationQueue, Suspicion};
 use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_api::instances::ProbeDetail;
-use rs_registry_core::registry::{AppName, InstanceKey, ProbeResult, ProbeResults, Registry};
-use rs_registry_support::runtime::{self, lock};
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{InstanceKey, Lease, MarkUpdate, ProbeResult, Registry};
+use rs_registry_support::runtime::lock;
 use sizes::SizesBeforeJump;
+use sources::Sources;
+pub(crate) use targets::SharedTargets;
 use targets::{Target, Targets};
-use tokio::sync::Semaphore;
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use crate::config::{CommaList, ProbeNetwork};
+use crate::leases::lessor::Lessor;
 use crate::leases::timeline::{LogReading, RenewalTimeline};
 use crate::leases::{Leases, NodeLoad};
-use crate::propose::Proposer;
+use crate::peers::Peers;
+use crate::propose::{Proposer, Submission};
 use crate::raft::Consensus;
 use crate::state_machine::StateMachine;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
-const CLOSED_CONNECTION_SCAN_INTERVAL: Duration = Duration::from_millis(250);
 /// The node is short of CPU if a task that is ready to run waits longer.
 const MAX_SCHEDULING_DELAY: Duration = Duration::from_millis(20);
 const BASELINE_PROBES_PER_SECOND: u32 = 250;
-const BASELINE_CONNECTIONS: usize = 64;
-/// The targets are refreshed between two batches, so a batch of unreachable instances must not take long.
-const BASELINE_BATCH_SIZE: usize = 250;
-const SUSPICION_PROBES_PER_SECOND: u32 = 1000;
-const SUSPICION_CONNECTIONS: usize = 448;
-/// The sockets that probes can have open together.
-pub(crate) const MAX_CONNECTIONS: usize = BASELINE_CONNECTIONS + SUSPICION_CONNECTIONS;
+const REGULAR_PROBES_PER_SECOND: u32 = 500;
+const SUSPICION_PROBES_PER_SECOND: u32 = 2000;
+/// Bounds the size of a log entry.
+pub(super) const MAX_MARKS_PER_ENTRY: usize = 200;
 
 pub struct Prober {
     consensus: Consensus,
     machine: StateMachine,
     proposer: Proposer,
+    peers: Arc<Peers>,
     timeline: Arc<RenewalTimeline>,
+    lessor: Arc<Lessor>,
     load: Arc<NodeLoad>,
+    data_dir: PathBuf,
+    networks: CommaList<ProbeNetwork>,
+    connector: Arc<dyn InstanceConnector>,
     baseline_connector: PacedConnector,
-    suspicion_connector: PacedConnector,
-    /// Limits the connections of all investigations.
-    connections: Semaphore,
-    /// Never lock the registry while holding this, or the locks below.
+    regular_connector: PacedConnector,
+    marked_connector: PacedConnector,
+    closed_connector: PacedConnector,
+    refusals: InvestigationQueue,
+    silences: InvestigationQueue,
+    /// Never lock the registry or the lessor while holding this, or the locks below.
     targets: Arc<Mutex<Targets>>,
     sizes: Mutex<SizesBeforeJump>,
+    sources: Mutex<Sources>,
     closed_connections: Mutex<ClosedConnections>,
 }
 
 impl Prober {
-    /// Uses the handles of `leases`.
+    /// Uses the handles of `leases`. Reads the stored baselines, so it blocks briefly.
     pub(crate) fn new(leases: &Leases, connector: Arc<dyn InstanceConnector>) -> Self {
+        // The shares add up to 32.
+        let share = connector.max_connections() as usize / 32;
+        let metrics = leases.state_machine.metrics();
         let paced =
-            |rate| PacedConnector::new(connector.clone(), leases.state_machine.metrics().clone(), rate);
+            |rate, shares| PacedConnector::new(connector.clone(), metrics.clone(), rate, shares * share);
+        let stored_baselines = baseline_file::read(&leases.config.data_dir).unwrap_or_else(|error| {
+            tracing::debug!(%error, "starting without the baselines of probes");
+            Default::default()
+        });
+        let mut sources = Sources::default();
+        match connector.local_addresses() {
+            Ok(addresses) => sources.local_addresses = addresses,
+            Err(error) => tracing::debug!(%error, "cannot list this machine's addresses"),
+        }
+        let networks = leases.config.probe_networks.clone();
         Self {
-            baseline_connector: paced(BASELINE_PROBES_PER_SECOND),
-            suspicion_connector: paced(SUSPICION_PROBES_PER_SECOND),
-            connections: Semaphore::new(SUSPICION_CONNECTIONS),
-            targets: Arc::new(Mutex::new(Targets::new(leases.config.probe_networks.clone()))),
+            baseline_connector: paced(BASELINE_PROBES_PER_SECOND, 1),
+            regular_connector: paced(REGULAR_PROBES_PER_SECOND, 1),
+            marked_connector: paced(REGULAR_PROBES_PER_SECOND, 2),
+            closed_connector: paced(SUSPICION_PROBES_PER_SECOND, 4),
+            refusals: InvestigationQueue::new(Suspicion::Refusal, paced(SUSPICION_PROBES_PER_SECOND, 2)),
+            silences: InvestigationQueue::new(Suspicion::Silence, paced(SUSPICION_PROBES_PER_SECOND, 22)),
+            targets: Arc::new(Mutex::new(Targets::new(networks.clone(), stored_baselines))),
             sizes: Mutex::default(),
+            sources: Mutex::new(sources),
             closed_connections: Mutex::default(),
             consensus: leases.consensus.clone(),
             machine: leases.state_machine.clone(),
             proposer: leases.proposer.clone(),
+            peers: leases.peers.clone(),
             timeline: leases.timeline.clone(),
+            lessor: leases.lessor.clone(),
             load: leases.load.clone(),
+            data_dir: leases.config.data_dir.clone(),
+            networks,
+            connector,
         }
     }
 
     /// Runs until dropped.
     pub(crate) async fn run(&self) {
+        let lead = || async {
+            tokio::join!(
+                self.probe_closed_connections(),
+                self.probe_serving_instances(),
+                self.probe_marked_instances(),
+                self.refusals.run(self),
+                self.silences.run(self),
+            );
+        };
         tokio::join!(
-            self.maintain_baselines(),
-            self.investigate(CLOSED_CONNECTION_SCAN_INTERVAL, Self::closed_connections),
-            self.proposer.while_leading(|| self.investigate(SCAN_INTERVAL, Self::late_heartbeats)),
+            self.maintain_targets(),
+            self.collect_baselines(),
+            self.store_baselines(),
+            self.replicate_sources(),
+            self.refresh_local_addresses(),
+            self.report_closed_connections(),
+            self.proposer.while_leading(lead),
         );
     }
 
-    pub(crate) fn results(&self) -> Arc<dyn ProbeResults> {
-        Arc::new(targets::SharedTargets(self.targets.clone()))
+    pub(crate) fn targets(&self) -> Arc<SharedTargets> {
+        Arc::new(SharedTargets(self.targets.clone()))
     }
 
     pub(crate) fn coverage(&self) -> ProbeCoverage {
         lock(&self.targets).coverage()
     }
 
-    /// Call this after a successful renewal. Returns true once per connection: when its end becomes a reason to probe.
-    pub fn record_heartbeat(&self, connection: &ConnectionHeartbeats, key: &InstanceKey) -> bool {
+    /// Call this after a client has renewed. `source` is `None` behind a proxy. Returns true once per connection: when
+    /// its end becomes a reason to probe.
+    pub fn record_heartbeat(
+        &self,
+        connection: &ConnectionHeartbeats,
+        key: &InstanceKey,
+        source: Option<IpAddr>,
+    ) -> bool {
         let view = self.machine.view();
-        let Some(app) = view.application(&key.app) else { return false };
+        let Some(app) = view.application(&key.app).filter(|app| app.lane().is_none()) else { return false };
         let Some((id, instance)) = app.instance_with_id(key.id.as_str()) else { return false };
-        // The view's names, so that the connection does not retain copies.
-        let is_first_reuse =
-            connection.record(InstanceKey::new(app.name().clone(), id.clone()), instance.renew_seq());
-        is_first_reuse && lock(&self.targets).address_of(&key.app, instance.registration()).is_ok()
-    }
-
-    /// Call this when a connection has ended, unless this node closed it in order to stop.
-    pub fn record_close(&self, connection: &ConnectionHeartbeats) {
-        if let Some((key, renew_seq)) = connection.repeated_renewal()
-            && self.is_last_renewal(&key, renew_seq)
-        {
-            lock(&self.closed_connections).insert(key, renew_seq);
-        }
-    }
-
-    fn is_last_renewal(&self, key: &InstanceKey, renew_seq: u64) -> bool {
-        let view = self.machine.view();
-        let instance = view.application(&key.app).and_then(|app| app.instance(key.id.as_str()));
-        instance.is_some_and(|instance| instance.renew_seq() == renew_seq)
+        // The view's names, so that nothing retains copies.
+        let key = InstanceKey::new(app.name().clone(), id.clone());
+        let registered = instance.registration().instance.probe_ip();
+        self.record_source(&key, registered, source, instance.is_direct())
+            && connection.record(key, instance.renew_seq())
     }
 
     /// What this node's probes have found. `None` if it does not probe the instance.
@@ -151,44 +191,27 @@ impl Prober {
         })
     }
 
-    async fn maintain_baselines(&self) {
-        loop {
-            let next_scan = sleep(SCAN_INTERVAL);
-            // Followers observe the sizes too, to know those from before a jump when they become the leader.
-            self.machine.with_registry(|registry| self.time(registry));
-            if self.has_capacity().await {
-                self.refresh_targets().await;
-                let due = lock(&self.targets).due_for_baseline(BASELINE_BATCH_SIZE);
-                let attempt = |(key, target)| self.attempt_baseline(key, target);
-                stream::iter(due).for_each_concurrent(BASELINE_CONNECTIONS, attempt).await;
+    /// Checks the target against the registry, which it follows with a delay. Also returns the lease as of then.
+    async fn probe_if_permitted(
+        &self,
+        connector: &PacedConnector,
+        key: &InstanceKey,
+        target: Target,
+    ) -> Option<(ProbeResult, Lease)> {
+        let lease = self.machine.with_registry(|registry| {
+            let registration = registry.get(key)?;
+            let mut targets = lock(&self.targets);
+            if !targets.is_current(&target, &key.app, registration) {
+                targets.invalidate(&key.app);
+                return None;
             }
-            next_scan.await;
-        }
-    }
-
-    async fn refresh_targets(&self) {
-        let view = self.machine.view();
-        lock(&self.targets).remove_missing_applications(&view);
-        for app in view.shared_applications() {
-            let has_changed = lock(&self.targets).refresh(app);
-            if has_changed {
-                yield_now().await;
-            }
-        }
-        let coverage = self.coverage();
-        let gauges = &self.machine.metrics().probes;
-        gauges.with_baseline.set(coverage.covered as i64);
-        gauges.without_baseline.set((coverage.unreachable + coverage.not_attempted) as i64);
-        gauges.excluded.set((coverage.outside_networks + coverage.without_address + coverage.jobs) as i64);
-    }
-
-    async fn attempt_baseline(&self, key: InstanceKey, target: Target) {
-        let owner = self.machine.with_registry(|registry| Some(registry.get(&key)?.lease.owner));
-        if owner.is_some_and(|owner| owner.is_client()) {
-            self.probe(&self.baseline_connector, &key, target).await;
-        } else {
-            lock(&self.targets).postpone(&key);
-        }
+            Some(registration.lease)
+        });
+        let Some(lease) = lease.filter(|lease| lease.owner.is_client()) else {
+            lock(&self.targets).postpone(key);
+            return None;
+        };
+        Some((self.probe(connector, key, target).await, lease))
     }
 
     async fn probe(&self, connector: &PacedConnector, key: &InstanceKey, target: Target) -> ProbeResult {
@@ -204,63 +227,47 @@ impl Prober {
         result
     }
 
-    /// Starts an investigation of each application that `scan` returns. It is given those that already have one.
-    /// Runs until dropped.
-    async fn investigate(
-        &self,
-        scan_interval: Duration,
-        scan: impl Fn(&Self, &BTreeSet<AppName>) -> Vec<(AppName, Suspicion)>,
-    ) {
-        let mut investigations = FuturesUnordered::new();
-        let mut under_investigation = BTreeSet::new();
-        let mut scans = runtime::interval(scan_interval);
-        loop {
-            tokio::select! {
-                biased;
-                Some(app) = investigations.next() => drop(under_investigation.take(&app)),
-                _ = scans.tick() => {
-                    for (app, suspicion) in scan(self, &under_investigation) {
-                        under_investigation.insert(app.clone());
-                        investigations.push(Investigation::new(self, app, suspicion).run());
-                    }
-                }
+    /// The mark of a crash is conditional, so a renewal or registration since its probes wins.
+    async fn set_marks(&self, updates: Vec<MarkUpdate>) {
+        for updates in updates.chunks(MAX_MARKS_PER_ENTRY) {
+            if !self.can_judge() {
+                return;
             }
+            let command = Command::SetMarks { updates: updates.to_vec() };
+            if let Err(error) = self.proposer.propose(Submission::Leader(&[command])).await {
+                tracing::warn!(%error, "failed to record the results of probes; will retry");
+                return;
+            }
+            updates.iter().for_each(|update| self.report_mark(update));
         }
     }
 
-    fn late_heartbeats(&self, except: &BTreeSet<AppName>) -> Vec<(AppName, Suspicion)> {
-        inject!(IgnoresSuspects => return Vec::new());
-        if !self.can_judge() {
-            return Vec::new();
+    fn report_mark(&self, MarkUpdate { key, mark, .. }: &MarkUpdate) {
+        let stored = self.machine.with_registry(|registry| Some(registry.get(key)?.lease.mark));
+        if stored != Some(*mark) {
+            return;
         }
-        let view = self.machine.view();
-        let time = self.machine.with_registry(|registry| self.time(registry));
-        let targets = lock(&self.targets);
-        let others = view.applications().filter(|app| !except.contains(app.name()));
-        others
-            .filter(|app| targets.has_late_heartbeats(app, |renewed_ms| time.silent_ms(renewed_ms)))
-            .map(|app| (app.name().clone(), Suspicion::LateHeartbeat))
-            .collect()
+        match mark {
+            Some(mark) => {
+                self.machine.metrics().probes.marks.inc();
+                tracing::info!(instance = %key, reason = %mark, "probe marked an instance");
+            }
+            None => tracing::info!(instance = %key, "probe mark cleared"),
+        }
     }
 
-    fn closed_connections(&self, except: &BTreeSet<AppName>) -> Vec<(AppName, Suspicion)> {
-        let due = lock(&self.closed_connections).take_due(|app| except.contains(app));
-        let mut applications: BTreeMap<AppName, LastRenewals> = BTreeMap::new();
-        for (key, renew_seq) in due {
-            if self.is_last_renewal(&key, renew_seq) {
-                applications.entry(key.app).or_default().insert(key.id, renew_seq);
-            }
-        }
-        applications.into_iter().map(|(app, renewals)| (app, Suspicion::ClosedConnection(renewals))).collect()
+    fn has_marks(&self) -> bool {
+        self.machine.format() >= StorageFormat::PROBE_MARKS
     }
 
     /// Whether a missing heartbeat means anything: the lease clock is running, and this node has applied every
     /// renewal.
     fn can_judge(&self) -> bool {
-        self.timeline.blocker().is_none() && self.consensus.caught_up()
+        self.has_marks() && self.timeline.blocker().is_none() && self.consensus.caught_up()
     }
 
-    /// Baselines can wait, so they come after renewals and after the work that an overloaded node has queued.
+    /// Baselines and regular probes can wait, so they come after renewals and after the work that an overloaded node
+    /// has queued.
     async fn has_capacity(&self) -> bool {
         let yielded_at = Instant::now();
         yield_now().await;

@@ -1,8 +1,7 @@
 //! The instances that this node may probe, and what its probes have found.
 //!
 //! An accepted probe is a **baseline**, which shows that a failure is a change: without one, the instance may have
-//! registered the wrong port, or a firewall may be in the way. It is kept only in memory, and ends when
-//! the instance's address changes.
+//! registered the wrong port, or a firewall may be in the way. It ends when the instance's address changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -10,23 +9,28 @@ use std::sync::{Arc, Mutex, Weak};
 
 use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_core::registry::{
-    AppName, InstanceId, InstanceKey, LogTime, PortStatus, ProbeAddress, ProbeEvidence, ProbeResult,
+    AppName, InstanceId, InstanceKey, LogTime, PortStatus, ProbeAddress, ProbeMark, ProbeResult,
     ProbeResults, Registration, Status, TIMED_OUT_AFTER_FAILURES,
 };
-use rs_registry_core::view::{AppView, View};
+use rs_registry_core::view::{AppView, InstanceView, View};
 use rs_registry_support::runtime::{lock, millis};
 use tokio::time::Instant;
 
-use crate::config::{CommaList, ProbeNetwork};
+use super::baseline_file;
+use crate::config::{CommaList, ProbeNetwork, is_probeable};
 
 const MIN_RETRY_DELAY_MS: u64 = 2000;
 const MAX_RETRY_DELAY_MS: u64 = 300_000;
+/// With their delays, these take a minute.
+const MIN_ATTEMPTS_FOR_WARNING: u8 = 6;
+const MARK_CHECK_INTERVAL_MS: u64 = 1500;
+/// A port that refuses without being marked is probed again this soon, because it may have witnesses by then.
+const REFUSAL_RETRY_DELAY_MS: u64 = 5000;
+/// Scans start once a second, and a probe that is almost due must not wait for the next one.
+const SCAN_TOLERANCE_MS: u64 = 500;
 
 /// An address and port, and when an instance registered them.
 type AddressClaim = (IpAddr, u16, i64);
-
-/// The evidence against each instance of an application, and the last renewal before it.
-pub(super) type ApplicationEvidence = BTreeMap<InstanceId, (ProbeEvidence, LogTime)>;
 
 /// There is one for each instance, so it avoids `SocketAddr` and `Instant`, which would double its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +47,9 @@ pub(super) struct Target {
     /// When the registration last changed. Its document is decoded again only then.
     version_ms: i64,
     registered_ms: i64,
+    interval_ms: u64,
     suspect_after_ms: u64,
+    is_marked: bool,
 }
 
 impl Target {
@@ -65,6 +71,15 @@ impl Target {
         !self.has_baseline && now_ms >= self.attempted_ms + delay_ms.min(MAX_RETRY_DELAY_MS)
     }
 
+    fn regular_probe_due_ms(&self) -> u64 {
+        let delay_ms = match self.last_result {
+            None if self.attempts == 0 => 0,
+            Some(ProbeResult::Refused) => self.interval_ms.min(REFUSAL_RETRY_DELAY_MS),
+            _ => self.interval_ms,
+        };
+        self.attempted_ms.saturating_add(delay_ms).saturating_sub(SCAN_TOLERANCE_MS)
+    }
+
     fn record(&mut self, result: Option<ProbeResult>, now_ms: u64) {
         self.attempts = match result {
             Some(ProbeResult::Accepted) => 0,
@@ -81,15 +96,14 @@ impl Target {
         silent_ms > self.suspect_after_ms
     }
 
-    /// The status without evidence. After a restart, a large fleet's baselines can take longer than a lease, so a port
-    /// counts as accepting until it is probed.
     fn status(&self) -> PortStatus {
-        match self.last_result {
-            None => PortStatus::Accepting,
-            Some(ProbeResult::Refused) => PortStatus::Unknown,
-            Some(_) if !self.has_baseline => PortStatus::Unknown,
-            Some(_) if u32::from(self.attempts) < TIMED_OUT_AFTER_FAILURES => PortStatus::Accepting,
-            Some(_) => PortStatus::Unresponsive,
+        if !self.has_baseline || self.last_result == Some(ProbeResult::Refused) {
+            return PortStatus::Unknown;
+        }
+        if u32::from(self.attempts) < TIMED_OUT_AFTER_FAILURES {
+            PortStatus::Accepting
+        } else {
+            PortStatus::Unresponsive
         }
     }
 
@@ -107,6 +121,10 @@ struct ApplicationTargets {
     /// Only the counts of the instances that are no targets.
     excluded: ProbeCoverage,
     baselines: usize,
+    /// Those that are no targets too.
+    marked: Vec<(InstanceId, ProbeMark)>,
+    /// How many instances were direct. That changes without a new view.
+    direct: usize,
     min_suspect_after_ms: u64,
 }
 
@@ -146,33 +164,54 @@ pub(super) struct Targets {
     networks: CommaList<ProbeNetwork>,
     applications: BTreeMap<AppName, ApplicationTargets>,
     claims: BTreeSet<AddressClaim>,
-    /// From the leader's running investigations.
-    evidence: BTreeMap<AppName, ApplicationEvidence>,
-    newly_failed: Vec<InstanceKey>,
+    is_cluster_local: bool,
+    /// False until the cluster can record marks. Nothing would find a dead instance before that.
+    pub holds_leases: bool,
+    /// Those of the previous process, until this one has caught up with the cluster.
+    pub stored_baselines: Option<BTreeSet<u64>>,
+    pub has_unstored_baselines: bool,
     created_at: Instant,
 }
 
 #[derive(Debug)]
-pub(super) struct SharedTargets(pub Arc<Mutex<Targets>>);
+pub(crate) struct SharedTargets(pub(super) Arc<Mutex<Targets>>);
 
 impl ProbeResults for SharedTargets {
     fn port(&self, key: &InstanceKey, renewed: LogTime) -> PortStatus {
         lock(&self.0).port(key, renewed)
     }
+}
 
-    fn take_newly_failed(&self) -> Vec<InstanceKey> {
-        std::mem::take(&mut lock(&self.0).newly_failed)
+impl SharedTargets {
+    /// The instances that have failed every probe for a minute, while others of their application have accepted one.
+    pub(crate) fn unreached(&self) -> Vec<(InstanceKey, SocketAddr)> {
+        let targets = lock(&self.0);
+        let mut unreached = Vec::new();
+        let partly_reached =
+            targets.applications.iter().filter(|(_, app)| (1..app.targets.len()).contains(&app.baselines));
+        for (name, app) in partly_reached {
+            for (id, target) in &app.targets {
+                let has_failed =
+                    matches!(target.last_result, Some(ProbeResult::Refused | ProbeResult::TimedOut));
+                if !target.has_baseline && has_failed && target.attempts >= MIN_ATTEMPTS_FOR_WARNING {
+                    unreached.push((InstanceKey::new(name.clone(), id.clone()), target.address()));
+                }
+            }
+        }
+        unreached
     }
 }
 
 impl Targets {
-    pub(super) fn new(networks: CommaList<ProbeNetwork>) -> Self {
+    pub(super) fn new(networks: CommaList<ProbeNetwork>, stored_baselines: BTreeSet<u64>) -> Self {
         Self {
             networks,
             applications: BTreeMap::new(),
             claims: BTreeSet::new(),
-            evidence: BTreeMap::new(),
-            newly_failed: Vec::new(),
+            is_cluster_local: false,
+            holds_leases: false,
+            stored_baselines: (!stored_baselines.is_empty()).then_some(stored_baselines),
+            has_unstored_baselines: false,
             created_at: Instant::now(),
         }
     }
@@ -182,24 +221,16 @@ impl Targets {
     }
 
     fn port(&self, key: &InstanceKey, renewed: LogTime) -> PortStatus {
-        let Some(target) = self.get(&key.app, &key.id) else { return PortStatus::Unknown };
-        if let Some((evidence, last_renewal)) = self.evidence.get(&key.app).and_then(|app| app.get(&key.id))
-            && *last_renewal == renewed
-        {
-            return PortStatus::Failed(*evidence);
+        match self.get(&key.app, &key.id) {
+            Some(target) if self.holds_leases && !self.is_address_reused(&target, renewed) => target.status(),
+            _ => PortStatus::Unknown,
         }
-        let Target { declared: ProbeAddress { ip_addr, .. }, port, .. } = target;
-        let mut later_claims = self.claims.range((ip_addr, port, renewed.0 + 1)..=(ip_addr, port, i64::MAX));
-        if later_claims.next().is_some() { PortStatus::Unknown } else { target.status() }
     }
 
-    pub(super) fn set_evidence(&mut self, app: &AppName, evidence: ApplicationEvidence) {
-        let previous = self.evidence.remove(app).unwrap_or_default();
-        let new = evidence.iter().filter(|(id, entry)| previous.get(*id) != Some(entry));
-        self.newly_failed.extend(new.map(|(id, _)| InstanceKey::new(app.clone(), id.clone())));
-        if !evidence.is_empty() {
-            self.evidence.insert(app.clone(), evidence);
-        }
+    /// Whether another instance has registered the target's address since its last renewal.
+    pub(super) fn is_address_reused(&self, target: &Target, renewed: LogTime) -> bool {
+        let Target { declared: ProbeAddress { ip_addr, .. }, port, .. } = *target;
+        self.claims.range((ip_addr, port, renewed.0 + 1)..=(ip_addr, port, i64::MAX)).next().is_some()
     }
 
     /// The result of the last probe, and its age in milliseconds.
@@ -214,15 +245,48 @@ impl Targets {
         app: &AppName,
         registration: &Registration,
     ) -> Result<ProbeAddress, Exclusion> {
-        if registration.status != Status::Up {
+        let address = Self::declared_address(app, registration)?;
+        let is_permitted = self.permits(address.ip_addr, registration.lease.is_direct);
+        if is_permitted { Ok(address) } else { Err(Exclusion::OutsideNetworks) }
+    }
+
+    fn declared_address(app: &AppName, registration: &Registration) -> Result<ProbeAddress, Exclusion> {
+        // A mark returns with the status, so it must be checked meanwhile.
+        if registration.status != Status::Up && registration.lease.mark.is_none() {
             return Err(Exclusion::NotUp);
         }
         // The removals of jobs are not recorded, so the witnesses could not account for them.
         if !registration.is_monitored(app) {
             return Err(Exclusion::Job);
         }
-        let address = registration.instance.probe_address().ok_or(Exclusion::NoAddress)?;
-        if self.networks.permits(address.ip_addr) { Ok(address) } else { Err(Exclusion::OutsideNetworks) }
+        registration.instance.probe_address().ok_or(Exclusion::NoAddress)
+    }
+
+    /// The only check of whether an address may be probed.
+    fn permits(&self, address: IpAddr, is_direct: bool) -> bool {
+        let is_same_everywhere = self.is_cluster_local || !address.is_loopback();
+        (is_direct && is_same_everywhere && is_probeable(address)) || self.networks.permits(address)
+    }
+
+    /// Whether the target still matches its instance's entry in the registry.
+    pub(super) fn is_current(&self, target: &Target, app: &AppName, registration: &Registration) -> bool {
+        if target.version_ms == registration.last_updated_ms {
+            return self.permits(target.declared.ip_addr, registration.lease.is_direct);
+        }
+        self.address_of(app, registration) == Ok(target.declared)
+    }
+
+    /// Makes the next refresh examine the application's instances.
+    pub(super) fn invalidate(&mut self, app: &AppName) {
+        if let Some(app) = self.applications.get_mut(app) {
+            app.version = Weak::new();
+        }
+    }
+
+    pub(super) fn set_cluster_local(&mut self, is_cluster_local: bool) {
+        if std::mem::replace(&mut self.is_cluster_local, is_cluster_local) != is_cluster_local {
+            self.applications.values_mut().for_each(|app| app.version = Weak::new());
+        }
     }
 
     pub(super) fn remove_missing_applications(&mut self, view: &View) {
@@ -238,14 +302,22 @@ impl Targets {
     /// Brings one application up to date. Returns whether it had changed.
     pub(super) fn refresh(&mut self, app: &Arc<AppView>) -> bool {
         let known = self.applications.get(app.name());
-        if app.lane().is_some() || known.is_some_and(|known| known.version.as_ptr() == Arc::as_ptr(app)) {
+        let count_direct = || app.instances().filter(|(_, instance)| instance.is_direct()).count();
+        let is_unchanged = known.is_some_and(|known| {
+            known.version.as_ptr() == Arc::as_ptr(app)
+                && (known.excluded.outside_networks == 0 || known.direct == count_direct())
+        });
+        if app.lane().is_some() || is_unchanged {
             return false;
         }
+        let direct = count_direct();
+        let mut marked = Vec::new();
         let mut targets = Vec::with_capacity(app.instance_count());
         let mut excluded = ProbeCoverage::default();
         for (id, instance) in app.instances() {
             let previous = known.and_then(|known| known.get(id));
-            match self.target_of(app.name(), instance.registration(), previous) {
+            marked.extend(instance.registration().lease.mark.map(|mark| (id.clone(), mark)));
+            match self.target_of(app.name(), id, instance, previous) {
                 Ok(target) => targets.push((id.clone(), target)),
                 Err(Exclusion::NotUp) => {}
                 Err(Exclusion::Job) => excluded.jobs += 1,
@@ -257,6 +329,8 @@ impl Targets {
         let refreshed = ApplicationTargets {
             version: Arc::downgrade(app),
             excluded,
+            marked,
+            direct,
             baselines: targets.iter().filter(|(_, target)| target.has_baseline).count(),
             min_suspect_after_ms: targets
                 .iter()
@@ -273,34 +347,57 @@ impl Targets {
     fn target_of(
         &self,
         app: &AppName,
-        registration: &Registration,
+        id: &InstanceId,
+        instance: &InstanceView,
         previous: Option<&Target>,
     ) -> Result<Target, Exclusion> {
+        let registration = instance.registration();
         let version_ms = registration.last_updated_ms;
-        if let Some(previous) = previous
-            && previous.version_ms == version_ms
-            && registration.status == Status::Up
-        {
-            return Ok(*previous);
+        let is_marked = registration.lease.mark.is_some();
+        let unchanged = previous
+            .filter(|previous| previous.version_ms == version_ms && registration.status == Status::Up);
+        let declared = match unchanged {
+            Some(previous) => previous.declared,
+            None => Self::declared_address(app, registration)?,
+        };
+        // A view's registration does not reflect this.
+        if !self.permits(declared.ip_addr, instance.is_direct()) {
+            return Err(Exclusion::OutsideNetworks);
         }
-        let address = self.address_of(app, registration)?;
-        let suspect_after_ms = registration.lease_terms().suspect_after_ms();
+        if let Some(previous) = unchanged {
+            return Ok(Target { is_marked, ..*previous });
+        }
+        let terms = registration.lease_terms();
+        let interval_ms = terms.interval_ms;
+        let suspect_after_ms = terms.suspect_after_ms();
         let registered_ms = registration.lease.registered_ms;
-        Ok(match previous {
-            Some(previous) if previous.declared == address => {
-                Target { version_ms, registered_ms, suspect_after_ms, ..*previous }
-            }
-            _ => Target {
-                declared: address,
-                port: address.ports[0],
-                has_baseline: false,
-                attempts: 0,
-                attempted_ms: 0,
-                last_result: None,
+        if let Some(previous) = previous.filter(|previous| previous.declared == declared) {
+            return Ok(Target {
                 version_ms,
                 registered_ms,
+                interval_ms,
                 suspect_after_ms,
-            },
+                is_marked,
+                ..*previous
+            });
+        }
+        let reached_port = self.stored_baselines.as_ref().and_then(|stored| {
+            let is_stored =
+                |port: &u16| stored.contains(&baseline_file::hash(app, id, (declared.ip_addr, *port).into()));
+            declared.ports.into_iter().find(is_stored)
+        });
+        Ok(Target {
+            declared,
+            port: reached_port.unwrap_or(declared.ports[0]),
+            has_baseline: reached_port.is_some(),
+            attempts: 0,
+            attempted_ms: 0,
+            last_result: None,
+            version_ms,
+            registered_ms,
+            interval_ms,
+            suspect_after_ms,
+            is_marked,
         })
     }
 
@@ -333,6 +430,60 @@ impl Targets {
         keyed.take(limit).collect()
     }
 
+    /// Up to `limit` covered instances without a mark, those that have waited longest first.
+    pub(super) fn due_for_regular_probe(&self, limit: usize) -> Vec<(InstanceKey, Target)> {
+        let now_ms = self.elapsed_ms();
+        let mut due = Vec::new();
+        for (name, app) in self.applications.iter().filter(|(_, app)| app.baselines > 0) {
+            for (id, target) in &app.targets {
+                if target.has_baseline && !target.is_marked && target.regular_probe_due_ms() <= now_ms {
+                    due.push((name, id, target));
+                }
+            }
+        }
+        if due.len() > limit {
+            due.select_nth_unstable_by_key(limit, |(.., target)| target.regular_probe_due_ms());
+            due.truncate(limit);
+        }
+        due.into_iter()
+            .map(|(app, id, target)| (InstanceKey::new(app.clone(), id.clone()), *target))
+            .collect()
+    }
+
+    /// Up to `limit` marked instances. Those that still renew go first, because only a probe can clear their marks.
+    pub(super) fn due_for_mark_check(&self, limit: usize) -> Vec<(InstanceKey, Option<Target>)> {
+        let now_ms = self.elapsed_ms();
+        let mut due = Vec::new();
+        for (name, app) in &self.applications {
+            for (id, mark) in &app.marked {
+                let target = app.get(id);
+                let attempted_ms = target.map(|target| target.attempted_ms);
+                if attempted_ms.is_none_or(|attempted_ms| attempted_ms + MARK_CHECK_INTERVAL_MS <= now_ms) {
+                    due.push(((mark.is_crash(), attempted_ms), name, id, target));
+                }
+            }
+        }
+        due.sort_by_key(|(rank, ..)| *rank);
+        due.truncate(limit);
+        due.into_iter()
+            .map(|(_, app, id, target)| (InstanceKey::new(app.clone(), id.clone()), target.copied()))
+            .collect()
+    }
+
+    /// All baselines, if one is new. The stored ones must not be overwritten while instances may still claim them.
+    pub(super) fn take_unstored_baselines(&mut self) -> Option<Vec<(InstanceKey, SocketAddr)>> {
+        if self.stored_baselines.is_some() || !std::mem::take(&mut self.has_unstored_baselines) {
+            return None;
+        }
+        let mut baselines = Vec::new();
+        for (name, app) in &self.applications {
+            for (id, target) in app.targets.iter().filter(|(_, target)| target.has_baseline) {
+                baselines.push((InstanceKey::new(name.clone(), id.clone()), target.address()));
+            }
+        }
+        Some(baselines)
+    }
+
     /// Ignores the result if the instance has moved since.
     pub(super) fn record(&mut self, key: &InstanceKey, address: SocketAddr, result: ProbeResult) {
         let now_ms = self.elapsed_ms();
@@ -342,12 +493,15 @@ impl Targets {
         let (preferred, fallback) = target.addresses();
         if address == preferred || Some(address) == fallback {
             target.port = address.port();
-            app.baselines += usize::from(!target.has_baseline && result == ProbeResult::Accepted);
+            if !target.has_baseline && result == ProbeResult::Accepted {
+                app.baselines += 1;
+                self.has_unstored_baselines = true;
+            }
             target.record(Some(result), now_ms);
         }
     }
 
-    /// Skips an attempt at a baseline.
+    /// Skips a probe.
     pub(super) fn postpone(&mut self, key: &InstanceKey) {
         let now_ms = self.elapsed_ms();
         if let Some(app) = self.applications.get_mut(&key.app)
@@ -368,7 +522,8 @@ impl Targets {
         app.instances().any(|(id, instance)| {
             let silent_ms = silent_ms(instance.renewed_ms());
             silent_ms > known.min_suspect_after_ms
-                && known.get(id).is_some_and(|target| target.is_late(silent_ms))
+                && !instance.registration().lease.mark.is_some_and(ProbeMark::is_crash)
+                && known.get(id).is_some_and(|target| target.has_baseline && target.is_late(silent_ms))
         })
     }
 
@@ -394,160 +549,4 @@ impl Targets {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use rs_registry_core::registry::{Instance, Metadata, Origin, Port, Registry};
-    use rs_registry_testkit::arbitrary::{key_of, plain_instance};
-    use tokio::time::advance;
-
-    use super::*;
-
-    fn register(registry: &mut Registry, app: &str, edit: impl FnOnce(&mut Instance)) {
-        let key = key_of(app, "a");
-        let mut instance = plain_instance(&key);
-        instance.ip_addr = "10.0.0.1".into();
-        instance.port = Port { number: 8080, enabled: true };
-        instance.secure_port = Port { number: 8443, enabled: false };
-        edit(&mut instance);
-        registry.advance_time(registry.now_ms() + 1, &mut Vec::new());
-        registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
-    }
-
-    fn due(targets: &mut Targets, registry: &Registry) -> Vec<String> {
-        for app in View::from_registry(registry, 1).shared_applications() {
-            targets.refresh(app);
-        }
-        targets.due_for_baseline(10).iter().map(|(_, target)| target.address().to_string()).collect()
-    }
-
-    fn private_targets() -> Targets {
-        Targets::new("private".parse().unwrap())
-    }
-
-    #[test]
-    fn only_a_literal_permitted_address_of_a_serving_instance_is_probed() {
-        type Edit = fn(&mut Instance);
-        let cases: [(&str, Edit, Option<&str>); 14] = [
-            ("A", |_| {}, Some("10.0.0.1:8080")),
-            ("A", |instance| instance.ip_addr = " [::ffff:10.0.0.2] ".into(), Some("10.0.0.2:8080")),
-            ("A", |instance| instance.ip_addr = "fd00::1".into(), Some("[fd00::1]:8080")),
-            (
-                "A",
-                |instance| (instance.port.enabled, instance.secure_port.enabled) = (false, true),
-                Some("10.0.0.1:8443"),
-            ),
-            ("A", |instance| instance.secure_port.enabled = true, Some("10.0.0.1:8443")),
-            ("A", |instance| instance.ip_addr = "fd00::1%eth0".into(), Some("[fd00::1]:8080")),
-            ("A", |instance| instance.ip_addr = "fe80::1%eth0".into(), None),
-            ("A", |instance| instance.port.enabled = false, None),
-            ("A", |instance| instance.ip_addr = "192.0.2.1".into(), None),
-            ("A", |instance| instance.ip_addr = "012.0.0.1".into(), None),
-            (
-                "A",
-                |instance| (instance.ip_addr, instance.host_name) = ("orders".into(), "10.0.0.1".into()),
-                None,
-            ),
-            ("A", |instance| instance.status = Status::Starting, None),
-            ("A", |instance| instance.metadata = Metadata::from_pairs([("min-instances", "0")]), None),
-            (
-                "A-LANE-DEV",
-                |instance| instance.metadata = Metadata::from_pairs([("lane", "dev"), ("lane-of", "A")]),
-                None,
-            ),
-        ];
-        for (number, (app, edit, expected)) in cases.into_iter().enumerate() {
-            let mut registry = Registry::default();
-            register(&mut registry, app, edit);
-            assert_eq!(due(&mut private_targets(), &registry).pop().as_deref(), expected, "case {number}");
-        }
-    }
-
-    #[test]
-    fn port_counts_as_accepting_until_probes_show_otherwise() {
-        use ProbeResult::{Accepted, LocalError, Refused, TimedOut};
-        for (results, expected) in [
-            (&[][..], PortStatus::Accepting),
-            (&[TimedOut], PortStatus::Unknown),
-            (&[Accepted, Refused], PortStatus::Unknown),
-            (&[Refused, Accepted, TimedOut, TimedOut], PortStatus::Accepting),
-            (&[Accepted, TimedOut, TimedOut, TimedOut], PortStatus::Unresponsive),
-            (&[Accepted, LocalError, LocalError, LocalError], PortStatus::Accepting),
-        ] {
-            let mut registry = Registry::default();
-            let mut targets = private_targets();
-            let key = key_of("A", "a");
-            register(&mut registry, "A", |_| {});
-            due(&mut targets, &registry);
-            for result in results {
-                targets.record(&key, "10.0.0.1:8080".parse().unwrap(), *result);
-            }
-            assert_eq!(targets.port(&key, LogTime(1)), expected, "{results:?}");
-        }
-    }
-
-    #[test]
-    fn renewal_voids_evidence_and_another_claim_to_the_address() {
-        let mut registry = Registry::default();
-        let mut targets = private_targets();
-        let key = key_of("A", "a");
-        register(&mut registry, "A", |_| {});
-        register(&mut registry, "B", |_| {});
-        due(&mut targets, &registry);
-        assert_eq!(targets.port(&key, LogTime(1)), PortStatus::Unknown);
-        assert_eq!(targets.port(&key_of("B", "a"), LogTime(2)), PortStatus::Accepting);
-
-        targets.set_evidence(&key.app, [(key.id.clone(), (ProbeEvidence::TimedOut, LogTime(1)))].into());
-        assert_eq!(targets.port(&key, LogTime(1)), PortStatus::Failed(ProbeEvidence::TimedOut));
-        assert_eq!(targets.port(&key, LogTime(3)), PortStatus::Accepting);
-
-        register(&mut registry, "B", |instance| instance.port.number = 8081);
-        due(&mut targets, &registry);
-        targets.remove_missing_applications(&View::default());
-        assert_eq!(targets.claims, BTreeSet::new());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn first_attempts_precede_retries() {
-        let mut registry = Registry::default();
-        let mut targets = private_targets();
-        for app in ["A", "B", "C"] {
-            register(&mut registry, app, |_| {});
-        }
-        assert_eq!(due(&mut targets, &registry).len(), 3);
-        targets.record(&key_of("A", "a"), "10.0.0.1:8080".parse().unwrap(), ProbeResult::TimedOut);
-        advance(Duration::from_millis(MIN_RETRY_DELAY_MS)).await;
-        for (limit, expected) in [(1, "B"), (2, "BC"), (3, "BCA")] {
-            let due = targets.due_for_baseline(limit);
-            assert_eq!(due.iter().map(|(key, _)| key.app.as_str()).collect::<String>(), expected);
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn baseline_is_retried_slowly_and_ends_when_the_address_changes() {
-        let mut registry = Registry::default();
-        let mut targets = private_targets();
-        let key = key_of("A", "a");
-        let address = "10.0.0.1:8080".parse().unwrap();
-        register(&mut registry, "A", |_| {});
-        for delay_secs in [2, 4, 8, 16, 32, 64, 128, 256, 300, 300] {
-            assert_eq!(due(&mut targets, &registry).len(), 1);
-            targets.record(&key, address, ProbeResult::Refused);
-            advance(Duration::from_secs(delay_secs - 1)).await;
-            assert_eq!(due(&mut targets, &registry).len(), 0);
-            advance(Duration::from_secs(1)).await;
-        }
-        assert!(!targets.get(&key.app, &key.id).unwrap().has_baseline);
-
-        targets.record(&key, address, ProbeResult::Accepted);
-        register(&mut registry, "A", |instance| instance.host_name = "renamed".into());
-        assert_eq!(due(&mut targets, &registry).len(), 0);
-        let target = targets.get(&key.app, &key.id).unwrap();
-        assert_eq!((target.is_late(33_000), target.is_late(33_001)), (false, true));
-
-        register(&mut registry, "A", |instance| instance.port.number = 8081);
-        assert_eq!(due(&mut targets, &registry), ["10.0.0.1:8081"]);
-        targets.record(&key, address, ProbeResult::Accepted);
-        assert_eq!(targets.coverage(), ProbeCoverage { not_attempted: 1, ..ProbeCoverage::default() });
-    }
-}
+mod tests;

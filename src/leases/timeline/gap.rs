@@ -46,6 +46,10 @@ impl GapDetector {
         if status.role == Role::Leader { since_ms } else { None }
     }
 
+    pub(super) fn has_known_stable_leader(&self) -> bool {
+        self.last_stable_contact.is_some()
+    }
+
     fn record_contact(&mut self) {
         let now = Instant::now();
         let was_paused = self.last_contact.replace(now).is_some_and(|at| now - at >= STABLE_LEADERSHIP);

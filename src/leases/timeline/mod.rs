@@ -8,6 +8,7 @@
 //! | --- | --- | --- |
 //! | The lease clock, and probes | [`RenewalTimeline::blocker`] | 0.3 s |
 //! | Path faults | [`Tick::is_uninterrupted`] | 1 s |
+//! | Holds after `stalls` that add up to a gap | [`Tick::stall_start_ms`] | 2 s |
 //! | Overdue marks, and alerts | [`RenewalTimeline::clock`] | 3 s |
 //! | Holds after a `gap`, and its event in the history | [`Tick::ended_gap_start_ms`] | 5 s |
 
@@ -15,6 +16,7 @@ mod gap;
 mod jumps;
 mod periods;
 mod renewal_blocker;
+mod stalls;
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -25,11 +27,12 @@ pub use periods::HealthClock;
 pub use renewal_blocker::RenewalBlocker;
 use rs_registry_core::registry::ExpiryPolicy;
 use rs_registry_support::runtime::{WallClock, lock, millis};
+use stalls::StallDetector;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::propose::Proposer;
-use crate::raft::{Consensus, RaftStatus};
+use crate::raft::{Consensus, RaftStatus, Role};
 
 const TICK: Duration = Duration::from_millis(200);
 /// Above this write latency, renewals may time out at the client or on this node, so no lease may end.
@@ -82,9 +85,11 @@ impl RenewalTimeline {
     }
 
     fn blocker_above(&self, max_stall: Duration) -> Option<RenewalBlocker> {
-        let allowance = self.consensus.write_distance().write_allowance();
-        let stalled_for = self.proposer.stalled_for().saturating_sub(allowance);
-        RenewalBlocker::detect(self.consensus.knows_leader(), stalled_for, max_stall)
+        RenewalBlocker::detect(self.consensus.knows_leader(), self.stalled_for(), max_stall)
+    }
+
+    fn stalled_for(&self) -> Duration {
+        self.proposer.stalled_for().saturating_sub(self.consensus.write_distance().write_allowance())
     }
 
     /// The periods in which clients were able to renew, up to now.
@@ -120,12 +125,15 @@ pub(super) struct Tick {
     pub is_uninterrupted: bool,
     /// Set if this node leads, and a gap has just ended.
     pub ended_gap_start_ms: Option<i64>,
+    /// Set at intervals while this node leads, and its writes have been slow for as long as a gap.
+    pub stall_start_ms: Option<i64>,
 }
 
 /// Advances the timeline. Exactly one task per node drives it.
 pub(super) struct TimelineRecorder<'t> {
     timeline: &'t RenewalTimeline,
     gaps: GapDetector,
+    stalls: StallDetector,
     last_tick: Instant,
     last_tick_ms: i64,
 }
@@ -135,6 +143,7 @@ impl<'t> TimelineRecorder<'t> {
         Self {
             timeline,
             gaps: GapDetector::default(),
+            stalls: StallDetector::default(),
             last_tick: Instant::now(),
             last_tick_ms: timeline.steady_now_ms(),
         }
@@ -160,7 +169,20 @@ impl<'t> TimelineRecorder<'t> {
         // Without regular readings, idle time would look like a pause.
         self.timeline.clock();
         self.timeline.read_log_time();
-        Tick { status, at, now_ms, is_uninterrupted, ended_gap_start_ms }
+        let stall_start_ms = if status.role == Role::Leader && consensus.knows_leader() {
+            self.stalls.poll(self.timeline.stalled_for(), status.applied_index, now_ms)
+        } else {
+            self.stalls = StallDetector::default();
+            None
+        };
+        Tick { status, at, now_ms, is_uninterrupted, ended_gap_start_ms, stall_start_ms }
+    }
+
+    /// Whether this process may have started after a gap that it cannot measure, because its clock was set back meanwhile.
+    pub(super) fn has_unknown_downtime(&self) -> bool {
+        let RenewalTimeline { consensus, wall_clock, .. } = self.timeline;
+        !self.gaps.has_known_stable_leader()
+            && consensus.machine().log_clock().ahead_of_ms(wall_clock.epoch_ms()).is_some()
     }
 
     /// See [`GapDetector::unrecorded_gap`].

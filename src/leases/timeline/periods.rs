@@ -28,11 +28,6 @@ pub struct HealthClock {
 }
 
 impl HealthClock {
-    /// Knows of no period in which clients could renew.
-    pub(crate) fn at(now_ms: i64) -> Self {
-        Self { now_ms, ..Self::default() }
-    }
-
     #[cfg(test)]
     pub(crate) fn new(now_ms: i64, leases_restarted_ms: Option<i64>) -> Self {
         let policy = ExpiryPolicy {
@@ -70,6 +65,9 @@ impl HealthClock {
 
     /// The health that every surface reports. `Up` is [`Registration::is_healthy`], which the history counts.
     pub fn health(self, instance: &InstanceView) -> InstanceHealth {
+        if let Some(mark) = instance.registration().effective_mark() {
+            return if mark.is_crash() { InstanceHealth::Crashed } else { InstanceHealth::NotServing };
+        }
         match instance.registration().status {
             Status::Down => InstanceHealth::Down,
             Status::OutOfService => InstanceHealth::OutOfService,

@@ -409,7 +409,10 @@ impl<'s> PeerSender<'s> {
         }
         self.postpone(postponed);
         let current: Vec<Option<Arc<Registration>>> = self.machine.with_registry(|registry| {
-            entries.iter().map(|entry| registry.get(&entry.key).cloned()).collect()
+            entries
+                .iter()
+                .map(|entry| registry.get(&entry.key).cloned().map(Registration::without_mark))
+                .collect()
         });
         let mut batch = OutgoingBatch::default();
         let (mut sent, mut included, mut overflow) = (Vec::new(), Vec::new(), Vec::new());

@@ -111,12 +111,6 @@ impl WebhookEvent {
         events
     }
 
-    fn removal_on_evidence(id: &str, at_ms: i64, key: &InstanceKey, evidence: &str) -> Self {
-        let text = format!("{} ({})", describe_change(key, None, None), escape_for_chat(evidence));
-        let data = json!({"app": key.app.as_str(), "instance_id": key.id.as_str(), "reason": evidence});
-        Self::new("delete", id, at_ms, text, data)
-    }
-
     fn outage(change_id: &str, at_ms: i64, key: &InstanceKey, remaining: usize) -> Self {
         let app = escape_for_chat(key.app.as_str());
         let text = match remaining {
@@ -132,14 +126,6 @@ impl WebhookEvent {
     pub(crate) fn from_change(recorded: &ChangeRecord, subscription: WebhookSubscription) -> Vec<Self> {
         let (id, at_ms) = (recorded.id().to_string(), recorded.at_ms);
         match &recorded.kind {
-            ChangeKind::Instance { key, evidence: Some(evidence), outage, .. } => {
-                let is_subscribed = subscription.events == WebhookEvents::All;
-                let removal = is_subscribed.then(|| Self::removal_on_evidence(&id, at_ms, key, evidence));
-                removal
-                    .into_iter()
-                    .chain(outage.map(|remaining| Self::outage(&id, at_ms, key, remaining)))
-                    .collect()
-            }
             ChangeKind::Instance { key, before, after, outage, .. } => Self::from_instance_change(
                 &id,
                 at_ms,
@@ -228,13 +214,17 @@ fn page_url(dashboard_url: &str, app: Option<&str>) -> String {
 
 fn describe_change(key: &InstanceKey, before: Option<&Registration>, after: Option<&Registration>) -> String {
     let name = escape_for_chat(&format!("{}/{}", key.app, key.id));
-    match (before, after) {
+    let text = match (before, after) {
         (_, None) => format!("{name} has left"),
-        (None, Some(after)) => format!("{name} is {}", after.status),
-        (Some(before), Some(after)) if before.status != after.status => {
-            format!("{name} is {} (was {})", after.status, before.status)
+        (None, Some(after)) => format!("{name} is {}", after.served_status()),
+        (Some(before), Some(after)) if before.served_status() != after.served_status() => {
+            format!("{name} is {} (was {})", after.served_status(), before.served_status())
         }
-        (Some(_), Some(after)) => format!("{name} was updated and is {}", after.status),
+        (Some(_), Some(after)) => format!("{name} was updated and is {}", after.served_status()),
+    };
+    match after.and_then(Registration::effective_mark) {
+        Some(mark) => format!("{text}: {mark}"),
+        None => text,
     }
 }
 

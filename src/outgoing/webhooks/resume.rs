@@ -160,8 +160,9 @@ impl RecentChanges {
             let coverage = coverage.instances.get(app).unwrap_or(&empty);
             let instances = self.view.application(app).into_iter().flat_map(AppView::instances);
             let unchanged = instances.filter(|(id, _)| !coverage.contains_key(*id));
-            let statuses =
-                unchanged.map(|(_, it)| it.registration().status).chain(coverage.values().copied().flatten());
+            let statuses = unchanged
+                .map(|(_, it)| it.registration().served_status())
+                .chain(coverage.values().copied().flatten());
             let mut remaining = 0;
             for status in statuses {
                 if status == Status::Up {
@@ -186,7 +187,7 @@ fn feed_coverage_after(changes: &ChangeFeed, mut position: FeedPosition) -> Feed
                     // Only the first change carries the original status.
                     statuses
                         .entry(key.id.clone())
-                        .or_insert_with(|| before.as_ref().map(|before| before.status));
+                        .or_insert_with(|| before.as_ref().map(|before| before.served_status()));
                 }
                 ChangeKind::SelfPreservation { scope, .. } => {
                     coverage.scopes.insert(scope.clone());

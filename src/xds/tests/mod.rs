@@ -78,12 +78,7 @@ impl XdsTestInstance {
 
     fn removed(&self) -> Change {
         let previous = Arc::new(self.registration());
-        Change::Removed {
-            key: key_of(self.app, self.id),
-            previous,
-            cause: ChangeCause::Expired,
-            evidence: None,
-        }
+        Change::Removed { key: key_of(self.app, self.id), previous, cause: ChangeCause::Expired }
     }
 }
 

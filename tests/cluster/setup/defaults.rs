@@ -15,8 +15,8 @@ fn probe_networks(workspace: &Workspace, host: &str) -> Option<Vec<String>> {
 #[test]
 fn new_cluster_probes_private_networks_by_default() {
     for (option, expected, message) in [
-        ("", vec!["private"], "crashed: private."),
-        ("--probe-networks none", vec![], "Probes are off"),
+        ("", vec!["private"], "networks: private."),
+        ("--probe-networks none", vec!["none"], "Probes are off"),
         (
             "--probe-networks private,100.64.0.0/10",
             vec!["private", "100.64.0.0/10"],

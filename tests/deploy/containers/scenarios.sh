@@ -78,16 +78,9 @@ host_directory() {
     [ -e data/node/MARKER ] || fail "the data is not in the host's directory"
 }
 
-# confine_probes FILE NETWORK: replaces the private networks in a Compose file, because a named engine can reach real ones.
-confine_probes() {
-    grep -q 'RS_REGISTRY_PROBE_NETWORKS: private' "$1" || fail "$1 does not enable probes"
-    sed -i "s|RS_REGISTRY_PROBE_NETWORKS: private|RS_REGISTRY_PROBE_NETWORKS: $2|" "$1"
-}
-
 eureka_service() {
     build_image
     block docker.md "Replace a Eureka service" 1 yaml >compose.yaml
-    confine_probes compose.yaml 127.77.0.1
     docker compose up --wait
     eventually register orders-1 http://127.0.0.1:8761
     # Other services keep using the name that Eureka had.
@@ -218,20 +211,19 @@ has_renewed_since() {
     [ "$(lease_timestamp lastRenewal "$2" "$3")" -gt "$1" ]
 }
 
-# is_removed ID URL
-is_removed() {
-    [ "$(curl -sS --max-time 30 -o /dev/null -w '%{http_code}' "$2/eureka/apps/ORDERS/$1")" = 404 ]
+# is_marked ID URL
+is_marked() {
+    curl -fsS --max-time 30 "$2/eureka/apps/ORDERS/$1" | grep -F '<status>UNKNOWN</status>' >/dev/null
 }
 
 # A killed container's address vanishes, so nothing refuses a probe.
 killed_container() {
-    local max_removal_secs=15 subnet url id killed_at elapsed
+    local max_mark_secs=15 url id killed_at elapsed
     local start=(docker run --detach --no-healthcheck --network probed --env RS_REGISTRY_INSECURE=true)
     local -A registered_at
     build_image
     docker network create --internal --label rs-registry-test probed
-    subnet=$(docker network inspect --format '{{(index .IPAM.Config 0).Subnet}}' probed)
-    "${start[@]}" --name rs-registry-node1-1 rs-registry serve --probe-networks "$subnet"
+    "${start[@]}" --name rs-registry-node1-1 rs-registry serve
     url=http://$(address_of node1):8761
     eventually curl -fsS --max-time 30 "$url/readyz"
     # The image has no other server to stand in for a service.
@@ -249,10 +241,10 @@ killed_container() {
 
     docker kill orders-1
     killed_at=$SECONDS
-    eventually is_removed orders-1 "$url"
+    eventually is_marked orders-1 "$url"
     elapsed=$((SECONDS - killed_at))
-    echo "orders-1 was removed after $elapsed s"
-    [ $elapsed -le $max_removal_secs ] || fail "the removal took more than $max_removal_secs s"
+    echo "orders-1 was marked after $elapsed s"
+    [ $elapsed -le $max_mark_secs ] || fail "the mark took more than $max_mark_secs s"
     for id in orders-{2,3}; do
         [ "$(lease_timestamp registration "$id" "$url")" = "${registered_at[$id]}" ] || fail "$id was removed too"
     done
@@ -260,14 +252,13 @@ killed_container() {
 
 # The Compose recipe with three Spring instances, which borrow this machine's JVM.
 killed_spring_service() {
-    local max_removal_secs=15 url=http://127.0.0.1:8761 network=killed_spring_service_default java id killed_at elapsed
+    local max_mark_secs=15 url=http://127.0.0.1:8761 network=killed_spring_service_default java id killed_at elapsed
     local application=$root/target/clients/spring/boot-4/application
     [ -e "$application/client.jar" ] || fail "run tests/system/clients/build.sh spring first"
     java=$(realpath "$(command -v java)")
     build_image
     block docker.md "Replace a Eureka service" 1 yaml >compose.yaml
     docker compose create
-    confine_probes compose.yaml "$(docker network inspect --format '{{(index .IPAM.Config 0).Subnet}}' $network)"
     docker compose up --wait
     for id in orders-{1,2,3}; do
         # shellcheck disable=SC2016 # The container's shell expands these.
@@ -285,10 +276,10 @@ killed_spring_service() {
 
     docker kill orders-1
     killed_at=$SECONDS
-    eventually is_removed orders-1 $url
+    eventually is_marked orders-1 $url
     elapsed=$((SECONDS - killed_at))
-    echo "orders-1 was removed after $elapsed s"
-    [ $elapsed -le $max_removal_secs ] || fail "the removal took more than $max_removal_secs s"
+    echo "orders-1 was marked after $elapsed s"
+    [ $elapsed -le $max_mark_secs ] || fail "the mark took more than $max_mark_secs s"
     is_registered orders-2 $url
 }
 
@@ -301,7 +292,6 @@ create_checkout() {
     cp -r "$CONTAINERS_DIR/context/deploy" "$root/.dockerignore" "$1/"
     # Overrides the private networks in a configuration from `init`: a named engine can reach real ones.
     printf 'FROM rs-registry-tested\nENV RS_REGISTRY_PROBE_NETWORKS=127.77.0.1\n' >"$1/deploy/Dockerfile"
-    confine_probes "$1/deploy/compose.yaml" 127.77.0.1
 }
 
 print_container_logs() {

@@ -145,6 +145,8 @@ fn registration(instance: Instance, last_dirty_ms: Option<i64>) -> Registration 
             heartbeat: None,
             has_returned: false,
             had_renewed: false,
+            mark: None,
+            is_direct: false,
             owner: LeaseOwner::Client,
         },
         instance: instance.into(),

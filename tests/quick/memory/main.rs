@@ -107,6 +107,8 @@ fn registration(app: &AppName, round: u64) -> Registration {
         heartbeat: None,
         has_returned: false,
         had_renewed: false,
+        mark: None,
+        is_direct: false,
         owner: LeaseOwner::Client,
     };
     Registration { instance: instance.into(), lease, ..plain_registration(&key_of("MEMORY", "template")) }

@@ -64,8 +64,7 @@ pub struct DevArgs {
     #[arg(long)]
     demo: bool,
 
-    /// Probe silent instances in these networks, and remove those that are dead: 127.0.0.1,private, or "" for none
-    /// [default: loopback and this machine's addresses]
+    /// Also probe instances in these networks, such as private; none turns probes off
     #[arg(long, value_name = "NETWORK,...", env = "RS_REGISTRY_PROBE_NETWORKS")]
     probe_networks: Option<String>,
 }
@@ -110,7 +109,6 @@ async fn supervise(
     let mut signals = StopSignals::listen().context("cannot listen for signals")?;
     let program = program_word(&std::env::args_os().next().unwrap_or_default(), &executable);
     let fleet = if args.demo { Some(DemoFleet::start(&plans, &program).await?) } else { None };
-    let probe_networks = probe_networks(args, &console);
     let (stop, stopping) = watch::channel(StopRequest::No);
     let mut processes = JoinSet::new();
     let mut pids = Vec::new();
@@ -118,7 +116,7 @@ async fn supervise(
         let (pid, pid_rx) = watch::channel(None);
         pids.push(pid_rx);
         let mut command = child::command(&executable, plan, &plans, &directory.node_dir(plan.id));
-        command.arg(format!("--probe-networks={probe_networks}"));
+        command.args(args.probe_networks.iter().map(|networks| format!("--probe-networks={networks}")));
         if args.demo && std::env::var_os(LOG_FILTER_VARIABLE).is_none() {
             // The fleet's audit log would scroll the banner out of view.
             command.env(LOG_FILTER_VARIABLE, "warn");
@@ -159,33 +157,6 @@ async fn supervise(
     }
     console.log("all nodes have stopped");
     Ok(())
-}
-
-/// The nodes' `probe_networks`. Spring registers an address of the machine rather than loopback.
-fn probe_networks(args: &DevArgs, console: &Console) -> String {
-    match &args.probe_networks {
-        Some(networks) if args.demo => format!("{LOCALHOST},{networks}"),
-        Some(networks) => networks.clone(),
-        None => {
-            let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
-                console.log(&format!(
-                    "cannot list this machine's addresses, so only loopback is probed: {error}"
-                ));
-                Vec::new()
-            });
-            own_networks(interfaces.iter().map(if_addrs::Interface::ip))
-        }
-    }
-}
-
-/// Lists each address alone: the rest of its subnet belongs to other machines.
-fn own_networks(addresses: impl Iterator<Item = IpAddr>) -> String {
-    let mut networks = vec!["127.0.0.0/8".to_owned(), "::1".to_owned()];
-    for address in addresses.filter(|address| !address.is_loopback()) {
-        let prefix_len = if address.is_ipv4() { 32 } else { 128 };
-        networks.push(format!("{address}/{prefix_len}"));
-    }
-    networks.join(",")
 }
 
 /// The shell word that runs this binary from any directory: its name if it was found in `PATH`, or else its path.
@@ -442,13 +413,6 @@ mod tests {
         ] {
             assert_eq!(program_word(OsStr::new(invoked_as), Path::new(executable)), expected);
         }
-    }
-
-    #[test]
-    fn only_this_machine_is_probed_by_default() {
-        let addresses =
-            ["127.0.0.1", "192.168.1.20", "::1", "fd12::7"].map(|address| address.parse().unwrap());
-        assert_eq!(own_networks(addresses.into_iter()), "127.0.0.0/8,::1,192.168.1.20/32,fd12::7/128");
     }
 
     #[test]

@@ -470,6 +470,8 @@ impl SourceInstance {
                 heartbeat: None,
                 has_returned: false,
                 had_renewed: false,
+                mark: None,
+                is_direct: false,
                 owner: LeaseOwner::Import,
             },
             instance: accepted.instance.into(),

@@ -163,16 +163,8 @@ pub(crate) fn write(keys: &mut KeyReader<'_>, output: &mut Output) {
 /// Without authentication, any client could make the nodes connect to an address by registering it.
 fn write_probes(security: &Security, output: &mut Output) {
     if security.may_require_auth() {
-        output.comment(
-            "Remove a crashed instance in seconds instead of after 180 s. See docs/operate/probes.md.",
-        );
+        output.comment("Also detect the crashes of instances behind a proxy. See docs/operate/probes.md.");
         output.setting("probe_networks", vec!["private"]);
-    } else {
-        output.todo(
-            "a crashed instance stays listed for up to 180 s; to remove it in seconds, enable the next line, which \
-             lets any client make the nodes connect to a private address by registering it (docs/operate/probes.md)",
-        );
-        output.comment("probe_networks = [\"private\"]");
     }
 }
 

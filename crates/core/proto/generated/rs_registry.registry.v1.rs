@@ -156,6 +156,44 @@ pub struct Lease {
     /// not part of the state hash either
     #[prost(bool, tag = "20")]
     pub had_renewed: bool,
+    /// from format 10 on
+    #[prost(enumeration = "ProbeMark", tag = "21")]
+    pub mark: i32,
+    /// its heartbeats come from its registered address; from format 10 on
+    #[prost(bool, tag = "22")]
+    pub is_direct: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MarkedLease {
+    #[prost(string, tag = "1")]
+    pub app: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub renew_seq: u64,
+    /// PROBE_MARK_NONE clears it
+    #[prost(enumeration = "ProbeMark", tag = "4")]
+    pub mark: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetMarks {
+    #[prost(message, repeated, tag = "1")]
+    pub leases: ::prost::alloc::vec::Vec<MarkedLease>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DirectLease {
+    #[prost(string, tag = "1")]
+    pub app: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// absent if its heartbeats come from elsewhere
+    #[prost(string, optional, tag = "3")]
+    pub ip_addr: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetDirect {
+    #[prost(message, repeated, tag = "1")]
+    pub leases: ::prost::alloc::vec::Vec<DirectLease>,
 }
 /// The last request from the instance itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -906,7 +944,7 @@ pub struct Command {
     pub issuer: u32,
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 31, 32"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 31, 32, 33, 34"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -988,6 +1026,12 @@ pub mod command {
         /// from format 9 on
         #[prost(message, tag = "32")]
         SetFailing(super::SetFailing),
+        /// from format 10 on
+        #[prost(message, tag = "33")]
+        SetMarks(super::SetMarks),
+        /// from format 10 on
+        #[prost(message, tag = "34")]
+        SetDirect(super::SetDirect),
     }
 }
 /// Batches are merged by concatenating their bytes; the leader appends the timestamp last.
@@ -1418,6 +1462,38 @@ impl Action {
             "ACTION_ADDED" => Some(Self::Added),
             "ACTION_MODIFIED" => Some(Self::Modified),
             "ACTION_DELETED" => Some(Self::Deleted),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ProbeMark {
+    None = 0,
+    Refused = 1,
+    TimedOut = 2,
+    NotServing = 3,
+}
+impl ProbeMark {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "PROBE_MARK_NONE",
+            Self::Refused => "PROBE_MARK_REFUSED",
+            Self::TimedOut => "PROBE_MARK_TIMED_OUT",
+            Self::NotServing => "PROBE_MARK_NOT_SERVING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PROBE_MARK_NONE" => Some(Self::None),
+            "PROBE_MARK_REFUSED" => Some(Self::Refused),
+            "PROBE_MARK_TIMED_OUT" => Some(Self::TimedOut),
+            "PROBE_MARK_NOT_SERVING" => Some(Self::NotServing),
             _ => None,
         }
     }

@@ -3,6 +3,8 @@
 //! A command is encoded once, by the node that received the request, and decoded once by each node that
 //! applies it. In between, batches are concatenated as raw bytes.
 
+use std::net::IpAddr;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 
@@ -10,6 +12,7 @@ use super::state::{
     decode_initial_import, decode_outage, decode_path_faults, decode_peer_progress, encode_initial_import,
     encode_outage, encode_path_faults, encode_peer_progress, overdue_stats, overdue_stats_to_message, scope,
 };
+use super::state::{mark, mark_to_message};
 use super::{DecodeError, message, parse_key};
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat, StorageFormatRange};
 use crate::command::{ClusterEvent, Command, MemberAction, RequiredFormat};
@@ -19,6 +22,7 @@ use crate::registry::instance_message::{
 use crate::registry::{
     AppName, Author, ClientPath, EncodedInstance, InstanceKey, IssuerId, LegacyAlertDetails, Origin, Registry,
 };
+use crate::registry::{MarkUpdate, parse_address};
 use crate::trace_context::TraceContext;
 
 /// The field number of `Batch.commands`.
@@ -363,6 +367,20 @@ impl From<&Command> for message::Command {
                 };
                 Message::MarkOverdue(message::MarkOverdue { leases: leases.iter().map(overdue).collect() })
             }
+            Command::SetMarks { updates } => {
+                let marked = |MarkUpdate { key, renew_seq, mark }: &MarkUpdate| {
+                    let (app, id) = key_strings(key);
+                    message::MarkedLease { app, id, renew_seq: *renew_seq, mark: mark_to_message(*mark) }
+                };
+                Message::SetMarks(message::SetMarks { leases: updates.iter().map(marked).collect() })
+            }
+            Command::SetDirect { leases } => {
+                let direct = |(key, ip_addr): &(InstanceKey, Option<IpAddr>)| {
+                    let (app, id) = key_strings(key);
+                    message::DirectLease { app, id, ip_addr: ip_addr.map(|ip_addr| ip_addr.to_string()) }
+                };
+                Message::SetDirect(message::SetDirect { leases: leases.iter().map(direct).collect() })
+            }
             Command::SetFailing { app, is_failing } => {
                 Message::SetFailing(message::SetFailing { app: app.to_string(), is_failing: *is_failing })
             }
@@ -579,6 +597,24 @@ impl TryFrom<message::Command> for Command {
                     Ok::<_, DecodeError>((parse_key(&lease.app, &lease.id)?, lease.heartbeat_ms))
                 };
                 Command::MarkOverdue { leases: mark.leases.into_iter().map(lease).collect::<Result<_, _>>()? }
+            }
+            Message::SetMarks(set) => {
+                let update = |lease: message::MarkedLease| {
+                    let key = parse_key(&lease.app, &lease.id)?;
+                    Ok::<_, DecodeError>(MarkUpdate {
+                        key,
+                        renew_seq: lease.renew_seq,
+                        mark: mark(lease.mark)?,
+                    })
+                };
+                Command::SetMarks { updates: set.leases.into_iter().map(update).collect::<Result<_, _>>()? }
+            }
+            Message::SetDirect(set) => {
+                let lease = |lease: message::DirectLease| {
+                    let ip_addr = lease.ip_addr.as_deref().and_then(parse_address);
+                    Ok::<_, DecodeError>((parse_key(&lease.app, &lease.id)?, ip_addr))
+                };
+                Command::SetDirect { leases: set.leases.into_iter().map(lease).collect::<Result<_, _>>()? }
             }
             Message::SetFailing(set) => {
                 Command::SetFailing { app: AppName::parse(&set.app)?, is_failing: set.is_failing }

@@ -12,8 +12,8 @@ use crate::registry::{
     Action, AppName, Author, ClusterOutage, DeltaEntry, EncodedInstance, Heartbeat, HeartbeatKind,
     InitialImport, InstanceChurn, InstanceId, InstanceKey, IssuerId, LaneName, Lease, LeaseOwner,
     LegacyAcknowledgment, LegacyAlert, LostInstance, OperatorOverride, OverdueStats, OverrideLifetime,
-    OverrideOrigin, PathFault, PathFaultCause, PeerProgress, PreservationScope, Registration, Registry,
-    RegistrySnapshot, SelfPreservation,
+    OverrideOrigin, PathFault, PathFaultCause, PeerProgress, PreservationScope, ProbeMark, Registration,
+    Registry, RegistrySnapshot, SelfPreservation,
 };
 
 /// Encodes a registration without its document.
@@ -52,6 +52,8 @@ pub fn decode_lease(lease: message::Lease, instance: EncodedInstance) -> Result<
             renew_seq: lease.renew_seq,
             has_returned: lease.has_returned,
             had_renewed: lease.had_renewed,
+            mark: mark(lease.mark)?,
+            is_direct: lease.is_direct,
             owner: lease_owner(lease.lease_owner)?,
             heartbeat: lease
                 .heartbeat
@@ -160,6 +162,8 @@ fn lease_to_message(registration: &Registration) -> message::Lease {
         renew_seq: lease.renew_seq,
         has_returned: lease.has_returned,
         had_renewed: lease.had_renewed,
+        mark: mark_to_message(lease.mark),
+        is_direct: lease.is_direct,
         lease_owner: lease_owner_to_message(lease.owner),
         heartbeat: lease.heartbeat.map(|heartbeat| message::Heartbeat {
             before_renewal_ms: lease.renewed_ms.wrapping_sub(heartbeat.at_ms),
@@ -169,6 +173,20 @@ fn lease_to_message(registration: &Registration) -> message::Lease {
             is_overdue: heartbeat.is_overdue,
             has_timed_out: heartbeat.has_timed_out,
         }),
+    }
+}
+
+pub(super) fn mark_to_message(mark: Option<ProbeMark>) -> i32 {
+    mark.map_or(message::ProbeMark::None as i32, |mark| mark as i32)
+}
+
+pub(super) fn mark(value: i32) -> Result<Option<ProbeMark>, DecodeError> {
+    match message::ProbeMark::try_from(value) {
+        Ok(message::ProbeMark::None) => Ok(None),
+        Ok(message::ProbeMark::Refused) => Ok(Some(ProbeMark::Refused)),
+        Ok(message::ProbeMark::TimedOut) => Ok(Some(ProbeMark::TimedOut)),
+        Ok(message::ProbeMark::NotServing) => Ok(Some(ProbeMark::NotServing)),
+        Err(_) => Err(DecodeError::UnknownEnumValue { what: "probe mark", value }),
     }
 }
 

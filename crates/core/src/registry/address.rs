@@ -6,7 +6,10 @@ use prost::Message;
 
 use super::encoded_instance::EncodedInstance;
 use super::endpoint::scoped_ipv6;
+use super::raw_fields::text_fields;
 use crate::encoding::message;
+
+const IP_ADDR_FIELD: u32 = 4;
 
 /// Parses an IP address leniently: ignores whitespace and brackets, and unwraps IPv4-mapped addresses.
 pub fn parse_address(text: &str) -> Option<IpAddr> {
@@ -28,10 +31,16 @@ impl EncodedInstance {
         (addresses.ip_addr, port)
     }
 
+    /// `ipAddr` without an IPv6 zone. Allocates nothing.
+    pub fn probe_ip(&self) -> Option<IpAddr> {
+        let [text] = text_fields(self.bytes(), [IP_ADDR_FIELD]);
+        let text = text?;
+        parse_address(text).or_else(|| scoped_ipv6(text).map(|address| address.to_canonical()))
+    }
+
     pub fn probe_address(&self) -> Option<ProbeAddress> {
         let addresses = message::InstanceAddresses::decode(self.bytes()).ok()?;
-        let scoped = scoped_ipv6(&addresses.ip_addr).map(|address| address.to_canonical());
-        let ip_addr = scoped.or_else(|| parse_address(&addresses.ip_addr))?;
+        let ip_addr = self.probe_ip()?;
         let mut ports = usable_ports(&addresses);
         Some(ProbeAddress { ip_addr, ports: [ports.clone().last()?, ports.next()?] })
     }
@@ -39,7 +48,6 @@ impl EncodedInstance {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProbeAddress {
-    /// `ipAddr` without an IPv6 zone.
     pub ip_addr: IpAddr,
     /// The secure port, which Spring's callers prefer, and the plain one. They are equal if only one is enabled.
     pub ports: [u16; 2],

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use super::replacements::{ReplacementRole, ReplacementTracker};
 use super::{
-    AppHistory, AppName, InstanceId, InstanceKey, LeaseFacts, Registration, Registry, Status, Successor,
-    Vacancy,
+    AppHistory, AppName, InstanceId, InstanceKey, LeaseFacts, ProbeMark, Registration, Registry, Status,
+    Successor, Vacancy,
 };
 
 /// For this long, a missing instance counts toward [`Registry::expected_instances`].
@@ -41,25 +41,33 @@ impl AppHistory {
 }
 
 impl Registry {
-    /// An application's `UP` instances and the recently missing ones. Without those, probes would follow a fault that
-    /// spreads, and remove one half of the application after another.
+    /// An application's `UP` instances, and the crashed and recently missing ones that none has replaced. Without those,
+    /// probes would follow a fault that spreads, and mark one half of the application after another.
     pub fn expected_instances(&self, app: &AppName, now_ms: i64) -> usize {
         let listed = self.instances_of(app).map(|(id, registration)| (id, &**registration));
-        let up: Vec<_> = listed.filter(|(_, registration)| registration.status == Status::Up).collect();
-        let Some(history) = self.health.applications.get(app) else { return up.len() };
-        let losses = history.recent_losses(now_ms);
-        if losses == 0 || history.vacancies.is_full() {
+        let (crashed, up): (Vec<_>, Vec<_>) = listed
+            .filter(|(_, registration)| registration.status == Status::Up)
+            .partition(|(_, registration)| registration.lease.mark.is_some_and(ProbeMark::is_crash));
+        let Some(history) = self.health.applications.get(app) else { return up.len() + crashed.len() };
+        let losses = history.recent_losses(now_ms) + crashed.len();
+        if losses == 0 || !history.vacancies.has_room_for(crashed.len()) {
             return up.len() + losses;
+        }
+        // A crashed instance counts as the vacancy that its expiry will leave.
+        let mut vacancies = history.vacancies.clone();
+        for (_, registration) in &crashed {
+            vacancies.add(registration, &registration.instance.summary(), now_ms);
         }
         // An instance that deregistered before it returned has left no vacancy, and must not fill another's.
         let successors = up.iter().filter(|(_, registration)| {
-            !registration.lease.has_returned || history.vacancies.may_include(registration)
+            !registration.lease.has_returned || vacancies.may_include(registration)
         });
-        let missing = history.missing(successors.copied(), now_ms);
+        let missing =
+            vacancies.open(successors.map(|(id, registration)| Successor::new(id, registration)), now_ms);
         let missing = missing.iter().filter(|vacancy| is_recent_loss(vacancy.expired_ms, now_ms)).count();
         // Vacancies merge the attempts of a crash loop, but these may also be instances that a fault hit early.
         let failed_starts =
-            history.vacancies.unreplaced_starts(up.iter().map(|(_, registration)| *registration), now_ms);
+            vacancies.unreplaced_starts(up.iter().map(|(_, registration)| *registration), now_ms);
         let failed_starts =
             failed_starts.filter(|vacancy| is_recent_loss(vacancy.expired_ms, now_ms)).count();
         up.len() + losses.min(missing + failed_starts)

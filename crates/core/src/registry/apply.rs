@@ -102,7 +102,9 @@ impl Registry {
         });
         let outcome = match (dirty_order, is_from_client) {
             (Ordering::Greater, _) => CommandOutcome::NotFound,
-            (Ordering::Less, false) => CommandOutcome::Conflict(Some(renewed.registration.clone())),
+            (Ordering::Less, false) => {
+                CommandOutcome::Conflict(Some(renewed.registration.clone().without_mark()))
+            }
             (Ordering::Less, true) | (Ordering::Equal, _) => CommandOutcome::Done,
         };
         let renew_seq = renewed.registration.lease.renew_seq;

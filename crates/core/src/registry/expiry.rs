@@ -1,18 +1,15 @@
 //! Decides when a lease is removed, and why.
 //!
 //! A lease's **expiry** is one lifetime after its last renewal. Its **deadline** is the expiry, or the end of its
-//! longest hold. Every hold's limit counts from the expiry, so holds never add up. A hold is a guess that the
-//! instance is alive, so the evidence of probes overrules it.
+//! longest hold. Every hold's limit counts from the expiry, so holds never add up. An instance that fails
+//! probes is marked. It is then not `UP`, so only a fault of its own path holds it.
 //!
 //! [`ExpiryPolicy::deadline`] is the only calculation of a deadline. The lessor calls it in [`super::LeaseTime`] and
 //! acts on the result. The API and the alerts call it in [`super::LogTime`], which gives an estimate. Applying the log never
 //! calls it, so a rule can change without a new storage format. A new hold needs its input in [`HoldConditions`]
 //! and a [`DeadlineReason`].
 
-use super::{
-    ApplicationHealth, LeaseFacts, LeaseTerms, PathFault, PathFaultCause, PortStatus, ProbeEvidence,
-    Timestamp,
-};
+use super::{ApplicationHealth, LeaseFacts, LeaseTerms, PathFault, PathFaultCause, PortStatus, Timestamp};
 
 /// How long after its last renewal an application's last instance may stay: as long as any default lease in Eureka.
 const LAST_INSTANCE_LIFETIME_MS: u64 = 180_000;
@@ -96,14 +93,7 @@ impl ExpiryPolicy {
     ) -> Deadline<'f, T> {
         let lifetime_ms = self.lifetime_ms(lease.terms, lease.has_renewed);
         let expiry = lease.started.plus_ms(lifetime_ms);
-        let mut deadline = Deadline { at: expiry, reason: DeadlineReason::Expiry };
-
-        match conditions.port {
-            PortStatus::Failed(ProbeEvidence::Refused) => return deadline,
-            // A partition looks like this too, so self-preservation still applies.
-            PortStatus::Failed(ProbeEvidence::TimedOut) => {}
-            _ => deadline = self.fault_deadline(lease, conditions, expiry),
-        }
+        let mut deadline = self.fault_deadline(lease, conditions, expiry);
 
         let may_be_alive = matches!(conditions.port, PortStatus::Accepting | PortStatus::Unresponsive);
         if self.keeps_last_instance && conditions.is_last_instance && may_be_alive && lease.is_up {
@@ -144,6 +134,7 @@ impl ExpiryPolicy {
             let is_on_path = fault.cause.affects(lease.heartbeat);
             let is_floor = floor_limit > expiry && fault.cause.traps_clients();
             let is_accepting = conditions.port == PortStatus::Accepting
+                && lease.is_up
                 && !matches!(fault.cause, PathFaultCause::IssuerUnreachable(_));
             let may_block_client =
                 is_on_path || is_floor || is_accepting || fault.cause == PathFaultCause::Gap;
@@ -151,7 +142,7 @@ impl ExpiryPolicy {
                 continue;
             }
             // The client's next attempt may run into a later fault, although the lease has lapsed by then.
-            unblocked = unblocked.max(fault.backoff_end(lease.terms));
+            unblocked = fault.postpone(unblocked, lease.terms);
             let limit = expiry.plus_ms(fault.max_hold_ms);
             let grace_end =
                 ended.map(|ended| ended.plus_ms(lifetime_ms).plus_ms(fault.backoff_ms(lease.terms)));

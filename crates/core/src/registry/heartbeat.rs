@@ -97,7 +97,7 @@ impl Lease {
     }
 
     /// Whether the instance keeps registering, although its client is one that sends renewals. The state machine takes
-    /// that for heartbeats if the earlier lease was removed, which a probe does as soon as a crash loop begins.
+    /// that for heartbeats if the earlier lease was removed, as when the loop is slower than the lease.
     pub fn is_restart_loop(&self) -> bool {
         self.had_renewed
             && self.owner.is_client()
@@ -108,7 +108,7 @@ impl Lease {
 
 impl Registration {
     pub fn is_healthy(&self) -> bool {
-        self.status == Status::Up && !self.lease.is_overdue()
+        self.served_status() == Status::Up && !self.lease.is_overdue()
     }
 }
 

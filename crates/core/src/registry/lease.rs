@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::encoded_instance::EncodedInstance;
 use super::heartbeat::Heartbeat;
 use super::instance::{Instance, Origin, Status};
+use super::mark::ProbeMark;
 use super::overrides::{OverrideLifetime, OverrideOrigin};
 
 /// Eureka's `actionType`: how a client applies a delta entry to its cache.
@@ -71,6 +72,9 @@ pub struct Lease {
     pub has_returned: bool,
     /// This ID had sent renewals before its previous lease expired. Not hashed either.
     pub had_renewed: bool,
+    pub mark: Option<ProbeMark>,
+    /// Its heartbeats come from the address that it registered, so that address may be probed.
+    pub is_direct: bool,
 }
 
 impl Lease {
@@ -84,7 +88,7 @@ impl Lease {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Registration {
     pub instance: EncodedInstance,
-    /// The status that readers see, after the override rules.
+    /// The status after the override rules. Readers see [`Self::served_status`].
     pub status: Status,
     /// The active override. `Some(Unknown)` also counts as one.
     pub overridden: Option<Status>,
@@ -117,6 +121,7 @@ impl Registration {
             && self.last_dirty_ms == other.last_dirty_ms
             && self.action == other.action
             && self.lost_address == other.lost_address
+            && self.lease.mark == other.lease.mark
             && (self.status, self.overridden) == (other.status, other.overridden)
     }
 
@@ -228,6 +233,12 @@ impl Instance {
 }
 
 impl Registration {
+    /// The terms that the client sent. The lease can be longer; see [`Self::lease_terms`].
+    pub fn declared_terms(&self) -> LeaseTerms {
+        let declared = self.instance.declared();
+        LeaseTerms::from_secs(declared.renewal_interval_secs, declared.duration_secs)
+    }
+
     /// Decodes part of the document, so keep it off the renewal path.
     pub fn lease_terms(&self) -> LeaseTerms {
         let interval_ms = u64::from(self.instance.declared().renewal_interval_secs) * 1000;

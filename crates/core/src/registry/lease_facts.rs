@@ -22,7 +22,7 @@ impl LeaseProfile {
         Self {
             interval_ms: registration.lease_terms().interval_ms,
             is_in_lane: LaneApp::from_instance(app, &registration.instance).is_some(),
-            is_up: registration.status == Status::Up,
+            is_up: registration.served_status() == Status::Up,
         }
     }
 

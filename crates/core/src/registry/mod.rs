@@ -24,6 +24,7 @@ mod lane;
 mod lease;
 mod lease_facts;
 mod load;
+mod mark;
 mod misconfiguration;
 mod mutation;
 mod name;
@@ -68,6 +69,7 @@ pub use lane::{LaneApp, LaneName, LaneNameError};
 pub use lease::{Action, Lease, LeaseOwner, LeaseTerms, Registration};
 pub use lease_facts::{LeaseFacts, LeaseProfile};
 pub use load::{RegistryLoadError, RegistrySnapshot};
+pub use mark::{MarkUpdate, ProbeMark};
 pub use misconfiguration::{Misconfiguration, duplicate_addresses};
 pub use mutation::{Change, ChangeCause};
 pub use name::{AppName, InstanceId, InstanceKey, MAX_NAME_BYTES, NameError, check_name};
@@ -83,7 +85,7 @@ pub use overrides::{
 pub use path_fault::{MAX_BACKOFF_INTERVALS, MAX_PATH_FAULTS, PathFault, PathFaultCause};
 pub use preview::InstanceOverrides;
 pub use probe::{
-    PortStatus, ProbeEvidence, ProbeResult, ProbeResults, ProbeStreak, TIMED_OUT_AFTER_FAILURES, WitnessCount,
+    PortStatus, ProbeResult, ProbeResults, ProbeStreak, Silence, TIMED_OUT_AFTER_FAILURES, WitnessCount,
 };
 pub use secrets::{REDACTED, redact_prefix, redact_text, redact_value};
 pub use self_preservation::{

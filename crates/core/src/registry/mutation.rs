@@ -11,6 +11,7 @@ use super::heartbeat::{Heartbeat, HeartbeatKind};
 use super::instance::Origin;
 use super::instances::InstanceEntry;
 use super::lease::{Action, Lease, LeaseOwner, Registration};
+use super::mark::ProbeMark;
 use super::name::{AppName, InstanceKey};
 use super::overrides::OperatorOverride;
 use super::self_preservation::{PreservationScope, SelfPreservation};
@@ -71,6 +72,9 @@ impl InstanceHandle<'_> {
         let InstanceHandle { entry, hash, sequence, now_ms } = self;
         *sequence += 1;
         hash.remove(entry.hash());
+        let disproves_crash = matches!(lease, LeaseEffect::Heartbeat(_))
+            && entry.registration.lease.mark.is_some_and(ProbeMark::is_crash);
+        let visible = visible || disproves_crash;
         // This update may clear `lost_address`, which must be emitted as a `Put`.
         let previous = (visible || entry.registration.lost_address).then(|| entry.registration.clone());
         let registration = Arc::make_mut(&mut entry.registration);
@@ -91,6 +95,10 @@ impl InstanceHandle<'_> {
         }
         if let LeaseEffect::Heartbeat(heartbeat) = lease {
             registration.lease.heartbeat = Some(heartbeat);
+        }
+        if disproves_crash {
+            registration.lease.mark = None;
+            registration.last_updated_ms = now_ms;
         }
         registration.lease.owner = owner.unwrap_or(registration.lease.owner);
         change(registration);
@@ -216,9 +224,7 @@ impl Registry {
         let previous = std::mem::replace(&mut entry.registration, Arc::new(last));
         self.record_departure(key, &previous, cause, changes);
         self.track_availability(key, [Some(&previous), None], cause, changes);
-        let has_evidence = cause == ChangeCause::Expired && !self.author.reason.is_empty();
-        let evidence = has_evidence.then(|| self.author.reason.clone());
-        changes.push(Change::Removed { key: key.clone(), previous, cause, evidence });
+        changes.push(Change::Removed { key: key.clone(), previous, cause });
         let hash = entry.hash();
         self.add_to_delta(key.clone(), entry.registration, Some(hash), changes);
         true
@@ -280,6 +286,8 @@ pub enum ChangeCause {
     AddressLost,
     /// Not a renewal, and not visible to Eureka clients.
     Overdue,
+    /// Not a renewal. Changes [`Lease::mark`] or [`Lease::is_direct`].
+    Probed,
     Cancelled(Origin),
     Expired,
 }
@@ -294,13 +302,7 @@ pub enum Change {
         cause: ChangeCause,
     },
     /// The instance was removed. `previous` is its last registration.
-    Removed {
-        key: InstanceKey,
-        previous: Arc<Registration>,
-        cause: ChangeCause,
-        /// The leader's reason for ending the lease before its deadline.
-        evidence: Option<Box<str>>,
-    },
+    Removed { key: InstanceKey, previous: Arc<Registration>, cause: ChangeCause },
     /// An update in which readers see at most a new renewal timestamp. It renewed the lease if `renew_seq` changed.
     Renewed { key: InstanceKey, lease: Lease, cause: ChangeCause },
     /// Emitted after a `Renewed` that set or cleared the overdue mark.

@@ -155,7 +155,9 @@ impl Registry {
                 || existing.has_override_lifetime(OverrideLifetime::UntilNextRegistration));
         let is_set = is_operator || (differs || needs_override) && !existing.is_pinned();
         // Changing only the author or lifetime is invisible to readers, because documents include neither.
-        let is_visible = is_set && (differs || existing.overridden != Some(status));
+        // An operator's `UP` overrules a mark, though.
+        let is_visible =
+            is_set && (differs || existing.overridden != Some(status) || existing.lease.mark.is_some());
         let now_ms = self.now_ms;
         let cause = ChangeCause::StatusSet(origin);
         let update = UpdateOptions { cause, lease, owner: None, visible: is_visible };

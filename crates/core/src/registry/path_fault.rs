@@ -130,9 +130,17 @@ impl PathFault {
         self.duration_ms().map_or(max_backoff_ms, |duration_ms| duration_ms.min(max_backoff_ms))
     }
 
-    /// When a client that this fault has blocked tries again, at the latest.
-    pub(super) fn backoff_end(&self, terms: LeaseTerms) -> LogTime {
-        LogTime(self.ended_ms.unwrap_or(i64::MAX)).plus_ms(self.backoff_ms(terms))
+    /// From when a client's silence counts after this fault, if it counted from `unblocked` before.
+    pub(super) fn postpone(&self, unblocked: LogTime, terms: LeaseTerms) -> LogTime {
+        let backoff_end = LogTime(self.ended_ms.unwrap_or(i64::MAX)).plus_ms(self.backoff_ms(terms));
+        let postponed = match (&self.cause, self.duration_ms()) {
+            // A client waits one interval for a response, so a shorter pause only delays its heartbeat.
+            (PathFaultCause::NodeUnreachable(_), Some(pause_ms)) if pause_ms < terms.interval_ms => {
+                unblocked.plus_ms(pause_ms).min(backoff_end)
+            }
+            _ => backoff_end,
+        };
+        unblocked.max(postponed)
     }
 }
 

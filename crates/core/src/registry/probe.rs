@@ -1,15 +1,14 @@
-//! Decides what probes show about a silent instance.
+//! Decides whether probes mark an instance.
 //!
 //! A probe is a bare TCP connection. A failed one proves little on its own, because the prober may be the one that is
-//! cut off. A failure is therefore **evidence** only if the instance had failed before, another instance of its
-//! application, a **witness**, then accepted the same node's probe, and it failed again. Evidence overrules holds, and
-//! can end a lease before its expiry.
+//! cut off. A failure therefore counts only if the instance had failed before, other instances of its application, the
+//! **witnesses**, then accepted the same node's probes, and it failed again.
 //!
 //! Like [`super::ExpiryPolicy::deadline`], this is pure, and applying the log never calls it.
 
 use std::fmt;
 
-use super::{InstanceKey, LeaseTerms, LogTime};
+use super::{InstanceKey, LeaseTerms, LogTime, ProbeMark};
 
 /// How late a heartbeat must be before its instance is probed.
 const SUSPICION_DELAY_MS: u64 = 3000;
@@ -38,42 +37,32 @@ impl ProbeResult {
     }
 }
 
-/// How an instance fails probes that a witness accepts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ProbeEvidence {
-    Refused,
-    TimedOut,
+/// What an instance's heartbeats show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Silence {
+    OnTime,
+    /// No heartbeat is late yet, but their connection has closed.
+    Disconnected,
+    Late,
+    /// A hold other than self-preservation keeps its expired lease.
+    Expired,
 }
 
-impl fmt::Display for ProbeEvidence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused => f.write_str("probe: connection refused"),
-            Self::TimedOut => write!(f, "probe: {TIMED_OUT_AFTER_FAILURES} connection attempts timed out"),
-        }
-    }
-}
-
-/// What a node's probes show about an instance.
+/// Whether a node's probes are a reason to hold an instance's lease. They never shorten one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum PortStatus {
-    /// It is not probed, its failures prove nothing, or its address now belongs to another instance.
+    /// It has no baseline, its port refuses, or its address now belongs to another instance.
     #[default]
     Unknown,
-    /// This is assumed until a probe shows otherwise.
     Accepting,
-    /// It has accepted a probe, and now times out without a witness.
+    /// It has accepted a probe, and now times out.
     Unresponsive,
-    Failed(ProbeEvidence),
 }
 
 /// A node's probe results. They are queried with the registry or the lessor locked.
 pub trait ProbeResults: fmt::Debug + Send + Sync {
-    /// `renewed` is the lease's last renewal, which voids earlier evidence.
+    /// `renewed` is the lease's last renewal.
     fn port(&self, key: &InstanceKey, renewed: LogTime) -> PortStatus;
-
-    /// The instances whose status has become [`PortStatus::Failed`] since the last call.
-    fn take_newly_failed(&self) -> Vec<InstanceKey>;
 }
 
 /// How many instances of an application have just accepted a probe.
@@ -121,21 +110,24 @@ impl ProbeStreak {
         self.last == Some(ProbeResult::Refused)
     }
 
-    pub fn evidence(self) -> Option<ProbeEvidence> {
+    /// The only decision that marks an instance. A refusal is a response from the instance's host, but a timeout may be
+    /// a partition, so it needs more witnesses or a longer silence.
+    pub fn mark(self, silence: Silence) -> Option<ProbeMark> {
         if !self.has_witness {
             return None;
         }
-        if self.is_refusing() {
-            return (self.failures >= REFUSED_AFTER_FAILURES).then_some(ProbeEvidence::Refused);
+        let has_refused = self.is_refusing() && self.failures >= REFUSED_AFTER_FAILURES;
+        let has_half = self.failures_with_half > 0;
+        match silence {
+            Silence::OnTime if has_refused && has_half => Some(ProbeMark::NotServing),
+            Silence::Disconnected if has_refused && has_half => Some(ProbeMark::Refused),
+            Silence::Late | Silence::Expired if has_refused => Some(ProbeMark::Refused),
+            Silence::Disconnected | Silence::Late if self.failures_with_half >= TIMED_OUT_AFTER_FAILURES => {
+                Some(ProbeMark::TimedOut)
+            }
+            Silence::Expired if self.failures >= TIMED_OUT_AFTER_FAILURES => Some(ProbeMark::TimedOut),
+            _ => None,
         }
-        (self.failures >= TIMED_OUT_AFTER_FAILURES).then_some(ProbeEvidence::TimedOut)
-    }
-
-    /// The only decision that a probe ends a lease early. A refusal is a response from the instance's host, but a
-    /// timeout may be a partition, so it needs half of the application to accept.
-    pub fn conclusive_evidence(self) -> Option<ProbeEvidence> {
-        let is_conclusive = self.is_refusing() || self.failures_with_half >= TIMED_OUT_AFTER_FAILURES;
-        if is_conclusive { self.evidence() } else { None }
     }
 }
 
@@ -152,57 +144,31 @@ mod tests {
 
     use super::*;
 
-    fn streak(results: &[ProbeResult], witnesses: Option<(usize, usize)>) -> ProbeStreak {
-        let mut streak = ProbeStreak::default();
-        for result in results {
-            streak.record(*result, witnesses.map(|(accepted, total)| WitnessCount { accepted, total }));
-        }
-        streak
-    }
-
     #[test]
-    fn evidence_is_a_repeated_refusal_or_three_timeouts() {
-        for (results, expected) in [
-            (&[][..], None),
-            (&[Refused], None),
-            (&[Refused, Refused], Some(ProbeEvidence::Refused)),
-            (&[TimedOut, Refused], Some(ProbeEvidence::Refused)),
-            (&[TimedOut, TimedOut], None),
-            (&[TimedOut, TimedOut, TimedOut], Some(ProbeEvidence::TimedOut)),
-            (&[TimedOut, TimedOut, Accepted, TimedOut], None),
-            (&[Refused, Refused, Accepted], None),
-            (&[TimedOut, LocalError, TimedOut, TimedOut], None),
-            (&[LocalError, LocalError, LocalError], None),
+    fn mark_depends_on_silence_results_and_witnesses() {
+        let [refused, timed_out, not_serving] =
+            [ProbeMark::Refused, ProbeMark::TimedOut, ProbeMark::NotServing].map(Some);
+        // Each result after the first follows that many accepting witnesses, of six instances.
+        for (results, witnesses, expected) in [
+            (&[Refused][..], &[][..], [None; 4]),
+            (&[Refused; 2], &[0], [None; 4]),
+            (&[Refused; 2], &[1], [None, None, refused, refused]),
+            (&[Refused; 2], &[3], [not_serving, refused, refused, refused]),
+            (&[TimedOut; 2], &[3], [None; 4]),
+            (&[TimedOut; 3], &[3, 3], [None, timed_out, timed_out, timed_out]),
+            (&[TimedOut; 3], &[2, 3], [None, None, None, timed_out]),
+            (&[TimedOut; 3], &[3, 0], [None; 4]),
+            (&[Refused, Accepted, Refused], &[3, 3], [None; 4]),
+            (&[TimedOut, TimedOut, LocalError, TimedOut], &[3, 3, 3], [None; 4]),
         ] {
-            assert_eq!(streak(results, Some((1, 2))).conclusive_evidence(), expected, "{results:?}");
-        }
-    }
-
-    #[test]
-    fn evidence_needs_one_witness_and_a_conclusive_timeout_needs_half() {
-        for (witnesses, has_witness, has_half) in [
-            (None, false, false),
-            (Some((0, 0)), false, false),
-            (Some((0, 1)), false, false),
-            (Some((1, 2)), true, true),
-            (Some((1, 3)), true, false),
-            (Some((3, 6)), true, true),
-            (Some((3, 7)), true, false),
-        ] {
-            let refusing = streak(&[Refused; 2], witnesses);
-            assert_eq!(refusing.conclusive_evidence().is_some(), has_witness, "{witnesses:?}");
-            let timing_out = streak(&[TimedOut; 3], witnesses);
-            assert_eq!(timing_out.evidence().is_some(), has_witness, "{witnesses:?}");
-            assert_eq!(timing_out.conclusive_evidence().is_some(), has_half, "{witnesses:?}");
-        }
-    }
-
-    #[test]
-    fn timeouts_during_a_partition_do_not_count_when_half_has_healed() {
-        let mut streak = streak(&[TimedOut; 5], Some((1, 6)));
-        for expected in [None, None, Some(ProbeEvidence::TimedOut)] {
-            streak.record(TimedOut, Some(WitnessCount { accepted: 3, total: 6 }));
-            assert_eq!(streak.conclusive_evidence(), expected);
+            let mut streak = ProbeStreak::default();
+            streak.record(results[0], None);
+            for (result, accepted) in results[1..].iter().zip(witnesses) {
+                streak.record(*result, Some(WitnessCount { accepted: *accepted, total: 6 }));
+            }
+            let marks = [Silence::OnTime, Silence::Disconnected, Silence::Late, Silence::Expired]
+                .map(|silence| streak.mark(silence));
+            assert_eq!(marks, expected, "{results:?} after {witnesses:?}");
         }
     }
 }

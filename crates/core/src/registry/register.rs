@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::encoded_instance::{DeclaredStatus, EncodedInstance};
 use super::instance::{MAX_DIRTY_MS, MAX_INSTANCE_BYTES, Metadata, Origin, Status, effective_status};
-use super::lease::{Action, Lease, LeaseOwner, Registration};
+use super::lease::{Action, Lease, LeaseOwner, LeaseTerms, Registration};
 use super::mutation::{LeaseEffect, UpdateOptions};
 use super::name::InstanceKey;
 use super::overrides::{OverrideLifetime, OverrideOrigin};
-use super::{Change, ChangeCause, CommandOutcome, Heartbeat, Registry};
+use super::{Change, ChangeCause, CommandOutcome, Heartbeat, ProbeMark, Registry};
 use crate::cluster::StorageFormat;
 
 /// A document to register. The other fields take precedence over the values in the document.
@@ -170,6 +170,14 @@ impl Registry {
             Some(existing) if existing.instance == new.instance => existing.instance.clone(),
             _ => new.instance,
         };
+        let is_direct = existing.as_ref().is_some_and(|existing| {
+            existing.lease.is_direct && existing.instance.probe_ip() == instance.probe_ip()
+        });
+        // Only an edit of the stored document names its owner.
+        let is_sign_of_life = new.owner.is_none();
+        let mark =
+            existing.as_ref().and_then(|existing| remaining_mark(existing, &instance, is_sign_of_life));
+        let duration_ms = self.lease_duration_ms(&key, &instance, new.duration_secs);
         let mut registration = Registration {
             instance,
             status: new.status,
@@ -183,7 +191,9 @@ impl Registry {
             last_updated_ms: now_ms,
             action: Action::Added,
             lease: Lease {
-                duration_ms: u64::from(new.duration_secs) * 1000,
+                duration_ms,
+                mark,
+                is_direct,
                 registered_ms: now_ms,
                 renewed_ms: now_ms,
                 evicted_ms: 0,
@@ -220,6 +230,24 @@ impl Registry {
         self.put(key, Arc::new(registration), cause, changes);
     }
 
+    /// The declared duration, unless that expires between heartbeats and the client has shown that it keeps its
+    /// interval: it has returned on time after an expiry.
+    fn lease_duration_ms(&self, key: &InstanceKey, instance: &EncodedInstance, duration_secs: u32) -> u64 {
+        let terms = LeaseTerms::from_secs(instance.declared().renewal_interval_secs, duration_secs);
+        if self.format < StorageFormat::STRETCHED_LEASES || !terms.expires_between_heartbeats() {
+            return terms.duration_ms;
+        }
+        let has_returned_on_time = |last: &Registration| {
+            last.lease.owner == LeaseOwner::Expired
+                && self.now_ms.abs_diff(last.lease.renewed_ms) <= terms.suspect_after_ms()
+        };
+        let keeps_interval = match self.get(key) {
+            Some(existing) => existing.lease.duration_ms > existing.declared_terms().duration_ms,
+            None => self.delta.deleted(key).is_some_and(has_returned_on_time),
+        };
+        if keeps_interval { terms.interval_ms } else { terms.duration_ms }
+    }
+
     /// Resolves the override for a new registration. `existing` is the one being replaced, or `None` if its
     /// process has ended.
     fn resolve_override(
@@ -250,6 +278,17 @@ impl Registry {
         };
         Some((new.overridden_status, self.override_origin(lifetime)))
     }
+}
+
+/// The mark after a registration. A client that renews by registering must not clear that of a closed port.
+fn remaining_mark(
+    existing: &Registration,
+    instance: &EncodedInstance,
+    is_sign_of_life: bool,
+) -> Option<ProbeMark> {
+    let mark = existing.lease.mark?;
+    let has_moved = existing.instance.probe_address() != instance.probe_address();
+    if has_moved || (mark.is_crash() && is_sign_of_life) { None } else { Some(mark) }
 }
 
 /// The timestamp for a document that replaces a newer one. It must exceed the replaced timestamp, because

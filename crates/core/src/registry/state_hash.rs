@@ -57,6 +57,7 @@ pub(super) fn registration_hash(document: u64, registration: &Registration) -> u
     let reported = registration.reported.map_or(0, |status| status as u64 + 1);
     let drained = u64::from(registration.drained);
     let lost_address = u64::from(registration.lost_address);
+    let probes = lease.mark.map_or(0, |mark| mark as u64) << 1 | u64::from(lease.is_direct);
     let hash = words_hash(
         document,
         [
@@ -64,7 +65,7 @@ pub(super) fn registration_hash(document: u64, registration: &Registration) -> u
             registration.overridden.map_or(0, |status| status as u64 + 1),
             registration.last_dirty_ms as u64,
             registration.last_updated_ms as u64,
-            action | owner << 8 | reported << 16 | drained << 24 | lost_address << 25,
+            action | owner << 8 | reported << 16 | drained << 24 | lost_address << 25 | probes << 26,
             lease.duration_ms,
             lease.registered_ms as u64,
             lease.renewed_ms as u64,

@@ -104,9 +104,9 @@ impl Vacancies {
         self.0.iter().any(|vacancy| vacancy.expired_ms <= up_ms && *vacancy.ip_addr == ip_addr)
     }
 
-    /// Whether older vacancies may have been dropped.
-    pub(super) fn is_full(&self) -> bool {
-        self.0.len() == MAX_VACANCIES
+    /// False if older vacancies may have been dropped, or would be for `count` more.
+    pub(super) fn has_room_for(&self, count: usize) -> bool {
+        self.0.len() + count < MAX_VACANCIES
     }
 
     fn is_used(&self, successor: Successor) -> bool {

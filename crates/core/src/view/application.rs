@@ -146,7 +146,7 @@ impl AppView {
 
     /// Inserts an instance and returns the one it replaces.
     pub(super) fn put(&mut self, id: InstanceId, instance: Arc<InstanceView>) -> Option<Arc<InstanceView>> {
-        self.statuses.add(instance.registration().status);
+        self.statuses.add(instance.registration().served_status());
         self.lane_members.add(instance.registration());
         let previous = self.instances.insert(id, instance);
         self.subtract_from_counts(previous.as_deref());
@@ -161,7 +161,7 @@ impl AppView {
 
     fn subtract_from_counts(&mut self, previous: Option<&InstanceView>) {
         if let Some(previous) = previous {
-            self.statuses.remove(previous.registration().status);
+            self.statuses.remove(previous.registration().served_status());
             self.lane_members.remove(previous.registration());
         }
     }

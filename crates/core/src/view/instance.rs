@@ -26,6 +26,7 @@ pub struct InstanceView {
     is_restart_loop: AtomicBool,
     is_overdue: AtomicBool,
     has_timed_out: AtomicBool,
+    is_direct: AtomicBool,
     /// Updated in place, because finishing a drain is not a visible change and creates no new view.
     is_drained: AtomicBool,
     /// Boxed, because few instances are fetched individually.
@@ -47,6 +48,7 @@ impl InstanceView {
             is_restart_loop: lease.is_restart_loop().into(),
             is_overdue: lease.is_overdue().into(),
             has_timed_out: lease.has_timed_out().into(),
+            is_direct: lease.is_direct.into(),
             registration,
             renewed_ms,
             renew_seq,
@@ -101,6 +103,11 @@ impl InstanceView {
         self.has_timed_out.load(Ordering::Relaxed)
     }
 
+    /// See [`Lease::is_direct`].
+    pub fn is_direct(&self) -> bool {
+        self.is_direct.load(Ordering::Relaxed)
+    }
+
     /// The sequence of the last renewal. Use this to detect renewals: several can share a timestamp.
     pub fn renew_seq(&self) -> u64 {
         self.renew_seq.load(Ordering::Relaxed)
@@ -128,6 +135,7 @@ impl InstanceView {
         self.is_restart_loop.store(lease.is_restart_loop(), Ordering::Relaxed);
         self.is_overdue.store(lease.is_overdue(), Ordering::Relaxed);
         self.has_timed_out.store(lease.has_timed_out(), Ordering::Relaxed);
+        self.is_direct.store(lease.is_direct, Ordering::Relaxed);
         match cause {
             ChangeCause::DrainFinished => self.is_drained.store(true, Ordering::Relaxed),
             // The status was set again explicitly, so it must outlive the drain.

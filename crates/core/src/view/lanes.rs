@@ -177,7 +177,7 @@ impl ResolvedApp<'_, AppView> {
     pub(super) fn statuses(&self) -> StatusCounts {
         match self {
             Self::Shared(app) => *app.statuses(),
-            Self::Merged(merged) => merged.registrations.iter().map(|it| it.status).collect(),
+            Self::Merged(merged) => merged.registrations.iter().map(|it| it.served_status()).collect(),
         }
     }
 

@@ -149,7 +149,7 @@ pub(super) struct RoutableInstance {
 impl RoutableInstance {
     /// Returns `None` if the instance must not receive traffic.
     pub(crate) fn new(app: &AppName, id: &InstanceId, registration: &Registration) -> Option<Self> {
-        if registration.status != Status::Up {
+        if registration.served_status() != Status::Up {
             return None;
         }
         let summary = registration.instance.summary();

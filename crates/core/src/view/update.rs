@@ -31,7 +31,7 @@ impl View {
                 let vips = registration.instance.vips();
                 by_vip.add(vips.vip_address);
                 by_secure_vip.add(vips.secure_vip_address);
-                view.statuses.add(registration.status);
+                view.statuses.add(registration.served_status());
                 view.renewal_index.put(InstanceKey::new(name.clone(), id.clone()), instance.clone());
                 app.put(id.clone(), instance);
                 app.costs += instance_cost(&registration.instance);
@@ -199,8 +199,8 @@ impl View {
         let vips = registration.instance.vips();
         self.vips.invalidate_pages(vips.vip_address);
         self.secure_vips.invalidate_pages(vips.secure_vip_address);
-        self.statuses.add(registration.status);
-        self.statuses.remove(previous.status);
+        self.statuses.add(registration.served_status());
+        self.statuses.remove(previous.served_status());
     }
 
     /// Adds an instance to the status counts, VIP indexes and costs.
@@ -213,7 +213,7 @@ impl View {
         if let Some(app) = self.apps.get_mut(app) {
             Arc::make_mut(app).costs += cost;
         }
-        self.statuses.add(registration.status);
+        self.statuses.add(registration.served_status());
     }
 
     pub(super) fn remove(&mut self, key: &InstanceKey) {
@@ -235,7 +235,7 @@ impl View {
 
     /// Removes an instance from the status counts, VIP indexes and costs.
     fn unindex_instance(&mut self, app: &AppName, previous: &Registration) {
-        self.statuses.remove(previous.status);
+        self.statuses.remove(previous.served_status());
         let vips = previous.instance.vips();
         let names =
             self.vips.remove(vips.vip_address, app) + self.secure_vips.remove(vips.secure_vip_address, app);

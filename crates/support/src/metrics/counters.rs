@@ -173,13 +173,13 @@ metric_group! {
     pub struct ProbeMetrics {
         /// Probes from this node, by `result`: `accepted`, `refused`, `timed_out` or `local_error`
         pub results: ProbeResults as "probes",
-        /// Leases that this node ended because of its probes
-        pub expirations: Counter as "probe_expirations",
+        /// Marks that this node set as the leader, because instances failed its probes
+        pub marks: Counter as "probe_marks",
         /// UP instances that have accepted a probe of this node, so that it can detect their crash
         pub with_baseline: Gauge as "probe_instances_with_baseline",
-        /// UP instances in probe_networks that have not accepted a probe of this node
+        /// UP instances that this node probes, but that have not accepted yet
         pub without_baseline: Gauge as "probe_instances_without_baseline",
-        /// UP instances outside lanes that this node does not probe; 0 without `probe_networks`
+        /// UP instances outside lanes that this node does not probe; 0 with probes off
         pub excluded: Gauge as "probe_instances_excluded",
     }
 }

@@ -18,8 +18,8 @@ const LONGEST_SEARCH = 80;
 /** If an answer takes longer, the present rows are marked as those of an earlier search. */
 const SLOW_MS = 700;
 
-const NOT_UP = "DOWN,SILENT,OUT_OF_SERVICE,STARTING,UNKNOWN";
-const STANDINGS = ["SILENT", ...STATUSES];
+const NOT_UP = "DOWN,CRASHED,NOT_SERVING,SILENT,OUT_OF_SERVICE,STARTING,UNKNOWN";
+const STANDINGS = ["SILENT", "CRASHED", "NOT_SERVING", ...STATUSES];
 const SORTS = ["application", "instance", "status", "host", "address", "zone", "version", "renewed", "changed"];
 const START = { q: "", app: "", status: "", zone: "", host: "", version: "", overridden: "", lanes: "", sort: "", order: "asc" };
 /** The parameters that other pages of the dashboard do not have. */

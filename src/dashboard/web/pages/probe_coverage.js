@@ -6,14 +6,14 @@ import { count } from "../shared/format.js";
 const REASONS = {
   unreachable: "Unreachable (check the firewall and the registered port)",
   not_attempted: "New, or renewed by a Eureka peer or an import",
-  outside_networks: "Outside probe_networks",
+  outside_networks: "Behind a proxy or NAT, and outside probe_networks",
   without_address: "Without an IP address or an enabled port",
   jobs: "Jobs",
 };
 
 /** @param {Record<string, number> | undefined} coverage */
 export function showProbeCoverage(coverage) {
-  const text = coverage ? describe(coverage) : "Probes are off. Set probe_networks to detect crashes within seconds.";
+  const text = coverage ? describe(coverage) : "Probes are off. Remove none from probe_networks to detect crashes within seconds.";
   setText(byId("probe-coverage"), text);
 }
 

@@ -251,7 +251,7 @@ function describeRemoval({ at_ms: at, reason }, now) {
  */
 function describeProbe({ node_id: node, address, has_baseline: hasBaseline, result, at_ms: at }, now) {
   const last = result === null || at === null ? "none" : `${result.replace("_", " ")}, ${span(Math.max(0, now - at))} ago,`;
-  return `${last} from node ${node} to ${address}${hasBaseline ? "" : "; until one is accepted, probes cannot remove it early"}`;
+  return `${last} from node ${node} to ${address}${hasBaseline ? "" : "; until one is accepted, probes cannot hide it"}`;
 }
 
 /** What a link to another tool may need of an instance. */
@@ -269,6 +269,8 @@ function compared(metadata, usual) {
 
 /** Why an instance has its status, and since when. */
 function reasonFor(instance, now, leaseState) {
+  // The status before it names the mark.
+  if (instance.mark) return `${instance.mark.replace(/^.*?; /, "")}, since ${momentNear(now, instance.updated_ms)}`;
   if (instance.standing !== "SILENT") return originOf(instance);
   const isOver = ["silent", "kept"].includes(leaseState.kind);
   // The status before it is the first word.

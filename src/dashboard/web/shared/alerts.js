@@ -87,11 +87,11 @@ export function applicationSeverities(applications, { alerts, silences, counts: 
   const informed = new Set(alerts.filter(({ severity }) => severity === "info").map(({ labels }) => labels.application));
   const silenced = new Set(silences.map(({ key }) => key));
   const hasUnlisted = urgent.length < critical + warning || urgent.some(({ kind, labels }) => SHARED_FAILURES.includes(kind) && !labels.application);
-  return applications.map(({ name, total, counts: { up, down, silent, gone } }) => {
+  return applications.map(({ name, total, counts: { up, down, crashed = 0, not_serving: notServing = 0, silent, gone } }) => {
     const own = worst.get(name);
     if (up === total) return own ?? "ok";
     if (silenced.has(`all ${name}`) || silenced.has(`application ${name}`)) return own ?? "silenced";
-    if (hasUnlisted && down + silent + gone > 0) return up === 0 ? "critical" : (own ?? "warning");
+    if (hasUnlisted && down + crashed + notServing + silent + gone > 0) return up === 0 ? "critical" : (own ?? "warning");
     return own ?? (informed.has(name) ? "info" : "");
   });
 }

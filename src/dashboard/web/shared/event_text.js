@@ -32,7 +32,7 @@ export const describeFields = (fields) => fields.map((field) => `${field.name}: 
 export const isAlertEnd = ({ kind, action }) => kind === "alert" && (action === "resolved" || action === "dropped");
 
 /**
- * Whether a probe removed the instance before its lease had run out.
+ * Whether a probe had found the instance dead when its lease expired.
  * @type {(kind: string, reason: string | null) => boolean}
  */
 export const isCrash = (kind, reason) => kind === "expired" && (reason?.startsWith("probe:") ?? false);

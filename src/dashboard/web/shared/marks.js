@@ -6,6 +6,8 @@ import { count, plural } from "./format.js";
 /** The states in the order in which they are shown, with the name of their number in the node's answers. */
 export const STANDINGS = [
   ["DOWN", "Down", "down"],
+  ["CRASHED", "Crashed", "crashed"],
+  ["NOT_SERVING", "Not serving", "not_serving"],
   ["SILENT", "Missing heartbeats", "silent"],
   ["GONE", "Expired", "gone"],
   ["OUT_OF_SERVICE", "Out of service", "out_of_service"],

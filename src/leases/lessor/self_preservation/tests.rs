@@ -345,10 +345,6 @@ impl ProbeResults for RefusingPort {
     fn port(&self, key: &InstanceKey, _: LogTime) -> PortStatus {
         if key.id.as_str() == self.0 { PortStatus::Unknown } else { PortStatus::Accepting }
     }
-
-    fn take_newly_failed(&self) -> Vec<InstanceKey> {
-        Vec::new()
-    }
 }
 
 #[test]

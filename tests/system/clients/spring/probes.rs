@@ -1,4 +1,4 @@
-//! Probes remove a killed Spring service before its heartbeat is late, and leave a graceful shutdown alone.
+//! Probes hide a killed Spring service before its heartbeat is late, and leave a graceful shutdown alone.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -16,20 +16,20 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 #[test]
 #[ignore = "needs a client: tests/system/clients/run.sh"]
-fn boot_3_is_removed_when_killed_and_deregisters_when_stopped() {
+fn boot_3_is_hidden_when_killed_and_deregisters_when_stopped() {
     assert_kill_and_shutdown_differ("boot-3", BOOT_3_DEFAULT_TRANSPORT);
 }
 
 #[test]
 #[ignore = "needs a client: tests/system/clients/run.sh"]
-fn boot_4_is_removed_when_killed_and_deregisters_when_stopped() {
+fn boot_4_is_hidden_when_killed_and_deregisters_when_stopped() {
     assert_kill_and_shutdown_differ("boot-4", BOOT_4_DEFAULT_TRANSPORT);
 }
 
 /// Follows the README: the demo, and an application with its properties and default intervals.
 #[test]
 #[ignore = "needs a client: tests/system/clients/run.sh"]
-fn instance_beside_the_demo_is_removed_within_three_seconds() {
+fn instance_beside_the_demo_is_hidden_within_three_seconds() {
     let dev = DevCluster::start("--demo");
     let addr = dev.addrs().next().unwrap();
     let readme = fs::read_to_string(repository_root().join("README.md")).unwrap();
@@ -50,15 +50,15 @@ fn instance_beside_the_demo_is_removed_within_three_seconds() {
 
     let killed_at = Instant::now();
     drop(killed);
-    Request::get("/eureka/apps/ORDERS/orders-1").expect_eventually(addr, 404);
+    wait_for_mark("orders-1", addr);
     let delay = killed_at.elapsed();
-    println!("removed {delay:.1?} after the kill");
+    println!("hidden {delay:.1?} after the kill");
     assert!(delay < Duration::from_secs(3), "{delay:?}");
-    assert_eq!(Request::get("/eureka/apps/ORDERS/orders-2").expect(addr).status, 200);
+    assert_eq!(status("orders-2", addr), "UP");
 }
 
 fn assert_kill_and_shutdown_differ(line: &str, transport: Transport) {
-    let mut cluster = Cluster::start_with(3, &["--probe-networks", "127.0.0.1"]);
+    let mut cluster = Cluster::start(3);
     let addr = cluster.addrs()[cluster.follower()];
     let start = |id: &str| {
         let mut command = java(line, transport, &["-Deureka.instance.non-secure-port=0"]);
@@ -81,11 +81,25 @@ fn assert_kill_and_shutdown_differ(line: &str, transport: Transport) {
 
     let killed_at = Instant::now();
     drop(killed);
-    Request::get("/eureka/apps/ORDERS/killed").expect_eventually(addr, 404);
+    wait_for_mark("killed", addr);
     let delay = killed_at.elapsed();
-    println!("{line}: removed {delay:.1?} after the kill");
+    println!("{line}: hidden {delay:.1?} after the kill");
     assert!(delay < RENEWAL_INTERVAL, "{delay:?}");
     assert!(describe("killed").contains("probe: connection refused"), "{}", describe("killed"));
+}
+
+fn status(id: &str, addr: SocketAddr) -> String {
+    Request::get(&format!("/api/instances/ORDERS/{id}")).expect(addr).value()["status"]
+        .as_str()
+        .unwrap()
+        .to_owned()
+}
+
+fn wait_for_mark(id: &str, addr: SocketAddr) {
+    until("the instance is marked", || {
+        let status = status(id, addr);
+        if status == "UNKNOWN" { Ok(()) } else { Err(status) }
+    });
 }
 
 fn wait_for_heartbeat(id: &str, addr: SocketAddr) {

@@ -83,12 +83,12 @@ fn details(status: &ClusterStatus) -> String {
 
 fn probe_coverage(coverage: Option<ProbeCoverage>) -> String {
     let Some(coverage) = coverage else {
-        return "probes: off; set probe_networks to detect crashes within seconds\n".to_owned();
+        return "probes: off; remove none from probe_networks to detect crashes within seconds\n".to_owned();
     };
     let uncovered = [
         (coverage.unreachable, "unreachable; check the firewall and the registered port"),
         (coverage.not_attempted, "new, or renewed by a Eureka peer or an import"),
-        (coverage.outside_networks, "outside probe_networks"),
+        (coverage.outside_networks, "behind a proxy or NAT, and outside probe_networks"),
         (coverage.without_address, "without an IP address or an enabled port"),
         (coverage.jobs, "marked as jobs"),
     ];

@@ -111,7 +111,7 @@ impl DemoFleet {
 fn example_commands(crashing: &SampleInstance, program: &str, urls: &str) -> String {
     let SampleInstance { app, id, address, .. } = crashing;
     format!(
-        "# crash a sample instance; a probe removes it within 3 s\n\
+        "# crash a sample instance; a probe hides it within 3 s\n\
          curl -X POST http://{address}/crash\n\n\
          # see why it was removed\n\
          sleep 3 && {program} describe {app} {id} --urls {urls}\n\n\

@@ -149,6 +149,9 @@ fn ago(at_ms: i64, now_ms: i64) -> String {
 
 fn describe_status(detail: &InstanceDetail, now_ms: i64) -> String {
     let mut text = detail.status.to_string();
+    if let Some(mark) = &detail.mark {
+        return format!("{text}: {mark}; callers skip it until it accepts a probe");
+    }
     match &detail.overridden {
         None => text += ", reported by its client",
         Some(overridden) if *overridden == detail.status => {
@@ -198,7 +201,8 @@ fn describe_heartbeat(detail: &InstanceDetail, now_ms: i64) -> String {
 
 fn describe_probe(detail: &InstanceDetail, now_ms: i64) -> String {
     let Some(ProbeDetail { node_id, address, has_baseline, result, at_ms }) = &detail.probe else {
-        return "none; only UP instances in probe_networks are probed".to_owned();
+        return "none; only UP instances are probed, at the source of their heartbeats or in probe_networks"
+            .to_owned();
     };
     let mut text = match result.as_deref().zip(*at_ms) {
         Some((result, at_ms)) => {
@@ -207,9 +211,9 @@ fn describe_probe(detail: &InstanceDetail, now_ms: i64) -> String {
         None => format!("none from node {node_id} to {address}"),
     };
     if !has_baseline {
-        text += "; until one is accepted, probes cannot remove it early";
-    } else if detail.is_failing_probes() {
-        text += "; unconfirmed: an early removal needs another instance that accepts probes, or half of them after a timeout";
+        text += "; until one is accepted, probes cannot hide it";
+    } else if detail.is_failing_probes() && detail.mark.is_none() {
+        text += "; unconfirmed: too few failures, or too few other instances accept probes";
     }
     text
 }

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use tokio::net::{TcpStream, lookup_host};
+use rs_registry_support::port_check::check_port;
+use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 /// Clones share the last reached address.
@@ -80,9 +81,9 @@ impl ServiceHost {
         let attempt_timeout = time_limit / u32::try_from(addrs.len().max(1))?;
         let mut failure = anyhow!("{} resolved to no addresses", self.name);
         for addr in addrs {
-            let attempt = timeout(attempt_timeout, TcpStream::connect(addr)).await;
+            let attempt = timeout(attempt_timeout, check_port(addr)).await;
             match attempt.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-                Ok(_) => {
+                Ok(()) => {
                     *self.reached_ip.lock().unwrap_or_else(PoisonError::into_inner) = Some(addr.ip());
                     return Ok(());
                 }

@@ -19,7 +19,7 @@ pub(crate) fn instance(registration: &Registration, out: &mut Vec<u8>) {
     json.field("app", instance.app.as_str());
     json.field("ipAddr", &*instance.ip_addr);
     json.optional("sid", instance.sid.as_deref());
-    json.field("status", registration.status.as_str());
+    json.field("status", registration.served_status().as_str());
     json.field("overriddenStatus", registration.overridden_status().as_str());
     port(instance.port, json.name("port"));
     port(instance.secure_port, json.name("securePort"));
@@ -48,7 +48,7 @@ pub(crate) fn compact_instance(registration: &Registration, out: &mut Vec<u8>) {
     let keep = |key: &str| COMPACT_AMAZON_KEYS.contains(&key);
     data_center(&instance.data_center, keep, json.name("dataCenterInfo"));
     json.field("hostName", &*instance.host_name);
-    json.field("status", registration.status.as_str());
+    json.field("status", registration.served_status().as_str());
     json.field("lastUpdatedTimestamp", registration.last_updated_ms);
     json.field("actionType", action_name(registration.action));
     json.optional("asgName", instance.asg_name.as_deref());

@@ -182,6 +182,8 @@ pub fn registration() -> impl Strategy<Value = Registration> {
                 heartbeat: None,
                 has_returned: false,
                 had_renewed: false,
+                mark: None,
+                is_direct: false,
                 owner,
             },
             instance: instance.into(),

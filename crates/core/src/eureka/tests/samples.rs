@@ -96,6 +96,8 @@ pub fn from_request(request: &str) -> Registration {
             heartbeat: None,
             has_returned: false,
             had_renewed: false,
+            mark: None,
+            is_direct: false,
             owner: LeaseOwner::Client,
         },
         instance: accepted.instance.into(),

@@ -145,7 +145,7 @@ pub(crate) fn instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
     xml.text("app", instance.app.as_str());
     xml.text("ipAddr", &instance.ip_addr);
     xml.optional_text("sid", instance.sid.as_deref());
-    xml.text("status", registration.status.as_str());
+    xml.text("status", registration.served_status().as_str());
     xml.text("overriddenstatus", registration.overridden_status().as_str());
     port("port", instance.port, xml);
     port("securePort", instance.secure_port, xml);
@@ -173,7 +173,7 @@ pub(crate) fn compact_instance(registration: &Registration, xml: &mut XmlWriter<
     xml.optional_text("secureVipAddress", instance.secure_vip_address.as_deref());
     data_center(&instance.data_center, |key| COMPACT_AMAZON_KEYS.contains(&key), xml);
     xml.text("hostName", &instance.host_name);
-    xml.text("status", registration.status.as_str());
+    xml.text("status", registration.served_status().as_str());
     xml.number("lastUpdatedTimestamp", registration.last_updated_ms);
     xml.text("actionType", action_name(registration.action));
     xml.optional_text("asgName", instance.asg_name.as_deref());

@@ -218,19 +218,38 @@ fn accepting_port_holds_a_lease_on_any_node_only_during_a_fault_of_the_registry(
 }
 
 #[test]
-fn evidence_overrules_holds_but_a_timeout_can_be_preserved() {
-    use PreservationState::{Active, Inactive};
+fn only_its_own_path_holds_a_marked_instance() {
     let frozen = fault(FROZEN, None);
-    for (port, preservation, hold_secs) in [
-        (PortStatus::Failed(ProbeEvidence::Refused), Active, 0),
-        (PortStatus::Failed(ProbeEvidence::TimedOut), Active, 600),
-        (PortStatus::Failed(ProbeEvidence::TimedOut), Inactive, 0),
-        (PortStatus::Unresponsive, Inactive, 1800),
-        (PortStatus::Unknown, Inactive, 1800),
-    ] {
-        let application = Some(ApplicationHealth::DOWN);
-        let conditions =
-            HoldConditions { faults: &frozen, preservation, application, port, ..HoldConditions::default() };
-        assert_eq!(POLICY.deadline(&lease(2, 90), conditions).at.0 / 1000, 180 + hold_secs, "{port:?}");
+    let conditions = HoldConditions {
+        faults: &frozen,
+        preservation: PreservationState::Active,
+        application: Some(ApplicationHealth::DOWN),
+        ..HoldConditions::default()
+    };
+    for (node_id, is_up, hold_secs) in [(1, false, 0), (2, false, 600), (1, true, 1800)] {
+        let lease = LeaseFacts { is_up, ..lease(node_id, 90) };
+        assert_eq!(POLICY.deadline(&lease, conditions).at.0 / 1000, 180 + hold_secs, "{node_id}, {is_up}");
+    }
+}
+
+#[test]
+fn repeated_brief_pauses_do_not_chain_into_a_long_hold() {
+    for (pause_secs, is_held) in [(2, false), (35, true)] {
+        let pauses = (0..10).map(|round| {
+            let since_ms = 100_000 + round * 60_000;
+            let ended_ms = since_ms + pause_secs * 1000;
+            let fault = PathFault {
+                cause: FROZEN,
+                worked_ms: 0..since_ms,
+                since_ms,
+                ended_ms: Some(ended_ms),
+                max_hold_ms: 600_000,
+            };
+            TimedFault { fault, ended: Some(LogTime(ended_ms)) }
+        });
+        let faults: Vec<_> = pauses.collect();
+        let conditions = HoldConditions { faults: &faults, ..HoldConditions::default() };
+        let deadline_secs = POLICY.deadline(&lease(2, 90), conditions).at.0 / 1000;
+        assert_eq!(deadline_secs > 300, is_held, "{pause_secs} s: {deadline_secs}");
     }
 }

@@ -8,6 +8,7 @@ mod drains;
 mod health;
 mod heartbeats;
 mod instance_count;
+mod marks;
 mod model;
 mod newer_documents;
 mod replay;

@@ -124,6 +124,8 @@ impl TestInstance {
                 heartbeat: None,
                 has_returned: false,
                 had_renewed: false,
+                mark: None,
+                is_direct: false,
                 owner: LeaseOwner::Client,
             },
             ..plain_registration(&key_of("APP", "template"))
@@ -141,12 +143,7 @@ fn put(key: &InstanceKey, registration: Registration) -> Change {
 }
 
 fn removed(key: InstanceKey, previous: Registration) -> Change {
-    Change::Removed {
-        key,
-        previous: Arc::new(previous),
-        cause: ChangeCause::Cancelled(Origin::Client),
-        evidence: None,
-    }
+    Change::Removed { key, previous: Arc::new(previous), cause: ChangeCause::Cancelled(Origin::Client) }
 }
 
 fn renewed(sample: &TestInstance, renewed_ms: i64) -> Change {

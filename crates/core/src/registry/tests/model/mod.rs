@@ -189,6 +189,8 @@ impl RegistryModel {
             | Command::StartDrain { .. }
             | Command::MarkOverdue { .. }
             | Command::SetFailing { .. }
+            | Command::SetMarks { .. }
+            | Command::SetDirect { .. }
             | Command::RecordClusterEvent { .. }
             | Command::AdvanceInitialImport { .. }
             | Command::ImportInstance { .. }
