@@ -25,7 +25,7 @@ separate_cluster_tests=(workers::soak_ quota::memory_limit_ quota::every_route::
 # install_tools [COMMAND=PACKAGE]...: installs the Debian packages that both tiers need, and those given, if missing.
 install_tools() {
     local entry missing=() as_root=()
-    for entry in make=make cc=gcc javac=openjdk-17-jdk-headless mvn=maven node=nodejs npm=npm strace=strace \
+    for entry in make=make cc=gcc mvn=maven node=nodejs npm=npm strace=strace \
         ip=iproute2 go=golang-go gdb=gdb "$@"; do
         command -v "${entry%=*}" >/dev/null || missing+=("${entry#*=}")
     done

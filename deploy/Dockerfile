@@ -1,8 +1,8 @@
 # docker build -f deploy/Dockerfile -t rs-registry .
 # deploy/release.sh makes the same image without Docker, and reads its settings from the last part of this file.
 # The version of rust-toolchain.toml.
-FROM rust:1.95.0-slim-bookworm AS build
-ENV RUSTUP_TOOLCHAIN=1.95.0
+FROM rust:1.100.1-slim-bookworm AS build
+ENV RUSTUP_TOOLCHAIN=1.100.1
 WORKDIR /src
 COPY . .
 RUN INSTALL_TOOLS=1 deploy/build.sh \

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs real Spring clients through faults against rs-registry and Eureka; see "Game day" in docs/reference/benchmarks.md.
-# Needs root, Python 3.11, a JDK and Maven. Set NODE_BINARY to an absolute path to skip the server's build.
+# Needs root, Python 3.15, a JDK and Maven. Set NODE_BINARY to an absolute path to skip the server's build.
 #
 # Usage: benches/gameday/run.sh [--target TARGET]... [--runs N] [--jobs N] [--output DIRECTORY] [SCENARIO...]
 set -euo pipefail

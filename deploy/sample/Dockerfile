@@ -1,5 +1,5 @@
 # docker build -t orders deploy/sample    # after "docker build -f deploy/Dockerfile -t rs-registry ."
-FROM python:3.13-slim
+FROM python:3.15-slim
 # hadolint ignore=DL3022
 COPY --from=rs-registry /rs-registry /usr/local/bin/
 COPY orders.py caller.py /

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Writes the project's license and the third-party notices into a directory. Fails if a license text is missing.
-# Compiles nothing, and needs Python 3.11. Set INSTALL_TOOLS=1 to install missing packages.
+# Compiles nothing, and needs Python 3.15. Set INSTALL_TOOLS=1 to install missing packages.
 #
 # Usage: packaging/release/licenses.sh DIRECTORY
 #   LICENSES_DIR  Copy the files from this earlier output, instead of generating them again.

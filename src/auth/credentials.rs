@@ -1,7 +1,8 @@
 //! Parses the `Authorization` header, hashes secrets with argon2id in PHC string format, and generates tokens
 //! for gRPC clients.
 
-use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
+use argon2::password_hash::phc::PasswordHash;
+use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use argon2::{Algorithm, Argon2, Params};
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -138,9 +139,7 @@ pub fn hash(secret: &[u8]) -> Result<String, SecretError> {
     if secret.is_empty() {
         return Err(SecretError::Empty);
     }
-    let salt = SaltString::encode_b64(&random::<SALT_BYTES>()?);
-    let salt = salt.map_err(|error| SecretError::Hashing(error.to_string()))?;
-    let hash = Argon2::default().hash_password(secret, &salt);
+    let hash = Argon2::default().hash_password_with_salt(secret, &random::<SALT_BYTES>()?);
     hash.map(|hash| hash.to_string()).map_err(|error| SecretError::Hashing(error.to_string()))
 }
 
@@ -153,12 +152,11 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N], SecretError> {
 
 /// Checks that `phc` is an argon2id hash that [`verify`] can check at an acceptable cost.
 pub(crate) fn check_hash(phc: &str) -> Result<(), SecretError> {
-    let invalid_hash = |error: argon2::password_hash::Error| SecretError::InvalidHash(error.to_string());
-    let hash = PasswordHash::new(phc).map_err(invalid_hash)?;
+    let hash = PasswordHash::new(phc).map_err(|error| SecretError::InvalidHash(error.to_string()))?;
     if hash.algorithm != Algorithm::Argon2id.ident() || hash.hash.is_none() || hash.salt.is_none() {
         return Err(SecretError::InvalidHash(format!("the algorithm is {}", hash.algorithm)));
     }
-    let params = Params::try_from(&hash).map_err(invalid_hash)?;
+    let params = Params::try_from(&hash).map_err(|error| SecretError::InvalidHash(error.to_string()))?;
     if params.m_cost() > MAX_MEMORY_KIB || params.t_cost() > MAX_ROUNDS {
         return Err(SecretError::TooExpensive);
     }

@@ -302,12 +302,12 @@ fn log_writer_entry_point() {
         print_progress(ProgressLine::Recovered(first));
         let mut rng = StdRng::seed_from_u64(seed + run);
         let mut in_flight = Vec::new();
-        for step in first..end {
+        for (step, log_step) in (first..).zip(&script.steps[first..end]) {
             print_progress(ProgressLine::Started(step + 1));
             let wait_for_flush = rng.random_bool(0.5);
-            let durable = !is_commit(&script.steps[step]);
-            in_flight.extend(start_step(&mut log, &script.steps[step]).await);
-            let is_append = matches!(script.steps[step], LogStep::Append(_));
+            let durable = !is_commit(log_step);
+            in_flight.extend(start_step(&mut log, log_step).await);
+            let is_append = matches!(log_step, LogStep::Append(_));
             if durable && (!is_append || wait_for_flush || in_flight.len() == MAX_IN_FLIGHT) {
                 for flushed in in_flight.drain(..) {
                     flushed.await.expect("flush notification").expect("flush the log");

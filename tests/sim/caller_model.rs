@@ -266,7 +266,7 @@ async fn register(
 
 /// The leases outlast the run.
 async fn replace_callee(mut transport: SpringTransport, mut rng: StdRng) {
-    for version in 1_u32.. {
+    for version in 1..=u32::MAX {
         let id = format!("callee-{version}");
         let mut result = register(&mut transport, CALLEE, &id, 3600).await;
         // A deregistration is never repeated.

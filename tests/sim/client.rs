@@ -190,7 +190,7 @@ impl SimClient {
     /// Increments a counter in its metadata.
     pub async fn increment_counter(mut self) {
         self.register().await;
-        for number in 1.. {
+        for number in 1..=u64::MAX {
             self.checker.record_count_sent(&self.id, number);
             let sent_ms = self.now_ms();
             let path = format!("/eureka/apps/{APP}/{}/metadata?count={number}", self.id);

@@ -114,7 +114,7 @@ impl StickyClient {
     /// Crashes with this probability after each heartbeat. The next process has a new ID.
     async fn crash_repeatedly(mut self, number: usize, probability: f64) {
         sleep(self.interval().mul_f64(self.rng.random())).await;
-        for process in 0.. {
+        for process in 0..=u32::MAX {
             let key = key(self.app, &format!("{}-{number}-{process}", self.app.to_lowercase()));
             loop {
                 self.heartbeat(&key).await;

@@ -29,16 +29,12 @@ build_release() (
     echo "--- building release $release" >&2
     # In the current tree's directory, it would overwrite that tree's binary.
     target="$(realpath -m "${CARGO_TARGET_DIR:-target}")/released"
-    current="$(dirname "$target")/debug"
-    if [ ! -d "$target" ] && [ -d "$current/deps" ]; then
-        # Most dependencies have the same version in the current tree.
-        mkdir -p "$target/debug"
-        cp -a "$current"/{.fingerprint,build,deps} "$target/debug/"
-    fi
     source="$(mktemp -d)"
     trap 'rm -rf "$source"' EXIT
     # Without fresh modification times (-m), cargo would reuse the crates of a previously built release.
     git archive "$release" | tar -x -m -C "$source"
+    # The toolchain that the release pinned may not be installed.
+    cp rust-toolchain.toml "$source/"
     cd "$source"
     CARGO_TARGET_DIR="$target" CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 cargo build --locked --bin rs-registry
     mkdir -p "$(dirname "$binary")"

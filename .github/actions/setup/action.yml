@@ -1,5 +1,5 @@
 name: Set up the Debian container
-description: Provides the pinned Rust, and newer Go and Node.js than Debian has. The scripts install everything else.
+description: Provides the pinned Rust, and newer Go, Java, Node.js and Python than Debian has. The scripts install everything else.
 runs:
   using: composite
   steps:
@@ -14,9 +14,15 @@ runs:
       shell: bash
     - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
       with:
-        go-version: "1.26"
+        go-version: "1.27"
         cache: false
     - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
       with:
-        node-version: 20
+        node-version: 26
         package-manager-cache: false
+    - uses: actions/setup-java@d1374f8ac74474200d16ef8ecee22c7ae7a51880 # v6.3.0
+      with:
+        distribution: temurin
+        java-version: 25
+    # The version in .python-version.
+    - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0

@@ -1,7 +1,7 @@
 //! Compares rs-registry with a bare axum server, etcd and Spring Cloud's Eureka server. Each round measures
 //! every server in turn.
 //!
-//! It builds the other servers, which requires Go (etcd) and JDK 17 and Maven
+//! It builds the other servers, which requires Go (etcd) and JDK 25 and Maven
 //! (Eureka). It prints medians and ratios to stdout and saves them, with a plot, to `target/compare`, which
 //! also holds the server data. If a build or measurement fails, it reports the error, measures the rest and
 //! exits with status 1.

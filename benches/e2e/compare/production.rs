@@ -3,7 +3,7 @@
 //!
 //! A run lasts five client intervals. All clients start in the first one, and a server (the leader) is killed after
 //! the second. The servers share one core, and the clients use another. The overload run adds busy loops to the
-//! servers' core. Requires Linux, `taskset`, JDK 17 and Maven.
+//! servers' core. Requires Linux, `taskset`, JDK 25 and Maven.
 //!
 //! - `PRODUCTION_CLIENTS`: number of clients (default 7,000). The open file limit must be higher.
 //! - `PRODUCTION_INTERVAL_SECS`: renewal and fetch interval (default 10).

@@ -3,6 +3,9 @@
 //!
 //! The Rust items of this crate are internal and may change in any release.
 
+// Only its features are needed.
+use rs_registry_workspace_hack as _;
+
 mod acknowledged;
 // A feature of the core crate would make Cargo compile the server a second time for its tests.
 #[path = "../../core/src/registry/arbitrary.rs"]

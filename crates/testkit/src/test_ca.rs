@@ -247,6 +247,7 @@ pub fn tls_client_config_from(ca_file: &Path) -> Arc<ClientConfig> {
     Arc::new(client_config_builder(&pem).with_no_client_auth())
 }
 
+#[expect(deprecated, reason = "the same provider as the server")]
 fn client_config_builder(ca_pem: &str) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     let mut roots = RootCertStore::empty();
     for cert in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {

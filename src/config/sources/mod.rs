@@ -148,8 +148,8 @@ impl ConfigError {
             return Self::Missing { key: key.to_string(), help: help(key, settings) };
         }
         let key = error.path.first().cloned().unwrap_or_default();
-        let origin = match &error.metadata {
-            Some(metadata) => metadata.interpolate(&Profile::Default, &error.path),
+        let origin = match error.origins().first() {
+            Some(origin) => origin.metadata.interpolate(&Profile::Default, &error.path),
             None => key.clone(),
         };
         let problem = match &error.kind {

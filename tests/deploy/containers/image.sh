@@ -33,7 +33,7 @@ create_base_image() {
     command -v debootstrap >/dev/null || DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends debootstrap
     debootstrap --variant=minbase --include=ca-certificates,gcc,libc6-dev "$suite" "$dir" >/dev/null
     # This machine may need a private CA to reach its package mirrors.
-    cp -r /usr/local/share/ca-certificates "$dir/usr/local/share/"
+    cp -R /usr/local/share/ca-certificates "$dir/usr/local/share/"
     chroot "$dir" update-ca-certificates
     rm -rf "$dir"/var/cache/apt/archives/*.deb "$dir"/var/lib/apt/lists/*
 

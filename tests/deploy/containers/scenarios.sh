@@ -289,7 +289,7 @@ eureka_address() {
 
 create_checkout() {
     mkdir -p "$1"
-    cp -r "$CONTAINERS_DIR/context/deploy" "$root/.dockerignore" "$1/"
+    cp -R "$CONTAINERS_DIR/context/deploy" "$root/.dockerignore" "$1/"
     # Overrides the private networks in a configuration from `init`: a named engine can reach real ones.
     printf 'FROM rs-registry-tested\nENV RS_REGISTRY_PROBE_NETWORKS=127.77.0.1\n' >"$1/deploy/Dockerfile"
 }

@@ -61,10 +61,10 @@ fn assert_one_page_and_its_recovery(receiver: &WebhookReceiver) {
 fn one_of_two_survivors_pages_and_reports_the_recovery_after_its_restart() {
     let receiver = WebhookReceiver::start(1);
     let mut cluster = start(5, receiver.addr, |_| {});
-    for index in 0..5 {
-        cluster.nodes[index].terminate();
-        cluster.nodes[index].start();
-        cluster.nodes[index].wait_ready();
+    for node in &mut cluster.nodes {
+        node.terminate();
+        node.start();
+        node.wait_ready();
     }
     let leader = cluster.leader();
     let survivors = [leader, (leader + 1) % 5];

@@ -84,16 +84,16 @@ fn httpx_sse_misses_no_changes_across_node_failures() {
         })
     };
     until_current(&mut client, 0);
-    for killed in 0..3 {
+    for (killed, node) in cluster.nodes.iter_mut().enumerate() {
         // The client is either connected to this node or has not yet cycled back to it.
-        cluster.nodes[killed].kill();
+        node.kill();
         let other = (killed + 1) % 3;
         register(&format!("while-{killed}-is-away"), other);
         assert_eq!(Document::new("ORDERS", "a").cancel().expect(addrs[other]).status, 200);
         until_current(&mut client, other);
         register("a", other);
-        cluster.nodes[killed].start();
-        cluster.nodes[killed].wait_ready();
+        node.start();
+        node.wait_ready();
         until_current(&mut client, other);
     }
     client.stop();

@@ -14,10 +14,10 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use rs_registry_support::tls::crypto_provider;
 use rs_registry_testkit::test_ca::IssuedCert;
 use rs_registry_testkit::{self, Document, free_addr};
 use rustls::ServerConfig;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::json;
@@ -180,7 +180,7 @@ async fn serve_http_connection(stream: impl AsyncRead + AsyncWrite + Unpin, name
 fn acceptor(issued: &IssuedCert) -> TlsAcceptor {
     let cert = CertificateDer::from_pem_slice(issued.cert.as_bytes()).expect("invalid certificate PEM");
     let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("invalid private key PEM");
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()
         .expect("default TLS versions should be supported")
         .with_no_client_auth()

@@ -224,7 +224,8 @@ async fn compare(args: &ImportArgs, sources: &[ImportSource], writer: &BatchWrit
 /// Whether the import failed with a 503. The response omits the cause; see `diagnose_unavailability`.
 fn is_unavailable(error: &anyhow::Error) -> bool {
     let reason = match error.downcast_ref() {
-        Some(ImportError::Nodes(reason) | ImportError::Unfinished { reason, .. }) => reason,
+        Some(ImportError::Nodes(reason)) => reason,
+        Some(ImportError::Unfinished { reason, .. }) => reason,
         _ => return false,
     };
     let WriteError::Unavailable(last) = reason else {

@@ -43,7 +43,7 @@ pub(crate) enum ImportError {
     #[error(transparent)]
     Nodes(#[from] WriteError),
     #[error("{done} of {all} instances were written; it is safe to run it again: {reason}")]
-    Unfinished { done: usize, all: usize, reason: WriteError },
+    Unfinished { done: usize, all: usize, reason: Box<WriteError> },
 }
 
 impl Import {
@@ -114,7 +114,7 @@ impl Import {
             let results = writer.write(&tasks).await.map_err(|reason| ImportError::Unfinished {
                 done: self.instances - self.reconciler.pending_count(),
                 all: self.instances,
-                reason,
+                reason: Box::new(reason),
             })?;
             for (task, result) in tasks.iter().zip(&results) {
                 let outcome = self.reconciler.record_result(task, &result.statuses, now);

@@ -93,29 +93,29 @@ pub(crate) enum SourceError {
     #[error(
         "{0} returned 401; check the user and password in the URL: http://USER:PASSWORD@HOST:PORT/eureka/, or the token"
     )]
-    Unauthorized(ServerUrl),
+    Unauthorized(Box<ServerUrl>),
     #[error("{0} returned {status}: {1}", status = .1.status.as_u16())]
     TargetAuth(String, AuthFailure),
     #[error(
         "{0} returned 403; a standalone Netflix server does this for five minutes after startup; otherwise \
          check the user's permissions"
     )]
-    Forbidden(ServerUrl),
+    Forbidden(Box<ServerUrl>),
     #[error(
         "{0}/apps/ does not exist; use the service URL configured in clients, such as \
          http://HOST:8761/eureka/"
     )]
-    NotFound(ServerUrl),
+    NotFound(Box<ServerUrl>),
     #[error("{url} returned {status}")]
-    Status { url: ServerUrl, status: StatusCode },
+    Status { url: Box<ServerUrl>, status: StatusCode },
     #[error("the response from {url} is not a Eureka registry: {reason}")]
-    InvalidResponse { url: ServerUrl, reason: DecodeError },
+    InvalidResponse { url: Box<ServerUrl>, reason: DecodeError },
     #[error("{url} returned {reason}")]
-    Instance { url: ServerUrl, reason: InstanceResponseError },
+    Instance { url: Box<ServerUrl>, reason: InstanceResponseError },
     #[error("{0} reports instances but lists none; try again")]
-    InconsistentCounts(ServerUrl),
+    InconsistentCounts(Box<ServerUrl>),
     #[error("cannot decode the response from {url}: {reason}")]
-    DecodeTask { url: ServerUrl, reason: std::io::Error },
+    DecodeTask { url: Box<ServerUrl>, reason: std::io::Error },
 }
 
 /// What a server returned instead of the requested instance.
@@ -193,7 +193,7 @@ impl ImportSource {
     pub(super) async fn read_instance(&self, key: &InstanceKey) -> Result<Arc<SourceInstance>, SourceError> {
         let response = self.get(&instance_path(key), SHORT_TIMEOUT).await?;
         decode_instance(key, &response)
-            .map_err(|reason| SourceError::Instance { url: self.url.clone(), reason })
+            .map_err(|reason| SourceError::Instance { url: self.url.clone().into(), reason })
     }
 
     /// Like [`Self::read_instance`], but linearizable, and the cluster's drains do not count it as a caller.
@@ -205,7 +205,7 @@ impl ImportSource {
         let request = json_request(&self.url, &path);
         let response = self.client.send(request, SHORT_TIMEOUT, MAX_APPLICATIONS_BYTES).await?;
         decode_instance(key, &response)
-            .map_err(|reason| SourceError::Instance { url: self.url.clone(), reason })
+            .map_err(|reason| SourceError::Instance { url: self.url.clone().into(), reason })
     }
 
     /// Reads the target cluster, whose credentials come from other options than a source's.
@@ -239,7 +239,7 @@ impl ImportSource {
         let listing = self.decode(response.body, decode_full).await?;
         let reports_instances = listing.counts.is_some_and(|counts| counts.total() > 0);
         if reports_instances && listing.listed.is_empty() && listing.skipped.count() == 0 {
-            return Err(SourceError::InconsistentCounts(self.url.clone()));
+            return Err(SourceError::InconsistentCounts(self.url.clone().into()));
         }
         Ok(listing)
     }
@@ -269,10 +269,10 @@ impl ImportSource {
     fn status_error(&self, status: StatusCode) -> SourceError {
         let url = self.url.clone();
         match status {
-            StatusCode::UNAUTHORIZED => SourceError::Unauthorized(url),
-            StatusCode::FORBIDDEN => SourceError::Forbidden(url),
-            StatusCode::NOT_FOUND => SourceError::NotFound(url),
-            status => SourceError::Status { url, status },
+            StatusCode::UNAUTHORIZED => SourceError::Unauthorized(url.into()),
+            StatusCode::FORBIDDEN => SourceError::Forbidden(url.into()),
+            StatusCode::NOT_FOUND => SourceError::NotFound(url.into()),
+            status => SourceError::Status { url: url.into(), status },
         }
     }
 
@@ -283,8 +283,8 @@ impl ImportSource {
     ) -> Result<SourceListing, SourceError> {
         let url = || self.url.clone();
         let decoded = blocking(move || decode(&body)).await;
-        let decoded = decoded.map_err(|reason| SourceError::DecodeTask { url: url(), reason })?;
-        decoded.map_err(|reason| SourceError::InvalidResponse { url: url(), reason })
+        let decoded = decoded.map_err(|reason| SourceError::DecodeTask { url: url().into(), reason })?;
+        decoded.map_err(|reason| SourceError::InvalidResponse { url: url().into(), reason })
     }
 }
 

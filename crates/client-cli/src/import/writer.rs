@@ -367,7 +367,7 @@ mod tests {
         let url = format!("http://{}/eureka", listener.local_addr().expect("an address"));
         let (batch_sizes_tx, batch_sizes) = mpsc::unbounded_channel();
         tokio::spawn(async move {
-            for sequence in 0.. {
+            for sequence in 0..=usize::MAX {
                 let (stream, _) = listener.accept().await.expect("a connection");
                 let mut stream = BufReader::new(stream);
                 let (mut length, mut line) = (0, String::new());

@@ -20,7 +20,7 @@ use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::TokioExecutor;
 use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
     ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore, SignatureScheme, WantsVerifier,
@@ -31,6 +31,7 @@ use self::connector::{Connector, ProxyFailure};
 pub use self::connector::{ProxyUrl, ProxyUrlError};
 pub use self::server_url::{ServerUrl, ServerUrlError};
 use crate::input::{FileReadError, MAX_FILE_BYTES, Reloading, gunzip, read_file};
+use crate::tls::crypto_provider;
 use crate::tls::{self, CertKeyFiles};
 
 /// How long [`HttpClient::status`] keeps draining the body after the response headers arrive.
@@ -429,7 +430,7 @@ pub(crate) fn without_roots() -> Result<ClientConfig, HttpClientError> {
 
 /// Accepts any server certificate. Handshake signatures are still verified.
 pub(crate) fn insecure_skip_verify() -> Result<ClientConfig, HttpClientError> {
-    let verifier = NoServerCertVerifier(ring::default_provider().signature_verification_algorithms);
+    let verifier = NoServerCertVerifier(crypto_provider().signature_verification_algorithms);
     Ok(without_client_cert(builder()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier))))
 }
 
@@ -472,7 +473,7 @@ impl ServerCertVerifier for NoServerCertVerifier {
 }
 
 fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, HttpClientError> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
     Ok(builder.with_safe_default_protocol_versions()?)
 }
 

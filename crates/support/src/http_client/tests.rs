@@ -7,7 +7,6 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use rs_registry_testkit::test_ca::TestCa;
 use rustls::ServerConfig;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
+use crate::tls::crypto_provider;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_BYTES: usize = 1000;
@@ -198,7 +198,7 @@ async fn distinguishes_expired_certificate_from_name_mismatch() {
     ] {
         let cert = CertificateDer::from_pem_slice(issued.cert.as_bytes()).expect("parse certificate");
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("parse key");
-        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
             .with_safe_default_protocol_versions()
             .and_then(|config| config.with_no_client_auth().with_single_cert(vec![cert], key));
         let tls = TlsAcceptor::from(Arc::new(config.expect("valid TLS config")));
@@ -276,7 +276,7 @@ async fn a_proxy_forwards_http_and_tunnels_https() {
     std::fs::write(&ca_file, authority.pem()).expect("write CA file");
     let cert = CertificateDer::from_pem_slice(issued.cert.as_bytes()).expect("parse certificate");
     let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("parse key");
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()
         .and_then(|config| config.with_no_client_auth().with_single_cert(vec![cert], key));
     let tls = TlsAcceptor::from(Arc::new(config.expect("valid TLS config")));

@@ -187,16 +187,16 @@ pub fn describe_handshake_error(error: &io::Error) -> String {
 mod tests {
     use std::sync::Arc;
 
-    use rustls::crypto::ring;
     use rustls::pki_types::UnixTime;
     use rustls::{ClientConfig, RootCertStore};
     use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
     use tokio_rustls::TlsConnector;
 
     use super::*;
+    use crate::tls::crypto_provider;
 
     fn connector() -> TlsConnector {
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let config = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap();
         let config = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
         TlsConnector::from(Arc::new(config))

@@ -7,13 +7,13 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, SerialNumber,
 };
-use rustls::crypto::ring;
 use rustls::sign::CertifiedKey;
 
 use super::fields::{CertificateFields, common_names};
 use super::own_certificate::chain_expiry;
 use super::pem::certificates;
 use super::{CertKeyFiles, TlsError};
+use crate::tls::crypto_provider;
 
 const DAY_SECS: u64 = 86_400;
 const CA_VALIDITY: Duration = Duration::from_secs(3650 * DAY_SECS);
@@ -98,7 +98,7 @@ impl CertificateAuthority {
         let signing_key = KeyPair::try_from(&pair.key).map_err(IssuingError::UnsupportedKey)?;
         let issuer = Issuer::from_ca_cert_der(&pair.certs[0], signing_key)
             .map_err(|_| IssuingError::UnsupportedName)?;
-        CertifiedKey::from_der(pair.certs, pair.key, &ring::default_provider())
+        CertifiedKey::from_der(pair.certs, pair.key, &crypto_provider())
             .map_err(|error| files.mismatch(&error))?;
         Ok(Self { issuer, subject, expires_at })
     }

@@ -29,7 +29,7 @@ pub use pem::CertKeyFiles;
 use pem::certificates;
 pub use replacement::ReplacementMonitor;
 use rustls::ServerConfig;
-use rustls::crypto::ring;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 pub(crate) use trust::CaVerifier;
@@ -127,7 +127,7 @@ fn server_config(
     client_ca: Option<Arc<ClientCa>>,
 ) -> anyhow::Result<ServerConfig> {
     let pair = files.parse(certs, key)?;
-    let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()?;
     let has_client_ca = client_ca.is_some();
     let builder = match client_ca {
@@ -144,6 +144,12 @@ fn server_config(
     // ALPN follows server preference, so only HTTP/2-only clients, such as gRPC, negotiate HTTP/2.
     config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
     Ok(config)
+}
+
+/// The cryptography of every TLS connection.
+#[expect(deprecated, reason = "the post-quantum provider needs aws-lc, which the static build does not have")]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 #[cfg(test)]

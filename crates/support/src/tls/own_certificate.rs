@@ -7,7 +7,6 @@ use std::time::{Duration, SystemTime};
 
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::ClientCertVerifier;
@@ -18,13 +17,14 @@ use super::CaVerifier;
 use super::fields::CertificateFields;
 use crate::metrics::{CertificateExpiry, Metrics, WarningKind};
 use crate::runtime::WallClock;
+use crate::tls::crypto_provider;
 
 /// Verifies a server certificate chain as a client would, except for the host name check.
 fn verify(certs: &[CertificateDer], roots: &RootCertStore, now: UnixTime) -> Result<(), Error> {
     let Some((leaf, intermediates)) = certs.split_first() else {
         return Err(Error::NoCertificatesPresented);
     };
-    let algorithms = ring::default_provider().signature_verification_algorithms.all;
+    let algorithms = crypto_provider().signature_verification_algorithms.all;
     verify_server_cert_signed_by_trust_anchor(
         &ParsedCertificate::try_from(leaf)?,
         roots,

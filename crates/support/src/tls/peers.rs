@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{ClientConfig, ServerConfig};
 
@@ -14,6 +13,7 @@ use super::pem::{CertKeyFiles, certificates};
 use super::trust::{CaVerifier, parse_roots};
 use crate::input::{FileWatcher, Watched};
 use crate::metrics::{CertificateExpiry, Metrics};
+use crate::tls::crypto_provider;
 
 /// TLS configurations for inbound and outbound peer connections.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ fn tls_configs(
     key: &[u8],
     verifier: &Arc<CaVerifier>,
 ) -> anyhow::Result<PeerTlsConfigs> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(crypto_provider());
     let pair = files.pair.parse(certs, key)?;
     let mut server = ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()?

@@ -5,7 +5,6 @@
 
 use std::path::{Path, PathBuf};
 
-use rustls::crypto::ring;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -14,6 +13,7 @@ use super::TlsError;
 use super::fields::CertificateFields;
 use crate::input;
 use crate::metrics::CertificateExpiry;
+use crate::tls::crypto_provider;
 
 const BEGIN: &[u8] = b"-----BEGIN ";
 const DASHES: &[u8] = b"-----";
@@ -74,7 +74,7 @@ impl CertKeyFiles {
         certs: &[CertificateDer<'static>],
         key: &PrivateKeyDer<'static>,
     ) -> Result<(), TlsError> {
-        let provider = ring::default_provider();
+        let provider = crypto_provider();
         let matches_key = |cert: &CertificateDer<'static>| {
             CertifiedKey::from_der(vec![cert.clone()], key.clone_key(), &provider).is_ok()
         };

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -25,6 +25,7 @@ use rustls::{
 use super::defect::CertificateDefect;
 use super::fields::{CertificateFields, Purpose, common_names};
 use super::pem::certificates;
+use crate::tls::crypto_provider;
 
 /// Parses the names and keys in a CA file. Fails if it has no certificates or any of them is invalid. The result includes
 /// certificates that are not CAs, so never verify a chain against it.
@@ -80,7 +81,7 @@ impl CaVerifier {
         let mut cas = RootCertStore::empty();
         cas.add_parsable_certificates(listed.iter().filter(|certificate| is_ca(certificate)).cloned());
         let cas = Arc::new(cas);
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let algorithms = provider.signature_verification_algorithms;
         let clients = WebPkiClientVerifier::builder_with_provider(cas.clone(), provider).build().ok();
         Self { listed, subjects, cas, excluded: RootCertStore::empty(), clients, algorithms }

@@ -265,7 +265,7 @@ mod tests {
     /// Changes an unrelated application every ten seconds.
     async fn change_others(changes: &ChangeFeed) {
         let mut registry = Registry::default();
-        for index in 1_u32.. {
+        for index in 1..=u32::MAX {
             tokio::time::sleep(Duration::from_secs(10)).await;
             let (key, mut entry_changes) = (key_of("BILLING", &format!("i-{index}")), Vec::new());
             registry.advance_time(START_MS + 10_000 * i64::from(index), &mut entry_changes);

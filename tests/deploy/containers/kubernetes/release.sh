@@ -29,7 +29,7 @@ follow_notes() {
 
 # The manual's commands would wait forever.
 kubectl() {
-    timeout --foreground 300 kubectl "$@"
+    timeout --foreground 300 "$(type -P kubectl)" "$@"
 }
 
 # The machines already have the images, so these only record their arguments.

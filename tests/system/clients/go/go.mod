@@ -1,6 +1,6 @@
 module rs-registry/tests/system/clients
 
-go 1.26.7
+go 1.27.0
 
 require (
 	github.com/go-kit/kit v0.13.0

@@ -1,6 +1,6 @@
 module rs-registry/tests/system/xds
 
-go 1.26.7
+go 1.27.0
 
 require google.golang.org/grpc v1.85.0
 

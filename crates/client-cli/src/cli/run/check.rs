@@ -265,9 +265,9 @@ impl HealthTracker {
 mod tests {
     use std::sync::Arc;
 
+    use rs_registry_support::tls::crypto_provider;
     use rs_registry_testkit::test_ca::TestCa;
     use rustls::ServerConfig;
-    use rustls::crypto::ring;
     use rustls::pki_types::pem::PemObject;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -305,7 +305,7 @@ mod tests {
         let issued = TestCa::new().issue("orders.example.org");
         let certificate = CertificateDer::from_pem_slice(issued.cert.as_bytes()).expect("a certificate");
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("a key");
-        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
             .with_safe_default_protocol_versions()
             .and_then(|config| config.with_no_client_auth().with_single_cert(vec![certificate], key));
         let tls = TlsAcceptor::from(Arc::new(config.expect("TLS config")));

@@ -13,7 +13,7 @@
   <artifactId>client</artifactId>
   <version>1</version>
   <properties>
-    <java.version>17</java.version>
+    <java.version>25</java.version>
   </properties>
   <dependencyManagement>
     <dependencies>
