@@ -72,7 +72,9 @@ impl Prober {
         let mut sources = lock(&self.sources);
         // A listed address needs no log entry.
         let is_direct = !is_listed && source.is_some_and(|source| sources.is_direct(source, registered));
-        if is_direct != was_direct && has_marks {
+        // A new cluster raises its format within seconds, but `max_format` can prevent that for good.
+        let has_room = has_marks || sources.unrecorded.len() < MAX_PER_ENTRY;
+        if is_direct != was_direct && has_room {
             sources.unrecorded.insert(key.clone(), is_direct.then_some(registered));
         }
         is_listed || is_direct
@@ -82,6 +84,9 @@ impl Prober {
     pub(super) async fn replicate_sources(&self) {
         loop {
             sleep(FLUSH_INTERVAL).await;
+            if !self.has_marks() {
+                continue;
+            }
             let unrecorded = std::mem::take(&mut lock(&self.sources).unrecorded);
             let unrecorded = Vec::from_iter(unrecorded);
             for leases in unrecorded.chunks(MAX_PER_ENTRY) {
