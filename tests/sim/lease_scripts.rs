@@ -296,10 +296,12 @@ mod probes {
         assert_eq!(cluster.listed("ORDERS"), 2);
     }
 
-    /// The baselines survive the restart, so a refusal counts immediately. A timeout needs the lease to expire.
+    /// The baselines survive the restart, so a refusal counts once the heartbeat is late. A timeout needs the lease to expire.
     #[test]
     fn after_a_gap_ports_decide_instead_of_the_floor() {
-        for (port, marked_secs) in [(Refusing, SLACK_SECS), (Dropping, LEASE_SECS + SLACK_SECS)] {
+        for (port, marked_secs) in
+            [(Refusing, INTERVAL_SECS + 2 * SLACK_SECS), (Dropping, LEASE_SECS + SLACK_SECS)]
+        {
             let mut cluster = ScriptedCluster::start(3, &[PROBES]);
             cluster.deploy("ORDERS", 3, 2);
             cluster.deploy("STOCK", 3, 2);
@@ -350,9 +352,9 @@ mod probes {
         cluster.deploy_unreachable("ORDERS", 1);
         cluster.deploy_unreachable("STOCK", 1);
         cluster.run_secs(30);
-        assert_eq!(cluster.get("/api/health")["alerts"], json!([]));
+        assert_eq!(cluster.get("/api/alerts")["alerts"], json!([]));
         cluster.run_secs(45);
-        let alerts = cluster.get("/api/health")["alerts"].take();
+        let alerts = cluster.get("/api/alerts")["alerts"].take();
         assert_eq!(alerts.as_array().map(Vec::len), Some(1), "{alerts}");
         assert_eq!(
             alerts[0]["description"],
@@ -482,9 +484,7 @@ fn describe_predicts_the_holds_of_a_healthy_only_instance() {
     cluster.deploy("ORDERS", 1, 2);
     for hold in ["lack of another UP instance", "outage of node 3, with too few healthy instances"] {
         let lease = lease(&mut cluster, "ORDERS");
-        let expected = format!(
-            "its lease expires unless it is renewed, after a hold because of {hold}; sooner if it fails probes"
-        );
+        let expected = format!("its lease expires unless it is renewed, after a hold because of {hold}");
         assert_eq!(lease["removal"]["reason"], expected);
         assert_eq!(lease["hold"], Value::Null);
         cluster.freeze(3);

@@ -115,6 +115,8 @@ struct ProbedInstance {
     may_be_marked: bool,
     /// Since when the leader has had all that it needs to mark it.
     markable_ms: Option<u64>,
+    /// The same whatever its heartbeats.
+    not_serving_ms: Option<u64>,
     /// Since when the leader has had all that it needs to mark it once its lease expires.
     witnessed_ms: Option<u64>,
     /// When its port last failed, and when it last accepted.
@@ -524,9 +526,17 @@ impl ModelState {
         let witnesses = self.instances.iter().filter(is_witness).count();
         for (index, instance) in self.instances.iter_mut().enumerate() {
             let is_dead = instance.is_silent && instance.port != PortState::Accepting;
-            let is_closed = instance.port == PortState::Refusing && witnesses * 2 >= INSTANCES;
-            let has_evidence = is_closed || (is_dead && permits_mark(instance.port, witnesses, INSTANCES));
-            let is_markable = has_evidence && is_known(instance);
+            let is_closed =
+                instance.port == PortState::Refusing && witnesses * 2 >= INSTANCES && is_known(instance);
+            instance.not_serving_ms = is_closed.then(|| instance.not_serving_ms.unwrap_or(now_ms));
+            if let Some((since_ms, (_, stable_since_ms))) = instance.not_serving_ms.zip(leadership)
+                && now_ms > since_ms.max(stable_since_ms) + MAX_DETECTION_MS
+            {
+                checker.record_violation(format!("probed-{index} has refused since {since_ms}, but is UP"));
+            }
+
+            let is_markable =
+                is_dead && permits_mark(instance.port, witnesses, INSTANCES) && is_known(instance);
             instance.markable_ms = is_markable.then(|| instance.markable_ms.unwrap_or(now_ms));
             if let Some((since_ms, (_, stable_since_ms))) = instance.markable_ms.zip(leadership)
                 && now_ms > since_ms.max(stable_since_ms) + MAX_DETECTION_MS

@@ -65,7 +65,11 @@ pub(crate) fn raise_file_limit() {
 /// Returns `target/PROFILE`, whose `build` directory holds the test executable.
 fn profile_dir() -> PathBuf {
     let executable = env::current_exe().expect("cannot locate the test executable");
-    executable.ancestors().nth(5).expect("the test executable is in target/PROFILE/build/PACKAGE/HASH/out").to_owned()
+    executable
+        .ancestors()
+        .nth(5)
+        .expect("the test executable is in target/PROFILE/build/PACKAGE/HASH/out")
+        .to_owned()
 }
 
 pub(crate) fn target_dir() -> PathBuf {

@@ -245,12 +245,15 @@ impl Targets {
         app: &AppName,
         registration: &Registration,
     ) -> Result<ProbeAddress, Exclusion> {
-        let address = Self::declared_address(app, registration)?;
-        let is_permitted = self.permits(address.ip_addr, registration.lease.is_direct);
-        if is_permitted { Ok(address) } else { Err(Exclusion::OutsideNetworks) }
+        self.permitted_address(app, registration, registration.lease.is_direct)
     }
 
-    fn declared_address(app: &AppName, registration: &Registration) -> Result<ProbeAddress, Exclusion> {
+    fn permitted_address(
+        &self,
+        app: &AppName,
+        registration: &Registration,
+        is_direct: bool,
+    ) -> Result<ProbeAddress, Exclusion> {
         // A mark returns with the status, so it must be checked meanwhile.
         if registration.status != Status::Up && registration.lease.mark.is_none() {
             return Err(Exclusion::NotUp);
@@ -258,6 +261,11 @@ impl Targets {
         // The removals of jobs are not recorded, so the witnesses could not account for them.
         if !registration.is_monitored(app) {
             return Err(Exclusion::Job);
+        }
+        // This check is repeated whenever the application changes, so it comes before the ports are decoded.
+        let ip_addr = registration.instance.probe_ip().ok_or(Exclusion::NoAddress)?;
+        if !self.permits(ip_addr, is_direct) {
+            return Err(Exclusion::OutsideNetworks);
         }
         registration.instance.probe_address().ok_or(Exclusion::NoAddress)
     }
@@ -354,19 +362,16 @@ impl Targets {
         let registration = instance.registration();
         let version_ms = registration.last_updated_ms;
         let is_marked = registration.lease.mark.is_some();
-        let unchanged = previous
-            .filter(|previous| previous.version_ms == version_ms && registration.status == Status::Up);
-        let declared = match unchanged {
-            Some(previous) => previous.declared,
-            None => Self::declared_address(app, registration)?,
-        };
         // A view's registration does not reflect this.
-        if !self.permits(declared.ip_addr, instance.is_direct()) {
-            return Err(Exclusion::OutsideNetworks);
-        }
-        if let Some(previous) = unchanged {
+        let is_direct = instance.is_direct();
+        if let Some(previous) = previous
+            && previous.version_ms == version_ms
+            && registration.status == Status::Up
+            && self.permits(previous.declared.ip_addr, is_direct)
+        {
             return Ok(Target { is_marked, ..*previous });
         }
+        let declared = self.permitted_address(app, registration, is_direct)?;
         let terms = registration.lease_terms();
         let interval_ms = terms.interval_ms;
         let suspect_after_ms = terms.suspect_after_ms();
