@@ -120,6 +120,13 @@ impl Peers {
         self.links.records().get(&id)?.current_description().map(select)
     }
 
+    /// The time since the peer's latest poll was sent, if it responded.
+    pub(crate) fn description_age(&self, id: NodeId) -> Option<Duration> {
+        let records = self.links.records();
+        let poll = records.get(&id)?.last_poll.as_ref()?;
+        poll.result.is_reachable().then(|| poll.sent_at.elapsed())
+    }
+
     /// The `max_registry_bytes` that each peer reported last, even if it is down now.
     pub fn quotas(&self) -> Vec<(NodeId, u64)> {
         self.select(|peer| peer.description.as_ref()?.max_registry_bytes).into_iter().collect()

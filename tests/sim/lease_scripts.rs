@@ -4,6 +4,7 @@
 use rs_registry_core::registry::Registry;
 use serde_json::{Value, json};
 
+use super::host::CpuAllocation;
 use super::network::NodeId;
 use super::probe_model::PortState::{Accepting, Dropping, Refusing};
 use super::scripted_cluster::{HOLD_SECS, INTERVAL_SECS, LEASE_SECS, PROBES, ScriptedCluster};
@@ -313,6 +314,20 @@ mod probes {
             assert_eq!(cluster.listed("ORDERS"), 1, "{port:?}");
             assert_shrinks_after(&mut cluster, LEASE_SECS + GAP_SECS - marked_secs, "STOCK", 3, 2);
         }
+    }
+
+    #[test]
+    fn repeated_brief_pauses_do_not_hold_a_lease_for_long() {
+        let mut cluster = ScriptedCluster::start(3, &[PROBES]);
+        cluster.deploy("ORDERS", 3, 2);
+        cluster.silence("ORDERS", 0..1, Accepting);
+        for _ in 0..5 {
+            cluster.freeze(3);
+            cluster.run_secs(2);
+            cluster.node(3).set_cpu(CpuAllocation::Unlimited);
+            cluster.run_secs(10);
+        }
+        assert_eq!(cluster.listed("ORDERS"), 2);
     }
 
     #[test]

@@ -202,7 +202,10 @@ impl<'l> PathMonitor<'l> {
             if peers.read_current(id, |peer| peer.sheds_renewals) == Some(true) {
                 return overloaded;
             }
-            return Observation::Working { age: age.max(lock(&self.polled_at).elapsed()) };
+            // Regular polls count too, or a held lease would never lapse: it causes no further verification.
+            let verified_age = lock(&self.polled_at).elapsed();
+            let poll_age = peers.description_age(id).map_or(verified_age, |age| age.min(verified_age));
+            return Observation::Working { age: age.max(poll_age) };
         }
         // A leader that has only begun or resumed its heartbeats needs time to collect the responses.
         if sending_since.elapsed() < unresponsive_after {
