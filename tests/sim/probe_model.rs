@@ -344,7 +344,8 @@ impl ModelState {
     /// count those that its own process knew of.
     fn known_size(&self, hosts: &[SimHost]) -> usize {
         if !hosts.iter().any(|host| host.had_clock_jump) {
-            return INSTANCES;
+            // One that has never registered is no part of what semantics.md calls "the whole application".
+            return self.instances.iter().filter(|instance| instance.listed_log_ms.is_some()).count();
         }
         let running = || hosts.iter().filter(|host| host.machine().is_some());
         let is_known = |instance: &&ProbedInstance| {
