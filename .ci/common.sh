@@ -70,6 +70,8 @@ save_cache() {
     rm -rf "$staging"
     mkdir -p "$staging"
     cp -a target/debug target/quick "$staging/"
+    # Cargo cleans only a directory with this standard tag.
+    echo 'Signature: 8a477f597d28d172789f06886806bc55' >"$staging/CACHEDIR.TAG"
     # Cargo tracks workspace crates by modification time, which is not reliable across checkouts.
     for profile in dev quick; do
         cargo clean --workspace --profile "$profile" --target-dir "$staging"

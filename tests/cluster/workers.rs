@@ -157,6 +157,6 @@ fn killing_a_hung_node_fails_the_test_and_saves_its_stacks() {
     let (_, file) = message.split_once("its thread stacks are in ").expect(message);
     let stacks = fs::read_to_string(file).unwrap();
     fs::remove_file(file).unwrap();
-    assert!(stacks.contains("rs_registry::cli::serve"), "{stacks}");
+    assert!(stacks.contains("::cli::serve::"), "{stacks}");
     assert!(!hung.is_running());
 }
