@@ -13,6 +13,9 @@ const LOAD_DURATION: Duration = Duration::from_secs(1);
 /// A write that is merely slow under load must not count as a failure.
 const LONG_WRITE_TIMEOUT: [&str; 2] = ["--write-timeout-ms", "8000"];
 
+/// Keeps a rollback possible.
+const PINNED_FORMAT: &str = "--max-format=9";
+
 /// The node that is upgraded first.
 #[derive(Clone, Copy)]
 enum FirstUpgraded {
@@ -33,7 +36,8 @@ fn followers_first_upgrade_fails_no_operations() {
 }
 
 fn upgrade_under_load(first: FirstUpgraded) {
-    let mut cluster = start_released(&[&SHORT_LOG[..], &STABLE_LEADER, &LONG_WRITE_TIMEOUT].concat());
+    let mut cluster =
+        start_released(&[&SHORT_LOG[..], &STABLE_LEADER, &LONG_WRITE_TIMEOUT, &[PINNED_FORMAT]].concat());
     let leader = cluster.leader();
     let mut order: Vec<usize> = (0..3).filter(|index| *index != leader).collect();
     match first {
@@ -43,8 +47,13 @@ fn upgrade_under_load(first: FirstUpgraded) {
     let urls: Vec<String> = cluster.addrs().iter().map(|addr| format!("http://{addr}")).collect();
     let clients = OperationLoad::start(&cluster.addrs(), (0..CLIENTS).map(client_script));
     thread::sleep(LOAD_DURATION);
-    for binary in [NodeBinary::Current, NodeBinary::Released] {
+    for (binary, is_final) in
+        [(NodeBinary::Current, false), (NodeBinary::Released, false), (NodeBinary::Current, true)]
+    {
         for index in &order {
+            if is_final {
+                cluster.nodes[*index].spec.extra_flags.retain(|flag| flag != PINNED_FORMAT);
+            }
             cluster.nodes[*index].restart_with(binary);
             run_ok(&["cluster", "wait-healthy", "--urls", &urls.join(",")]);
             clients.assert_no_failures();
@@ -56,7 +65,7 @@ fn upgrade_under_load(first: FirstUpgraded) {
     for addr in cluster.addrs() {
         assert_eq!(applications(addr)["RESIDENT"].len(), CLIENTS, "at {addr}");
     }
-    println!("upgrade and rollback: 3 nodes, {operations} operations, none failed");
+    println!("upgrade, rollback and upgrade: 3 nodes, {operations} operations, none failed");
 }
 
 const CLIENTS: usize = 6;

@@ -8,12 +8,14 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
 build_from_layer() {
-    local dir=$CONTAINERS_DIR/prebuilt library
+    local dir=$CONTAINERS_DIR/prebuilt library target
     mkdir -p "$dir/libraries"
     mv "$CONTAINERS_DIR/layer.tar" "$dir/"
     # Unlike the static binary, a Cargo build needs the C library.
     for library in $(ldd "$CONTAINERS_DIR/rs-registry" | grep -o '/[^ ]*'); do
-        install -D "$library" "$dir/libraries$library"
+        # The image has no ld.so.cache, so a library outside the default directories would not be found.
+        [[ $library == /lib* ]] && target=$library || target=/usr/lib/${library##*/}
+        install -D "$library" "$dir/libraries$target"
     done
     cat >"$dir/Dockerfile" <<'END'
 FROM scratch AS build

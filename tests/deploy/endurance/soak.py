@@ -30,7 +30,7 @@ DEPLOYED_APPLICATIONS = 8
 CRASHING_APPLICATIONS = 2
 INSTANCES_PER_APPLICATION = 10
 RENEWAL_SECS = 2
-# Longer than the timeout, so that only a probe can remove a crashed instance in time.
+# Longer than the timeout, so that only a probe can hide a crashed instance in time.
 LEASE_SECS = 90
 TIMEOUT_SECS = 40
 # Lets a new instance accept a probe before its turn to crash.
@@ -136,10 +136,10 @@ class Watcher:
         with self.changed:
             if event == "snapshot":
                 self.ids.update(instance["id"] for instance in data["instances"])
-            elif event == "put":
+            elif event == "put" and "mark" not in data:
                 self.ids.add(data["id"])
-            elif event == "delete":
-                self.ids.remove(data["id"])
+            elif event in ("put", "delete"):
+                self.ids.discard(data["id"])
             self.changed.notify_all()
 
     def wait_for_replacement(self, old, new):
