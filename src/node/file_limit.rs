@@ -33,8 +33,11 @@ pub(crate) fn limit_connections(mut config: Config) -> Config {
     };
     let configured = config.max_connections;
     let dns_files = config.dns_addr.map_or(0, |_| dns::MAX_CONNECTIONS as u64);
-    let probe_files =
-        if config.probe_networks.enables_probes() { probes::max_connections(limit).into() } else { 0 };
+    let probe_files = if config.probe_networks.enables_probes() {
+        probes::max_connections(limit, configured).into()
+    } else {
+        0
+    };
     let reserved = reserved(config.snapshot_log_bytes) + dns_files + probe_files;
     config.max_connections = connection_limit(configured, limit, reserved);
     tracing::info!(limit, connections = config.max_connections, "open file limit set");

@@ -589,8 +589,8 @@ impl InstanceConnector for SimInstanceConnector {
         instance.port.connect()
     }
 
-    fn max_connections(&self) -> u32 {
-        4096
+    fn file_limit(&self) -> u64 {
+        u64::MAX
     }
 
     fn local_addresses(&self) -> io::Result<Vec<IpAddr>> {

@@ -16,9 +16,11 @@ use tokio::time::{Instant, sleep_until, timeout};
 /// Allows for one retransmission of the SYN, which follows after 1 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The sockets that probes may have open together, under this limit of open files.
-pub(crate) fn max_connections(file_limit: u64) -> u32 {
-    (file_limit / 16).clamp(256, 4096) as u32
+/// The sockets that probes may have open together: what the limit of open files leaves after the clients and the node.
+pub(crate) fn max_connections(file_limit: u64, client_connections: usize) -> u32 {
+    const NODE_FILES: u64 = 1024;
+    let spare = file_limit.saturating_sub(client_connections as u64).saturating_sub(NODE_FILES);
+    spare.clamp(256, 4096) as u32
 }
 
 /// The simulation substitutes its own.
@@ -26,7 +28,7 @@ pub trait InstanceConnector: Send + Sync {
     /// Checks whether the port accepts a connection. The caller sets the timeout.
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, ProbeResult>;
 
-    fn max_connections(&self) -> u32;
+    fn file_limit(&self) -> u64;
 
     /// The addresses of this machine.
     fn local_addresses(&self) -> io::Result<Vec<IpAddr>>;
@@ -44,8 +46,8 @@ impl InstanceConnector for TcpInstanceConnector {
         })
     }
 
-    fn max_connections(&self) -> u32 {
-        max_connections(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
+    fn file_limit(&self) -> u64 {
+        getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
     }
 
     fn local_addresses(&self) -> io::Result<Vec<IpAddr>> {
@@ -131,7 +133,7 @@ mod tests {
             Box::pin(pending())
         }
 
-        fn max_connections(&self) -> u32 {
+        fn file_limit(&self) -> u64 {
             0
         }
 

@@ -91,7 +91,7 @@ impl Prober {
     /// Uses the handles of `leases`. Reads the stored baselines, so it blocks briefly.
     pub(crate) fn new(leases: &Leases, connector: Arc<dyn InstanceConnector>) -> Self {
         // The shares add up to 32.
-        let share = connector.max_connections() as usize / 32;
+        let share = max_connections(connector.file_limit(), leases.config.max_connections) as usize / 32;
         let metrics = leases.state_machine.metrics();
         let paced =
             |rate, shares| PacedConnector::new(connector.clone(), metrics.clone(), rate, shares * share);
