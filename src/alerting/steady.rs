@@ -55,7 +55,9 @@ pub(super) struct Selection<'v> {
 
 impl Digest {
     fn of(app: &AppView) -> Option<Self> {
-        let is_up = |it: &Registration| it.served_status() == Status::Up && it.overridden.is_none();
+        let is_up = |registration: &Registration| {
+            registration.served_status() == Status::Up && registration.overridden.is_none()
+        };
         if !app.instances().all(|(_, instance)| is_up(instance.registration())) {
             return None;
         }

@@ -226,7 +226,7 @@ fn lane_summaries(view: &View) -> Vec<LaneSummary> {
             name: lane_app.app.to_string(),
             registered_as: app.name().to_string(),
             instances: app.instance_count(),
-            up: registrations().filter(|it| it.served_status() == Status::Up).count(),
+            up: registrations().filter(|registration| registration.served_status() == Status::Up).count(),
         });
     }
     lanes.into_values().collect()

@@ -72,7 +72,7 @@ impl Prober {
         let mut sources = lock(&self.sources);
         // A listed address needs no log entry.
         let is_direct = !is_listed && source.is_some_and(|source| sources.is_direct(source, registered));
-        // A new cluster raises its format within seconds, but `max_format` can prevent that for good.
+        // A new cluster raises its format within seconds, but `max_format` can prevent that indefinitely.
         let has_room = has_marks || sources.unrecorded.len() < MAX_PER_ENTRY;
         if is_direct != was_direct && has_room {
             sources.unrecorded.insert(key.clone(), is_direct.then_some(registered));

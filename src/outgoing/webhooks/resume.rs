@@ -161,7 +161,7 @@ impl RecentChanges {
             let instances = self.view.application(app).into_iter().flat_map(AppView::instances);
             let unchanged = instances.filter(|(id, _)| !coverage.contains_key(*id));
             let statuses = unchanged
-                .map(|(_, it)| it.registration().served_status())
+                .map(|(_, instance)| instance.registration().served_status())
                 .chain(coverage.values().copied().flatten());
             let mut remaining = 0;
             for status in statuses {

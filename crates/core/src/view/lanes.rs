@@ -177,7 +177,9 @@ impl ResolvedApp<'_, AppView> {
     pub(super) fn statuses(&self) -> StatusCounts {
         match self {
             Self::Shared(app) => *app.statuses(),
-            Self::Merged(merged) => merged.registrations.iter().map(|it| it.served_status()).collect(),
+            Self::Merged(merged) => {
+                merged.registrations.iter().map(|registration| registration.served_status()).collect()
+            }
         }
     }
 
