@@ -102,7 +102,9 @@ impl Prober {
         let mut sources = Sources::default();
         match connector.local_addresses() {
             Ok(addresses) => sources.local_addresses = addresses,
-            Err(error) => tracing::debug!(%error, "cannot list this machine's addresses"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot list this machine's addresses; local clients may not be probed")
+            }
         }
         let networks = leases.config.probe_networks.clone();
         Self {
